@@ -1,4 +1,4 @@
-//! Lets the benchmark find at run time the librdkafka that it was linked with.
+//! Sets the run-time search path to the librdkafka that the benchmark was linked with.
 
 fn main() {
     #[cfg(feature = "librdkafka")]

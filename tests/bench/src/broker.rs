@@ -31,28 +31,28 @@ const HEARTBEAT_BOUNDS: [(&str, &str); 2] = [
     ("group.share.min.heartbeat.interval.ms", MIN_HEARTBEAT_INTERVAL_MS),
 ];
 
-/// What is compared.
+/// A system under comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum System {
     /// Aquifer with its default configuration, on a store of files.
     Aquifer,
-    /// The same on a MinIO of its own, which keeps its objects on the same disk; MinIO's CPU and memory are not
-    /// counted as the broker's.
+    /// Aquifer with a dedicated MinIO on the same disk. MinIO's CPU and memory are not counted.
     AquiferMinio,
     /// Apache Kafka that syncs before it acknowledges, as Aquifer does.
     KafkaFsync,
-    /// Apache Kafka as it comes: it acknowledges what is in the page cache.
+    /// Apache Kafka with its defaults, which acknowledges records from the page cache.
     Kafka,
-    /// A short way from a Produce request to a durable acknowledgement, without all else a broker does: a measure of the machine.
+    /// A minimal broker that only makes Produce requests durable, as a baseline for the machine.
     Model,
     /// Several nodes of Aquifer with `wal.mode=mirror`, which share a store of files.
     AquiferMirror,
     /// The same without restore points, which shows their cost.
     AquiferMirrorNoJournal,
-    /// Several nodes of Apache Kafka, three copies of which two must be there, synced before they count.
+    /// An Apache Kafka cluster with three replicas, a minimum of two in sync, and a sync before each
+    /// acknowledgement.
     KafkaRf3Fsync,
-    /// The same with Kafka's own flush: what is in three page caches is acknowledged.
+    /// The same cluster with Kafka's default flush policy, which acknowledges records from three page caches.
     KafkaRf3,
 }
 
@@ -104,7 +104,7 @@ impl System {
         matches!(self, Self::Aquifer | Self::AquiferMirror | Self::AquiferMirrorNoJournal)
     }
 
-    /// True for what is made of several nodes.
+    /// Whether the system has several nodes.
     pub fn is_cluster(self) -> bool {
         matches!(
             self,
@@ -132,10 +132,10 @@ impl System {
     }
 }
 
-/// What the `aquifer` binary says that it is.
+/// The version that the `aquifer` binary reports.
 ///
 /// # Errors
-/// If there is none.
+/// The binary is missing.
 pub(crate) fn binary_version() -> Result<String, BenchError> {
     let binary = aquifer::find_binary()?;
     let version = first_line(&binary.display().to_string(), &["--version"]);
@@ -153,14 +153,14 @@ impl fmt::Display for System {
     }
 }
 
-/// What a node may take.
+/// The resource limits of a node.
 #[derive(Clone, Debug)]
 pub struct Sizes {
     /// The heap of a JVM.
     pub heap: String,
-    /// Each log of an Aquifer node; None: as the layout has it.
+    /// The size of each log of an Aquifer node. `None` uses the layout's size.
     pub wal: Option<&'static str>,
-    /// Options of each Aquifer node, as `NAME=VALUE`, in the place of what it has.
+    /// Option overrides for each Aquifer node, as `NAME=VALUE`.
     pub set: Vec<String>,
     /// The absolute path under which each system gets a directory for its `file://` store; None: beside its WAL.
     pub stores: Option<PathBuf>,
@@ -175,13 +175,13 @@ pub struct Broker {
     directory: PathBuf,
     /// Node 1 comes first.
     nodes: Vec<Node>,
-    // Below the nodes: the store goes last.
+    // Declared after the nodes, so that the store is dropped last.
     _minio: Option<Minio>,
     _store: Option<TempDir>,
 }
 
 impl Broker {
-    /// Starts one whose files lie under `directory`, and waits until each node answers.
+    /// Starts a system with its files under `directory`, and waits until each node responds.
     ///
     /// # Errors
     /// If it does not come up, or is not installed.
@@ -286,7 +286,7 @@ impl Broker {
         self.nodes[node - 1].kill();
     }
 
-    /// Stops a node as a debugger does (`SIGSTOP`): its connections stay and say nothing, as those of a host that died.
+    /// Suspends a node with `SIGSTOP`. Its connections stay open but silent, like those of a dead host.
     ///
     /// # Errors
     /// If the signal cannot be sent.
@@ -307,7 +307,7 @@ impl Broker {
         Ok(())
     }
 
-    /// The same, and waits until all answer.
+    /// Starts each stopped node, and waits until all nodes respond.
     ///
     /// # Errors
     /// If one does not come up.
@@ -322,7 +322,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Whether every node is well: brokers know all others, and Aquifer's write-ahead logs have all their copies.
+    /// Whether every node is healthy: brokers know all others, and Aquifer's write-ahead logs have all their
+    /// copies.
     pub(crate) fn is_whole(&self) -> bool {
         let brokers = self.brokers().count();
         let copies = self.system.copies() as u64;
@@ -336,7 +337,7 @@ impl Broker {
         })
     }
 
-    /// The node that leads the metadata quorum, if one says so.
+    /// The node that leads the metadata quorum, if known.
     pub(crate) fn quorum_leader(&self) -> Option<usize> {
         self.runtime.block_on(async {
             let mut newest = None;
@@ -353,7 +354,7 @@ impl Broker {
         self.runtime.block_on(node.metric(name))
     }
 
-    /// How often mirrors came or went so far; None where there are none.
+    /// The number of segment rolls so far, or `None` for a system without mirrors.
     pub(crate) fn rolls(&self) -> Option<u64> {
         self.runtime.block_on(async {
             let mut rolls = None;

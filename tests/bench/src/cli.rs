@@ -19,7 +19,7 @@ use crate::scenario::{Scenario, Work};
 use crate::station::Settings;
 use crate::table::{GROUPS, SCENARIOS, production};
 
-/// A second of this many bytes is what readers of old records get.
+/// The backlog that is prepared for readers of old records, per second of measurement.
 const FILL_BYTES_PER_SECOND: f64 = 200e6;
 const QUICK_FILL_BYTES_PER_SECOND: f64 = 20e6;
 /// During a compaction, the store holds this multiple of the fill: the topic and its compacted copy.
@@ -33,7 +33,7 @@ const QUICK_WARM_UP_SECONDS: f64 = 1.0;
 const FIRST: usize = 5;
 const ALL: &str = "all";
 const QUICK_ROUNDS: usize = 1;
-/// Less to be filled with zeros first.
+/// A small WAL takes less time to zero.
 const QUICK_WAL_SIZE: &str = "256MiB";
 
 /// Compares Aquifer with a real Apache Kafka on this machine.

@@ -24,7 +24,7 @@ pub enum BenchError {
     /// The client library refused or gave up.
     #[error("{0}")]
     Client(String),
-    /// The broker's answers contradict each other, or do not come: a number taken now would mean nothing.
+    /// The broker's responses are inconsistent or missing, so a measurement would be meaningless.
     #[error("{0}")]
     Wrong(String),
     /// An unknown name on the command line.

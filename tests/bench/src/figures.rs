@@ -20,22 +20,22 @@ pub enum Metric {
     LatencyP99,
     /// Its 99.9th percentile.
     LatencyP999,
-    /// The longest time between two acknowledgements of a partition that an event touched: the median over all rounds, in
-    /// milliseconds.
+    /// The longest time between two acknowledgements of a partition that an event affected: the median over
+    /// all rounds, in milliseconds.
     GapP50,
     /// Its 99th percentile; the longest of all, if there were fewer than a hundred rounds.
     GapP99,
-    /// The same of the partitions that others led: the median.
+    /// The median of the same gap for partitions that other brokers led.
     OthersGapP50,
     /// Its 99th percentile.
     OthersGapP99,
-    /// From the wish to move a partition until that is done: the median, in milliseconds.
+    /// The median time from the request of a partition move to its completion, in milliseconds.
     MovedP50,
     /// Its 99th percentile.
     MovedP99,
     /// CPU seconds of the broker for 10^9 bytes of payload, in and out.
     BrokerCpu,
-    /// CPU seconds of the load client for the same.
+    /// CPU seconds of the load client for 10^9 bytes of payload.
     ClientCpu,
     /// The most memory the broker had resident while it was measured, in megabytes (10^6). In a cluster, the largest node counts.
     PeakMemory,
@@ -49,7 +49,7 @@ pub enum Metric {
     BrokerCpuSeconds,
     /// From exec to the first answer after a graceful stop, in seconds.
     Restart,
-    /// CPU of a broker that nobody uses, in percent of a core.
+    /// CPU of an idle broker, in percent of a core.
     IdleCpu,
     /// Records that were acknowledged (or read) and then counted again on the broker.
     Counted,
@@ -97,7 +97,7 @@ impl Metric {
         )
     }
 
-    /// A value as tables show it: three digits that mean something.
+    /// Formats a value with three significant digits.
     pub fn show(self, value: f64) -> String {
         if value >= 100.0 || self == Self::Counted || self == Self::Records {
             format!("{value:.0}")
@@ -109,7 +109,7 @@ impl Metric {
     }
 }
 
-/// What one measurement gave.
+/// The results of one measurement.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Figures(BTreeMap<Metric, f64>);
@@ -132,8 +132,8 @@ impl Figures {
         self.0.keys().copied()
     }
 
-    /// For each metric the median over the runs that have it; of an even number the mean of the two in
-    /// the middle.
+    /// The median of each metric over the runs that have it. With an even count, this is the mean of the two
+    /// middle values.
     pub fn medians(runs: &[Figures]) -> Figures {
         let mut all: BTreeMap<Metric, Vec<f64>> = BTreeMap::new();
         for run in runs {

@@ -4,16 +4,16 @@ const BOTH: &str = "broker,controller";
 const BROKER: &str = "broker";
 const CONTROLLER: &str = "controller";
 
-/// Of which nodes a system is made.
+/// The nodes that a system consists of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
     /// One broker.
     One,
     /// Three brokers that are the controllers too.
     Three,
-    /// Five of them: enough to lose two, and to move a partition to a broker that has no copy of it.
+    /// Five combined nodes: enough to lose two, and to move a partition to a broker that has no copy of it.
     Five,
-    /// Three controllers and three brokers: what happens to a controller happens to no broker.
+    /// Three controllers and three separate brokers, so that they can fail independently.
     Apart,
 }
 
@@ -41,8 +41,8 @@ impl Layout {
         }
     }
 
-    /// Size of each log of an Aquifer node; None: its default. Where nodes die there is little load, and five nodes write
-    /// their logs full of zeros first.
+    /// The size of each log of an Aquifer node; `None` for the default. Failover scenarios use small logs,
+    /// because their load is low and every node zeroes its logs first.
     pub(crate) fn wal_size(self) -> Option<&'static str> {
         match self {
             Self::One | Self::Three => None,
@@ -50,7 +50,7 @@ impl Layout {
         }
     }
 
-    /// What is compared unless others are asked for: where nodes die, how often logs are flushed makes no difference.
+    /// The systems that are compared by default. The flush policy makes no difference in failover scenarios.
     pub(crate) fn compared(self) -> &'static [System] {
         match self {
             Self::One => &[System::Aquifer, System::KafkaFsync, System::Kafka, System::Model],
@@ -59,7 +59,7 @@ impl Layout {
         }
     }
 
-    /// The system that has goals.
+    /// The Aquifer system, to which the goals apply.
     pub fn ours(self) -> System {
         match self {
             Self::One => System::Aquifer,

@@ -50,7 +50,7 @@ pub(crate) fn measure(
     settings: &Settings,
     notes: &mut Vec<String>,
 ) -> Result<Figures, BenchError> {
-    // What an earlier load did to the copies is not to be of use to this one.
+    // Wait for full replication, so that this load does not benefit from copies that an earlier load dropped.
     station.until_whole(None)?;
     let rolls = station.broker.rolls();
     let figures = take(station, scenario, settings, notes)?;
@@ -108,7 +108,7 @@ fn take(
     }
 }
 
-/// What one measurement used, between two looks.
+/// The resource usage of one measurement between two samples.
 struct Window {
     broker: Meter,
     begun: Instant,
@@ -138,8 +138,8 @@ impl Window {
     }
 }
 
-/// A load, measured after its ramp, with what `beside` reads meanwhile: the figures, and all that was
-/// acknowledged.
+/// Runs a load, and measures it after the warm-up, together with the reads of `beside`. Returns the figures
+/// and the total acknowledged.
 fn load(
     station: &Station,
     topic: &Topic,
@@ -200,8 +200,7 @@ fn produce(
     Ok(figures.with(Metric::Counted, counted))
 }
 
-/// Asks the broker how many records it has: all that it acknowledged, and no others, since every one was
-/// acknowledged.
+/// Checks that the broker has exactly as many records as it acknowledged.
 fn count_again(topic: &Topic, acknowledged: u64) -> Result<f64, BenchError> {
     let counted = topic.records()?;
     if counted != acknowledged {
@@ -233,7 +232,7 @@ fn fetch_tail(station: &mut Station, settings: &Settings) -> Result<Figures, Ben
     Ok(figures)
 }
 
-/// All of a topic by some consumers at once, each reading everything.
+/// Runs concurrent consumers, each of which reads the whole topic.
 fn fetch(station: &Station, topic: &Topic, consumers: usize) -> Result<Figures, BenchError> {
     let bounds = topic.watermarks()?;
     let window = Window::open(station.meter())?;
@@ -243,7 +242,7 @@ fn fetch(station: &Station, topic: &Topic, consumers: usize) -> Result<Figures, 
         threads.into_iter().map(|thread| thread.join().expect("a reader does not panic")).collect()
     });
     let reads = reads?;
-    // From the call on, connecting included: the slowest counts.
+    // The time until the slowest consumer finishes, including connection setup.
     let span = window.begun.elapsed();
     let bytes: u64 = reads.iter().map(|read| read.bytes).sum();
     Ok(fetched(window.close(bytes as f64)?, &reads, span))

@@ -9,7 +9,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 const FORGET_PEAK: &str = "5";
 const KIB: f64 = 1024.0;
 
-/// What the kernel knows of some processes, all together.
+/// The combined resource usage of some processes, from `/proc`.
 #[derive(Clone, Debug)]
 pub(crate) struct Meter {
     processes: Vec<u32>,
@@ -42,13 +42,13 @@ impl Meter {
         self.sum(|process| status(process, "VmRSS:"))
     }
 
-    /// The most resident memory since [`Meter::forget_peak`], or since the start where that is not allowed; of several
-    /// processes the largest peak.
+    /// The peak resident memory since [`Meter::forget_peak`], or since the start if the reset is not allowed.
+    /// With several processes, this is the largest peak.
     pub(crate) fn peak_bytes(&self) -> Result<f64, BenchError> {
         self.processes.iter().try_fold(0.0, |largest, process| Ok(status(*process, "VmHWM:")?.max(largest)))
     }
 
-    /// False if the kernel does not allow it; the peak is that of the whole life of the processes then.
+    /// Resets the peak memory. Returns false if the kernel does not allow it.
     pub(crate) fn forget_peak(&self) -> bool {
         let forget = |process| fs::write(format!("/proc/{process}/clear_refs"), FORGET_PEAK).is_ok();
         self.processes.iter().all(forget)

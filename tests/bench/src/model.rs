@@ -1,7 +1,7 @@
-//! A short way from a Produce request to a durable acknowledgement, to measure brokers by.
+//! A minimal broker that only makes Produce requests durable, as a baseline for real brokers.
 //!
-//! It checks each batch's checksum, writes all that came meanwhile at once, past the page cache, and syncs it, one write after the other. It keeps
-//! no records that can be read, no metadata that outlive it and no state of producers.
+//! It verifies each batch's checksum, and group-commits the batches with direct I/O, one write at a time. It
+//! has no readable records, persistent metadata or producer state.
 //!
 //! ```text
 //!   connection: reader ── batch ──> log: one buffer fills while the other is written and synced
@@ -23,7 +23,7 @@ use self::answers::{Answer, Topics};
 use self::log::Log;
 use crate::BenchError;
 
-/// The log goes round in a file of this size, which is written full of zeros first, as Aquifer's is.
+/// The size of the circular log file, which is zeroed first, like Aquifer's WAL.
 const LOG_BYTES: u64 = 256 << 20;
 const ZEROS: usize = 1 << 20;
 /// No client here sends more.
@@ -39,7 +39,7 @@ pub(crate) fn serve(port: u16, path: &Path) -> Result<(), BenchError> {
     let writing = Arc::clone(&log);
     start("log", move || {
         let Err(error) = writing.write(&file, LOG_BYTES);
-        // Nobody would ever be answered again.
+        // No request could complete after this failure.
         eprintln!("cannot write the log: {error}");
         std::process::exit(1)
     })?;
@@ -60,7 +60,7 @@ fn prepare(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).custom_flags(libc::O_DIRECT).open(path)
 }
 
-/// Threads, for a task of a runtime has a longer way.
+/// Uses a thread, which has less overhead than an async task.
 #[expect(clippy::print_stderr, reason = "a program's own voice; it goes to the log beside its files")]
 fn start(name: &str, work: impl FnOnce() -> io::Result<()> + Send + 'static) -> Result<(), BenchError> {
     let told = name.to_owned();

@@ -4,10 +4,10 @@ use crate::broker::System;
 use crate::figures::{Figures, Metric};
 use crate::machine::Machine;
 
-/// All that one run of the benchmark found.
+/// The results of one benchmark run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Outcome {
-    /// Under which conditions.
+    /// The conditions of the run.
     pub conditions: Conditions,
     /// One for each scenario and system.
     pub rows: Vec<Row>,
@@ -15,16 +15,16 @@ pub struct Outcome {
     pub failures: Vec<String>,
 }
 
-/// What a reader must know to judge the figures, or to take them again.
+/// The information needed to interpret or reproduce the figures.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Conditions {
     /// When it began, UTC.
     pub date: String,
     /// The command.
     pub command: String,
-    /// Where.
+    /// The machine.
     pub machine: Machine,
-    /// Names and versions of what took part.
+    /// Names and versions of the software involved.
     pub versions: Vec<(String, String)>,
     /// Each system's name and its whole configuration.
     pub systems: Vec<(System, String)>,
@@ -42,7 +42,7 @@ pub struct Conditions {
     /// The most bytes that one load may write, if `--store-limit` was given.
     #[serde(default)]
     pub load_bytes: Option<u64>,
-    /// What was not as it should be, such as a page cache that could not be dropped.
+    /// Caveats of the run, such as a page cache that could not be dropped.
     pub notes: Vec<String>,
 }
 
@@ -99,7 +99,7 @@ impl Outcome {
         outcome
     }
 
-    /// Adds what a reader must know, once.
+    /// Adds a caveat, unless it is already present.
     pub fn note(&mut self, note: String) {
         if !self.conditions.notes.contains(&note) {
             self.conditions.notes.push(note);

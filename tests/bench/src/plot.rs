@@ -6,7 +6,7 @@ const LEFT: f64 = 64.0;
 const RIGHT: f64 = 24.0;
 const TOP: f64 = 44.0;
 const BOTTOM: f64 = 56.0;
-/// Told apart by people who see few colours, on white and on dark pages.
+/// Distinguishable with colour blindness, on both light and dark backgrounds.
 const COLOURS: [&str; 4] = ["#0072b2", "#56b4e9", "#d55e00", "#009e73"];
 pub(crate) const GREY: &str = "#888888";
 /// Lines of the grid, at most.
@@ -17,7 +17,7 @@ const STEPS: f64 = 6.0;
 pub(crate) struct Plot {
     /// Its title, and the names of the axes.
     pub(crate) titles: [&'static str; 3],
-    /// What is drawn; at least one, each of at least two points.
+    /// At least one line, each with at least two points.
     pub(crate) lines: Vec<Line>,
 }
 
@@ -25,7 +25,7 @@ pub(crate) struct Plot {
 #[derive(Debug)]
 pub(crate) struct Line {
     pub(crate) name: String,
-    /// By ascending x, which is over 0.
+    /// Ordered by x, which must be positive.
     pub(crate) points: Vec<(f64, f64)>,
 }
 
@@ -68,7 +68,7 @@ impl Plot {
     }
 }
 
-/// From values to places on the paper.
+/// Maps values to coordinates in the drawing.
 struct Frame {
     from: f64,
     to: f64,
@@ -92,7 +92,7 @@ impl Frame {
         (across, HEIGHT - BOTTOM - y / self.top * (HEIGHT - TOP - BOTTOM))
     }
 
-    /// A horizontal line at every step, and the places where something was measured below.
+    /// Draws a horizontal line at every step, and labels the measured x values.
     fn grid(&self, svg: &mut String, lines: &[Line]) {
         let mut value = 0.0;
         while value <= self.top * 1.001 {
@@ -115,7 +115,7 @@ impl Frame {
     }
 }
 
-/// The next of 1, 2, 5 times a power of ten.
+/// Rounds up to 1, 2 or 5 times a power of ten.
 fn round_step(least: f64) -> f64 {
     if least <= 0.0 {
         return 1.0;
@@ -129,7 +129,7 @@ fn short(value: f64) -> String {
     if value >= 1000.0 && value % 1000.0 == 0.0 {
         return format!("{} k", value / 1000.0);
     }
-    // No digits that only rounding made.
+    // Drop the digits that floating-point error adds.
     format!("{}", (value * 1000.0).round() / 1000.0)
 }
 

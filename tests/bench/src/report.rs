@@ -1,4 +1,4 @@
-//! The same figures for a terminal and for a page.
+//! Formats the results for a terminal and for a documentation page.
 
 mod goals;
 mod page;
@@ -14,7 +14,7 @@ use crate::table::{GROUPS, SCENARIOS, production};
 
 pub(crate) use page::write_page;
 
-/// Kept in the JSON; a reader of a table wants the others.
+/// Metrics that appear only in the JSON output.
 const NOT_SHOWN: [Metric; 2] = [Metric::Counted, Metric::Records];
 
 /// One measurement in one line.

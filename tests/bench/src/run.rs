@@ -28,8 +28,8 @@ const JSON: &str = "--json";
 /// A JVM is warmed up over TLS for this fraction of its plaintext warm-up.
 const TLS_WARM_UP_DIVISOR: u32 = 3;
 
-/// Measures the scenarios layout by layout. `systems`: those that were asked for; else those that each layout is compared
-/// with. `say` gets a line for each thing that happens.
+/// Measures the scenarios, one layout at a time. `systems` overrides each layout's default systems, and `say`
+/// receives progress messages.
 pub(crate) fn run(
     scenarios: &[&Scenario],
     systems: &[System],
@@ -176,7 +176,7 @@ fn take_turns(
     for repeat in 1..=settings.repeats {
         for scenario in scenarios {
             for turn in 0..stations.len() {
-                // Who begins changes, so that none always follows the same neighbour.
+                // Rotate the first system, so that the order varies between repeats.
                 let at = (turn + repeat - 1) % stations.len();
                 if !stations[at].system.can(scenario) {
                     continue;
@@ -208,7 +208,7 @@ fn take_turns(
     Ok(())
 }
 
-/// What is known before the systems are started; their configurations come with them.
+/// The conditions that are known before the systems start. Their configurations are added later.
 fn conditions(systems: &[System], events: bool, settings: &Settings) -> Result<Conditions, BenchError> {
     let date = SystemTime::UNIX_EPOCH + Duration::from_millis(Clock::system().wall_ms().unsigned_abs());
     let mut versions = vec![("librdkafka".to_owned(), load::library_version())];

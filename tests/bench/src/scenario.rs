@@ -12,11 +12,11 @@ use crate::table::SCENARIOS;
 pub struct Scenario {
     /// Its name on the command line.
     pub name: &'static str,
-    /// Where it stands in the report.
+    /// Its section in the report.
     pub group: &'static str,
     /// What is measured, for a reader.
     pub what: &'static str,
-    /// Of which nodes the systems are made.
+    /// The nodes of each system.
     pub layout: Layout,
     /// How it is measured.
     pub work: Work,
@@ -24,7 +24,7 @@ pub struct Scenario {
     pub tls: bool,
     /// Its main figure, if that differs from the usual one for its work.
     pub main: Option<Metric>,
-    /// What Aquifer is to reach.
+    /// Aquifer's goals in this scenario.
     pub goals: &'static [Goal],
     /// Its place on a curve, if it is a point of one.
     pub point: Option<(Curve, f64)>,
@@ -50,7 +50,7 @@ pub enum Work {
     FetchProduced,
     /// Consumers read all of a partition after a restart with empty caches.
     FetchCold {
-        /// How many at once, each reading everything.
+        /// The number of concurrent consumers. Each reads all records.
         consumers: usize,
     },
     /// One consumer follows the producers at the tail.
@@ -59,7 +59,7 @@ pub enum Work {
     Replay {
         /// The load that is measured.
         produce: Produce,
-        /// How many replay.
+        /// The number of replaying consumers.
         consumers: usize,
     },
     /// Producers beside the compaction of a topic that was filled before.
@@ -83,7 +83,7 @@ pub enum Work {
         /// The group's `consumer.heartbeat.interval.ms`.
         heartbeat_interval_ms: i32,
     },
-    /// A fresh broker that nobody uses.
+    /// A new, idle broker.
     AtRest,
     /// From exec to the first answer, with empty directories.
     StartEmpty,
@@ -91,42 +91,43 @@ pub enum Work {
     Stop,
     /// Creates partitions on a fresh broker, leaves them alone, and restarts it.
     Partitions {
-        /// How many.
+        /// The number of partitions.
         count: i32,
     },
     /// From exec to the first answer about the records, after kill -9 under a full load.
     RestartAfterKill,
-    /// For how long producers at a steady pace wait when something happens to the cluster, again and again.
+    /// How long constant-rate producers stall during a repeated cluster event.
     Interruption(Event),
 }
 
 /// What happens to a cluster.
 #[derive(Clone, Copy, Debug)]
 pub enum Event {
-    /// Nodes die, all at once, and come back when producers go on without them.
+    /// Nodes die simultaneously, and restart once the producers have resumed.
     Death {
-        /// How many of them lead partitions: those count. 0: all count.
+        /// The number of dying nodes that lead partitions. Their partitions are measured, or all partitions
+        /// if this is 0.
         leaders: usize,
-        /// Whether one of them leads the metadata quorum; else none does.
+        /// Whether the quorum's leader is among the dying nodes.
         quorum: bool,
-        /// They fall silent, as a host does that loses its power; else they are killed, and the kernel resets their
-        /// connections.
+        /// Whether the nodes go silent, like a host without power. Otherwise they are killed, and the kernel
+        /// resets their connections.
         silent: bool,
     },
     /// A partition goes to a broker that has no copy of it.
     Move {
-        /// What it holds.
+        /// The partition's size.
         bytes: u64,
     },
 }
 
 impl Event {
-    /// Nothing: what the machine's own noise does to producers.
+    /// No event: a control that measures the machine's own noise.
     pub const NOTHING: Self = Self::Death { leaders: 0, quorum: false, silent: false };
 }
 
 impl Scenario {
-    /// What systems are compared by.
+    /// The primary metric for comparing systems.
     pub fn about(&self) -> Metric {
         if let Some(main) = self.main {
             return main;
@@ -174,11 +175,11 @@ impl Work {
 /// What producers do. All use acks=all.
 #[derive(Clone, Copy, Debug)]
 pub struct Produce {
-    /// Partitions of the topic; records go round.
+    /// Partitions of the topic; records are distributed round-robin.
     pub partitions: i32,
     /// Payload of each record.
     pub record_bytes: usize,
-    /// Records a second over all producers, sent without linger; None: as many as go.
+    /// Records per second over all producers, sent without linger. `None` is the maximum rate.
     pub rate: Option<u32>,
     /// Whether the producers are idempotent.
     pub idempotent: bool,
@@ -193,7 +194,7 @@ pub struct Produce {
 }
 
 impl Produce {
-    /// One producer, one partition, records of 1 KiB, as many as go.
+    /// One producer, one partition, records of 1 KiB, at the maximum rate.
     pub const FLAT_OUT: Self = Self {
         partitions: 1,
         record_bytes: 1024,
@@ -216,7 +217,7 @@ pub enum Curve {
 }
 
 impl Curve {
-    /// Both.
+    /// All curves.
     pub const ALL: [Self; 2] = [Self::ThroughputOverPartitions, Self::LatencyOverRate];
 
     /// The file that it is drawn into.
@@ -246,7 +247,7 @@ impl Curve {
         points.map(|scenario| scenario.group).next().unwrap_or_default()
     }
 
-    /// What is drawn upwards.
+    /// The metric on the y axis.
     pub fn metric(self) -> Metric {
         match self {
             Self::ThroughputOverPartitions => Metric::Throughput,
@@ -255,13 +256,13 @@ impl Curve {
     }
 }
 
-/// What Aquifer's median is to reach.
+/// A goal for Aquifer's median.
 #[derive(Clone, Copy, Debug)]
 pub enum Goal {
     /// No more than this.
     AtMost(Metric, f64),
-    /// At least this good, as a multiple of another system's figure in the same run: no less where more is
-    /// better, no more where less is.
+    /// A multiple of another system's figure in the same run: a minimum if higher is better, and otherwise a
+    /// maximum.
     Against(Metric, f64, System),
     /// The same against Aquifer's own figure in another scenario.
     AgainstScenario(Metric, f64, &'static str),

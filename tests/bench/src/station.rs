@@ -24,7 +24,7 @@ const LOOK: Duration = Duration::from_millis(300);
 const RAMP_DIVISOR: u32 = 5;
 /// One load may write this fraction of the store limit. The rest is for old records and pending deletions.
 const LOADS_PER_STORE: u64 = 3;
-/// For the nodes of a cluster to find each other and to have all copies again.
+/// Time limit for a cluster's nodes to connect and restore full replication.
 const WHOLE_LIMIT: Duration = Duration::from_secs(180);
 const WHOLE_LOOK: Duration = Duration::from_millis(50);
 const DROP_CACHES: &str = "/proc/sys/vm/drop_caches";
@@ -32,7 +32,7 @@ const DROP_CACHES: &str = "/proc/sys/vm/drop_caches";
 /// How a run is carried out.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    /// Of each measurement.
+    /// The duration of each measurement.
     pub(crate) seconds: f64,
     /// How often each measurement is taken.
     pub(crate) repeats: usize,
@@ -42,7 +42,7 @@ pub(crate) struct Settings {
     pub(crate) warm_up: Duration,
     /// Where all systems keep their files.
     pub(crate) directory: PathBuf,
-    /// What each node may take.
+    /// The resource limits of each node.
     pub(crate) sizes: Sizes,
     /// The size of a topic that is filled for one measurement.
     pub(crate) fill_bytes: u64,
@@ -50,17 +50,17 @@ pub(crate) struct Settings {
     pub(crate) old_bytes: u64,
     /// The most bytes that the stores under `--store-dir` may hold together.
     pub(crate) store_limit: Option<u64>,
-    /// How long at most a broker is given to finish what it does behind its clients.
+    /// Time limit for a broker to finish its background work.
     pub(crate) calm_limit: Duration,
 }
 
 impl Settings {
-    /// The part that is measured.
+    /// The measured period.
     pub(crate) fn span(&self) -> Duration {
         Duration::from_secs_f64(self.seconds)
     }
 
-    /// The part before, whose records do not count.
+    /// The warm-up period, whose records are not counted.
     pub(crate) fn ramp(&self) -> Duration {
         self.span() / RAMP_DIVISOR
     }
@@ -81,7 +81,7 @@ impl Settings {
     }
 }
 
-/// One of the systems that take turns, with what it keeps from turn to turn.
+/// A system under comparison, and its state between measurements.
 pub(crate) struct Station {
     pub(crate) system: System,
     pub(crate) broker: Broker,
@@ -116,7 +116,7 @@ impl Station {
         Ok(station)
     }
 
-    /// Waits until every node serves and all copies are there, those of a topic too.
+    /// Waits until every node serves and replication is complete, including for `topic`.
     pub(crate) fn until_whole(&self, topic: Option<&Watch>) -> Result<(), BenchError> {
         let begun = Instant::now();
         let whole = |watch: &Watch| {
@@ -143,12 +143,12 @@ impl Station {
         Meter::of(self.broker.process_ids())
     }
 
-    /// Has clients of topics that are made from now on connect over TLS, or not.
+    /// Sets whether the clients of later topics use TLS.
     pub(crate) fn use_tls(&mut self, tls: bool) {
         self.tls = tls;
     }
 
-    /// A new topic of the measurement that is named.
+    /// Creates a topic for the named measurement.
     pub(crate) fn topic(&mut self, name: &str, partitions: i32) -> Result<Topic, BenchError> {
         self.topics += 1;
         let name = format!("{name}-{}", self.topics);
@@ -211,8 +211,8 @@ fn are_calm(stations: &[Station]) -> Result<bool, BenchError> {
     Ok(true)
 }
 
-/// Waits until no system works behind its clients and all that was written is on the disk: none is to pay for
-/// what another did before. False if one was still busy after `limit`.
+/// Waits until all systems are idle and all writes are on disk, so that no system pays for another's
+/// background work. Returns false after `limit`.
 pub(crate) fn settle(stations: &[Station], limit: Duration) -> Result<bool, BenchError> {
     let begun = Instant::now();
     loop {

@@ -57,7 +57,7 @@ pub const GROUPS: &[(&str, &str)] = &[
     ("interruptions", INTERRUPTIONS),
 ];
 
-/// Of MB/s for each second of CPU.
+/// The goal for throughput per CPU second.
 const TWICE_PER_CPU: &[Goal] = &[Against(BrokerCpu, 0.5, Kafka)];
 
 /// The CPU per byte of one node, as a multiple of the model's.

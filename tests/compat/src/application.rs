@@ -13,8 +13,8 @@ pub struct Application {
 }
 
 impl Application {
-    /// Starts a script of Kafka Streams, or a main class of Connect or MirrorMaker. What it says goes to `application.log` in `dir`.
-    /// Skips the test if they are not installed.
+    /// Starts a script of Kafka Streams, or a main class of Connect or MirrorMaker. Its output goes to
+    /// `application.log` in `dir`. Skips the test if they are not installed.
     ///
     /// # Panics
     /// If Java cannot be started.
@@ -28,7 +28,7 @@ impl Application {
         Some(Self { command, log, process })
     }
 
-    /// kill -9, and another one like it at once.
+    /// Kills the application with SIGKILL, and starts it again immediately.
     ///
     /// # Panics
     /// If it had ended by itself; the text has the end of its log.

@@ -19,7 +19,7 @@ pub struct JavaTools {
     runs: u32,
 }
 
-/// What a tool said.
+/// A tool's exit code and output.
 #[derive(Debug)]
 pub struct ToolOutput {
     /// Its exit code.
@@ -41,7 +41,7 @@ impl ToolOutput {
         self.out
     }
 
-    /// Both outputs of a tool that was to fail.
+    /// Both outputs of a tool that was expected to fail.
     ///
     /// # Panics
     /// If the tool did not fail.

@@ -1,10 +1,10 @@
 //! Real Kafka clients against the real `aquifer` binary.
 //!
-//! Nodes and scripts are `aquifer-harness`'s; what is added here are Kafka's own Java tools, many of
-//! them in one JVM, and a node where clients log in.
+//! `aquifer-harness` provides nodes and scripts. This crate adds Kafka's Java tools, which share one JVM, and
+//! a node with authentication.
 //!
-//! The way in is [`Node::start`]. With `AQUIFER_COMPAT_TARGET=kafka` the same tests run against a real
-//! Apache Kafka: what fails there is a fault of the test.
+//! The entry point is [`Node::start`]. With `AQUIFER_COMPAT_TARGET=kafka`, the tests run against Apache
+//! Kafka, where a failure indicates a bug in the test.
 
 mod application;
 pub mod archive;

@@ -14,7 +14,7 @@ pub struct Secured {
 }
 
 impl Secured {
-    /// A node that does not run yet; its certificates lie in `dir`.
+    /// Prepares a node without starting it. Its certificates are stored in `dir`.
     ///
     /// # Panics
     /// If the directory is not writable.

@@ -8,15 +8,15 @@ use aquifer_services::{Artifact, Process};
 
 use crate::playbook::connections;
 
-/// From the start of a host to its first answer by ssh.
+/// Time limit from the start of a host until it responds over SSH.
 const BOOT_LIMIT: Duration = Duration::from_secs(300);
 const CLEANUP_LIMIT: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_millis(100);
-/// In the test's own network namespace, so that it meets no other.
+/// This subnet is in the test's own network namespace, so it cannot conflict with others.
 const NETWORK: &str = "10.77.0";
 const BRIDGE: &str = "hosts";
-/// This mount namespace sees only the second version: a guest's systemd wants a tree of its own, and the first version
-/// gives all of them the same.
+/// Only cgroup v2 is mounted here: each guest's systemd needs its own tree, and with v1 all guests would
+/// share one.
 const CGROUPS: &str = "/sys/fs/cgroup";
 /// Units that would only cost time.
 const MASKED: &[&str] = &[
@@ -101,7 +101,7 @@ impl Hosts {
         &mut self.hosts[number - 1]
     }
 
-    /// All of them.
+    /// All hosts.
     pub fn iter(&self) -> impl Iterator<Item = &Host> {
         self.hosts.iter()
     }
@@ -168,7 +168,7 @@ impl Host {
         text
     }
 
-    /// Cuts its power, takes its disks away and boots an empty host at its place.
+    /// Powers the host off, discards its disks, and boots an empty replacement.
     ///
     /// # Panics
     /// If that does not come up.
@@ -176,7 +176,7 @@ impl Host {
         self.process = None;
         let deadline = tokio::time::Instant::now() + BOOT_LIMIT;
         let link = format!("vb-h{}", self.number);
-        // The kernel takes the old host's network down behind the process.
+        // The kernel removes the old host's network asynchronously after its process exits.
         while Command::new("ip").args(["link", "show", &link]).output().expect("ip starts").status.success() {
             assert!(tokio::time::Instant::now() < deadline, "h{}: {link} does not go away", self.number);
             tokio::time::sleep(ASK_EVERY).await;
@@ -198,7 +198,7 @@ impl Host {
         let group =
             cgroup(self.dir.parent().expect("the test's directory")).join(format!("h{}", self.number));
         fs::create_dir_all(&group).expect("a cgroup");
-        // In a cgroup, a process and a mount namespace of its own, where nspawn takes this group for the root of all.
+        // Use separate cgroup, PID and mount namespaces, so that nspawn sees this cgroup as the root.
         let mut command = Command::new("sh");
         command
             .args([
@@ -219,7 +219,7 @@ impl Host {
         self.process = Some(Process::start("systemd-nspawn", &command, &console).expect("nspawn starts"));
     }
 
-    /// An overlay over the Debian root, with what tells this host from the others.
+    /// An overlay over the Debian root, with this host's own configuration.
     fn lay_disk(&self) -> PathBuf {
         let [root, upper, work] = ["root", "upper", "work"].map(|name| self.dir.join(name));
         for dir in [&root, &upper, &work] {

@@ -1,7 +1,7 @@
 //! Debian hosts for tests of the deployment: systemd booted by `systemd-nspawn`, and Ansible run against them.
 //!
-//! Everything happens in namespaces of the test's own, which the kernel takes down with the test however it ends: its
-//! processes, mounts, network and hosts. It knows no crate of the product: what it runs is what an operator runs.
+//! Each test runs in its own namespaces, so the kernel removes its processes, mounts, network and hosts
+//! however it ends. This crate depends on no product crate, and runs the same commands as an operator.
 //!
 //! ```text
 //!  test ──> in_own_namespaces ──> the same test again, as process 1 of its namespaces

@@ -2,8 +2,9 @@ use std::path::PathBuf;
 
 use aquifer_services::{Artifact, or_skip};
 
-/// Runs the current test again in namespaces of its own, if what hosts and Ansible need is installed. Inside, gives a directory
-/// beside the Debian root: overlays want a real file system, and /tmp may be none.
+/// Reruns the current test in its own namespaces, if the prerequisites for hosts and Ansible are installed.
+///
+/// Inside, returns a directory beside the Debian root, because /tmp may not support overlays.
 ///
 /// # Panics
 /// If the test fails inside.

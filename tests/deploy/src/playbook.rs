@@ -5,7 +5,7 @@ use std::process::Command;
 
 use aquifer_services::{Artifact, evidence};
 
-/// What Ansible says of one host at the end of a run.
+/// Ansible's summary for one host at the end of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recap {
     /// The host's name in the inventory.
@@ -25,7 +25,7 @@ pub struct Recap {
 /// If Ansible cannot be started.
 pub fn play(inventory: &Path, name: &str, arguments: &[&str]) -> Result<String, String> {
     let output = ansible("ansible-playbook", inventory.parent().expect("a file is in a directory"))
-        // What is shown at the most talkative must not show secrets.
+        // Even verbose output must not contain secrets.
         .args(["-v", "--diff", "-i"])
         .arg(inventory)
         .arg(format!("aquifer.bare_metal.{name}"))

@@ -6,24 +6,24 @@ use aquifer_runtime::Random;
 use crate::host_cluster::HostCluster;
 use crate::network::Place;
 
-/// Something that goes wrong in a cluster for a while.
+/// A temporary fault in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterFault {
-    /// kill -9; what was killed is started again at the end.
+    /// SIGKILL. The nodes restart when the fault ends.
     Killed(Vec<u16>),
-    /// `SIGSTOP`: connections stay and say nothing.
+    /// `SIGSTOP`: connections stay open but silent.
     Frozen(u16),
-    /// What one host sends to another one is lost.
+    /// Packets from the first host to the second are dropped.
     OneWay(u16, u16),
-    /// What a host sends is lost, to peers, clients and store; it hears them.
+    /// All outgoing packets of a host are dropped. Incoming packets still arrive.
     Unheard(u16),
-    /// What others send to a host is lost; they hear it.
+    /// All incoming packets of a host are dropped. Outgoing packets still arrive.
     Deaf(u16),
     /// A host's link is down.
     Cut(u16),
     /// A host's disk is full.
     FullDisk(u16),
-    /// A host's disk does nothing that it is told, and says nothing.
+    /// A host's disk hangs without returning errors.
     SilentDisk(u16),
 }
 
@@ -31,14 +31,14 @@ pub enum ClusterFault {
 const FROZEN: Duration = Duration::from_secs(10);
 /// How long a disk is silent: longer than its broker waits for it.
 const SILENT: Duration = Duration::from_secs(15);
-/// Other faults are over sooner: some before anybody is fenced, most after it.
+/// Other faults are shorter. Some end before a broker is fenced, but most end afterwards.
 const SHORTEST_MS: u64 = 300;
 const LONGEST_MS: u64 = 6_000;
-/// Of [`Faults::fault`].
+/// The number of kinds that [`Faults::fault`] produces.
 const KINDS: u64 = 9;
 
 impl ClusterFault {
-    /// Makes it.
+    /// Injects the fault.
     pub fn begin(&self, cluster: &mut HostCluster) {
         match self {
             Self::Killed(nodes) => nodes.iter().for_each(|node| cluster.kill(*node)),
@@ -52,7 +52,7 @@ impl ClusterFault {
         }
     }
 
-    /// Mends it.
+    /// Removes the fault.
     pub fn end(&self, cluster: &mut HostCluster) {
         match self {
             Self::Killed(nodes) => nodes.iter().for_each(|node| cluster.launch(*node)),
@@ -66,7 +66,7 @@ impl ClusterFault {
         }
     }
 
-    /// From where to where nothing arrives.
+    /// The directed links that the fault blocks.
     fn ways(&self, cluster: &HostCluster) -> Vec<(Place, Place)> {
         let others = |node: u16| {
             let hosts = cluster.nodes().filter(move |other| *other != node).map(Place::Host);
@@ -96,7 +96,7 @@ impl fmt::Display for ClusterFault {
     }
 }
 
-/// Faults by a seed, each with how long it lasts. The kinds come like cards: all of them, in some order, before one comes again.
+/// A seeded sequence of faults with their durations. All kinds occur in random order before any kind repeats.
 #[derive(Debug)]
 pub struct Faults {
     random: Random,
@@ -105,7 +105,7 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// For so many nodes.
+    /// Creates the sequence for a cluster of `nodes` nodes.
     #[must_use]
     pub fn seeded(seed: u64, nodes: u16) -> Self {
         Self { random: Random::seeded(seed), nodes, kinds: Vec::new() }
@@ -177,7 +177,7 @@ mod tests {
             let faults: Vec<_> =
                 Faults::seeded(seed, 3).take(KINDS as usize).map(|(fault, _)| fault).collect();
             let kinds: Vec<_> = faults.iter().map(discriminant).collect();
-            // One and two that are killed are the same variant.
+            // Killing one node and killing two nodes share a variant.
             let others = |at: usize| kinds.iter().filter(|kind| **kind == kinds[at]).count();
             assert!(
                 (0..kinds.len()).all(|at| others(at) == 1 || matches!(faults[at], ClusterFault::Killed(_)))

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 /// How long a filesystem may stay busy after its user has ended.
 const BUSY_LIMIT: Duration = Duration::from_secs(30);
-/// How often that is looked at.
+/// The polling interval for a busy filesystem.
 const BUSY_LOOK: Duration = Duration::from_millis(50);
 
 /// A filesystem of its own: ext4 on a loop device, so that it can be full.
@@ -20,7 +20,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Makes and mounts one; it goes when it is dropped.
+    /// Creates and mounts the filesystem, which is removed on drop.
     ///
     /// # Errors
     /// Without root or loop devices.
@@ -78,7 +78,7 @@ impl SmallDisk {
         fill(&filler(self.path()), 0);
     }
 
-    /// From now on whoever writes waits, and gets no error.
+    /// Makes writes block without an error.
     ///
     /// # Panics
     /// If that is not possible.
@@ -86,7 +86,7 @@ impl SmallDisk {
         run(Command::new("fsfreeze").arg("--freeze").arg(self.path())).expect("the filesystem can be frozen");
     }
 
-    /// Ends that: what was written meanwhile is done.
+    /// Lets the blocked writes complete.
     ///
     /// # Panics
     /// If it was not silent.
@@ -94,7 +94,7 @@ impl SmallDisk {
         run(Command::new("fsfreeze").arg("--unfreeze").arg(self.path())).expect("it was frozen");
     }
 
-    /// The same, whether it is silent or not.
+    /// Unblocks writes, whether or not they are blocked.
     pub(crate) fn let_go(&self) {
         let _ = run(Command::new("fsfreeze").arg("--unfreeze").arg(self.path()));
     }
@@ -110,33 +110,33 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // Nobody could unmount it.
+        // A frozen filesystem cannot be unmounted.
         self.let_go();
     }
 }
 
-/// What of a failing disk fails, with the error that the kernel gives when a device does.
+/// The operations that fail, with the kernel's error for a failed device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failing {
     /// Writes.
     Writes,
-    /// Writes succeed into the device's cache; that it is made durable fails.
+    /// Writes reach the device's cache, but syncs fail.
     Syncs,
 }
 
-/// A disk that can be made to fail, without help of the device mapper: ext4 on a loop device, whose image lies on a
-/// filesystem that has no room for blocks that were never written.
+/// A disk that can fail without the device mapper: ext4 on a loop device, whose sparse image is on a
+/// filesystem with no space for new blocks.
 ///
 /// ```text
 ///   Writes:  ext4 ─ loop ─ sparse image ─ full tmpfs                              a write needs a page that is not to be had
 ///   Syncs:   ext4 ─ loop ─ sparse image ─ ext4 ─ loop ─ sparse image ─ full tmpfs    the page cache between takes the write
 /// ```
 ///
-/// The loop driver (of Linux 6.15 and later) calls a write done of which the image took only a part. So that the device fails and
-/// does not lie, each of its requests is one page, which is taken or not.
+/// Since Linux 6.15, the loop driver reports success for a partial write to the image. Requests are therefore
+/// limited to one page, which is written completely or fails.
 #[derive(Debug)]
 pub struct FailingDisk {
-    /// From the lowest.
+    /// Lowest layer first.
     layers: Vec<Layer>,
     base: PathBuf,
     _dir: TempDir,
@@ -145,7 +145,7 @@ pub struct FailingDisk {
 const MIB: u64 = 1 << 20;
 
 impl FailingDisk {
-    /// Makes and mounts one with room for `bytes`, healthy at first.
+    /// Creates and mounts an initially healthy disk of `bytes`.
     ///
     /// # Errors
     /// Without root or loop devices.
@@ -177,7 +177,8 @@ impl FailingDisk {
         &self.layers.last().expect("at least one").mounted
     }
 
-    /// From now on what was zero so far cannot be written, but for about `spare` bytes. Nobody may write meanwhile.
+    /// Makes writes to blocks that are still zero fail after about `spare` bytes. No write may run during
+    /// this call.
     ///
     /// # Panics
     /// If that is not possible.
@@ -189,7 +190,7 @@ impl FailingDisk {
         fill(&filler(&self.base), spare);
     }
 
-    /// A healthy disk again, after a restart of the machine: what was only in caches is gone.
+    /// Repairs the disk, as after a reboot: data that was only in caches is lost.
     ///
     /// # Panics
     /// If that is not possible.
@@ -199,7 +200,7 @@ impl FailingDisk {
         }
         fs::remove_file(filler(&self.base)).expect("it was broken");
         for layer in &mut self.layers {
-            // What a journal must not replay after an error is mended, as at a boot.
+            // Repair the filesystem after the error, as a boot would.
             let checked = Command::new("e2fsck").arg("-fy").arg(&layer.image).output();
             assert!(
                 checked.is_ok_and(|output| output.status.code() < Some(4)),
@@ -223,7 +224,7 @@ struct Layer {
     image: PathBuf,
     mounted: PathBuf,
     device: Option<PathBuf>,
-    /// The limit of the device's requests that was changed, and what it was: the next user of the device finds it so.
+    /// The file and original value of the device's request size limit, to restore for its next user.
     usual_limit: Option<(PathBuf, String)>,
 }
 
@@ -258,7 +259,7 @@ impl Layer {
         Ok(())
     }
 
-    /// The loop device above may be let go of a moment after it was detached: whoever looks at devices has it open.
+    /// The upper loop device may stay busy briefly after it is detached, while a device scanner has it open.
     async fn unmount(&mut self) -> Result<(), String> {
         let start = Instant::now();
         loop {
@@ -323,11 +324,12 @@ mod tests {
 
     use super::*;
 
-    /// Several pages, and less than the driver's own limit of a request: each is one, unless requests are pages.
+    /// Several pages, but below the driver's request limit. A piece is one request unless requests are
+    /// limited to pages.
     const PIECE: usize = 128 << 10;
     const PIECES: u64 = 128;
 
-    /// A disk that lies shows nothing about who trusted it.
+    /// A test disk that loses acknowledged writes would invalidate the tests that use it.
     async fn what_it_acknowledges_is_there(failing: Failing) {
         let mut disk = match FailingDisk::mount(failing, 64 * MIB) {
             Ok(disk) => disk,

@@ -6,7 +6,7 @@ use aquifer_harness::{Node, until_metric};
 use aquifer_services::{Artifact, Fault, Proxy, or_skip};
 use tokio::time::{Instant, sleep};
 
-/// Much is offloaded, in small objects, and nothing but the store keeps it then.
+/// Settings for frequent offloads of small objects, after which only the store has the records.
 pub const OFFLOADING: [(&str, &str); 7] = [
     ("store.offload.bytes", "2MiB"),
     ("store.offload.interval.ms", "300"),
@@ -17,24 +17,24 @@ pub const OFFLOADING: [(&str, &str); 7] = [
     ("cache.block.bytes", "8MiB"),
 ];
 
-/// Nothing is parked: while the store is away the WAL fills, and then producers wait.
+/// Disables the spool, so that a store outage fills the WAL and then blocks producers.
 pub const NO_SPOOL: (&str, &str) = ("wal.spool.size", "0");
 
-/// The spool's metrics are at most so old.
+/// The maximum age of the spool's metrics.
 const SPOOL_METRICS_AGE: Duration = Duration::from_secs(1);
 
-/// How often something that shall come is looked for.
+/// The polling interval.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// The store behind the proxy is away, until the proxy is healed.
+/// Makes the store unavailable until the proxy is healed.
 pub fn away(proxy: &Proxy) {
     proxy.inject_one_of(1, "", "", Fault::LoseRequest);
 }
 
-/// Waits until nothing waits for the store any more, in the WAL or in a spool; how long that took.
+/// Waits until the WAL and the spool have nothing left to upload, and returns the elapsed time.
 ///
 /// # Panics
-/// If it does not come so far within `limit`.
+/// If that takes longer than `limit`.
 pub async fn settled(node: &Node, limit: Duration) -> Duration {
     const PARKED: &str = "aquifer_spool_waiting_objects";
     let start = Instant::now();
@@ -49,26 +49,25 @@ pub async fn settled(node: &Node, limit: Duration) -> Duration {
     start.elapsed()
 }
 
-/// Has the node believe that so many hours more have passed, from its next start on; `None`, and a note that the test
-/// was skipped, if libfaketime is not installed. `hours` may be written anew while the node runs: see [`Self::set`].
+/// Shifts a node's wall clock with libfaketime. [`Self::set`] changes the offset while the node runs.
 #[derive(Debug)]
 pub struct FalseClock(PathBuf);
 
 impl FalseClock {
-    /// Puts a clock of its own under a node.
+    /// Gives a node a fake clock from its next start. Skips the test and returns `None` without libfaketime.
     pub fn under(node: &mut Node) -> Option<Self> {
         let library = or_skip(Artifact::Faketime.find())?;
         let clock = Self(node.dir().join("clock"));
         clock.set(0);
         node.set_environment("LD_PRELOAD", &library.display().to_string());
         node.set_environment("FAKETIME_TIMESTAMP_FILE", &clock.0.display().to_string());
-        // Looked at for each call: a jump is a jump.
+        // Read the offset on every call, so that a jump takes effect immediately.
         node.set_environment("FAKETIME_NO_CACHE", "1");
         node.set_environment("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         Some(clock)
     }
 
-    /// Sets the clock so many hours ahead of the real one.
+    /// Sets the clock `hours` ahead of the real one.
     ///
     /// # Panics
     /// If the file cannot be written.

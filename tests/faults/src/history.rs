@@ -3,15 +3,15 @@ use std::fmt;
 use std::fs;
 use std::path::Path;
 
-/// What a producer was told, and what a reader found.
+/// A producer's acknowledgements, and the records that a reader found.
 #[derive(Debug, Default)]
 pub struct History {
     /// Records sent; number N went to partition N modulo the partitions.
     sent: u64,
     acknowledged: BTreeMap<Place, u64>,
-    /// Acknowledgements of a place that had one already.
+    /// Offsets that were acknowledged more than once.
     repeated: Vec<Place>,
-    /// Acknowledgements that named no place.
+    /// Acknowledgements without an offset.
     implied: usize,
     failed: BTreeSet<u64>,
     partitions: BTreeMap<i32, Found>,
@@ -25,88 +25,88 @@ type Place = (i32, i64);
 struct Found {
     begin: i64,
     end: i64,
-    /// Offset and number, as they came.
+    /// Each record's offset and number, in the order of reading.
     records: Vec<(i64, u64)>,
 }
 
-/// What must hold.
+/// The guarantees to check.
 #[derive(Clone, Copy, Debug)]
 pub struct Expected {
     /// Each record once and in order.
     pub idempotent: bool,
-    /// What may be gone from the log's begin.
+    /// Which records must be retained.
     pub kept: Kept,
 }
 
-/// What retention leaves.
+/// The records that retention must keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kept {
     /// Everything.
     All,
-    /// What lies from the log's begin on, wherever that is.
+    /// All records from the current log start offset.
     Tail,
 }
 
-/// Something that must not be.
+/// A violation of the guarantees.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// A record was acknowledged and is not there.
     Lost {
-        /// Where it was.
+        /// The partition.
         partition: i32,
         /// Its offset.
         offset: i64,
         /// Its number.
         number: u64,
     },
-    /// Another record stands where one was acknowledged.
+    /// An acknowledged offset contains a different record.
     Replaced {
-        /// Where it was.
+        /// The partition.
         partition: i32,
         /// Its offset.
         offset: i64,
         /// The acknowledged number.
         number: u64,
-        /// What is there.
+        /// The number that was read.
         found: u64,
     },
-    /// Two records were acknowledged at one place.
+    /// Two records were acknowledged with the same offset.
     AcknowledgedTwice {
-        /// Where.
+        /// The partition.
         partition: i32,
-        /// At which offset.
+        /// The offset.
         offset: i64,
     },
     /// An offset does not follow the one before.
     Hole {
-        /// Where.
+        /// The partition.
         partition: i32,
         /// The offset that was expected.
         expected: i64,
-        /// The one that came.
+        /// The offset that was read.
         found: i64,
     },
-    /// The log does not begin where it did.
+    /// The log start offset has moved.
     BeginMoved {
-        /// Where.
+        /// The partition.
         partition: i32,
-        /// Its begin.
+        /// The log start offset.
         begin: i64,
     },
     /// A record is there twice or out of order.
     Disorder {
-        /// Where.
+        /// The partition.
         partition: i32,
-        /// At which offset.
+        /// The offset.
         offset: i64,
         /// The number that was expected.
         expected: u64,
-        /// The one that came.
+        /// The number that was read.
         found: u64,
     },
     /// A record was sent, did not fail, and is not there.
     Missing {
-        /// Where.
+        /// The partition.
         partition: i32,
         /// Its number.
         number: u64,
@@ -120,7 +120,7 @@ impl fmt::Display for Loss {
 }
 
 impl History {
-    /// From what a producer and a reader wrote down; see `scripts/produce.py` and `scripts/read.py`.
+    /// Reads the output files of `scripts/produce.py` and `scripts/read.py`.
     ///
     /// # Panics
     /// If one of the files cannot be read.
@@ -150,7 +150,8 @@ impl History {
                     self.repeated.push(place);
                 }
             }
-            // Where it is, nobody was told; of an idempotent producer's records each must be there that did not fail.
+            // The offset is unknown, but every record of an idempotent producer must be present unless it
+            // failed.
             ("i", &[_, _]) => self.implied += 1,
             ("f", &[_, number]) => drop(self.failed.insert(count(number))),
             ("s", &[sent]) => self.sent = count(sent),
@@ -183,7 +184,7 @@ impl History {
         self.partitions.values().map(|found| found.records.len()).sum()
     }
 
-    /// Everything that must not be; the first few of each partition.
+    /// The first few violations in each partition.
     #[must_use]
     pub fn losses(&self, expected: Expected) -> Vec<Loss> {
         let twice =
@@ -203,7 +204,7 @@ impl History {
     /// Checks that nothing is lost.
     ///
     /// # Panics
-    /// If something is.
+    /// If a guarantee is violated.
     pub fn check(&self, expected: Expected) {
         let losses = self.losses(expected);
         let shown: Vec<String> = losses.iter().take(10).map(Loss::to_string).collect();
@@ -230,7 +231,7 @@ impl History {
         })
     }
 
-    /// Where an idempotent producer's records are not each once and in order.
+    /// An idempotent producer's duplicated, reordered or missing records.
     fn disorder(&self, partition: i32, found: &Found, partitions: u64) -> Vec<Loss> {
         let at = u64::try_from(partition).expect("partitions are not negative");
         let first =
@@ -239,7 +240,7 @@ impl History {
         let mut wanted = numbers.take_while(|number| *number < self.sent).peekable();
         let mut losses = Vec::new();
         for &(offset, number) in &found.records {
-            // A failed record may be there or not, but not out of its place.
+            // A failed record may be present or absent, but not out of order.
             while wanted.peek().is_some_and(|wanted| *wanted < number && self.failed.contains(wanted)) {
                 wanted.next();
             }

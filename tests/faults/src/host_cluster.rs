@@ -40,13 +40,13 @@ const KAFKA: u16 = 9092;
 const INTERNAL: u16 = 9093;
 const HTTP: u16 = 9644;
 const BUCKET: &str = "aquifer";
-/// WAL, copies of others' segments, metadata, and little beside.
+/// Just enough for the WAL, the mirrored segments and the metadata.
 const DISK_BYTES: u64 = 400 << 20;
-/// What a process that ended waits before it is started again, as the unit does.
+/// The delay before an exited process restarts, as in the systemd unit.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
-/// Pause between two looks.
+/// The polling interval.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
-/// For an answer of a host that may be away.
+/// The request timeout for a host that may be unavailable.
 const ANSWER: Duration = Duration::from_secs(1);
 /// How long a node may take to stop: longer than its own limits.
 const STOP: Duration = Duration::from_secs(200);
@@ -116,7 +116,7 @@ impl HostCluster {
         self.network.hosts()
     }
 
-    /// The addresses that clients begin with.
+    /// The bootstrap addresses for clients.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         self.cluster.bootstrap()
@@ -139,18 +139,18 @@ impl HostCluster {
         self.hosts[usize::from(node) - 1].started = Instant::now();
     }
 
-    /// `SIGSTOP`: its connections stay and say nothing.
+    /// Suspends a node with `SIGSTOP`. Its connections stay open but silent.
     pub fn freeze(&self, node: u16) {
         self.signal(node, "-STOP");
     }
 
-    /// Lets a frozen node go on.
+    /// Resumes a suspended node.
     pub fn thaw(&self, node: u16) {
         self.signal(node, "-CONT");
     }
 
     fn signal(&self, node: u16, signal: &str) {
-        // It may have ended by itself; what has ended is there until somebody looks, and takes signals.
+        // The process may have exited, but it can be signalled until it is reaped.
         let process = self.cluster.node(node);
         if !process.is_running() {
             return;
@@ -164,22 +164,22 @@ impl HostCluster {
         self.host(node).disk.fill();
     }
 
-    /// Gives it room again.
+    /// Frees the space on a node's disk again.
     pub fn free_disk(&self, node: u16) {
         self.host(node).disk.free();
     }
 
-    /// A node's disk answers no more, without an error.
+    /// Makes a node's disk hang without an error.
     pub fn silence_disk(&self, node: u16) {
         self.host(node).disk.fall_silent();
     }
 
-    /// It answers again.
+    /// Resumes a hung disk.
     pub fn wake_disk(&self, node: u16) {
         self.host(node).disk.speak_again();
     }
 
-    /// For so long, starts nodes again that end by themselves, as one does that finds itself fenced.
+    /// For the duration `time`, restarts nodes that exit, for example after being fenced.
     pub async fn tend(&mut self, time: Duration) {
         let end = Instant::now() + time;
         while Instant::now() < end {
@@ -213,7 +213,7 @@ impl HostCluster {
         self.until("ready", async |cluster, node| cluster.is_ready(node).await).await;
     }
 
-    /// Waits until every broker's WAL has so many copies.
+    /// Waits until every broker's WAL has this many copies.
     ///
     /// # Panics
     /// As [`Self::until_ready`].
@@ -245,10 +245,10 @@ impl HostCluster {
         self.cluster.node(node).get("/metrics", ANSWER).await?.metric(name)
     }
 
-    /// Who leads the metadata quorum.
+    /// The leader of the metadata quorum.
     ///
     /// # Panics
-    /// If nobody does.
+    /// If there is no leader.
     pub async fn quorum_leader(&mut self) -> u16 {
         let deadline = Instant::now() + aquifer_harness::LIMIT;
         loop {
@@ -278,7 +278,7 @@ impl HostCluster {
     /// # Panics
     /// If they do not end in time.
     pub async fn stop(mut self) {
-        // All at once: what is left of a quorum one by one decides nothing any more.
+        // Stop all nodes together. If they stopped in turn, the last nodes would have no quorum.
         self.nodes().for_each(|node| self.signal(node, "-TERM"));
         for node in self.nodes() {
             let has_exited = self.cluster.node_mut(node).terminate(STOP).await;

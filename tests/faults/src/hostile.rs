@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-/// Clients that misbehave, on raw sockets. Drop it and all of them hang up.
+/// Misbehaving clients on raw sockets. Dropping this value closes their connections.
 #[derive(Debug)]
 pub struct Hostile {
     port: u16,
@@ -15,22 +15,22 @@ pub struct Hostile {
 }
 
 impl Hostile {
-    /// None yet, against a node on this port of loopback.
+    /// Creates an empty set of clients for the node on this loopback port.
     #[must_use]
     pub fn against(port: u16) -> Self {
         Self { port, connections: Vec::new(), tasks: TaskGroup::new() }
     }
 
-    /// How many there are.
+    /// The number of clients.
     #[must_use]
     pub fn count(&self) -> usize {
         self.connections.len()
     }
 
-    /// So many that connect, send `bytes` (which may be none, or half a request), and never do anything again.
+    /// Adds `count` clients that send `bytes`, which may be empty or a partial request, and then stay idle.
     ///
     /// # Panics
-    /// If the node does not take them.
+    /// If the node does not accept the connections.
     pub async fn send_and_sleep(&mut self, count: usize, bytes: &[u8]) {
         for _ in 0..count {
             let mut stream = self.connect().await;
@@ -39,10 +39,10 @@ impl Hostile {
         }
     }
 
-    /// So many that send `bytes` and then one byte a second more, or read one byte a second: never quiet, never done.
+    /// Adds `count` clients that send `bytes`, and then keep sending or reading one byte per second.
     ///
     /// # Panics
-    /// If the node does not take them.
+    /// If the node does not accept the connections.
     pub async fn trickle(&mut self, count: usize, bytes: &[u8], sending: bool) {
         for _ in 0..count {
             let mut stream = self.connect().await;
@@ -90,7 +90,7 @@ impl Drop for Hostile {
     }
 }
 
-/// A Fetch request, version 4, of one partition from its begin, with its size before it.
+/// A size-prefixed Fetch request, version 4, for one partition.
 #[must_use]
 pub fn fetch(
     topic: &str,
@@ -117,7 +117,7 @@ pub fn fetch(
     framed(&request, request.len())
 }
 
-/// `bytes` behind the announcement of `size`.
+/// `bytes` with the length prefix `size`.
 #[must_use]
 pub fn framed(bytes: &[u8], size: usize) -> Vec<u8> {
     let mut frame = u32::try_from(size).expect("a size").to_be_bytes().to_vec();

@@ -1,7 +1,7 @@
-//! What a node does under fire, judged by a history of what was acknowledged.
+//! Fault tests, which check nodes against a history of acknowledged records.
 //!
-//! Each test makes its faults with real means (signals, mounts, a proxy in front of a real store, a changed clock),
-//! while clients write down what they were told; afterwards everything is read back and compared.
+//! Each test injects real faults (signals, mounts, a proxy in front of a real store, a changed clock) while
+//! clients record their acknowledgements. All records are then read back and compared.
 //!
 //! ```text
 //!   Load ── scripts/produce.py ──> node under fire ──> scripts/read.py
@@ -11,7 +11,7 @@
 //!
 //! A cluster has a network of its own, whose hosts are namespaces: [`HostCluster`], [`Network`], [`ClusterFault`].
 //!
-//! The short form runs in CI. `AQUIFER_FAULTS=full` asks for the full one: `tests/run faults --full`.
+//! The short form runs in CI. `AQUIFER_FAULTS=full` selects the full form: `tests/run faults --full`.
 
 mod cgroup;
 mod cluster_fault;

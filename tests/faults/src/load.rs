@@ -6,10 +6,10 @@ use tokio::time::Instant;
 
 use crate::{Expected, History, Kept, Scale};
 
-/// How long a script may need for what it is told, faults included.
+/// Time limit for one script command, including the duration of faults.
 const LIMIT: Duration = Duration::from_secs(600);
 
-/// A producer under fire, and the history that it keeps.
+/// A producer that runs during faults, and records its history.
 #[derive(Debug)]
 pub struct Load {
     script: Script,
@@ -48,13 +48,13 @@ impl Load {
         })
     }
 
-    /// Waits until so many more records were acknowledged.
+    /// Waits until `records` more records are acknowledged.
     pub async fn run(&mut self, records: u64) {
         self.script.tell(&format!("run {records}")).await;
         self.script.expect("ran", LIMIT).await;
     }
 
-    /// Waits until so many more records were acknowledged in each partition.
+    /// Waits until `records` more records are acknowledged in each partition.
     pub async fn run_everywhere(&mut self, records: u64) {
         self.script.tell(&format!("each {records}")).await;
         self.script.expect("ran", LIMIT).await;
@@ -65,7 +65,7 @@ impl Load {
         self.script.tell("rest").await;
     }
 
-    /// Rests, and waits until each record that was sent has its answer; how many were acknowledged.
+    /// Pauses, waits for all outstanding responses, and returns the number of acknowledged records.
     ///
     /// # Panics
     /// If one has failed, or the answers do not come.
@@ -82,7 +82,7 @@ impl Load {
         }
     }
 
-    /// Goes on.
+    /// Resumes sending.
     pub async fn go(&mut self) {
         self.script.tell("go").await;
     }
@@ -98,7 +98,7 @@ impl Load {
         counts.try_into().expect("three numbers")
     }
 
-    /// Delivers what is under way and ends; what the producer says at its end.
+    /// Flushes and stops the producer, and returns its final report.
     pub async fn stop(&mut self) -> String {
         self.script.tell("stop").await;
         self.script.expect("sent", LIMIT).await
@@ -117,7 +117,7 @@ impl Load {
     }
 }
 
-/// Reads everything that a topic holds and writes it down; how many records.
+/// Reads a whole topic into a file, and returns the number of records.
 ///
 /// # Panics
 /// If that cannot be done.

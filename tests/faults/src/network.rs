@@ -17,7 +17,7 @@ pub struct Network {
     hosts: u16,
 }
 
-/// An end of a conversation.
+/// A location in the test network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     /// A host, numbered from 1.
@@ -46,20 +46,20 @@ impl Place {
 }
 
 const BRIDGE: &str = "br-hosts";
-/// No link has it.
+/// A MAC address that no interface has.
 const NOBODY: &str = "02:00:00:00:00:ff";
 /// Where `ip netns` has its names.
 const NAMES: &str = "/run/netns";
 
 impl Network {
-    /// Sets it up.
+    /// Creates the network.
     ///
     /// # Panics
     /// If that is not possible.
     #[must_use]
     pub fn build(hosts: u16) -> Self {
         fs::create_dir_all(NAMES).expect("a directory for names of namespaces");
-        // Names for this test alone: the directory is everybody's.
+        // The directory is shared by the whole machine, so mount a private one for this test.
         run(Command::new("mount").args(["-t", "tmpfs", "none", NAMES]));
         ip("link set lo up");
         ip(&format!("link add {BRIDGE} type bridge"));
@@ -87,7 +87,7 @@ impl Network {
         ["nsenter".to_owned(), format!("--net={NAMES}/{}", name(host)), "--".to_owned()]
     }
 
-    /// A command that becomes this one on a host.
+    /// Wraps `command` so that it runs on a host.
     #[must_use]
     pub fn on(&self, host: u16, command: &Command) -> Command {
         let [program, arguments @ ..] = self.wrapper(host);
@@ -97,18 +97,17 @@ impl Network {
         there
     }
 
-    /// Takes a host's link down: nothing comes or goes, and nobody is told.
+    /// Takes a host's link down, which silently drops packets in both directions.
     pub fn cut(&self, host: u16) {
         ip(&format!("link set {} down", link(host)));
     }
 
-    /// Takes it up again.
+    /// Brings a host's link up again.
     pub fn join(&self, host: u16) {
         ip(&format!("link set {} up", link(host)));
     }
 
-    /// From now on what one sends to the other is lost; the way back is open. The sender has a false idea of where the other
-    /// is, so that its frames reach nobody.
+    /// Drops packets in one direction, by giving the sender a wrong MAC address for the receiver.
     pub fn mute(&self, from: Place, to: Place) {
         let (at, device) = (at(from), from.device());
         ip(&format!("{at} neigh replace {} lladdr {NOBODY} dev {device} nud permanent", to.address()));
@@ -129,7 +128,7 @@ fn link(host: u16) -> String {
     format!("to-host-{host}")
 }
 
-/// Options of `ip` that act there.
+/// The options that make `ip` act in the namespace of `place`.
 fn at(place: Place) -> String {
     match place {
         Place::Host(host) => format!("-n {}", name(host)),

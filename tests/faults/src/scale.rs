@@ -16,7 +16,7 @@ pub enum Scale {
 }
 
 impl Scale {
-    /// The one that `AQUIFER_FAULTS` asks for: `short`, which is the default, or `full`.
+    /// The scale that `AQUIFER_FAULTS` selects: `short`, which is the default, or `full`.
     ///
     /// # Panics
     /// If it is another word.
@@ -29,7 +29,7 @@ impl Scale {
         }
     }
 
-    /// One or the other.
+    /// Selects the value for this scale.
     #[must_use]
     pub fn of<T>(self, short: T, full: T) -> T {
         match self {
@@ -38,17 +38,17 @@ impl Scale {
         }
     }
 
-    /// So many seconds.
+    /// Selects the duration for this scale, from values in seconds.
     #[must_use]
     pub fn seconds(self, short: u64, full: u64) -> Duration {
         Duration::from_secs(self.of(short, full))
     }
 }
 
-/// The number that an environment variable asks for.
+/// The number in an environment variable.
 ///
 /// # Panics
-/// If it says something else: what was asked for would silently not be done.
+/// If the value is not a number, so that it is not silently ignored.
 #[must_use]
 pub fn asked(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
@@ -64,10 +64,10 @@ pub fn seed() -> u64 {
     seed
 }
 
-/// How many rounds: `AQUIFER_FAULTS_ROUNDS` asks for another number than the scale's.
+/// The number of rounds for this scale. `AQUIFER_FAULTS_ROUNDS` overrides it.
 ///
 /// # Panics
-/// If it asks for none: nothing would be shown.
+/// If the override is 0, which would test nothing.
 #[must_use]
 pub fn rounds(short: u32, full: u32) -> u32 {
     let asked = asked("AQUIFER_FAULTS_ROUNDS").map(|number| u32::try_from(number).expect("some rounds"));
@@ -76,7 +76,7 @@ pub fn rounds(short: u32, full: u32) -> u32 {
     rounds
 }
 
-/// Tells what a test measured: on standard error, and in the file that `AQUIFER_FAULTS_LOG` names, which
+/// Reports a measurement on standard error, and in the file that `AQUIFER_FAULTS_LOG` names, which
 /// `tests/run faults` shows at its end. Nothing is asserted on it.
 ///
 /// # Panics

@@ -3,23 +3,23 @@ use std::time::Duration;
 
 use aquifer_harness::Script;
 
-/// For what a script is asked, interruptions included.
+/// Time limit for one script command, including interruptions.
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// A producer at a steady pace, which knows for how long acknowledgements stayed away.
+/// A constant-rate producer that measures the gaps between acknowledgements.
 #[derive(Debug)]
 pub struct Steady(Script);
 
 /// A topic, and what is written to it.
 #[derive(Clone, Copy, Debug)]
 pub struct Flow {
-    /// Partitions that it has.
+    /// The number of partitions.
     pub partitions: u32,
-    /// So many of them are written to.
+    /// The number of partitions that are written to.
     pub written: u32,
-    /// Records a second to each of these.
+    /// Records per second for each written partition.
     pub per_second: u32,
-    /// What each of these is filled with before.
+    /// The initial size of each written partition.
     pub fill_mib: u32,
 }
 
@@ -35,19 +35,19 @@ impl Steady {
         Some(Self(script))
     }
 
-    /// Waits until so many more were acknowledged in each partition that is written to.
+    /// Waits for `records` more acknowledgements in each written partition.
     pub async fn flows(&mut self, records: u32) {
         self.0.tell(&format!("each {records}")).await;
         self.0.expect("flows", LIMIT).await;
     }
 
-    /// Begins to measure anew.
+    /// Resets the measured gaps.
     pub async fn mark(&mut self) {
         self.0.tell("mark").await;
         self.0.expect("marked", LIMIT).await;
     }
 
-    /// The longest time between two acknowledgements since [`Self::mark`], for each of them.
+    /// The longest time between two acknowledgements since [`Self::mark`], for each written partition.
     pub async fn gaps(&mut self) -> Vec<Duration> {
         self.numbers("gaps").await.into_iter().map(Duration::from_millis).collect()
     }
@@ -67,25 +67,25 @@ impl Steady {
         said.split(' ').map(|number| number.parse().expect("a number")).collect()
     }
 
-    /// Ends; each record must have been acknowledged. How many there were.
+    /// Stops the producer, checks that all records were acknowledged, and returns their number.
     ///
     /// # Panics
-    /// If it says no number.
+    /// If the script reports no number.
     pub async fn end(mut self) -> u64 {
         self.0.tell("enough").await;
         self.0.expect("ended", LIMIT).await.parse().expect("a number")
     }
 }
 
-/// For filling partitions.
+/// Time limit for filling the partitions.
 const FILLED: Duration = Duration::from_secs(1_800);
 
-/// How long something took, again and again.
+/// The durations of a repeated operation.
 #[derive(Clone, Debug, Default)]
 pub struct Times(Vec<Duration>);
 
 impl Times {
-    /// One more.
+    /// Records one duration.
     pub fn add(&mut self, time: Duration) {
         self.0.push(time);
         self.0.sort_unstable();

@@ -3,12 +3,13 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// The log that the device mapper's `log-writes` target keeps: each write in the order in which it became durable at the
-/// latest, flushes, and marks. Any prefix of it is a disk as a power cut may leave it.
+/// The log of the device mapper's `log-writes` target: writes in order of durability, flushes and marks. Each
+/// prefix is a possible disk state after a power cut.
 ///
-/// Layout (little endian): a sector with magic, version, number of entries (u64 each) and sector size (u32); then, each at
-/// a sector's begin, entries of sector, length in sectors, flags, length of data (u64 each), and behind the entry's sector
-/// the data. A mark's text lies in the entry's own sector.
+/// The layout is little-endian. The first sector has the magic, version and entry count (u64 each), and the
+/// sector size (u32). Each entry starts a sector, and has a target sector, a length in sectors, flags and a
+/// data length (u64 each). Its data starts in the next sector, except that a mark's text is in the entry's
+/// own sector.
 #[derive(Debug)]
 pub struct WriteLog {
     file: File,
@@ -18,7 +19,7 @@ pub struct WriteLog {
 
 #[derive(Debug)]
 struct Entry {
-    /// Where its header lies.
+    /// The position of the entry's header.
     at: u64,
     to: u64,
     sectors: u64,
@@ -82,7 +83,7 @@ impl WriteLog {
         self.entries[..entries].iter().rev().find_map(|entry| entry.mark.as_deref()?.strip_prefix(prefix))
     }
 
-    /// The position behind the first mark.
+    /// The position after the first mark.
     #[must_use]
     pub fn first_mark(&self) -> Option<usize> {
         self.entries.iter().position(|entry| entry.mark.is_some()).map(|at| at + 1)

@@ -1,4 +1,4 @@
-//! Record batches: what producers send, and what consumers of our own read.
+//! Fuzzes the validation and reading of record batches.
 
 use aquifer_record::{
     BatchBuilder, BatchHeader, Batches, CreateTimeBounds, Decompressors, NewRecord, Origin, Records, Rules,
@@ -13,9 +13,9 @@ use crate::message_sets;
 use crate::mutate::mutate;
 use crate::tally::{Tally, peak_bytes};
 
-/// What a batch may hold decompressed.
+/// The maximum decompressed size of a batch.
 pub(crate) const LIMIT_BYTES: usize = 64 * 1024;
-/// Where a batch's CRC lies, and what it covers begins.
+/// The position of a batch's CRC. The checksummed bytes follow it.
 const CRC: std::ops::Range<usize> = 17..21;
 
 /// A batch, and the rules of the topic that it is sent to.
@@ -35,7 +35,7 @@ pub fn batch(random: &mut SmallRng) -> (Vec<u8>, Rules) {
     let mut bytes = builder.build().to_vec();
     if random.random_range(0..8) > 0 {
         mutate(&mut bytes, random);
-        // A checksum that fits lets the damage through to what reads the records.
+        // A valid checksum lets the corruption reach the record parser.
         if random.random_range(0..4) > 0 && bytes.len() > CRC.end {
             let crc = crc32c::crc32c(&bytes[CRC.end..]).to_be_bytes();
             bytes[CRC].copy_from_slice(&crc);

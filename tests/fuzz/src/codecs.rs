@@ -1,4 +1,4 @@
-//! Compressed bytes that may be none.
+//! Fuzzes the decompressors with valid and corrupted input.
 
 use aquifer_record::{Compression, compress, decompress};
 use rand::Rng;
@@ -7,7 +7,7 @@ use rand::rngs::SmallRng;
 use crate::mutate::mutate;
 use crate::tally::{Tally, peak_bytes};
 
-/// What comes out is held to this.
+/// The limit of the decompressed output.
 const LIMIT_BYTES: usize = 64 * 1024;
 /// Windows and tables of the codecs beside their output: LZ4's blocks of 4 MiB, for input and output.
 pub const CODEC_BYTES: usize = 16 << 20;
@@ -16,7 +16,7 @@ pub const CODEC_BYTES: usize = 16 << 20;
 pub const ALL: [Compression; 5] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 
-/// A type and what claims to be compressed so.
+/// A compression type, and possibly invalid input for it.
 pub fn packed(random: &mut SmallRng) -> (Compression, Vec<u8>) {
     let compression = ALL[random.random_range(0..ALL.len())];
     let plain = plain(random);

@@ -4,10 +4,10 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
 
-/// What became of a body.
+/// The result of decoding a body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decoded {
-    /// It is a request: so many bytes were left.
+    /// The body was decoded.
     Request {
         /// Bytes after its last field.
         left: usize,
@@ -16,7 +16,7 @@ pub enum Decoded {
     Refused,
 }
 
-/// Decodes a body, and gives it back as the decoder's crate encodes it, if that is asked for.
+/// Decodes a body, and optionally encodes it again with the decoder's crate.
 pub type Decoder = fn(Bytes, i16, Option<&mut BytesMut>) -> Decoded;
 
 /// Whether the wire crate has that version. The server reads the others itself.
@@ -35,7 +35,7 @@ pub fn is_decoded(key: i16, version: i16) -> bool {
 /// The decoder for a key.
 ///
 /// # Panics
-/// If there is none: a request that is served is fuzzed.
+/// If there is none. Every supported request must be fuzzed.
 pub fn decoder(key: i16) -> Decoder {
     match key {
         0 => decoded::<ProduceRequest>,
@@ -128,7 +128,7 @@ fn decoded<M: Decodable + Encodable + Message>(
     let version = version.min(M::VERSIONS.max);
     let Ok(message) = M::decode(&mut body, version) else { return Decoded::Refused };
     if let Some(again) = again {
-        // Not all that decodes encodes: some fields have values that a version cannot say.
+        // Encoding can fail, because a version cannot represent all values of some fields.
         let _ = message.encode(again, version);
     }
     Decoded::Request { left: body.len() }

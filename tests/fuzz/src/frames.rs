@@ -17,7 +17,7 @@ use crate::writer::Writer;
 
 /// What a decoder may allocate beside the bound of the guard: a shared handle to the frame.
 const HANDLE_BYTES: usize = 64;
-/// And if it refuses: an error, which keeps the call stack where `RUST_BACKTRACE` asks for that.
+/// The allowance for a decoder's error, which captures a backtrace if `RUST_BACKTRACE` is set.
 const ERROR_BYTES: usize = 16 * 1024;
 /// Most bytes of an input without structure.
 const RAW_BYTES: usize = 300;
@@ -31,7 +31,7 @@ pub static APIS: LazyLock<Vec<&'static ApiSpec>> = LazyLock::new(|| {
     apis
 });
 
-/// A frame as a client might send it, or might not.
+/// A valid or invalid request frame.
 pub fn frame(random: &mut SmallRng) -> Vec<u8> {
     let request = APIS[random.random_range(0..APIS.len())];
     let version = random.random_range(request.served());
@@ -53,7 +53,7 @@ fn header_bytes(request: &ApiSpec, version: i16, frame: &[u8]) -> usize {
     parse_header(frame, version >= request.shape.flexible_from).expect("it was written so").body
 }
 
-/// A valid frame: written along the layout, or encoded by the crate whose decoder it will meet.
+/// A valid frame, generated from the layout or encoded by the decoder's crate.
 pub fn valid(request: &ApiSpec, version: i16, random: &mut SmallRng) -> Vec<u8> {
     let mut frame = Vec::new();
     frame.put_i16(request.key);
@@ -74,7 +74,7 @@ pub fn valid(request: &ApiSpec, version: i16, random: &mut SmallRng) -> Vec<u8> 
     frame
 }
 
-/// Takes a frame the way of the server, up to its handler.
+/// Processes a frame as the server does, up to its handler.
 ///
 /// # Panics
 /// If anything on the way panics, allocates over its bound, or disagrees with the guard: a finding.
@@ -99,7 +99,7 @@ pub fn take(frame: &[u8], tally: &mut Tally) {
     hold(&decoded, passed, peak, frame.len(), tally);
     if request.shape.api == "Produce" {
         let body = BytesMut::from(body);
-        // It copies texts.
+        // This decoder copies strings.
         let bound = passed.decoded_bytes() + body.len() + HANDLE_BYTES;
         let (parsed, peak) = peak_bytes(|| produce::parse(body, version, request.shape.flexible_from));
         assert!(peak <= bound, "Produce took {peak} bytes, {bound} are allowed");

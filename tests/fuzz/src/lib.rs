@@ -1,14 +1,15 @@
-//! Bytes from nowhere against all that reads them: the frame guard, the decoders behind it, record batches, the codecs.
+//! A fuzzer for the frame guard, the request decoders, record batches and the compression codecs.
 //!
 //! ```text
 //!   seed, number ──> a valid input, structure and all ──> mutated, or not ──> what reads it ──> bounds, equality
 //! ```
 //!
-//! Inputs are generated, valid ones first, because bytes without structure never get past the first length. Each is a
-//! function of (seed, number), so that a finding is one command to replay. A panic is a finding; so is an allocation over
-//! the bound, and a disagreement between the guard and the decoder about where a request ends.
+//! Inputs are derived from valid messages, because random bytes rarely pass the first length check. Each
+//! input is a function of (seed, number), so one command replays a finding. A finding is a panic, an
+//! allocation above the bound, or a disagreement between the guard and the decoder about where a request
+//! ends.
 //!
-//! It does not know: sockets, handlers. Way in: [`run::Run`].
+//! Out of scope: sockets and handlers. The entry point is [`run::Run`].
 
 pub mod batches;
 pub mod codecs;
@@ -17,9 +18,9 @@ pub mod frames;
 pub mod measure;
 pub mod message_sets;
 pub mod mutate;
-/// Runs of inputs by number.
+/// Runs ranges of numbered inputs.
 pub mod run;
-/// What a run saw.
+/// The statistics of a run.
 pub mod tally;
 /// Valid requests.
 pub mod writer;

@@ -1,4 +1,4 @@
-//! What the guard costs a Produce request.
+//! Measures the guard's overhead for a Produce request.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -11,16 +11,16 @@ use aquifer_record::{
 use bytes::{BufMut, BytesMut};
 use tokio::time::Instant;
 
-/// A request in numbers.
+/// The size and processing times of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Cost {
     /// Partitions in the request.
     pub partitions: usize,
-    /// Bytes of records for each.
+    /// Bytes of records for each partition.
     pub record_bytes: usize,
     /// Header and guard.
     pub guard: Duration,
-    /// What reads the request after the guard.
+    /// The time to parse the request after the guard.
     pub parse: Duration,
     /// Validating the batches, their checksum above all.
     pub validate: Duration,
@@ -29,7 +29,7 @@ pub struct Cost {
 /// The version that is measured: the newest one.
 const VERSION: i16 = 13;
 
-/// Bytes that are walked for each figure, and the rounds that this comes to at most.
+/// The bytes processed for each figure, and the maximum number of rounds.
 const WALKED_BYTES: usize = 256 << 20;
 const MOST_ROUNDS: usize = 100_000;
 /// Inputs that are made before the clock starts, so that it is read seldom.
@@ -89,7 +89,7 @@ const RULES: Rules = Rules {
     decompress_limit: 1 << 20,
 };
 
-/// The time of `work` alone, for one round; of many the shortest, which no other process interrupted.
+/// The time of one round of `work`. The minimum is used, to exclude interruptions by other processes.
 fn each<T>(rounds: u32, input: impl Fn() -> T, mut work: impl FnMut(T)) -> Duration {
     let mut shortest = Duration::MAX;
     for _ in 0..rounds.div_ceil(AT_ONCE) {

@@ -1,4 +1,4 @@
-//! Damage, of the kinds that attackers and bugs do.
+//! Mutations that corrupt an input.
 
 use rand::Rng;
 use rand::rngs::SmallRng;

@@ -6,31 +6,32 @@ use rand::rngs::SmallRng;
 use crate::tally::Tally;
 use crate::{batches, codecs, frames, message_sets};
 
-/// Of so many inputs one is a batch and a message set, and one is for the codecs; the others are frames.
+/// In each round of this many inputs, one tests a batch and a message set, one tests the codecs, and the rest
+/// are frames.
 const ROUND: u64 = 8;
 
-/// Inputs by number.
+/// A range of numbered inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Run {
-    /// What all of them are a function of.
+    /// The seed of all inputs.
     pub seed: u64,
-    /// The first one.
+    /// The number of the first input.
     pub first: u64,
-    /// How many.
+    /// The number of inputs.
     pub inputs: u64,
 }
 
-/// An input that something did not bear.
+/// An input that caused a failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// Its number.
     pub number: u64,
-    /// What was said.
+    /// The panic message.
     pub message: String,
 }
 
 impl Run {
-    /// Feeds the inputs, and tells of each part of them how it went; ends at the first finding.
+    /// Runs the inputs until the first finding, and reports progress after every `part` inputs.
     ///
     /// # Errors
     /// The finding.

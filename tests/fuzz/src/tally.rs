@@ -2,7 +2,7 @@ use std::fmt;
 
 use allocation_counter::measure;
 
-/// What was seen, for the report of a run.
+/// The statistics of a run.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub struct Tally {
     /// Inputs in all.
@@ -19,9 +19,9 @@ pub struct Tally {
     pub message_sets: u64,
     /// Compressed inputs that were decompressed whole.
     pub decompressed: u64,
-    /// The most that decoding took, as a multiple of the frame.
+    /// The peak memory of decoding, as a multiple of the frame size.
     pub frame_multiple: f64,
-    /// The most that decoding took, as a share of what the guard allowed for.
+    /// The peak memory of decoding, as a fraction of the guard's bound.
     pub bound_share: f64,
 }
 
@@ -48,7 +48,7 @@ impl fmt::Display for Tally {
     }
 }
 
-/// Runs `work` and gives back what its allocations came to at their highest.
+/// Runs `work`, and returns its result and its peak allocated bytes.
 pub fn peak_bytes<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let mut done = None;
     let info = measure(|| done = Some(work()));

@@ -3,7 +3,7 @@ use bytes::{BufMut, BytesMut};
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-/// Writes a valid request along its layout.
+/// Generates a valid request from its layout.
 pub struct Writer<'a> {
     random: &'a mut SmallRng,
     version: i16,

@@ -5,7 +5,7 @@ use std::{env, fs};
 
 use aquifer_services::{Artifact, QUICK_JVM, or_skip, target_directory};
 
-/// A script of the crate whose test is running, as cargo tells every test where its crate lies; else one that all share.
+/// The path of a script in the crate under test, or else of the shared script with that name.
 ///
 /// # Panics
 /// Outside of cargo's tests.
@@ -16,7 +16,7 @@ pub fn script(name: &str) -> PathBuf {
     if own.exists() { own } else { shared_scripts().join(name) }
 }
 
-/// What all scripts may import, and what tests of several crates run.
+/// The directory of the scripts and modules that all test crates share.
 pub(crate) fn shared_scripts() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts")
 }
@@ -47,13 +47,14 @@ pub fn aquifer() -> PathBuf {
     path
 }
 
-/// The class path of Kafka's broker and tools; `None` if the test is to be skipped for want of them.
+/// The class path of Kafka's broker and tools; `None` if the test is to be skipped because they are missing.
 #[must_use]
 pub fn kafka_classes() -> Option<String> {
     or_skip(Artifact::Kafka.find()).map(|lib| format!("{}/*", lib.display()))
 }
 
-/// The words of a command that runs a [`script`] in Java with Kafka's jars; `None` if the test is to be skipped for want of them.
+/// The words of a command that runs a [`script`] in Java with Kafka's jars; `None` if the test is to be
+/// skipped because they are missing.
 #[must_use]
 pub fn java_program(name: &str) -> Option<Vec<String>> {
     Some(java(&kafka_classes()?, name))

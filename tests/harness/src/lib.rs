@@ -1,7 +1,7 @@
-//! Starts, stops, kills and restarts real nodes, and runs the scripts that load and judge them.
+//! Starts, stops, kills and restarts real nodes, and runs the scripts that load and verify them.
 //!
-//! A node is run as an operator does: binary, properties file, signals, HTTP port. No crate of the product is known
-//! here: what a test sees is what a user sees.
+//! Tests use a node as an operator does: through the binary, a properties file, signals and the HTTP port.
+//! This crate depends on no product crate.
 //!
 //! ```text
 //!  tests/*.rs ──> Node ──────> aquifer serve --config … (or, AQUIFER_COMPAT_TARGET=kafka, Apache Kafka)
@@ -11,8 +11,8 @@
 //!      └───────> Script ───> scripts/*.py of the test's own crate (confluent-kafka), and kcat
 //! ```
 //!
-//! The way in is [`Node::start`] or [`ClusterBuilder`]. HTTP requests use [`aquifer_services::http`], and logs are kept by
-//! [`aquifer_services::evidence`].
+//! The entry point is [`Node::start`] or [`ClusterBuilder`]. HTTP requests use [`aquifer_services::http`],
+//! and logs are kept by [`aquifer_services::evidence`].
 
 mod artifacts;
 mod cluster;

@@ -11,9 +11,11 @@ const INSIDE: &str = "AQUIFER_TEST_INSIDE";
 const STARTED: &str = "started";
 const NAMESPACES: &[&str] = &["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
-/// Runs the current test again in namespaces of its own, which the kernel takes down with it however it ends:
-/// its processes, mounts and network. Inside, gives a directory below `parent` for its files; outside, waits for its end
-/// and gives `None`, as it does where the machine does not allow it: then the test counts as skipped.
+/// Reruns the current test in its own namespaces, so that the kernel cleans up its processes, mounts and
+/// network.
+///
+/// Inside, returns a directory below `parent` for the test's files. Outside, waits for the inner test and
+/// returns `None`. If namespaces are not permitted, skips the test and returns `None`.
 ///
 /// # Panics
 /// If the test fails inside.
@@ -37,7 +39,7 @@ pub fn in_own_namespaces(parent: &Path) -> Option<PathBuf> {
     let name = test_name().expect("this is the thread of a test");
     // Without the module, because a colon separates the paths in the options of an overlay mount.
     let dir = Directory::fresh(parent, name.rsplit(':').next().unwrap_or(&name));
-    // Whoever kills this process, kills unshare, and with it process 1 of the namespaces and so all in there.
+    // If this process dies, so do unshare, process 1 of the namespaces, and all processes in them.
     let status = Command::new("setpriv")
         .args(["--pdeathsig", "KILL", "--", "unshare"])
         .args(NAMESPACES)
@@ -52,17 +54,17 @@ pub fn in_own_namespaces(parent: &Path) -> Option<PathBuf> {
     None
 }
 
-/// Removed with the test, but for [`KEEP`].
+/// A directory that is removed after the test, unless [`KEEP`] is set.
 struct Directory(PathBuf);
 
-/// Set where somebody wants to see what tests leave.
+/// Set this variable to keep the tests' files for inspection.
 const KEEP: &str = "AQUIFER_TEST_KEEP";
 
-/// Of the directories' names; the process that owns one, and the test, follow.
+/// The prefix of the directory names. The owner's process id and the test's name follow.
 const PREFIX: &str = "aquifer-run-";
 
 impl Directory {
-    /// Those of tests that were killed are removed now.
+    /// Creates the directory, and removes the directories of killed tests.
     fn fresh(parent: &Path, test: &str) -> Self {
         for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();

@@ -12,10 +12,10 @@ use crate::artifacts;
 use crate::cluster::NodeSpec;
 use crate::target::Target;
 
-/// How long anything may take that should be quick, on a machine that is busy.
+/// Time limit for operations that should be quick, with a margin for a busy machine.
 pub const LIMIT: Duration = Duration::from_secs(120);
 
-/// What every node of these tests is set to, so that nothing waits for a production's comfort.
+/// Settings for all test nodes, which shorten the production delays.
 pub(crate) const QUICK: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.replication.factor", "1"),
@@ -38,7 +38,7 @@ pub struct Node {
     port: u16,
     http_port: u16,
     target: Target,
-    /// What goes before the program: a wrapper that becomes it.
+    /// A wrapper command that execs the program.
     wrapper: Vec<String>,
     environment: Vec<(String, String)>,
     process: Option<Process>,
@@ -96,7 +96,7 @@ impl Node {
         self.environment.push((name.to_owned(), value.to_owned()));
     }
 
-    /// From its next start on, starts it by a program that becomes it, as `nice` does.
+    /// Makes later starts use a wrapper that execs the node, such as `nice`.
     pub fn start_through(&mut self, wrapper: &[&str]) {
         self.wrapper = wrapper.iter().map(|&word| word.to_owned()).collect();
     }
@@ -119,7 +119,7 @@ impl Node {
         Self { dir: dir.to_owned(), ip, port, http_port, target, wrapper, environment, process: None }
     }
 
-    /// Writes its properties anew; they count from its next start on.
+    /// Rewrites the node's properties, which take effect at its next start.
     ///
     /// # Panics
     /// If they cannot be written.
@@ -187,7 +187,7 @@ impl Node {
             .unwrap_or_default()
     }
 
-    /// The address that clients begin with.
+    /// The bootstrap address for clients.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         format!("{}:{}", self.ip, self.port)
@@ -211,7 +211,7 @@ impl Node {
         &self.dir
     }
 
-    /// What `aquifer node` with these words says, on both outputs.
+    /// Runs `aquifer node WORDS`, and returns both outputs.
     ///
     /// # Panics
     /// If the binary does not run.
@@ -289,7 +289,7 @@ impl Node {
     /// Asks it to stop and waits until it has.
     ///
     /// # Panics
-    /// If it does not end in time, or not well.
+    /// If it does not exit successfully in time.
     pub async fn stop(&mut self) {
         let mut process = self.process.take().expect("the node runs");
         assert!(process.stop(LIMIT).await, "the node does not stop:\n{}", tail(&self.log()));
@@ -332,7 +332,7 @@ impl Node {
         self.process.as_ref().expect("the node runs").id()
     }
 
-    /// How it ended by itself, if it did; then it can be started again.
+    /// The exit status, if the process has exited. The node can then be started again.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         let status = self.process.as_mut()?.ended()?;
         self.process = None;
@@ -344,12 +344,12 @@ impl Node {
         tokio::time::timeout(limit, http::get_from((self.ip, self.http_port).into(), path)).await.ok()?.ok()
     }
 
-    /// Its metrics page; `None` while nobody answers.
+    /// Its metrics page; `None` while the node does not respond.
     pub async fn metrics(&self) -> Option<String> {
         Some(self.get("/metrics", RESPONSE_LIMIT).await?.body)
     }
 
-    /// One metric without labels; `None` while nobody answers.
+    /// One metric without labels; `None` while the node does not respond.
     ///
     /// # Panics
     /// If the page has no such metric.
@@ -413,7 +413,7 @@ impl Node {
         assert!(output.status.success(), "Kafka's storage cannot be formatted: {output:?}");
     }
 
-    /// True once it is ready by its own word and by a client's.
+    /// Whether the node reports that it is ready, and responds to a Kafka request.
     async fn answers(&self) -> bool {
         let ready = async {
             if self.target == Target::Aquifer {

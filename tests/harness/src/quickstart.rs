@@ -22,7 +22,7 @@ pub struct QuickstartCluster {
     first_port: u16,
     nodes: u16,
     process: Process,
-    /// Nodes that were killed and started again: no children of the one that started the others.
+    /// Restarted nodes, which are not children of the quickstart process.
     again: BTreeMap<u16, Process>,
     _evidence: Vec<Follower>,
 }
@@ -69,14 +69,14 @@ impl QuickstartCluster {
         cluster
     }
 
-    /// The addresses of all nodes, for clients to begin with.
+    /// The bootstrap addresses of all nodes.
     #[must_use]
     pub fn bootstrap(&self) -> String {
         let nodes = (0..self.nodes).map(|node| format!("127.0.0.1:{}", self.first_port + node));
         nodes.collect::<Vec<_>>().join(",")
     }
 
-    /// Kills a node, numbered from 1, as `kill -9` does; gives what starts it again.
+    /// Kills a node, numbered from 1, with SIGKILL. Returns the command that restarts it.
     ///
     /// # Panics
     /// If there is no such node.
@@ -89,7 +89,7 @@ impl QuickstartCluster {
         command
     }
 
-    /// Stops a node as a debugger does (`SIGSTOP`): its connections stay and say nothing.
+    /// Suspends a node with `SIGSTOP`. Its connections stay open but silent.
     ///
     /// # Panics
     /// If there is no such node.
@@ -97,7 +97,7 @@ impl QuickstartCluster {
         self.signal(node, "-STOP");
     }
 
-    /// Lets a frozen node go on.
+    /// Resumes a suspended node.
     ///
     /// # Panics
     /// If there is no such node.
@@ -105,7 +105,7 @@ impl QuickstartCluster {
         self.signal(node, "-CONT");
     }
 
-    /// Waits until the cluster takes a silent node for dead. One that speaks again before goes on as if nothing had been.
+    /// Waits until the cluster has fenced a silent node. A node that resumes earlier continues unaffected.
     ///
     /// # Panics
     /// If it never does.
@@ -122,7 +122,7 @@ impl QuickstartCluster {
         }
     }
 
-    /// Waits until a node has ended by itself, as one that finds itself fenced does; gives what it logged.
+    /// Waits until a node exits, for example after being fenced, and returns its log.
     ///
     /// # Panics
     /// If it does not.
@@ -137,7 +137,7 @@ impl QuickstartCluster {
         self.node_log(node)
     }
 
-    /// What starts a running node again.
+    /// The command that would restart a running node.
     ///
     /// # Panics
     /// If it does not run.
@@ -151,7 +151,8 @@ impl QuickstartCluster {
         command
     }
 
-    /// Asks a node to stop, as `systemctl stop` does, and waits until its process has ended; gives what starts it again.
+    /// Asks a node to stop, as `systemctl stop` does, and waits until its process has exited. Returns the
+    /// command that restarts it.
     ///
     /// # Panics
     /// If it does not end in time.
@@ -186,7 +187,7 @@ impl QuickstartCluster {
         lines.collect()
     }
 
-    /// Runs `aquifer node WORDS`, asking node `via`: what it exits with and what it prints.
+    /// Runs `aquifer node WORDS` against node `via`, and returns the exit code and the output.
     ///
     /// # Panics
     /// If the binary cannot be run.
@@ -208,7 +209,7 @@ impl QuickstartCluster {
         (output.status.code().expect("it was not killed"), said)
     }
 
-    /// What the admin socket of node `via` says of `node`.
+    /// The description of `node` from the admin socket of node `via`.
     ///
     /// # Panics
     /// If it does not answer.
@@ -271,7 +272,8 @@ impl QuickstartCluster {
         self.dir.join(format!("cluster/node-{node}"))
     }
 
-    /// Waits until every node's WAL has so many copies: after a start some find their last mirror a few seconds later.
+    /// Waits until every node's WAL has this many copies. After a start, the last mirror may join a few
+    /// seconds late.
     ///
     /// # Panics
     /// If they do not.
@@ -310,7 +312,7 @@ impl QuickstartCluster {
     /// # Panics
     /// If they do not end in time.
     pub async fn stop(mut self) {
-        // All at once: what is left of a quorum one by one decides nothing any more.
+        // Stop all nodes together. If they stopped in turn, the last nodes would have no quorum.
         self.again.keys().for_each(|node| self.signal(*node, "-TERM"));
         for (node, mut process) in std::mem::take(&mut self.again) {
             assert!(process.stop(LIMIT).await, "node {node} does not stop");

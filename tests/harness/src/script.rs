@@ -11,7 +11,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use crate::artifacts;
 use crate::node::tail;
 
-/// A Python script that talks in lines: it reports what it has done, and waits for words to go on.
+/// A Python script with a line protocol: it reports its progress, and waits for commands.
 #[derive(Debug)]
 pub struct Script {
     child: Child,
@@ -43,7 +43,8 @@ impl Script {
         Some(Self::spawn(command, name, arguments))
     }
 
-    /// Starts a Java program that talks in the same way, or skips the test if Kafka's jars are not installed.
+    /// Starts a Java program with the same line protocol, or skips the test if Kafka's jars are not
+    /// installed.
     ///
     /// # Panics
     /// If it cannot be started.
@@ -86,7 +87,7 @@ impl Script {
     /// Waits until the script prints a line that begins with `word`, and returns the rest of that line.
     ///
     /// # Panics
-    /// If it ends or says nothing of the kind within `limit`.
+    /// If the script exits, or prints no such line within `limit`.
     pub async fn expect(&mut self, word: &str, limit: Duration) -> String {
         let deadline = tokio::time::Instant::now() + limit;
         loop {
@@ -124,7 +125,7 @@ impl Script {
         );
     }
 
-    /// Waits for the script's good end and returns all that it said.
+    /// Waits for the script to exit successfully, and returns its output.
     ///
     /// # Panics
     /// If it fails or takes longer than `limit`.
@@ -156,7 +157,7 @@ pub fn python() -> Option<Command> {
     interpreter(Artifact::Python)
 }
 
-/// A Python that finds what all scripts may import.
+/// A Python interpreter with the shared script modules on its path.
 fn interpreter(python: Artifact) -> Option<Command> {
     let mut command = or_skip(python.find()).map(|path| owned(&path))?;
     command.env("PYTHONPATH", artifacts::shared_scripts()).env("PYTHONDONTWRITEBYTECODE", "1");
@@ -175,7 +176,7 @@ fn owned(program: &Path) -> Command {
     command
 }
 
-/// Runs a script to its good end and returns the lines it printed that begin with `word`.
+/// Runs a script to successful completion, and returns the lines it printed that begin with `word`.
 ///
 /// # Panics
 /// If it fails or takes longer than `limit`.

@@ -1,4 +1,4 @@
-//! The house rules as tests: what a reviewer would otherwise have to look for.
+//! Tests that enforce the repository's rules.
 //!
 //! The rules read the working tree as text and `cargo metadata` as JSON; they know nothing of what the
 //! code does. Each rule is a file under `tests/`.

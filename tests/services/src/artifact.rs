@@ -13,7 +13,7 @@ const BROWSER: &str = "browser/complete-1.65.2-4.14.1";
 const APPLICATIONS: &str = "applications/4.3.1";
 const STREAMS: &str = "streams/4.4.0";
 const RELEASED: &str = "released/e404473/aquifer";
-/// Where Debian puts it, by architecture.
+/// The paths of libfaketime on Debian, by architecture.
 const FAKETIME: [&str; 2] = [
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1",
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1",
@@ -47,13 +47,13 @@ pub enum Artifact {
     Python,
     /// The `kcat` program.
     Kcat,
-    /// The library that shows a process another time.
+    /// libfaketime, which shifts the clock of a process.
     Faketime,
-    /// A Linux kernel as a program.
+    /// The User Mode Linux kernel.
     UserModeLinux,
     /// A Python with Ansible and ansible-lint.
     Ansible,
-    /// The Debian root that systemd-nspawn boots, and what boots it.
+    /// The Debian root that systemd-nspawn boots, and systemd-nspawn itself.
     Hosts,
     /// A Python with kafka-python and aiokafka.
     Clients,
@@ -218,7 +218,7 @@ fn cache() -> PathBuf {
     }
 }
 
-/// Where Debian keeps what is not for every user's path.
+/// The path of an administrative program, which may not be on the user's `PATH`.
 fn sbin(program: &str) -> PathBuf {
     Path::new("/usr/sbin").join(program)
 }
@@ -227,7 +227,7 @@ fn file(path: PathBuf) -> Option<PathBuf> {
     path.is_file().then_some(path)
 }
 
-/// Jars count only if all of them arrived.
+/// The directory of the jars, only if their installation is complete.
 fn jars(directory: &Path) -> Option<PathBuf> {
     directory.join("complete").is_file().then(|| directory.join("lib"))
 }

@@ -16,7 +16,7 @@ use crate::artifact::Artifact;
 use crate::process::Process;
 use crate::{ServiceError, known_brokers, ready};
 
-/// It needs three to eight seconds, several at once on few processors a multiple.
+/// The startup timeout, with a margin for several nodes that share few processors.
 const READY: Duration = Duration::from_secs(120);
 const STARTS: usize = 3;
 /// Any 16 bytes in Kafka's base64; the cluster lives as long as the test.
@@ -29,7 +29,7 @@ const ALONE: &str = "broker,controller";
 pub struct KafkaConfig {
     /// JVM heap, such as `512m`.
     pub heap: String,
-    /// Added to `server.properties`, and winning over what is there.
+    /// Properties that extend or override `server.properties`.
     pub properties: Vec<(String, String)>,
     /// Where its data go; None: into a temporary directory.
     pub directory: Option<PathBuf>,
@@ -167,7 +167,7 @@ impl Kafka {
         self.start_again().await
     }
 
-    /// Stops it in an orderly way. True if it did so by itself.
+    /// Stops Kafka gracefully. Returns whether it exited without being killed.
     pub async fn stop(&mut self) -> bool {
         self.process.stop(READY).await
     }
@@ -201,10 +201,10 @@ impl Kafka {
         self.until_it_knows(1).await
     }
 
-    /// Waits until a broker answers and knows so many brokers, itself included, or a controller listens.
+    /// Waits until a broker answers and knows this many brokers, itself included, or a controller listens.
     ///
     /// # Errors
-    /// If it does not come to that.
+    /// If the node exits or the wait times out.
     pub async fn until_it_knows(&mut self, brokers: usize) -> Result<(), ServiceError> {
         let place = self.place.clone();
         ready::wait(&mut self.process, READY, async || knows(&place, brokers).await).await?;
@@ -212,7 +212,7 @@ impl Kafka {
         Ok(())
     }
 
-    /// Whether it answers and knows so many brokers; whether it listens, if it is only a controller.
+    /// Whether the node responds and knows this many brokers. For a dedicated controller, whether it listens.
     pub async fn knows(&self, brokers: usize) -> bool {
         knows(&self.place, brokers).await
     }
@@ -230,7 +230,7 @@ impl Kafka {
         fs::read_to_string(self.place.properties()).map_err(ServiceError::io("read Kafka's configuration"))
     }
 
-    /// What a controller noted last about the metadata quorum: JSON with `leaderId`, -1 while it knows of none, and
+    /// A controller's stored quorum state: JSON with `leaderId`, -1 while it knows of none, and
     /// `leaderEpoch`.
     ///
     /// # Errors

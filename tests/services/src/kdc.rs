@@ -21,11 +21,11 @@ const PROGRAMS: &str = "/usr/sbin";
 /// How Hadoop protects calls and data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protection {
-    /// Who it is is proved, nothing more.
+    /// Authentication only.
     Authentication,
-    /// And nothing is changed on the way.
+    /// Authentication and integrity checks.
     Integrity,
-    /// And nobody reads along.
+    /// Authentication, integrity checks and encryption.
     Privacy,
 }
 
@@ -91,7 +91,7 @@ impl Kdc {
         self.process.kill();
     }
 
-    /// Has it hang: connections are taken and never answered, until [`Self::kill`].
+    /// Suspends the KDC until [`Self::kill`]. Connections are accepted, but get no response.
     ///
     /// # Errors
     /// If it has ended.
@@ -99,7 +99,7 @@ impl Kdc {
         self.process.freeze()
     }
 
-    /// Starts a killed one again, with all that it knew.
+    /// Restarts a killed KDC with its existing database.
     ///
     /// # Errors
     /// If it does not start.
@@ -108,7 +108,7 @@ impl Kdc {
         self.ready().await
     }
 
-    /// From now on the user's tickets live for so many seconds.
+    /// Sets the lifetime of the user's future tickets.
     ///
     /// # Errors
     /// If the KDC's database cannot be changed.
@@ -130,7 +130,7 @@ impl Kdc {
         &self.config
     }
 
-    /// Adds a service on this machine; its keytab.
+    /// Adds a service on this machine, and returns its keytab.
     ///
     /// # Errors
     /// If the KDC's database cannot be changed.
@@ -160,7 +160,7 @@ impl Kdc {
         self.directory.path().join("alice.keytab")
     }
 
-    /// Logs the user in for so many seconds; the ticket cache's name.
+    /// Obtains a ticket with this lifetime for the user, and returns the name of the ticket cache.
     ///
     /// # Errors
     /// If `kinit` fails.
@@ -176,7 +176,7 @@ impl Kdc {
         Ok(cache)
     }
 
-    /// Adds to a cluster's configuration what makes it ask for tickets of this KDC.
+    /// Configures an HDFS cluster to require tickets from this KDC.
     pub(crate) fn secure(
         &self,
         protection: Protection,
@@ -192,7 +192,7 @@ impl Kdc {
         let mut set = |name: &str, value: &str| hdfs.push((name.to_owned(), value.to_owned()));
         set("dfs.block.access.token.enable", "true");
         set("dfs.data.transfer.protection", protection.word());
-        // A DataNode on a port above 1023 wants TLS for its web pages, which nobody looks at here.
+        // A DataNode on a port above 1023 wants TLS for its web pages, which the tests do not use.
         set("ignore.secure.ports.for.testing", "true");
         for (role, service) in [("namenode", "nn"), ("datanode", "dn"), ("journalnode", "jn")] {
             set(&format!("dfs.{role}.kerberos.principal"), &principal(service));
@@ -209,7 +209,7 @@ impl Kdc {
 
 fn configure(directory: &Path, port: u16) -> std::io::Result<()> {
     let here = directory.display();
-    // The skew is how long an expired ticket is still taken: the tests do not wait five minutes.
+    // The skew is how long an expired ticket is still accepted: the tests do not wait five minutes.
     let client = format!(
         "[libdefaults]\n\
          default_realm = {REALM}\n\
@@ -260,7 +260,7 @@ fn command(directory: &Path, program: &str, arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs one of Kerberos' programs to its good end.
+/// Runs a Kerberos program, which must succeed.
 fn run(directory: &Path, program: &str, arguments: &[&str]) -> Result<(), ServiceError> {
     let output = command(directory, program, arguments).output();
     let output = output.map_err(ServiceError::io(format!("start {program}")))?;

@@ -11,11 +11,11 @@ use crate::private_ca::PrivateCa;
 use crate::process::Process;
 use crate::{ServiceError, free_port, http, ready};
 
-/// It needs one second when the machine is idle.
+/// The startup timeout, with a wide margin for a busy machine.
 const READY: Duration = Duration::from_secs(60);
-/// Below its directory.
+/// The subdirectory for the server's certificates.
 const CERTIFICATES: &str = "certificates";
-/// What a server with TLS answers to a request in the clear.
+/// The status that a TLS server returns for a plaintext request.
 const SPEAKS_TLS: u16 = 400;
 /// A failed start of an external service is not a result of the test, so the start is attempted this many times.
 const STARTS: usize = 3;
@@ -127,7 +127,7 @@ impl Minio {
         self.directory.path().join("drive")
     }
 
-    /// The keys in a bucket, without asking the server: what it would rather not show is seen too.
+    /// Lists a bucket's keys directly from the drive, including keys that the server would hide.
     ///
     /// # Panics
     /// If its drive cannot be read.
@@ -136,7 +136,7 @@ impl Minio {
         let mut keys = Vec::new();
         let mut directories = vec![root.clone()];
         while let Some(directory) = directories.pop() {
-            // What is deleted meanwhile is no key.
+            // Skip a directory that was deleted meanwhile.
             let Ok(entries) = fs::read_dir(&directory) else { continue };
             for entry in entries.flatten() {
                 if entry.file_name() == "xl.meta" {
@@ -156,7 +156,7 @@ impl Minio {
         self.process.kill();
     }
 
-    /// Stops it in its tracks: connections to it stand, and nobody answers.
+    /// Suspends the server. Its connections stay open but silent.
     ///
     /// # Errors
     /// If it has ended.
@@ -164,7 +164,7 @@ impl Minio {
         self.process.freeze()
     }
 
-    /// Lets it go on after [`Self::freeze`], with the requests that came meanwhile.
+    /// Resumes the server after [`Self::freeze`]. It then handles the pending requests.
     ///
     /// # Errors
     /// If it has ended.

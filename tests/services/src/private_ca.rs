@@ -1,6 +1,6 @@
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
-/// A certificate authority that no system trusts, as sites have one, and a certificate that it signed.
+/// A private certificate authority that no system trusts, and a certificate that it signed.
 #[derive(Debug)]
 pub struct PrivateCa {
     /// The authority's own certificate, PEM: what clients are given.
@@ -12,7 +12,7 @@ pub struct PrivateCa {
 }
 
 impl PrivateCa {
-    /// Draws keys and signs a certificate for `127.0.0.1`.
+    /// Generates keys and signs a certificate for `127.0.0.1`.
     ///
     /// # Panics
     /// If the machine has no randomness.
@@ -23,14 +23,15 @@ impl PrivateCa {
     /// As [`new`](Self::new), with a certificate for these names and addresses.
     ///
     /// # Panics
-    /// If the machine has no randomness, or one of them is no name.
+    /// If the machine has no randomness, or a name is invalid.
     pub fn naming(names: &[&str]) -> Self {
         Self::signed(names).expect("keys can be drawn and certificates be signed")
     }
 
     fn signed(names: &[&str]) -> Result<Self, rcgen::Error> {
         let mut authority = CertificateParams::default();
-        // A name of its own: OpenSSL takes a certificate whose issuer has the same name for one that signed itself.
+        // The CA needs a distinct name: OpenSSL treats a certificate with the same subject and issuer as
+        // self-signed.
         authority.distinguished_name.push(DnType::CommonName, "a private CA");
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let authority_key = KeyPair::generate()?;

@@ -9,8 +9,7 @@ use crate::{ServiceError, evidence};
 /// Lines of the log that an error shows.
 const SHOWN_LINES: usize = 20;
 
-/// A process that belongs to a test: killed by its id when it is dropped, and by the kernel should the
-/// thread that started it end without that.
+/// A test's child process. It is killed on drop, or by the kernel if the thread that started it exits first.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -35,8 +34,8 @@ impl Process {
             .open(log)
             .map_err(ServiceError::io(format!("open {}", log.display())))?;
         let both = output.try_clone().map_err(ServiceError::io("duplicate the log"))?;
-        // setpriv (util-linux) asks the kernel for the signal and becomes the program: same process id, and no
-        // unsafe code between fork and exec here.
+        // setpriv (util-linux) sets the parent-death signal and execs the program. This keeps the process id,
+        // and avoids unsafe code between fork and exec.
         let mut owned = Command::new("setpriv");
         owned.args(["--pdeathsig", "KILL", "--"]).arg(command.get_program()).args(command.get_args());
         for (name, value) in command.get_envs() {
@@ -76,7 +75,7 @@ impl Process {
         let _ = self.child.wait();
     }
 
-    /// Stops it in its tracks (SIGSTOP): it answers nobody until it is thawed or killed.
+    /// Suspends the process with SIGSTOP.
     ///
     /// # Errors
     /// If it has ended.
@@ -84,7 +83,7 @@ impl Process {
         self.signal("-STOP")
     }
 
-    /// Lets it go on after [`Self::freeze`].
+    /// Resumes the process after [`Self::freeze`].
     ///
     /// # Errors
     /// If it has ended.
@@ -112,7 +111,7 @@ impl Process {
         false
     }
 
-    /// The error that says that it ended by itself, with the end of its log.
+    /// The error for an unexpected exit, with the end of the log.
     pub fn ended_error(&self) -> ServiceError {
         ServiceError::Ended { name: self.name.clone(), log: self.end_of_log() }
     }

@@ -15,21 +15,21 @@ const MAX_HEAD: usize = 64 << 10;
 pub enum Fault {
     /// Answers this status and S3 code itself.
     Answer(u16, &'static str),
-    /// Never answers; the request goes nowhere.
+    /// Neither forwards the request nor responds.
     Hang,
-    /// Passes it on, and answers so much later.
+    /// Forwards the request, and delays the response.
     Delay(Duration),
-    /// Passes it on, and cuts the answer off after so many bytes of its body.
+    /// Forwards the request, and truncates the response body to this many bytes.
     Truncate(usize),
-    /// Passes it on, and inverts the byte at this place of the answer's body, if there is one.
+    /// Forwards the request, and inverts the response body's byte at this position, if there is one.
     Damage(usize),
-    /// Passes it on, and closes the connection instead of answering.
+    /// Forwards the request, and closes the connection without responding.
     LoseReply,
-    /// Closes the connection; the request goes nowhere.
+    /// Closes the connection without forwarding the request.
     LoseRequest,
 }
 
-/// Which requests meet a fault.
+/// Selects the requests that a fault applies to.
 #[derive(Debug)]
 struct Rule {
     method: &'static str,
@@ -40,14 +40,14 @@ struct Rule {
 
 #[derive(Debug)]
 enum Often {
-    /// So many more.
+    /// The number of further requests to affect.
     Times(usize),
-    /// One of so many; and how many have passed since.
+    /// Affects one in this many requests. The second field counts the requests since the last fault.
     OneOf(usize, usize),
 }
 
 impl Often {
-    /// Whether the request that came now is one of them.
+    /// Whether the fault applies to the current request.
     fn is_due(&mut self) -> bool {
         match self {
             Self::Times(left) => *left > 0,
@@ -74,7 +74,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Starts one that passes everything on to this port of loopback.
+    /// Starts a proxy that forwards to this loopback port.
     ///
     /// # Panics
     /// If loopback has no free port.
@@ -107,19 +107,20 @@ impl Proxy {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// The next `times` requests with this method (any, if it is empty) whose target contains `target` meet `fault`.
+    /// Applies `fault` to the next `times` requests with this method (any, if it is empty) whose target
+    /// contains `target`.
     pub fn inject(&self, times: usize, method: &'static str, target: &'static str, fault: Fault) {
         if times > 0 {
             locked(&self.rules).rules.push(Rule { method, target, fault, often: Often::Times(times) });
         }
     }
 
-    /// From now on one of `many` such requests meets `fault`.
+    /// Applies `fault` to one in `many` matching requests.
     pub fn inject_one_of(&self, many: usize, method: &'static str, target: &'static str, fault: Fault) {
         locked(&self.rules).rules.push(Rule { method, target, fault, often: Often::OneOf(many.max(1), 0) });
     }
 
-    /// Forgets what was injected; how many of the counted ones no request has met.
+    /// Removes all faults, and returns the number of counted faults that were never triggered.
     pub fn heal(&self) -> usize {
         let rules = std::mem::take(&mut locked(&self.rules).rules);
         let left = rules.iter().map(|rule| match rule.often {
@@ -129,7 +130,7 @@ impl Proxy {
         left.sum()
     }
 
-    /// How many requests have met a fault.
+    /// The number of requests that a fault has affected.
     pub fn met(&self) -> usize {
         locked(&self.rules).met
     }
@@ -146,7 +147,7 @@ fn locked(rules: &Mutex<Rules>) -> MutexGuard<'_, Rules> {
 }
 
 impl Rules {
-    /// The fault that this request meets.
+    /// The fault for this request, if any.
     fn meet(&mut self, method: &str, target: &str) -> Option<Fault> {
         let due = self.rules.iter_mut().position(|rule| {
             let asked = rule.method.is_empty() || rule.method == method;
@@ -227,7 +228,7 @@ async fn read_request(client: &mut TcpStream) -> io::Result<(String, Vec<u8>)> {
     Ok((head, body))
 }
 
-/// The whole answer; the connection is closed behind it.
+/// Forwards a request, and reads the response until the connection closes.
 async fn forward(upstream: u16, head: &str, body: &[u8]) -> io::Result<Vec<u8>> {
     let mut server = TcpStream::connect(("127.0.0.1", upstream)).await?;
     server.write_all(format!("{head}\r\nConnection: close\r\n\r\n").as_bytes()).await?;

@@ -8,12 +8,12 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::ServiceError;
 use crate::process::Process;
 
-/// Between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(50);
-/// For one look.
+/// Time limit of one poll.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Looks until `ready` says so, the process ends, or the time is over.
+/// Polls until `ready` returns true, the process exits, or the time limit passes.
 pub(crate) async fn wait(
     process: &mut Process,
     limit: Duration,

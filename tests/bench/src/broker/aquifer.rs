@@ -17,11 +17,11 @@ use crate::BenchError;
 const NAMED: &str = "AQUIFER_BIN";
 /// The directories under `target` that contain optimized builds.
 const PROFILES: [&str; 2] = ["dist", "release"];
-/// For a start or a stop on a machine that is busy.
+/// Time limit for a start or a stop on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
-/// Between two looks at a starting node: start times are tenths of seconds.
+/// The polling interval for a starting node. It is short, because a start takes only tenths of a second.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
-/// For an answer of a node that may have died.
+/// The request timeout for a node that may have died.
 const ANSWER: Duration = Duration::from_secs(2);
 const BUCKET: &str = "aquifer";
 
@@ -92,7 +92,7 @@ impl Aquifer {
         fs::read_to_string(&path).map_err(BenchError::io(format!("read {}", path.display())))
     }
 
-    /// True if it stopped by itself.
+    /// Stops the node, and returns whether it exited without being killed.
     pub(super) async fn stop(&mut self) -> bool {
         self.process.stop(LIMIT).await
     }
@@ -111,7 +111,7 @@ impl Aquifer {
         Ok(())
     }
 
-    /// Waits until it does.
+    /// Waits until the node knows this many brokers.
     pub(super) async fn until_it_knows(&mut self, brokers: usize) -> Result<(), BenchError> {
         while !self.knows(brokers).await {
             if self.process.ended().is_some() {
@@ -129,7 +129,8 @@ impl Aquifer {
         Ok(())
     }
 
-    /// Whether it answers and knows so many brokers; whether it is ready, if it is only a controller.
+    /// Whether the node responds and knows this many brokers. For a dedicated controller, whether it is
+    /// ready.
     pub(super) async fn knows(&self, brokers: usize) -> bool {
         if self.is_broker() {
             known_brokers(self.spec.port).await.is_ok_and(|known| known as usize >= brokers)
@@ -144,12 +145,12 @@ impl Aquifer {
     }
 }
 
-/// True if the binary is the user's choice, and not of this tree.
+/// Whether the user selected the binary, instead of using this tree's build.
 pub(super) fn is_named() -> bool {
     env::var_os(NAMED).is_some()
 }
 
-/// The binary that is measured: `AQUIFER_BIN`, or the one that cargo built last for speed.
+/// The binary that is measured: `AQUIFER_BIN`, or cargo's latest optimized build.
 pub(super) fn find_binary() -> Result<PathBuf, BenchError> {
     if let Some(path) = env::var_os(NAMED) {
         let path = PathBuf::from(path);

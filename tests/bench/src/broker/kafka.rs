@@ -14,7 +14,7 @@ const TIDY: (&str, &str) = ("log.segment.delete.delay.ms", "100");
 /// A measurement of compaction need not wait for it.
 const EAGER: (&str, &str) = ("log.cleaner.backoff.ms", "1000");
 
-/// What a cluster's topics are meant to have.
+/// The replication settings for a cluster's topics.
 const COPIES: [(&str, &str); 2] = [("default.replication.factor", "3"), ("min.insync.replicas", "2")];
 
 /// A real Apache Kafka, of a node for each `process.roles`.

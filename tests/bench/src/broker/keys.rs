@@ -5,7 +5,7 @@ use aquifer_services::PrivateCa;
 
 use crate::BenchError;
 
-/// Draws the key with which a broker serves TLS clients: the same kind for each system, in the file that both read.
+/// Generates the broker's TLS key. All systems use the same key type and file format.
 pub(super) fn make(directory: &Path) -> Result<(), BenchError> {
     let keys = PrivateCa::new();
     let written = fs::create_dir_all(directory)
@@ -19,7 +19,7 @@ pub(super) fn keystore(directory: &Path) -> PathBuf {
     directory.join("keystore.pem")
 }
 
-/// PEM with the certificate of who signed it, which clients trust.
+/// The PEM file with the CA certificate that clients trust.
 pub(super) fn authority(directory: &Path) -> PathBuf {
     directory.join("authority.pem")
 }

@@ -9,11 +9,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::BenchError;
 
-/// It writes its log full of zeros first.
+/// The startup timeout, which includes zeroing the log.
 const LIMIT: Duration = Duration::from_secs(120);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// The model broker in a process of its own, whose CPU can be told from the load's.
+/// The model broker, in a separate process so that its CPU time is measured apart from the load client's.
 #[derive(Debug)]
 pub(super) struct Model {
     process: Process,
@@ -24,7 +24,7 @@ pub(super) struct Model {
 }
 
 impl Model {
-    /// One whose log lies under `directory`, once it answers.
+    /// Starts a model broker with its log under `directory`, and waits until it responds.
     pub(super) async fn start(directory: &Path) -> Result<Self, BenchError> {
         fs::create_dir_all(directory).map_err(BenchError::io(format!("create {}", directory.display())))?;
         let (port, launched) = (free_port(), Instant::now());

@@ -9,7 +9,7 @@ use super::aquifer::Aquifer;
 use super::model::Model;
 use crate::BenchError;
 
-/// For an answer of a node that may have died.
+/// The request timeout for a node that may have died.
 const ANSWER: Duration = Duration::from_secs(2);
 
 /// One process of a system.
@@ -20,7 +20,7 @@ pub(super) enum Node {
     Model(Model),
 }
 
-/// What Kafka notes about its quorum.
+/// Kafka's stored quorum state.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Election {
@@ -85,7 +85,7 @@ impl Node {
             Self::Aquifer(aquifer) => (aquifer.stop().await, "aquifer"),
             Self::Kafka(kafka) => (kafka.stop().await, "Kafka"),
             Self::Model(model) => {
-                // It has nothing to finish.
+                // The model has no graceful shutdown.
                 model.kill();
                 (true, "the model")
             }
@@ -134,7 +134,8 @@ impl Node {
         }
     }
 
-    /// Whether it is well: a broker knows so many, and has so many copies of its write-ahead log if it is Aquifer's.
+    /// Whether the node is healthy: a broker must know `brokers` brokers and, in Aquifer, have `copies`
+    /// copies of its WAL.
     pub(super) async fn is_whole(&self, brokers: usize, copies: u64) -> bool {
         let well = async {
             match self {
@@ -149,7 +150,7 @@ impl Node {
         timeout(ANSWER, well).await == Ok(true)
     }
 
-    /// The newest election that this node, whose number is `id`, knows of: the later is the greater.
+    /// The latest election known to this node, whose number is `id`. Later elections compare greater.
     pub(super) async fn elected(&self, id: usize) -> Option<(u64, usize)> {
         match self {
             Self::Aquifer(aquifer) => {
@@ -163,7 +164,7 @@ impl Node {
         }
     }
 
-    /// How often the mirrors of its write-ahead log came or went.
+    /// The number of segment rolls of the node's WAL.
     pub(super) async fn rolls(&self) -> Option<u64> {
         match self {
             Self::Aquifer(aquifer) => aquifer.metric("aquifer_wal_rolls_total").await,

@@ -10,14 +10,14 @@ use crate::scenario::Produce;
 pub(crate) struct Address {
     /// `HOST:PORT` of each broker.
     pub(crate) bootstrap: String,
-    /// A PEM file with who signed the brokers' certificates, if they connect over TLS.
+    /// The PEM file of the brokers' CA, if clients connect over TLS.
     pub(crate) authority: Option<PathBuf>,
 }
 
-/// Every client: loopback has no IPv6 here, and looking for it costs time at the first connection.
+/// All clients use IPv4, because an attempt over IPv6 would delay the first connection.
 const CLIENT: &[(&str, &str)] = &[("broker.address.family", "v4")];
 
-/// Throughput: large batches, and a queue that keeps them coming without hiding seconds of waiting.
+/// For throughput: large batches, and a queue that sustains them without adding seconds of latency.
 const FLAT_OUT: &[(&str, &str)] = &[
     ("acks", "all"),
     ("linger.ms", "5"),
@@ -25,20 +25,20 @@ const FLAT_OUT: &[(&str, &str)] = &[
     ("queue.buffering.max.messages", "1000000"),
 ];
 
-/// Of all producers together; each has at least room for a batch.
+/// The total queue size of all producers. Each queue holds at least one batch.
 const QUEUE_KIB: usize = 64 << 10;
 const LEAST_QUEUE_KIB: usize = 2 << 10;
 
-/// Latency: a record leaves when it comes.
+/// For latency: records are sent immediately.
 const AT_RATE: &[(&str, &str)] = &[("acks", "all"), ("linger.ms", "0")];
 
-/// Interruptions: a record leaves when it comes, and a new leader is found within moments. librdkafka's own pace of looking
-/// would be measured otherwise. As `tests/faults/scripts/steady.py`.
+/// For interruptions: records are sent immediately, and a new leader is found quickly. Otherwise the result
+/// would measure librdkafka's metadata refresh. The settings match `tests/faults/scripts/steady.py`.
 const STEADY: &[(&str, &str)] = &[
     ("acks", "all"),
     ("linger.ms", "0"),
     ("enable.idempotence", "true"),
-    // A dead host says nothing: what was sent to it is given up after a second, not after the usual half minute.
+    // A dead host is silent, so requests time out after a second instead of the default 30.
     ("request.timeout.ms", "1000"),
     ("socket.timeout.ms", "2000"),
     ("reconnect.backoff.ms", "10"),

@@ -15,25 +15,25 @@ use crate::scenario::Produce;
 /// Latencies from a microsecond to a minute, to three digits.
 const LATENCY_US: (u64, u64) = (1, 60_000_000);
 const DIGITS: u8 = 3;
-/// Records that one of many producers gets at a time.
+/// With many producers, the number of consecutive records that each one sends.
 const BURST: u64 = 100;
 /// Records that follow each other with the same key, where they have keys.
 const RECORDS_OF_A_KEY: u64 = 2;
-/// When the client's queue is full; it holds a hundred times what leaves in this time.
+/// The pause when the client's queue is full. Only about 1 % of the queue drains in this time.
 const FULL_QUEUE_PAUSE: Duration = Duration::from_millis(1);
-/// For the acknowledgements of what was sent.
+/// Time limit for the outstanding acknowledgements.
 const FLUSH_LIMIT: Duration = Duration::from_secs(120);
 
-/// What was acknowledged.
+/// Statistics of the delivery reports.
 #[derive(Clone, Debug)]
 pub(crate) struct Tally {
-    /// Since the beginning.
+    /// Records acknowledged since the start.
     pub(crate) acknowledged: u64,
-    /// Markers behind transactions: each has an offset, as a record has.
+    /// Transaction markers, each of which takes an offset.
     pub(crate) markers: u64,
-    /// Refused or given up.
+    /// Records that were rejected or timed out.
     pub(crate) failed: u64,
-    /// The first reason.
+    /// The first error.
     pub(crate) failure: Option<String>,
     /// From produce() to the delivery report in microseconds, of what was sent since [`Producers::measure`].
     pub(crate) latency_us: Histogram<u64>,
@@ -53,7 +53,7 @@ pub(crate) struct Producers {
     transaction: Option<Transaction>,
 }
 
-/// One that is open.
+/// An open transaction.
 struct Transaction {
     begun: Instant,
     /// Records that were sent before it.
@@ -61,7 +61,7 @@ struct Transaction {
 }
 
 impl Producers {
-    /// Connects them; nothing is sent yet.
+    /// Connects the producers; nothing is sent yet.
     pub(crate) fn open(topic: &Topic, produce: &Produce) -> Result<Self, BenchError> {
         let begun = Instant::now();
         let latency_us = Histogram::new_with_bounds(LATENCY_US.0, LATENCY_US.1, DIGITS)
@@ -118,7 +118,7 @@ impl Producers {
         self.flush()
     }
 
-    /// What follows counts; gives what was acknowledged before.
+    /// Ends the warm-up, and returns the number of records acknowledged during it.
     pub(crate) fn measure(&self) -> u64 {
         let mut tally = self.tally.lock();
         tally.latency_us.reset();
@@ -131,7 +131,7 @@ impl Producers {
         self.tally.lock().clone()
     }
 
-    /// Waits until all that was sent is acknowledged, and committed if that is how it is sent.
+    /// Waits until all sent records are acknowledged and, with transactions, committed.
     pub(crate) fn flush(&mut self) -> Result<(), BenchError> {
         self.commit()?;
         for producer in &self.producers {
@@ -157,7 +157,7 @@ impl Producers {
         let Some(transaction) = self.transaction.take() else { return Ok(()) };
         let committed = self.producers[0].commit_transaction(FLUSH_LIMIT);
         committed.map_err(BenchError::client("commit a transaction"))?;
-        // Records go round: so many partitions have a part in it.
+        // Records are sent round-robin, so the transaction includes this many partitions.
         let partitions = (self.sent - transaction.first).min(self.topic.partitions as u64);
         self.tally.lock().markers += partitions;
         Ok(())
@@ -172,7 +172,7 @@ impl Producers {
         let payload = self.payload.next();
         let key = (self.sent / RECORDS_OF_A_KEY).to_be_bytes();
         loop {
-            // Counted from 1: what is 0 cannot be told from no value.
+            // Add 1, because 0 is indistinguishable from a missing value.
             let now_us = self.begun.elapsed().as_micros() as usize + 1;
             let record = BaseRecord::<[u8], [u8], usize>::with_opaque_to(&self.topic.name, now_us)
                 .payload(payload)
@@ -190,9 +190,8 @@ impl Producers {
         Ok(())
     }
 
-    /// Whose turn it is, and for which partition: records go round. With many producers each gets some records
-    /// at a time for one partition, as an application that has something to say does; one record each would
-    /// measure nothing but how their threads are woken.
+    /// The next producer and partition, in round-robin order. With many producers, each sends a burst to one
+    /// partition, like a real application. Single records would measure only thread wake-ups.
     fn turn(&self) -> (usize, i32) {
         let (producers, partitions) = (self.producers.len() as u64, self.topic.partitions as u64);
         let turn = if producers == 1 { self.sent } else { self.sent / BURST };
@@ -225,7 +224,7 @@ impl Tally {
     }
 }
 
-/// Takes delivery reports, on librdkafka's polling thread.
+/// Receives delivery reports, on librdkafka's polling thread.
 struct Reports {
     tally: Arc<Mutex<Tally>>,
     begun: Instant,
@@ -234,7 +233,7 @@ struct Reports {
 impl ClientContext for Reports {}
 
 impl ProducerContext for Reports {
-    /// When the record was sent: microseconds since the beginning, and 1.
+    /// The send time in microseconds since the start, plus 1.
     type DeliveryOpaque = usize;
 
     fn delivery(&self, report: &DeliveryResult<'_>, sent_us: usize) {

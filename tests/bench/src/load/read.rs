@@ -13,12 +13,12 @@ const POLL: Duration = Duration::from_millis(100);
 /// Without a record for this long, a consumer that should have some is stuck.
 const STUCK: Duration = Duration::from_secs(60);
 
-/// What consumers that run beside something else share with it.
+/// State that background consumers share with the measurement.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// They end soon after this is set.
+    /// The consumers stop soon after this is set.
     pub(crate) stop: AtomicBool,
-    /// Payload that they read, all together.
+    /// The total payload bytes read.
     pub(crate) bytes: AtomicU64,
 }
 
@@ -31,8 +31,8 @@ pub(crate) struct Read {
     pub(crate) span: Duration,
 }
 
-/// Reads each partition from its first offset in `bounds` to its end, or until it is told to stop, and sees
-/// every offset once.
+/// Reads each partition within its `bounds`, unless stopped earlier, and checks that every offset appears
+/// once.
 pub(crate) fn read(topic: &Topic, bounds: &[(i64, i64)], progress: &Progress) -> Result<Read, BenchError> {
     let mut reader = Reader::open(topic, bounds)?;
     let sizes = bounds.iter().map(|(first, end)| (end - first) as u64);

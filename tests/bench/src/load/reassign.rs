@@ -8,10 +8,11 @@ use tokio::time::timeout;
 use super::Topic;
 use crate::BenchError;
 
-/// For the answer: the move itself goes on behind it.
+/// Time limit for the response. The move continues asynchronously.
 const LIMIT: Duration = Duration::from_secs(60);
-/// AlterPartitionReassignments (KIP-455), which librdkafka does not have. Its version 0 is flexible (KIP-482): lengths are
-/// one more than they say, and every structure ends with its number of tagged fields.
+/// AlterPartitionReassignments (KIP-455), which librdkafka does not have. Its version 0 is flexible
+/// (KIP-482): a length is encoded as its value plus one, and every structure ends with its number of tagged
+/// fields.
 const KEY: i16 = 45;
 const NO_TAGS: u8 = 0;
 const LONGEST_ANSWER: usize = 64 << 10;
@@ -52,13 +53,13 @@ fn request(topic: &str, replicas: &[i32]) -> Vec<u8> {
     bytes.extend(topic.as_bytes());
     bytes.extend([compact(1), 0, 0, 0, 0, compact(replicas.len())]);
     bytes.extend(replicas.iter().flat_map(|node| node.to_be_bytes()));
-    // Of the partition, the topic and the request.
+    // The tagged fields of the partition, the topic and the request.
     bytes.extend([NO_TAGS; 3]);
     let length = (bytes.len() as u32).to_be_bytes();
     [&length[..], &bytes].concat()
 }
 
-/// The first error code that is not 0, of the whole or of its one partition; None if this is no such answer.
+/// The top-level error code or, if that is 0, the partition's. `None` if the response is malformed.
 fn refusal(answer: &[u8]) -> Option<i16> {
     // Correlation id, tags, throttle time.
     let (code, rest) = take_code(answer.get(9..)?)?;
@@ -76,7 +77,7 @@ fn take_code(bytes: &[u8]) -> Option<(i16, &[u8])> {
     Some((i16::from_be_bytes(*code), rest))
 }
 
-/// Behind a compact string, which may be none.
+/// Skips a nullable compact string.
 fn skip_text(bytes: &[u8]) -> Option<&[u8]> {
     let (length, rest) = bytes.split_first()?;
     rest.get(usize::from(length.saturating_sub(1))..)

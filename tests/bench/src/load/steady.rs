@@ -12,17 +12,17 @@ use tokio::time::Instant;
 use super::{Topic, options, produce::pause};
 use crate::BenchError;
 
-/// Records a second to each partition: a gap is told to ten milliseconds.
+/// Records per second and partition, which gives gaps a resolution of 10 ms.
 const PER_SECOND: f64 = 100.0;
 const RECORD: &[u8] = b"steady";
-/// When the client's queue is full of what waits for a leader.
+/// The pause when the client's queue is full of records that wait for a leader.
 const FULL_QUEUE_PAUSE: Duration = Duration::from_millis(10);
-/// Between two looks at what was acknowledged.
+/// The polling interval for acknowledgements.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
-/// For an interruption, and for the last acknowledgements.
+/// Time limit for an interruption, and for the last acknowledgements.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// A producer at a steady pace, which knows for how long acknowledgements stayed away.
+/// A constant-rate producer that measures the gaps between acknowledgements.
 pub(crate) struct Steady {
     topic: Topic,
     producer: ThreadedProducer<Reports>,
@@ -31,18 +31,18 @@ pub(crate) struct Steady {
     sent: AtomicU64,
 }
 
-/// What was acknowledged.
+/// The acknowledgements of all partitions.
 struct Flows {
     partitions: Vec<Flow>,
     failure: Option<String>,
 }
 
-/// In one partition.
+/// The acknowledgements of one partition.
 #[derive(Clone, Copy)]
 struct Flow {
     acknowledged: u64,
     last: Instant,
-    /// Between two acknowledgements.
+    /// The longest gap between two acknowledgements.
     longest: Duration,
 }
 
@@ -59,7 +59,8 @@ impl Steady {
         Ok(Self { topic: topic.clone(), producer, flows, stop, sent })
     }
 
-    /// Sends to each partition until [`Self::stop`], then waits until all is acknowledged; how many records there were.
+    /// Sends to each partition until [`Self::stop`], waits for all acknowledgements, and returns the number
+    /// of records.
     pub(crate) fn run(&self) -> Result<u64, BenchError> {
         let (begun, mut turn) = (Instant::now(), 0.0);
         while !self.stop.load(Ordering::Relaxed) {
@@ -106,7 +107,7 @@ impl Steady {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    /// Waits until so many more were acknowledged in each partition; false if they are not within `limit`.
+    /// Waits for `records` more acknowledgements in each partition. Returns false after `limit`.
     pub(crate) fn flows(&self, records: u64, limit: Duration) -> bool {
         let acknowledged =
             || -> Vec<u64> { self.flows.lock().partitions.iter().map(|flow| flow.acknowledged).collect() };
@@ -130,7 +131,7 @@ impl Steady {
         Err(BenchError::Wrong(format!("acknowledgements of {name} stayed away for {LIMIT:?} {failure}")))
     }
 
-    /// Begins to measure anew; an interruption that lasts goes on to count.
+    /// Resets the measured gaps. An ongoing interruption still counts.
     pub(crate) fn mark(&self) {
         self.flows.lock().partitions.iter_mut().for_each(|flow| flow.longest = Duration::ZERO);
     }
@@ -141,7 +142,7 @@ impl Steady {
     }
 }
 
-/// Takes delivery reports, on librdkafka's polling thread.
+/// Receives delivery reports, on librdkafka's polling thread.
 struct Reports(Arc<Mutex<Flows>>);
 
 impl ClientContext for Reports {}

@@ -22,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 const MADE_AT_ONCE: i32 = 5_000;
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// A topic of a measurement's own.
+/// A topic that is dedicated to one measurement.
 #[derive(Clone, Debug)]
 pub(crate) struct Topic {
     pub(crate) address: Address,
@@ -31,7 +31,7 @@ pub(crate) struct Topic {
 }
 
 impl Topic {
-    /// Creates it, with so many copies, and waits until all its partitions can be written.
+    /// Creates the topic with the given replication factor, and waits until all its partitions are writable.
     pub(crate) fn create(
         runtime: &Runtime,
         address: &Address,
@@ -97,7 +97,7 @@ impl Topic {
         }
     }
 
-    /// A client that looks at who leads it.
+    /// A client that monitors the topic's leaders.
     pub(crate) fn watch(&self) -> Result<Watch, BenchError> {
         Ok(Watch::new(self.client()?, self))
     }
@@ -108,7 +108,7 @@ impl Topic {
         (0..self.partitions).map(|partition| self.watermark(&client, partition)).collect()
     }
 
-    /// First and end offset of the last partition: what a restarted broker can tell last.
+    /// The first and end offset of the last partition, which a restarted broker recovers last.
     pub(crate) fn last_watermark(&self) -> Result<(i64, i64), BenchError> {
         self.watermark(&self.client()?, self.partitions - 1)
     }

@@ -8,22 +8,22 @@ use crate::BenchError;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// A client that looks at who leads a topic, and where its copies are.
+/// A client that monitors a topic's leaders and replicas.
 pub(crate) struct Watch {
     client: BaseConsumer,
     topic: String,
 }
 
-/// What it sees.
+/// A snapshot of the topic's metadata.
 #[derive(Clone, Debug)]
 pub(crate) struct Sight {
     /// The brokers that are alive, in ascending order.
     pub(crate) brokers: Vec<i32>,
-    /// In order.
+    /// Ordered by index.
     pub(crate) partitions: Vec<Partition>,
 }
 
-/// Of one partition.
+/// The leader and replicas of one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Partition {
     /// -1 while there is none.
@@ -34,7 +34,7 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
-    /// With all its copies.
+    /// A partition whose replicas are all in sync.
     #[cfg(test)]
     pub(crate) fn of(leader: i32, replicas: &[i32]) -> Self {
         Self { leader, replicas: replicas.to_vec(), in_sync: replicas.len() }

@@ -9,16 +9,16 @@ use crate::load::{Producers, Progress, Topic};
 use crate::scenario::Produce;
 use crate::station::{Settings, Station, settle};
 
-/// Bytes that are compacted for each byte that readers of old records get.
+/// The size of the compacted topic, as a multiple of the fill size.
 const TIMES_FILL: u64 = 2;
-/// The newest records, which stay as they are, are few.
+/// Small segments leave few of the newest records uncompacted.
 const SEGMENT: (&str, &str) = ("segment.bytes", "16777216");
 /// Kafka must keep a replaced segment while a consumer still reads it.
 const KEEP_REPLACED: (&str, &str) = ("file.delete.delay.ms", "10000");
 const COMPACT: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")];
 /// Brokers look for work once a second here.
 const BEGUN_AFTER: Duration = Duration::from_secs(2);
-/// Until compaction took the first record.
+/// Time limit for compaction to remove the first record.
 const LIMIT: Duration = Duration::from_secs(120);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
@@ -35,7 +35,7 @@ pub(super) fn measure(
     let keyed = Produce { keyed: true, ..Produce::FLAT_OUT };
     Producers::open(&old, &keyed)?.fill(settings.fill_bytes * TIMES_FILL)?;
     let records = old.records()?;
-    // What follows so much writing is no part of compaction.
+    // Let the background work of the fill finish, because it is not part of compaction.
     settle(std::slice::from_ref(station), settings.calm_limit)?;
     let topic = station.topic(name, produce.partitions)?;
     let keep = station.system.is_kafka().then_some(KEEP_REPLACED);
@@ -53,7 +53,7 @@ pub(super) fn measure(
     Ok(figures.with(Metric::Counted, counted))
 }
 
-/// Waits until the first record is gone: what ran beside the load was compaction.
+/// Waits until the first record is gone, which confirms that compaction ran.
 fn until_compacted(station: &Station, topic: &Topic) -> Result<(), BenchError> {
     let begun = Instant::now();
     while topic.has(0)? {

@@ -13,10 +13,10 @@ use crate::station::{Settings, Station};
 const PARTITIONS: i32 = 6;
 /// Acknowledgements of each partition after which an interruption is over.
 const OVER: u64 = 50;
-/// And then so long, should there be another.
+/// An additional wait, to catch a second interruption.
 const AFTER: Duration = Duration::from_secs(1);
-/// Nodes that died come back after this even if producers could not go on without them, as with Kafka when two of three
-/// copies are gone.
+/// Dead nodes restart after this time even if producers are still blocked, as with Kafka when two of three
+/// replicas are down.
 const DEAD_AT_MOST: Duration = Duration::from_secs(30);
 const MOVE_LIMIT: Duration = Duration::from_secs(600);
 const MOVE_LOOK: Duration = Duration::from_millis(10);
@@ -25,14 +25,14 @@ const MS: f64 = 1e3;
 /// What all rounds found.
 #[derive(Default)]
 struct Rounds {
-    /// The longest gap of a partition that the event touched.
+    /// The longest gap of a partition that the event affected.
     touched: Vec<Duration>,
-    /// And of the others.
+    /// The longest gap of the other partitions.
     others: Vec<Duration>,
     moved: Vec<Duration>,
 }
 
-/// For how long a producer at a steady pace waited; none of its records may fail, and all must be there.
+/// Measures how long a constant-rate producer stalls. No record may fail or be lost.
 pub(super) fn measure(
     station: &mut Station,
     name: &str,
@@ -62,7 +62,7 @@ pub(super) fn measure(
     Ok(rounds.figures().with(Metric::Counted, counted))
 }
 
-/// What is looked at, and by what.
+/// The topic under test, and the clients that observe it.
 struct Scene<'a> {
     topic: &'a Topic,
     watch: &'a Watch,
@@ -99,7 +99,8 @@ fn all_rounds(
     Ok(rounds)
 }
 
-/// The nodes that die: of those that lead partitions the first that do not lead the quorum, as many as are wanted.
+/// Chooses the nodes to kill: the quorum's leader only with `quorum`, and other partition leaders up to a
+/// total of `leaders` nodes.
 fn dying(sight: &Sight, quorum_leader: usize, leaders: usize, quorum: bool) -> Vec<usize> {
     let mut nodes: Vec<usize> = quorum.then_some(quorum_leader).into_iter().collect();
     for leader in sight.partitions.iter().map(Partition::leading_node).filter(|node| *node != quorum_leader) {
@@ -161,7 +162,7 @@ fn moving(
     Ok((moved, scene.steady.gaps()))
 }
 
-/// In place of its leader a broker that has no copy leads the partition: the next by number.
+/// The target replicas: the leader is replaced by the next broker, by id, that has no replica.
 fn destination(sight: &Sight) -> Option<Vec<i32>> {
     let Partition { leader, replicas, .. } = &sight.partitions[0];
     let free = || sight.brokers.iter().filter(|broker| !replicas.contains(broker));
@@ -170,14 +171,14 @@ fn destination(sight: &Sight) -> Option<Vec<i32>> {
     Some([next].into_iter().chain(stay).copied().collect())
 }
 
-/// Old copies are gone too: until then Kafka shows them beside the new ones.
+/// Whether the move is complete. Kafka lists the old replicas with the new ones until it has removed them.
 fn is_at(partition: &Partition, wanted: &[i32]) -> bool {
     let all_wanted = partition.replicas.iter().all(|replica| wanted.contains(replica));
     partition.leader == wanted[0] && partition.replicas.len() == wanted.len() && all_wanted
 }
 
 impl Rounds {
-    /// One more, of the partitions that `sight` shows.
+    /// Adds one round's gaps for the partitions in `sight`.
     fn add(&mut self, sight: &Sight, gaps: &[Duration], touched: impl Fn(usize) -> bool) {
         let longest = |was_touched: bool| {
             let led = sight.partitions.iter().map(Partition::leading_node).zip(gaps);
@@ -206,7 +207,7 @@ impl Rounds {
     }
 }
 
-/// Of spans in ascending order; none of none.
+/// A percentile of ascending durations, or `None` if there are none.
 fn percentile(spans: &[Duration], percent: usize) -> Option<Duration> {
     spans.get((spans.len() * percent / 100).min(spans.len().saturating_sub(1))).copied()
 }

@@ -15,10 +15,10 @@ use crate::station::{Settings, Station};
 
 const KILO: f64 = 1e3;
 const PERCENT: f64 = 100.0;
-/// Between two questions to a broker that recovers.
+/// The polling interval for a recovering broker.
 const ASK_EVERY: Duration = Duration::from_millis(5);
 
-/// A fresh broker of the station's kind, in empty directories beside those that take turns.
+/// A new broker of the station's kind, in separate, empty directories.
 struct Fresh {
     broker: Broker,
     _directory: TempDir,
@@ -63,7 +63,7 @@ pub(super) fn stop(station: &Station, settings: &Settings) -> Result<Figures, Be
     Ok(took(fresh.broker.stop()?))
 }
 
-/// What partitions cost when nobody uses them.
+/// Measures the cost of idle partitions.
 pub(super) fn partitions(station: &Station, count: i32, settings: &Settings) -> Result<Figures, BenchError> {
     let mut fresh = Fresh::start(station, settings)?;
     let meter = Meter::of(fresh.broker.process_ids());
@@ -71,7 +71,7 @@ pub(super) fn partitions(station: &Station, count: i32, settings: &Settings) -> 
     let begun = Instant::now();
     let topic = Topic::create(station.runtime(), &fresh.broker.address(false), "many", count, 1)?;
     let created = begun.elapsed();
-    // What follows the creation, such as a first snapshot, is over by then.
+    // Wait for work that follows the creation, such as the first snapshot.
     station.pause(settings.span());
     let (before, begun) = (meter.cpu_seconds()?, Instant::now());
     station.pause(settings.span());
@@ -89,7 +89,7 @@ pub(super) fn partitions(station: &Station, count: i32, settings: &Settings) -> 
         .with(Metric::Restart, restarted.as_secs_f64()))
 }
 
-/// The load goes on while the broker dies; afterwards it must have all that it acknowledged.
+/// Kills the broker under load. After its restart, it must have all acknowledged records.
 pub(super) fn restart_after_kill(station: &Station, settings: &Settings) -> Result<Figures, BenchError> {
     let mut fresh = Fresh::start(station, settings)?;
     let (topic, producers) = fresh.loaded(station, settings)?;
@@ -108,7 +108,7 @@ pub(super) fn restart_after_kill(station: &Station, settings: &Settings) -> Resu
     Ok(took(span).with(Metric::Counted, counted as f64))
 }
 
-/// Asks until there is an answer: a broker that just started may not lead its partitions yet.
+/// Retries until the request succeeds: a broker that just started may not lead its partitions yet.
 fn answered<T>(
     station: &Station,
     settings: &Settings,

@@ -46,7 +46,7 @@ pub(super) fn measure(
     topic.delete(station.runtime())?;
     let [rate, p50, p99, p999] = summary;
     let mut figures = Figures::default();
-    // The tool is the client; what this process used says nothing.
+    // Kafka's tool is the client, so this process's usage is irrelevant.
     for metric in [Metric::BrokerCpu, Metric::PeakMemory] {
         figures = used.get(metric).map_or(figures.clone(), |value| figures.with(metric, value));
     }

@@ -25,8 +25,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::log::Log;
 
-/// What it answers, with the versions: none is newer than the last one without tagged fields, which are read below by hand. By Fetch and
-/// FindCoordinator librdkafka tells which record format and which compressions a broker knows; nobody asks for them.
+/// The supported APIs and versions. Flexible versions are excluded, because requests are parsed manually
+/// below. Fetch and FindCoordinator are never requested; librdkafka derives the supported record format and
+/// codecs from them.
 const SERVED: [(ApiKey, i16, i16); 10] = [
     (ApiKey::Produce, 3, 8),
     (ApiKey::Fetch, 4, 11),
@@ -44,7 +45,8 @@ const ME: BrokerId = BrokerId(1);
 const EARLIEST: i64 = -2;
 const UNKNOWN_TOPIC: i16 = 3;
 const UNSUPPORTED_VERSION: i16 = 35;
-// Places in a record batch: of its length, its checksum, what that covers, and the number of its records.
+// Offsets in a record batch: the length, the checksum, the start of the checksummed bytes, and the record
+// count.
 const LENGTH: usize = 8;
 const CHECKSUM: usize = 17;
 const COVERED: usize = 21;
@@ -59,7 +61,7 @@ pub(super) struct Answer {
     pub(super) after: u64,
 }
 
-/// What clients must be told: which topics there are, and where each partition ends.
+/// The existing topics, and the end offset of each partition.
 #[derive(Debug)]
 pub(super) struct Topics {
     port: u16,
@@ -85,7 +87,7 @@ impl Topics {
             if key != ApiKey::ApiVersions as i16 {
                 return Err(format!("API {key} is not served in version {version}").into());
             }
-            // A newer client asks again in the version that this one has.
+            // A newer client retries with a supported version.
             return Form { version: 0, ..form }.answer(&versions().with_error_code(UNSUPPORTED_VERSION));
         };
         let form = Form { api, ..form };
@@ -111,7 +113,7 @@ impl Topics {
         }
     }
 
-    /// Appends each partition's batches; where the log ends with them.
+    /// Appends each partition's batches. Returns the response and the new end of the log.
     fn produce(&self, mut body: &[u8], log: &Log) -> Result<(ProduceResponse, u64), Failure> {
         let (mut response, mut after) = (ProduceResponse::default(), 0);
         text(&mut body)?;
@@ -216,7 +218,6 @@ impl Topics {
     }
 
     fn ends(&self) -> MutexGuard<'_, HashMap<String, Arc<[AtomicI64]>>> {
-        // Changed by one call each time.
         self.ends.lock()
     }
 }
@@ -250,7 +251,7 @@ fn versions() -> ApiVersionsResponse {
     ApiVersionsResponse::default().with_api_keys(served.into())
 }
 
-/// Ends of so many partitions, the first as `known`.
+/// End offsets for `partitions` partitions, of which the first are copied from `known`.
 fn ends(partitions: i32, known: &[AtomicI64]) -> Arc<[AtomicI64]> {
     let end = |index: i32| known.get(index as usize).map_or(0, |end| end.load(Ordering::Relaxed));
     (0..partitions).map(|index| AtomicI64::new(end(index))).collect()

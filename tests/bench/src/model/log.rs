@@ -6,12 +6,12 @@ use std::os::unix::fs::FileExt;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-/// Writes past the page cache begin and end at such places, in memory too.
+/// The alignment of direct I/O, in the file and in memory.
 const BLOCK: usize = 4096;
-/// What waits while the disk is busy.
+/// The buffer size for appends during a write.
 const BUFFER: usize = 32 << 20;
 
-/// Group commit: what comes while the disk is busy goes with the next write.
+/// Group commit: appends that arrive during a write go into the next write.
 #[derive(Debug)]
 pub(super) struct Log {
     state: Mutex<State>,
@@ -33,7 +33,7 @@ impl Log {
         Self { state: Mutex::new(state), filled: Condvar::new(), written: Condvar::new() }
     }
 
-    /// Where the log ends with these bytes.
+    /// Appends `bytes`, and returns the new end of the log.
     pub(super) fn append(&self, bytes: &[u8]) -> u64 {
         let full = |state: &mut State| state.filling.len() + bytes.len() > BUFFER;
         let mut state = self.lock();
@@ -52,7 +52,7 @@ impl Log {
         self.written.wait_while(&mut self.lock(), |state| state.durable < end);
     }
 
-    /// Writes what is appended, round and round in `file`, until that fails.
+    /// Writes appended bytes to the circular `file` until a write fails.
     pub(super) fn write(&self, file: &File, length: u64) -> io::Result<Infallible> {
         let (mut writing, mut at) = (Buffer::new(), 0);
         loop {
@@ -75,15 +75,14 @@ impl Log {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // Numbers and bytes; no panic can leave them half changed.
         self.state.lock()
     }
 }
 
-/// Bytes whose first one lies at the beginning of a block.
+/// A block-aligned buffer.
 #[derive(Debug)]
 struct Buffer {
-    /// Never grows beyond its capacity, so that it stays where it is.
+    /// Never grows beyond its capacity, so that its address is stable.
     bytes: Vec<u8>,
     start: usize,
 }

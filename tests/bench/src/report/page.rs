@@ -11,7 +11,7 @@ use crate::scenario::Curve;
 use crate::station::warm_up;
 use crate::table::SCENARIOS;
 
-/// What stands between these belongs to the benchmark; the rest of the page to its authors.
+/// The benchmark rewrites only the text between these markers.
 const BEGIN: &str = "<!-- measured: begin (written by tests/bench/run, not by hand) -->";
 const END: &str = "<!-- measured: end -->";
 

@@ -1,4 +1,4 @@
-//! Three nodes with three copies of everything: the load of the single brokers, spread over them.
+//! Scenarios that spread the single-broker loads over three nodes with three replicas.
 
 use super::{CLUSTER, CPU_OVER_MODEL, FLAT, NODE_MEMORY, PLAIN};
 use crate::broker::System::{KafkaRf3, Model};

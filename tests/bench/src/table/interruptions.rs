@@ -1,4 +1,4 @@
-//! What happens to a cluster, and for how long producers wait for it.
+//! Scenarios that measure how long producers stall during failures and partition moves.
 
 use super::{INTERRUPTIONS, PLAIN};
 use crate::figures::Metric::{GapP50, GapP99};

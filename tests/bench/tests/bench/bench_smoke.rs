@@ -1,4 +1,5 @@
-//! The benchmark itself, for a few seconds: that it measures, counts and reports. Its figures mean nothing here.
+//! A smoke test that the benchmark measures, counts and reports. The figures of these short runs are
+//! meaningless.
 
 use std::fs;
 use std::path::Path;
@@ -93,7 +94,7 @@ fn a_quick_run_measures_every_column() {
     }
 }
 
-/// One megabyte a record cannot hide: records, bytes and rates are the same thing in different units.
+/// Record counts, bytes and rates must agree, which exposes errors in units.
 #[test]
 fn figures_agree_with_what_was_counted() {
     let directory = tempfile::tempdir().expect("a directory");

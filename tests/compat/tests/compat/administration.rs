@@ -15,7 +15,7 @@ async fn an_administrator_manages_topics_configs_offsets_and_groups() {
     node.stop().await;
 }
 
-/// Settings under which retention and the deletion of objects come at once.
+/// Settings that make retention and object deletion immediate.
 const AT_ONCE: [(&str, &str); 4] = [
     ("log.retention.check.interval.ms", "200"),
     ("store.delete.delay.ms", "0"),
@@ -36,11 +36,11 @@ async fn retention_by_size_removes_objects_from_the_store() {
     if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
         return;
     }
-    // How far the start moves depends on how many records the oldest object took that is needed.
+    // The new start offset depends on the size of the oldest retained object.
     let start = run_script("fill.py", &["await-start", &bootstrap, "short", "1"], "start", LIMIT).await;
     assert!(start.is_some());
-    // As Kafka's segments, objects go one by one while the others have what is to be kept: without the oldest there
-    // is less. Their indexes come on top.
+    // Like a Kafka segment, an object is deleted only if the remaining objects reach the retention size. So
+    // the total without the oldest object is below that size, apart from indexes.
     let data = node.dir().join("store/data");
     eventually(|| {
         let sizes = object_sizes(&data);
@@ -70,7 +70,8 @@ async fn retention_by_time_and_topic_deletion_empty_the_store() {
     run_script("fill.py", &write, "written", LIMIT).await.expect("it ran before");
     let delete = ["delete-topic", &bootstrap, "deleted"];
     run_script("fill.py", &delete, "deleted", LIMIT).await.expect("it ran before");
-    // Of the 20 MB the first topic's checkpoint stays, in an object that is not worth another one (64 KiB).
+    // Of the 20 MB, only the first topic's checkpoint remains, in an object that is too small to be rewritten
+    // (64 KiB).
     let data = node.dir().join("store/data");
     eventually(|| {
         let sizes = object_sizes(&data);
@@ -103,7 +104,7 @@ async fn deleted_records_take_their_objects_along() {
         let delete = ["delete-records", &bootstrap, "gone", offset];
         run_script("fill.py", &delete, "deleted", LIMIT).await.expect("it ran before")
     };
-    // All of it was there before any of it goes.
+    // Wait until all records are uploaded before deleting any.
     eventually(|| (total() >= 20_000_000).then_some(()).ok_or(format!("objects of {} bytes", total()))).await;
     let below = |limit: u64| {
         let total = total();
@@ -125,7 +126,7 @@ async fn deleted_records_take_their_objects_along() {
     node.stop().await;
 }
 
-/// Waits until `look` finds what it wants; what it finds instead is the failure's text.
+/// Polls `look` until it succeeds. On a timeout, its error becomes the failure message.
 async fn eventually(look: impl Fn() -> Result<(), String>) {
     let found = async {
         while look().is_err() {
@@ -137,7 +138,7 @@ async fn eventually(look: impl Fn() -> Result<(), String>) {
     }
 }
 
-/// The sizes of all objects, the oldest first: their names grow.
+/// The sizes of all objects in name order, which is oldest first.
 fn object_sizes(data: &Path) -> Vec<u64> {
     let mut objects: Vec<(PathBuf, u64)> = files(data);
     objects.sort();
@@ -150,7 +151,7 @@ fn files(dir: &Path) -> Vec<(PathBuf, u64)> {
         match entry.metadata() {
             Ok(metadata) if metadata.is_dir() => found.extend(files(&entry.path())),
             Ok(metadata) => found.push((entry.path(), metadata.len())),
-            // Deleted while we look.
+            // Deleted during the scan.
             Err(_) => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Applications that keep what they know in Kafka: they are killed, then the node is, and what comes out is what comes out in peace.
+//! Applications that keep their state in Kafka produce the same output when they and the node are killed.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,7 @@ use aquifer_compat::{Application, Node, Script, Target};
 use aquifer_services::{Artifact, free_port, or_skip};
 
 const LIMIT: Duration = Duration::from_secs(180);
-/// What the scripts read before they are done.
+/// The number of records that the scripts read.
 const RECORDS: u64 = 4_000;
 
 /// Compacts often, and removes dead members soon.
@@ -19,7 +19,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("group.min.session.timeout.ms", "3000"),
 ];
 
-/// Waits until the script has read so many records.
+/// Waits until the script has read this many records.
 async fn reached(script: &mut Script, records: u64) {
     while script.expect("read", LIMIT).await.parse::<u64>().expect("a number") < records {}
 }

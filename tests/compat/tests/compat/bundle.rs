@@ -7,7 +7,7 @@ use std::process::Command;
 
 use aquifer_compat::{Node, Target, aquifer};
 
-/// Options whose values are secret, each with something that nobody may find.
+/// Secret options, each with a value that must not appear in the bundle.
 const SECRETS: [(&str, &str); 3] = [
     ("http.password", "http-SECRET-1"),
     ("store.s3.secret.key", "store-SECRET-2"),
@@ -51,7 +51,7 @@ async fn a_bundle_has_everything_of_a_running_node_but_its_secrets() {
     node.stop().await;
 }
 
-/// Runs `aquifer bundle` with these words in a directory; what it says, and what the archive has.
+/// Runs `aquifer bundle` in a directory, and returns its output and the archive's contents.
 fn collect(dir: &Path, words: &[&str]) -> (String, String) {
     let output = dir.join("report.tar.gz");
     let _ = fs::remove_file(&output);

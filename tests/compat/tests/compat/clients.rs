@@ -27,7 +27,7 @@ const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// A node, a JVM and a kcat that know each other.
+/// A node, with Java tools and kcat configured for it.
 struct Tour {
     node: Node,
     tools: JavaTools,
@@ -61,7 +61,7 @@ impl Tour {
         String::from_utf8(output.stdout).expect("the records are text")
     }
 
-    /// Kafka's tools write, kcat reads, lines `headers key value`.
+    /// Checks that kcat reads the records of Kafka's tools, as `headers key value` lines.
     async fn kcat_reads(&self, expected: &[String]) {
         let read = ["-C", "-q", "-t", "words", "-o", "beginning", "-e", "-f", "%h\t%k\t%s\n"];
         let mut read: Vec<String> = self.kcat(&read, None).await.lines().map(ToOwned::to_owned).collect();

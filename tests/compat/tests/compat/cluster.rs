@@ -1,4 +1,4 @@
-//! Three real processes: partitions go from node to node by Kafka's own tools, under clients that must not notice.
+//! Kafka's tools move partitions between three real nodes, without disrupting running clients.
 
 use std::fs;
 use std::path::Path;
@@ -29,12 +29,12 @@ fn plan(of: impl Fn(usize) -> String) -> String {
 #[tokio::test]
 async fn partitions_move_by_kafkas_tools_and_no_client_notices() {
     if Target::chosen().skip_if_kafka() {
-        // It starts Aquifer's own cluster.
+        // This test applies only to Aquifer.
         return;
     }
     let Some(mut tools) = JavaTools::start().await else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
-    // The preferred leaders are to be elected by the tool, not before it.
+    // The tool must elect the preferred leaders, not the automatic balancer.
     let cluster = QuickstartCluster::start_with(dir.path(), 3, &["auto.leader.rebalance.enable=false"]).await;
     let bootstrap = cluster.bootstrap();
     let Some(mut script) = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await
@@ -47,7 +47,7 @@ async fn partitions_move_by_kafkas_tools_and_no_client_notices() {
     let file = dir.path().join("plan.json");
     let name = file.to_str().expect("a path of letters");
     for round in 0..3 {
-        // Each partition to the next node, and in the end to where it began.
+        // Move each partition to the next node, until it is back on its original node.
         fs::write(&file, plan(|index| ((index + round + 1) % 3 + 1).to_string())).expect("written");
         let all = ["--bootstrap-server", &bootstrap, "--reassignment-json-file", name, "--execute"];
         let said = tools.run(REASSIGN, &all).await.ok();
@@ -90,7 +90,7 @@ async fn until_reassigned(tools: &mut JavaTools, bootstrap: &str, plan_file: &st
         .await;
 }
 
-/// To a node that is drained no partition goes: it waits until it is cancelled.
+/// A reassignment to a drained node stays pending until it is cancelled.
 async fn a_cancelled_reassignment_leaves_no_trace(
     cluster: &QuickstartCluster,
     tools: &mut JavaTools,
@@ -114,7 +114,7 @@ async fn a_cancelled_reassignment_leaves_no_trace(
     assert!(reassign(tools, &["--list"]).await.contains("No partition reassignments found."));
 }
 
-/// Tools that ask for what a cluster has, or has not.
+/// Runs the tools that describe the cluster.
 async fn the_cluster_is_shown(tools: &mut JavaTools, bootstrap: &str) {
     let at = ["--bootstrap-server", bootstrap];
     let mut ask = async |class: &str, asked: &[&str]| tools.run(class, &[&at, asked].concat()).await;
@@ -173,8 +173,8 @@ async fn kafkas_tools_query_a_follower_change_a_log_level_and_unregister_a_broke
     cluster.stop().await;
 }
 
-/// A refused batch comes again behind what was sent after it, unless its producer is idempotent. So a log that is full for a moment, as the
-/// mirrors' windows are under such a load, must hold it and not refuse it.
+/// Without idempotence, a rejected batch is retried after later batches. A log that is briefly full, as the
+/// mirrors' windows are under this load, must therefore delay a batch instead of rejecting it.
 #[tokio::test]
 async fn a_producer_at_full_speed_keeps_its_order_without_idempotence() {
     if Target::chosen().skip_if_kafka() {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::Instant;
 
-/// What a command said.
+/// A command's output.
 struct Said {
     code: Option<i32>,
     out: String,
@@ -76,7 +76,7 @@ impl Line {
         }
     }
 
-    /// What a command says that fails.
+    /// The error output of a command that must fail.
     async fn fails(&self, words: &[&str]) -> String {
         let said = self.run(words, "").await;
         assert_eq!(said.code, Some(1), "{words:?}: {}{}", said.out, said.err);
@@ -84,7 +84,7 @@ impl Line {
     }
 }
 
-/// Everybody who comes in without a login may do everything.
+/// Unauthenticated clients have all permissions.
 const OPEN: [(&str, &str); 2] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS"),

@@ -1,4 +1,4 @@
-//! Log compaction: what is left is what Apache Kafka leaves, and no kill loses the newest value of a key.
+//! Log compaction keeps the same records as in Apache Kafka, and a kill never loses a key's newest value.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use aquifer_services::{Artifact, or_skip};
 
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// Looks often, and uploads often.
+/// Settings for frequent compaction checks and uploads.
 const HURRIED: [(&str, &str); 2] = [("log.cleaner.backoff.ms", "200"), ("store.offload.interval.ms", "300")];
 
 async fn left_by(target: Target) -> Option<Vec<String>> {

@@ -1,14 +1,14 @@
-//! The web console in a real browser, with names and records that try to be more than text.
+//! The web console in a real browser, with names and records that attempt HTML injection.
 
 use std::process::Command;
 
 use aquifer_compat::{LIMIT, Node, Script, Target, aquifer, script};
 use aquifer_services::{Artifact, free_port, http, or_skip};
 
-/// What a careless page would run.
+/// Markup that would run a script if a page did not escape it.
 const ATTACK: &str = "<img src=x onerror=\"window.attacked=1\"></td><script>window.attacked=2</script>";
 
-/// Runs `aquifer` with these words to its good end.
+/// Runs an `aquifer` command, which must succeed.
 async fn command(words: &[&str], input: &str) {
     use tokio::io::AsyncWriteExt as _;
     let mut command = tokio::process::Command::new(aquifer());
@@ -20,7 +20,7 @@ async fn command(words: &[&str], input: &str) {
     assert!(ended.success(), "{words:?}");
 }
 
-/// Something to see on each page.
+/// Creates data for each page.
 async fn fill(connect: &[&str]) {
     let run = async |words: &[&str], input: &str| command(&[words, connect].concat(), input).await;
     run(&["topic", "create", "orders", "--partitions", "3"], "").await;
@@ -87,7 +87,7 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
     assert!(!seen.iter().any(|page| page.contains("new")), "nothing can be changed: {seen:?}");
     let acls = http::get(node.http_port(), "/console/acls").await.expect("a page").body;
     assert!(acls.contains("This cluster has no authorizer"), "{acls}");
-    // The node itself keeps how far groups are behind, whoever looks.
+    // The node records the lag of groups even when no user views it.
     let deadline = tokio::time::Instant::now() + LIMIT;
     let group: String = ATTACK.bytes().map(|byte| format!("%{byte:02X}")).collect();
     let page = async || {
@@ -114,7 +114,7 @@ async fn users_sign_in_with_their_kafka_password_and_change_what_they_may() {
     let mut node = Node::prepare(dir.path(), &[]);
     let secured = format!("127.0.0.1:{}", free_port());
     let audit = dir.path().join("audit.log");
-    // The open listener is for the tests' own question whether the node is ready.
+    // The unauthenticated listener is for the harness's readiness check.
     let listeners = format!("PLAINTEXT://127.0.0.1:{},SECURED://{secured}", node.port());
     node.configure(&[
         ("listeners", &listeners),

@@ -1,4 +1,5 @@
-//! One script of raw calls, most of them bad, against Apache Kafka and against Aquifer: the same answers.
+//! Sends the same raw requests, most of them invalid, to Apache Kafka and Aquifer, and compares the
+//! responses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,7 @@ const LIMIT: Duration = Duration::from_secs(240);
 
 /// Where Aquifer differs on purpose: the call, and why.
 const ON_PURPOSE: &[(&str, &str)] = &[
-    // ConfigAdminManager of Kafka means to say INVALID_REQUEST too; an exception that nobody catches comes before.
+    // Kafka's ConfigAdminManager also intends INVALID_REQUEST, but an uncaught exception occurs first.
     (
         "alter an unknown operation",
         "UNKNOWN_SERVER_ERROR is an accident of Kafka's, INVALID_REQUEST its intent",

@@ -1,4 +1,4 @@
-//! `aquifer doctor` finds what would be in a node's way, and says what to do.
+//! `aquifer doctor` detects problems that would affect a node, and suggests remedies.
 
 use std::fs::{self, Permissions};
 use std::net::TcpListener;
@@ -10,7 +10,7 @@ use aquifer_compat::{Node, Target, aquifer};
 use aquifer_services::skip;
 use serde_json::Value;
 
-/// What the doctor says of a node that is configured as `node` is.
+/// Runs `aquifer doctor` with the configuration of `node`.
 fn look(node: &Node, more: &[&str]) -> (Option<i32>, Value) {
     let mut command = Command::new(aquifer());
     command.args(["doctor", "--format", "json", "--config"]).arg(node.dir().join("node.properties"));
@@ -20,7 +20,7 @@ fn look(node: &Node, more: &[&str]) -> (Option<i32>, Value) {
     (output.status.code(), serde_json::from_str(&text).unwrap_or_else(|_| panic!("{text}{error}")))
 }
 
-/// State and text of what was found of a subject.
+/// The status and text of the finding for a subject.
 fn of<'a>(told: &'a Value, subject: &str) -> Vec<(&'a str, &'a str)> {
     let findings = told["findings"].as_array().expect("a list").iter();
     let of_subject = findings.filter(|finding| finding["subject"] == subject);

@@ -50,11 +50,11 @@ async fn static_members_keep_their_partitions_and_fence_impostors() {
     node.stop().await;
 }
 
-/// A client that closes says it once, and its coordinator may have moved since it looked for it.
+/// A closing client sends its leave request only once, and its coordinator may have moved since the lookup.
 #[tokio::test]
 async fn who_says_to_any_broker_that_it_leaves_has_left() {
     if Target::chosen().skip_if_kafka() {
-        // There only the coordinator listens.
+        // In Kafka, only the coordinator accepts the request.
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");

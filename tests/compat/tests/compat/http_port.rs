@@ -1,4 +1,4 @@
-//! What an operator's machines ask: `/livez`, `/readyz`, `/metrics`.
+//! The monitoring endpoints: `/livez`, `/readyz` and `/metrics`.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -20,7 +20,7 @@ async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() 
     assert_eq!(get("/other").await.status, 404);
     assert_eq!(get("/").await.header("location"), Some("/console/"), "a browser finds the console");
 
-    // Records, so that every family has samples: of labels too.
+    // Write records, so that every metric family has samples, including families with labels.
     let write = ["write", &node.bootstrap(), "measured", "1000", "2000"];
     if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
         return;
@@ -35,7 +35,7 @@ async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() 
     ] {
         assert!(text.lines().any(|line| line.starts_with(name)), "no {name} in:\n{text}");
     }
-    // Whatever is counted and measured has a type and a help text of its own name.
+    // Every metric must have a type and a help text under its own name.
     let Some(promtool) = or_skip(Artifact::Promtool.find()) else { return };
     let mut check = Command::new(promtool);
     check.args(["check", "metrics"]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -58,7 +58,7 @@ async fn the_port_asks_for_a_password_over_tls_where_it_is_told_to() {
     let made = Command::new(aquifer()).args(["certs", "--host", "127.0.0.1", "--dir"]).arg(&certs).output();
     assert!(made.expect("it runs").status.success());
     let port = free_port();
-    // The node's own port stays as the tests expect it: they ask it whether it is ready.
+    // Keep the node's own port unchanged, because the harness uses it for readiness checks.
     let node = Node::start(dir.path(), &[("http.password", "hush")]).await;
     let get = async |path: &str| http::get(node.http_port(), path).await.expect("it answers");
     assert_eq!(get("/readyz").await.status, 200, "probes bring no password");

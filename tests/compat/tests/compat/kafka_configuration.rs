@@ -1,4 +1,4 @@
-//! A site's `server.properties` is a starting point.
+//! An existing Kafka `server.properties` can be used as a node's configuration.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -73,7 +73,7 @@ async fn kafkas_own_file_and_four_lines_make_a_node() {
     assert_eq!(read.expect("it ran before"), ["read 100"]);
     assert!(process.stop(LIMIT).await, "{}", log());
 
-    // Each line that means nothing is told, once, with the reason.
+    // Each ignored option is logged once, with the reason.
     for name in
         ["log.dirs", "num.io.threads", "num.recovery.threads.per.data.dir", "inter.broker.listener.name"]
     {
@@ -83,7 +83,7 @@ async fn kafkas_own_file_and_four_lines_make_a_node() {
     assert!(!log().contains("option 'num.partitions'"), "{}", log());
 }
 
-/// Whatever Kafka documents may stand in a file, and DescribeConfigs has it.
+/// Every option that Kafka documents is accepted in a file, and appears in DescribeConfigs.
 #[tokio::test]
 async fn every_option_of_kafka_is_known() {
     let Some(mut tools) = JavaTools::start().await else { return };

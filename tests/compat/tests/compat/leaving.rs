@@ -1,4 +1,4 @@
-//! Nodes stop, are drained and leave for good under clients that must not notice.
+//! Nodes are stopped, drained and decommissioned without disrupting running clients.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use aquifer_services::free_ports;
 
 const LIMIT: Duration = Duration::from_secs(180);
 const PARTITIONS: usize = 6;
-/// Pause between two looks.
+/// The polling interval.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// librdkafka's, Java's and kcat's clients, each with producers and consumers that go on and on.
+/// librdkafka's, Java's and kcat's clients, each with producers and consumers that run continuously.
 struct Clients {
     /// The first one is `moves.py`.
     scripts: Vec<Script>,
@@ -49,7 +49,7 @@ impl Clients {
         answers
     }
 
-    /// Each of them gets on in every partition.
+    /// Waits until each client has made progress in every partition.
     async fn more(&mut self) {
         self.tell("more").await;
         self.hear("more").await;
@@ -110,7 +110,7 @@ async fn status(cluster: &QuickstartCluster) -> serde_json::Value {
 #[tokio::test]
 async fn a_rolling_restart_of_every_node_is_unseen_by_clients() {
     if Target::chosen().skip_if_kafka() {
-        // It starts Aquifer's own cluster.
+        // This test applies only to Aquifer.
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -157,7 +157,7 @@ async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices(
     );
 
     until_safe(&cluster, 1, 2).await;
-    // Only one other takes part in the WAL while 2 is drained.
+    // While node 2 is drained, only one other node can hold a WAL copy.
     let (code, said) = cluster.node_command(2, &["safe-to-stop", "1", "--format", "json"]).await;
     assert_eq!(code, 3, "{said}");
     let verdict: serde_json::Value = serde_json::from_str(&said).expect("a line of JSON");
@@ -192,7 +192,7 @@ async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
     let cluster = QuickstartCluster::start(dir.path(), 4).await;
     let Some(mut clients) = Clients::going(&cluster).await else { return };
     let command = cluster.command(3);
-    // Through itself, so that it must tell the end before it ends.
+    // The node handles its own decommission, so it must report completion before it exits.
     let (code, said) = cluster.node_command(3, &["decommission", "3", "--timeout", "120"]).await;
     assert_eq!(code, 0, "{said}");
     assert!(said.contains("can be switched off"), "{said}");
@@ -205,7 +205,7 @@ async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
 
     let (code, said) = ended(tokio::process::Command::from(command).kill_on_drop(true)).await;
     assert!(code == Some(1) && said.contains("aquifer node resume 3"), "{said}");
-    // Who had no answer asks again.
+    // The command can be retried after a lost response.
     for _ in 0..2 {
         let (code, said) = cluster.node_command(1, &["resume", "3"]).await;
         assert!(code == 0 && said.contains("it may join"), "{said}");
@@ -216,7 +216,7 @@ async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
     cluster.stop().await;
 }
 
-/// Runs it until it ends by itself: what it exits with and what it says.
+/// Runs a command until it exits, and returns its exit code and output.
 async fn ended(command: &mut tokio::process::Command) -> (Option<i32>, String) {
     let output = tokio::time::timeout(LIMIT, command.output()).await;
     let output = output.expect("it ends by itself").expect("it runs");
@@ -246,7 +246,7 @@ async fn a_controller_that_is_no_broker_ends_when_it_is_decommissioned_and_is_ba
     fourth.kill_on_drop(true);
     for resumed in [false, true] {
         let decommissioned = async {
-            // An error as long as nobody knows it.
+            // The command fails while the node is unknown.
             while cluster.node_command(1, &["safe-to-stop", "4"]).await.0 == 1
                 || cluster.describe(1, 4).await["voter"] != true
             {

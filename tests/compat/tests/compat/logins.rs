@@ -1,4 +1,4 @@
-//! Clients of other makers log in by each mechanism that they have, with and without TLS.
+//! Third-party clients authenticate with each mechanism that they support, with and without TLS.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 const MECHANISMS: [&str; 5] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"];
 
-/// A node that knows `ann` by every mechanism but Kerberos, and by that one `alice`.
+/// A node with the user `alice` for Kerberos, and `ann` for all other mechanisms.
 async fn start(dir: &Path, kdc: &Kdc) -> Secured {
     let mut secured = Secured::prepare(dir, &MECHANISMS.join(","));
     let keytab = kdc.add_service("kafka").expect("the KDC takes new services");
@@ -68,7 +68,7 @@ async fn clients_of_other_makers_log_in_by_each_mechanism() {
     let mut franz_go = program(&programs.join("franz_go"), None);
     franz_go.args(MECHANISMS);
     let mut kafkajs = program(Path::new("node"), Some("kafkajs_login.js"));
-    // It has no Kerberos.
+    // This client does not support Kerberos.
     kafkajs.args(&MECHANISMS[..4]).env("NODE_PATH", programs.join("node_modules"));
     for mut client in [kafka_python, franz_go, kafkajs] {
         let output = timeout(LIMIT, client.output()).await.expect("it ends in time").expect("it runs");

@@ -1,4 +1,4 @@
-//! What `deploy/bare-metal/monitoring` gives to Prometheus and Grafana: alerts that fire, panels that show something.
+//! The Prometheus alerts in `deploy/bare-metal/monitoring` fire, and its Grafana panels have data.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -51,7 +51,7 @@ async fn series(prometheus: u16, query: &str) -> usize {
     answer["data"]["result"].as_array().map_or(0, Vec::len)
 }
 
-/// The group `readers` is to read a topic from its beginning on.
+/// Commits the start of a topic for the group `readers`.
 fn commit_to_beginning(bootstrap: &str, topic: &str) {
     let mut reset = Command::new(aquifer());
     reset.args(["group", "reset", "readers", "--topic", topic, "--to-earliest", "--execute"]);
@@ -59,7 +59,7 @@ fn commit_to_beginning(bootstrap: &str, topic: &str) {
     assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
 }
 
-/// Dashboards that a site has for Kafka's exporters find what they ask for.
+/// Existing dashboards for Kafka's exporters find the metrics that they query.
 #[tokio::test]
 async fn metrics_have_the_names_of_exporters_for_kafka() {
     if Target::chosen().skip_if_kafka() {
@@ -86,7 +86,7 @@ async fn metrics_have_the_names_of_exporters_for_kafka() {
         "kafka_controller_kafkacontroller_activecontrollercount 1",
         "kafka_controller_kafkacontroller_offlinepartitionscount 0",
     ];
-    // The node looks at groups every few seconds.
+    // The node polls groups every few seconds.
     let mut page = String::new();
     let all_there = tokio::time::timeout(LIMIT, async {
         loop {
@@ -103,7 +103,7 @@ async fn metrics_have_the_names_of_exporters_for_kafka() {
     node.stop().await;
 }
 
-/// Whoever coordinates a group asks the leaders of all partitions that it reads.
+/// A group's coordinator queries the leaders of all partitions that the group reads.
 #[tokio::test]
 async fn lag_counts_partitions_of_all_nodes() {
     if Target::chosen().skip_if_kafka() {
@@ -148,7 +148,7 @@ async fn each_panel_shows_something_of_a_running_node() {
     let Some(program) = or_skip(Artifact::Prometheus.find()) else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::prepare(dir.path(), &[]);
-    // A listener with a certificate, which ends some day.
+    // A TLS listener, so that a certificate's expiry is exported.
     let certs = dir.path().join("certs");
     let made = Command::new(aquifer()).args(["certs", "--host", "127.0.0.1", "--dir"]).arg(&certs).output();
     assert!(made.expect("it runs").status.success());
@@ -178,7 +178,7 @@ async fn each_panel_shows_something_of_a_running_node() {
     assert!(queries.len() > 20, "{queries:?}");
     let mut empty = Vec::new();
     let all_show = tokio::time::timeout(LIMIT, async {
-        // Records between two scrapes, so that rates have something to rise.
+        // Write records between scrapes, so that the rates are not zero.
         for round in 0.. {
             let topic = format!("watched-{round}");
             if run_script("fill.py", &["write", &node.bootstrap(), &topic, "200", "2000"], "written", LIMIT)

@@ -1,4 +1,4 @@
-//! What goes wrong at an operator's site gives an error that says what, where, and what to do.
+//! Operational problems produce errors that state what failed, where, and what to do.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,7 +15,7 @@ fn temporary() -> TempDir {
     tempfile::tempdir().expect("a temporary directory")
 }
 
-/// Starts a node that must refuse, and checks its last words.
+/// Starts a node that must fail to start, and checks its error message.
 async fn refuses(dir: &Path, settings: &[(&str, &str)], words: &[&str]) -> String {
     match Node::try_start(dir, settings).await {
         Ok(_) => panic!("the node starts with {settings:?}"),
@@ -175,13 +175,13 @@ async fn a_first_start_waits_for_its_store_and_says_so() {
     ];
     let words = ["waiting for the object store", "store.start.wait.ms", "s3://bucket", "8s"];
     let said = refuses(dir.path(), &settings, &words).await;
-    // Once, after five seconds and what the look took that was under way.
+    // The message is logged once, after five seconds plus the check in progress.
     let waits = said.lines().filter(|line| line.contains("waiting for the object store"));
     let waited: Vec<u32> =
         waits.filter_map(|line| line.split("waited_s=").nth(1)?.split(' ').next()?.parse().ok()).collect();
     assert!(matches!(waited[..], [5..8]), "{waited:?}:\n{said}");
 
-    // What is definite is not waited for.
+    // A permanent error fails the start immediately.
     let Some(minio) = or_skip(Minio::start().await) else { return };
     let endpoint = minio.endpoint();
     settings[1].1 = &endpoint;

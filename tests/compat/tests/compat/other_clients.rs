@@ -20,8 +20,8 @@ async fn a_script_is_content(name: &str, settings: &[(&str, &str)]) {
 
 #[tokio::test]
 async fn kafka_python_writes_reads_in_a_group_and_administers() {
-    // Its closed producers may ask for metadata once more, always with leave to create: that would bring the deleted
-    // topic back, on Kafka too.
+    // The script's closed producers may send one more Metadata request that allows topic creation. That would
+    // recreate the deleted topic, in Kafka too.
     a_script_is_content("kafka_python_client.py", &[("auto.create.topics.enable", "false")]).await;
 }
 

@@ -22,7 +22,7 @@ fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-/// A quickstart that stays.
+/// A running quickstart process.
 struct Quickstart {
     process: Process,
     /// Where clients connect.
@@ -38,7 +38,7 @@ impl Quickstart {
     async fn start_at(port: u16, dir: &Path, arguments: &[&str]) -> Self {
         let address = format!("127.0.0.1:{port}");
         let log = dir.with_extension("log");
-        // Of an earlier start in the same directory.
+        // Remove the log of an earlier start in the same directory.
         let _ = fs::remove_file(&log);
         let mut command = Command::new(aquifer());
         command.args(["quickstart", "--listen", &address, "--dir"]).arg(dir).args(arguments);
@@ -59,14 +59,14 @@ impl Quickstart {
         fs::read_to_string(self.process.log()).unwrap_or_default()
     }
 
-    /// SIGTERM, and a good end.
+    /// Sends SIGTERM, and expects a successful exit.
     async fn stop(mut self) {
         assert!(self.process.stop(LIMIT).await, "it does not stop: {}", self.said());
         let status = self.process.ended().expect("it has ended");
         assert!(status.success(), "{status}: {}", self.said());
     }
 
-    /// Waits until it says so.
+    /// Waits until the output contains `words`.
     async fn until_said(&self, words: &str) {
         let deadline = tokio::time::Instant::now() + LIMIT;
         while !self.said().contains(words) {
@@ -75,17 +75,17 @@ impl Quickstart {
         }
     }
 
-    /// A command that it tells a person to run, the last with this word.
+    /// The last suggested command in the output that contains `word`.
     fn command_with(&self, word: &str) -> Command {
         let said = self.said();
         let line = said.lines().rfind(|line| line.contains(word)).unwrap_or_else(|| panic!("{said}"));
         let mut command = Command::new("sh");
-        // Without it the shell stays, and takes the signals.
+        // Without `exec`, the shell would stay and receive the signals.
         command.args(["-c", &format!("exec {}", line.trim())]);
         command
     }
 
-    /// Runs one of the commands that it tells a person to try, and returns what that prints.
+    /// Runs a suggested command, and returns its output.
     async fn try_the_command_with(&self, word: &str) -> String {
         let said = self.said();
         let line = said.lines().find(|line| line.contains(word)).unwrap_or_else(|| panic!("{said}"));
@@ -129,20 +129,20 @@ async fn what_it_tells_to_try_works_and_a_stop_leaves_nothing_in_the_wal() {
     first.try_the_command_with("kcat -P").await;
     assert_eq!(first.try_the_command_with("kcat -C").await, "hello\n");
 
-    // Nobody else gets the directory meanwhile.
+    // A second process cannot use the directory.
     let output = ended(&dir, &["--listen", "127.0.0.1:0"]).await;
     let said = text(&output);
     assert!(!output.status.success() && said.contains(&dir.display().to_string()), "{said}");
     first.stop().await;
 
-    // With records in it, a WAL that is gone would be refused.
+    // The node would refuse to start without its WAL if that had contained records.
     fs::remove_dir_all(dir.join("wal")).expect("the WAL can be removed");
     let second = Quickstart::start(&dir, &[]).await;
     assert_eq!(second.try_the_command_with("kcat -C").await, "hello\n");
     second.stop().await;
 }
 
-/// Runs `aquifer` in the directory where the quickstart was begun; what it prints.
+/// Runs `aquifer` in the quickstart's working directory, and returns its output.
 async fn beside(dir: &Path, words: &[&str]) -> String {
     let mut command = tokio::process::Command::new(aquifer());
     command.current_dir(dir).args(words).kill_on_drop(true);
@@ -206,7 +206,7 @@ async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
     tools.run(class, &[&settings[..], &allow].concat()).await.ok();
     assert!(tools.run(class, &[&settings[..], &["--list"]].concat()).await.ok().contains("User:ann"));
 
-    // Who brings no password is nobody.
+    // A client without a password is rejected.
     let mut stranger = kcat().expect("it is there");
     let stranger = stranger.args(["-L", "-b", &address, "-m", "3"]).output().await.expect("it ends");
     assert!(!stranger.status.success(), "{}", String::from_utf8_lossy(&stranger.stdout));
@@ -217,7 +217,7 @@ async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
     assert!(!open.status.success() && refused.contains("quickstart --secure"), "{refused}");
     let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).expect("a port");
     let second = Quickstart::start_at(port, &dir, &["--secure"]).await;
-    // The settings of the first start, for certificates and password are still the same.
+    // The first start's client settings still work, because the certificates and the password are unchanged.
     assert!(tools.run(class, &[&settings[..], &["--list"]].concat()).await.ok().contains("User:ann"));
     second.stop().await;
 }
@@ -291,7 +291,8 @@ async fn what_several_nodes_cannot_be_started_with_is_told_before_any_of_them_is
     assert!(!dir.path().join("node-1").exists(), "nothing was started");
 }
 
-/// The others wait for it: without a look at all of them nothing would be told for minutes.
+/// The other nodes wait for the failed node, so quickstart must check all nodes to report the failure
+/// promptly.
 #[tokio::test]
 async fn of_several_nodes_one_that_cannot_start_is_told_at_once_with_its_reason() {
     if Target::chosen().skip_if_kafka() {
@@ -301,7 +302,7 @@ async fn of_several_nodes_one_that_cannot_start_is_told_at_once_with_its_reason(
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("it is bound").port();
     let listen = format!("127.0.0.1:{}", port - 1);
-    // Within less than what it would wait for the others.
+    // This timeout is shorter than quickstart's wait for the other nodes.
     let output = ended(dir.path(), &["--nodes", "3", "--listen", &listen]).await;
     let said = text(&output);
     assert!(!output.status.success(), "{said}");

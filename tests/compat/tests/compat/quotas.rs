@@ -1,4 +1,4 @@
-//! Quotas as administrators set them, and what clients make of them.
+//! Setting quotas, and their effect on clients.
 
 use aquifer_compat::{JavaTools, LIMIT, Node, Target, run_script};
 

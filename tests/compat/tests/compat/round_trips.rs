@@ -9,7 +9,7 @@ use aquifer_services::{Hdfs, Minio, or_skip};
 
 const LIMIT: Duration = Duration::from_secs(240);
 
-/// Every codec times every size, key and header; three lives of the node.
+/// Covers every combination of codec, size, key and header, across three starts of the node.
 async fn everything_comes_back(settings: &[(&str, &str)]) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), settings).await;
@@ -94,7 +94,7 @@ async fn a_replay_with_small_fetch_limits_counts_every_offset() {
     node.stop().await;
 }
 
-/// Where gigabytes fit.
+/// A directory with space for several gigabytes.
 fn replay_dir() -> &'static Path {
     Path::new(env!("CARGO_TARGET_TMPDIR"))
 }

@@ -1,4 +1,4 @@
-//! A listener where clients log in, and users who may do different things.
+//! A listener with authentication, and users with different permissions.
 
 use std::path::Path;
 use std::process::Command;
@@ -94,7 +94,7 @@ async fn the_first_user_comes_with_the_cluster_and_others_from_a_file() {
 
     let Some(said) = run_script("first_user.py", &[&secured], "done", LIMIT).await else { return };
     assert_eq!(said, ["done"]);
-    // It is not there for clusters that have begun: who changes it is told.
+    // The option has no effect on an existing cluster, so the node logs a message if it lists another user.
     node.stop().await;
     let other = "SCRAM-SHA-256=[name=root,password=root-secret]";
     node.set_environment("AQUIFER_CONFIG_CLUSTER_FIRST_USERS", other);

@@ -1,4 +1,4 @@
-//! What the first client of a starting node hears.
+//! The metadata that a starting node returns to its first client.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ async fn brokers_told_first(port: u16) -> i32 {
     i32::from_be_bytes(answer[8..].try_into().expect("four bytes"))
 }
 
-/// librdkafka's administrative calls wait for a minute after they were told of a cluster without brokers.
+/// librdkafka's administrative calls wait for a minute after a response that describes a cluster without
+/// brokers.
 #[tokio::test]
 async fn a_node_that_answers_knows_itself() {
     if Target::chosen().skip_if_kafka() {

@@ -1,4 +1,4 @@
-//! `aquifer store probe`, and a node, on stores as sites have them: with Kerberos too.
+//! `aquifer store probe` and a node, against realistic stores, including HDFS with Kerberos.
 
 use std::ffi::OsStr;
 use std::net::TcpListener;
@@ -64,7 +64,8 @@ async fn a_directory_and_minio_are_probed_and_a_bad_store_is_an_exit_code() {
     }
 }
 
-/// An S3 service and a security token service on loopback that let nobody in, and tell how each request began.
+/// An S3 service and a security token service on loopback, which deny access and report the start of each
+/// request.
 #[expect(clippy::disallowed_methods, reason = "the service ends with the test's process")]
 fn strict_service() -> (String, Receiver<String>) {
     let listener = TcpListener::bind(("127.0.0.1", 0)).expect("loopback has ports");
@@ -171,7 +172,7 @@ async fn hdfs_with_kerberos_is_probed_by_keytab_and_by_ticket_and_serves_a_node(
     ];
     assert_usable(&probe(&url, &of_keytab, &environment).await);
 
-    // Without a ticket nobody gets in, and is told why.
+    // Without a ticket, access fails with an explanation.
     let output = probe(&url, &[("store.hdfs.config.dir", &config)], &environment).await;
     assert_eq!(output.status.code(), Some(1), "{}", said(&output));
     assert!(said(&output).contains("store.hdfs.keytab"), "{}", said(&output));

@@ -1,4 +1,4 @@
-//! What earlier releases stored opens, whole.
+//! Data that earlier releases stored opens without loss.
 //!
 //! `stored/RELEASE/` has a small node and a small cluster, killed while they had records that were not in the store yet, and what a client must
 //! find in them. The data of a release are made with its own binary:
@@ -15,7 +15,7 @@ use serde_json::Value;
 const LIMIT: Duration = Duration::from_secs(180);
 const NODES: u16 = 3;
 const SMALL: [(&str, &str); 2] = [("wal.size", "64MiB"), ("wal.unoffloaded.max.bytes", "16MiB")];
-/// As a cluster takes them.
+/// The options in the form that a cluster accepts.
 const SMALL_CLUSTER: [&str; 4] = [
     "wal.size=64MiB",
     "wal.mirror.size=64MiB",
@@ -65,7 +65,7 @@ fn compare(release: &str, when: &str, found: &Value, expected: &Value) {
     assert!(wrong.is_empty(), "stored by {release}, {when}:\n  {}", wrong.join("\n  "));
 }
 
-/// Each partition goes on where it ended.
+/// Each partition continues at its previous end offset.
 fn grown(release: &str, found: &Value, expected: &Value) {
     for (name, value) in expected.as_object().expect("a map") {
         if let Some(end) = value["end"].as_u64() {

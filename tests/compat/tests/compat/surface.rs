@@ -1,4 +1,4 @@
-//! What operators and clients of an earlier release use is still there: commands, flags, options, metrics and versions of Kafka's APIs.
+//! The commands, flags, options, metrics and Kafka API versions of earlier releases still exist.
 //!
 //! `stored/RELEASE/surface.json` lists it. To list a release's own: `AQUIFER_BIN=… AQUIFER_STORED_BY=RELEASE cargo test -p aquifer-compat
 //! surface::`.
@@ -47,7 +47,7 @@ fn flags(command: &[&str], found: &mut BTreeMap<String, BTreeSet<String>>) {
     }
 }
 
-/// ApiVersions 0, of which every release understands every word.
+/// Sends ApiVersions 0, which every release supports.
 async fn apis(port: u16) -> BTreeMap<i16, [i16; 2]> {
     const REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.expect("the node listens");

@@ -1,4 +1,5 @@
-//! Nodes of a cluster die, or hang and come back: others lead on within seconds, and nothing acknowledged is lost or repeated.
+//! When nodes die, or hang and resume, other nodes take over within seconds. No acknowledged record is lost
+//! or duplicated.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -10,7 +11,7 @@ const LIMIT: Duration = Duration::from_secs(180);
 const PARTITIONS: usize = 6;
 const NODES: u16 = 3;
 
-/// Rounds of kill and restart; `AQUIFER_COMPAT_KILLS` asks for more.
+/// The number of kills and restarts. `AQUIFER_COMPAT_KILLS` overrides it.
 fn rounds() -> u16 {
     std::env::var("AQUIFER_COMPAT_KILLS").ok().and_then(|text| text.parse().ok()).unwrap_or(4)
 }
@@ -18,7 +19,7 @@ fn rounds() -> u16 {
 #[tokio::test]
 async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_lost() {
     if Target::chosen().skip_if_kafka() {
-        // It starts Aquifer's own cluster.
+        // This test applies only to Aquifer.
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -43,7 +44,7 @@ async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_l
         if hangs {
             // If the node leads no partition, the clients continue before it is fenced.
             cluster.until_fenced(node % NODES + 1, node).await;
-            // A zombie: what it acknowledges now would be lost.
+            // The node is a zombie: any record that it acknowledges from now on would be lost.
             cluster.thaw(node);
             cluster.until_ended(node).await;
         }
@@ -54,11 +55,11 @@ async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_l
     cluster.stop().await;
 }
 
-/// Of one node only the metadata and the store are left, round after round.
+/// In each round, only the node's metadata and the store survive.
 #[tokio::test]
 async fn a_killed_node_without_a_durable_disk_leaves_nothing_acknowledged_behind() {
     if Target::chosen().skip_if_kafka() {
-        // It starts Aquifer's own cluster.
+        // This test applies only to Aquifer.
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -82,7 +83,7 @@ async fn a_killed_node_without_a_durable_disk_leaves_nothing_acknowledged_behind
     cluster.stop().await;
 }
 
-/// `aquifer recover`, asked of one node about another.
+/// Runs `aquifer recover` on node `asked` for node `about`.
 async fn recover(cluster: &QuickstartCluster, asked: u16, about: u16, accept_loss: bool) -> Output {
     let mut command = Command::new(aquifer());
     command.args(["recover", &about.to_string(), "--socket"]);
@@ -91,7 +92,7 @@ async fn recover(cluster: &QuickstartCluster, asked: u16, about: u16, accept_los
     tokio::process::Command::from(command).output().await.expect("the binary runs")
 }
 
-/// Asks again until the answer has this word.
+/// Repeats the command until its output contains `word`.
 async fn until_told(cluster: &QuickstartCluster, asked: u16, about: u16, word: &str) -> String {
     let deadline = tokio::time::Instant::now() + LIMIT;
     loop {
@@ -120,7 +121,7 @@ async fn lose_two_disks(cluster: &mut QuickstartCluster) -> Command {
 #[tokio::test]
 async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
     if Target::chosen().skip_if_kafka() {
-        // It starts Aquifer's own cluster.
+        // This test applies only to Aquifer.
         return;
     }
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -148,7 +149,8 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
     assert_eq!(read.expect("it ran before"), ["read 3000"], "the third node has copies of all of it");
 
     let _gone = lose_two_disks(&mut cluster).await;
-    // The starting nodes end what they left themselves; either can be asked to give up what the third one left.
+    // Each starting node recovers its own segments. Either of them can accept the loss of the third node's
+    // segments.
     for (asked, about) in [(1, 1), (3, 3), (1, 2)] {
         until_told(&cluster, asked, about, "intact copies responded").await;
         let output = recover(&cluster, asked, about, true).await;

@@ -1,4 +1,4 @@
-//! Transactions: all records of one are read, or none, whatever happens to the node in between.
+//! A transaction's records are visible either completely or not at all, regardless of node failures.
 
 use std::collections::BTreeMap;
 use std::process::Stdio;

@@ -78,7 +78,7 @@ async fn until_migrated(cluster: &QuickstartCluster, old_objects: &[PathBuf]) {
     }
 }
 
-/// Stops a node and starts it with another binary, while clients go on.
+/// Stops a node and starts it with another binary, while clients keep running.
 async fn replace(cluster: &mut QuickstartCluster, node: u16, binary: &Path, clients: &mut Script) {
     let command = cluster.terminate(node).await;
     more(clients).await;
@@ -86,7 +86,7 @@ async fn replace(cluster: &mut QuickstartCluster, node: u16, binary: &Path, clie
     more(clients).await;
 }
 
-/// Clients get on in every partition.
+/// Waits until the clients have made progress in every partition.
 async fn more(clients: &mut Script) {
     clients.tell("more").await;
     clients.expect("more", LIMIT).await;
@@ -122,7 +122,7 @@ async fn until_levels(
 #[tokio::test]
 async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised() {
     if Target::chosen().skip_if_kafka() {
-        // It starts Aquifer's own cluster.
+        // This test applies only to Aquifer.
         return;
     }
     let (Some(old), Some(mut tools)) = (released(), JavaTools::start().await) else { return };
@@ -149,7 +149,7 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     let (code, said) = cluster.admin_command(1, &["balance", "pause"]).await;
     assert!(code == 1 && (said.contains("runs an older release") || said.contains(RAISE)), "{said}");
     replace(&mut cluster, 2, &new, &mut clients).await;
-    // One goes back, and forward again.
+    // Roll one node back, and upgrade it again.
     replace(&mut cluster, 2, &old, &mut clients).await;
     replace(&mut cluster, 2, &new, &mut clients).await;
 

@@ -1,4 +1,5 @@
-//! Three empty Debian hosts become a cluster by the Ansible collection, and stay one through what operators do to them.
+//! The Ansible collection turns three empty Debian hosts into a cluster, which then survives routine
+//! operations.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,14 +10,14 @@ use aquifer_deploy::{Host, Hosts, Recap, in_own_namespaces, lint, play};
 use aquifer_harness::{Script, aquifer, kcat};
 use aquifer_services::{Artifact, or_skip};
 
-/// Judges what clients saw; the compatibility tests have it too.
+/// The script that runs and verifies the clients. It is shared with the compatibility tests.
 const LOAD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../compat/scripts/moves.py");
-/// For one conversation with the clients' script.
+/// Time limit for one exchange with the client script.
 const LIMIT: Duration = Duration::from_secs(120);
 const METRICS: &str = "python3 -c 'import urllib.request as r; print(r.urlopen(\"http://127.0.0.1:9644/metrics\").read().decode())'";
 const SECRET: &str = r#"a"b\c$d`e'f"#;
 
-/// The program without what a debugger wants: it goes to three hosts.
+/// The binary without debug symbols, because it is copied to three hosts.
 fn stripped(dir: &Path) -> PathBuf {
     let copy = dir.join("aquifer");
     let strip = Command::new("strip").arg("-o").arg(&copy).arg(aquifer()).status().expect("strip starts");
@@ -171,7 +172,7 @@ fn nobody_else_reads_the_secrets(hosts: &Hosts) {
         let modes = host
             .shell("stat -c '%a %U %G' /etc/aquifer/secrets.env /etc/aquifer/keystore.pem /var/lib/aquifer");
         assert_eq!(modes, "600 root root\n640 root aquifer\n750 aquifer aquifer");
-        // As systemd reads it.
+        // Check the values as systemd parses them.
         let read = host.shell(
             "systemd-run --quiet --wait --pipe --property=EnvironmentFile=/etc/aquifer/secrets.env \
              printenv AQUIFER_CONFIG_STORE_S3_SECRET_KEY",
@@ -241,7 +242,7 @@ async fn three_empty_hosts_become_a_cluster_that_outlives_its_operators() {
     assert!(refused.contains("the node is not running"), "{refused}");
 }
 
-/// What clients of the secured listener are told.
+/// The password for clients of the secured listener.
 const PASSWORD: &str = r#"p"a$s\w'd"#;
 
 /// What an operator adds to the inventory on the way to a secured cluster.
@@ -290,7 +291,7 @@ async fn a_running_cluster_is_secured_listener_by_listener() {
     let Some(mut load) = Script::start(LOAD, &[&bootstrap, "load", "6", "0.005"]).await else { return };
     load.expect("going", LIMIT).await;
 
-    // The new listener beside the old one, and a protected HTTP port, which the collection itself asks.
+    // The new listener beside the old one, and a protected HTTP port, which the collection itself queries.
     let both = "[{ protocol: PLAINTEXT, port: 9092 }, { protocol: SASL_SSL, port: 9094 }]";
     let http = "http.security.protocol: SSL";
     let _ = hosts.inventory(&secured(&binary, both, &[http]));
@@ -303,7 +304,7 @@ async fn a_running_cluster_is_secured_listener_by_listener() {
     let Some(read) = written_and_read_by_ann(&dir, &address, "beside").await else { return };
     assert!(read.contains("beside"), "{read}");
 
-    // Clients of the old listener go on until they have changed, and all that they have written is there.
+    // Clients of the old listener keep working until they switch, and none of their records is lost.
     load.tell("enough").await;
     load.finish(LIMIT).await;
     let alone = "[{ protocol: SASL_SSL, port: 9094 }]";
@@ -338,7 +339,7 @@ fn the_unit_is_clean_and_keeps_the_node_in() {
     let Ok(verified) = analyze(&["verify"]) else {
         return aquifer_services::skip("systemd-analyze is not there");
     };
-    // Unknown keys are warnings: anything said is too much.
+    // Unknown keys are only warnings, so any output is a failure.
     let said = String::from_utf8_lossy(&verified.stderr);
     assert!(verified.status.success() && said.is_empty(), "{said}");
     let secure = analyze(&["security", "--offline=true", "--threshold=15"]).expect("as before");

@@ -46,7 +46,7 @@ fn assert_has_manual(host: &Host) {
     assert_eq!(modes.lines().collect::<Vec<_>>(), ["755", "755", "644", "644", "644", "644"]);
 }
 
-/// Ready as its load balancer would ask.
+/// Checks readiness as a load balancer would.
 fn serves(host: &Host) -> bool {
     let ask = "python3 -c 'import urllib.request as r; r.urlopen(\"http://127.0.0.1:9644/readyz\")' && echo yes || true";
     host.shell(ask) == "yes"

@@ -1,4 +1,4 @@
-//! Clients that misbehave by the thousand: others go on, and memory stays in its budget.
+//! With thousands of misbehaving clients, other clients make progress and memory stays within its budget.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use aquifer_harness::{LIMIT, Node, memory_mib};
 use aquifer_services::skip;
 use tokio::time::sleep;
 
-/// What the documents promise: caches and requests in flight, and what the process needs beside them.
+/// The documented memory limit: caches, requests in flight and process overhead.
 const MEMORY_MIB: u64 = 512;
 /// Longest request that a node takes.
 const MAX_REQUEST: usize = 100 << 20;
-/// Of a Produce request, as far as its client came; enough for the node to claim memory for all of it.
+/// The bytes sent of a partial Produce request, enough for the node to reserve memory for the whole request.
 const BEGUN: usize = 70_000;
 
 async fn latency(node: &Node, topic: &str, seconds: u64) -> Option<Latency> {
@@ -57,7 +57,7 @@ async fn thousands_of_clients_that_misbehave_are_hardly_noticed() {
     hostile.send_and_sleep(scale.of(10, 100), &waiting).await;
     let waiting = fetch("empty", 0, 0, Duration::from_secs(300), [1 << 20, 1 << 20]);
     hostile.send_and_sleep(1_000, &waiting).await;
-    // Hundreds of requests in a row from one that reads no reply.
+    // Each client pipelines hundreds of requests without reading a response.
     hostile.send_and_sleep(5, &much.repeat(500)).await;
     let with = latency(&node, "with", seconds).await.expect("the clients are there");
     let (now, most) = memory_mib(node.id());
@@ -162,7 +162,7 @@ async fn a_request_of_every_size_limit_is_answered_or_closed() {
         assert!(!hostile.answered(&bytes, LIMIT).await, "a request of {size} bytes gets no answer");
     }
     for size in [(64 << 10) - 1, 64 << 10, (64 << 10) + 1, 1 << 20, MAX_REQUEST - 1, MAX_REQUEST] {
-        // Zeros are no batches and no topics; whatever the answer, the node takes the request whole.
+        // Zeros decode as no topics and no batches. The node reads the whole request, whatever it responds.
         let mut bytes = vec![0; size];
         bytes[..10].copy_from_slice(&[0, 0, 0, 9, 0, 0, 0, 1, 0xff, 0xff]);
         hostile.answered(&framed(&bytes, size), LIMIT).await;
@@ -185,7 +185,7 @@ async fn acknowledged(loads: &mut [Load]) -> u64 {
     sum
 }
 
-/// How many more of them there are each second, over some time.
+/// Acknowledged records per second, measured over `time`.
 async fn rate(loads: &mut [Load], time: Duration) -> f64 {
     let before = acknowledged(loads).await;
     sleep(time).await;
@@ -201,7 +201,7 @@ async fn overload_in_512_mib_kills_nothing() {
         }
     };
     let dir = tempfile::tempdir().expect("a temporary directory");
-    // It finds the limit by itself, and fits its budgets.
+    // The node detects the limit, and sizes its budgets accordingly.
     let settings = [
         ("wal.size", "1GiB"),
         ("log.retention.check.interval.ms", "1000"),
@@ -233,7 +233,7 @@ async fn overload_in_512_mib_kills_nothing() {
     let (_, most) = memory_mib(node.id());
     let limit_met = group.memory_limit_hits();
     drop(hostile);
-    // A disk may get slower in the meantime: the best is that of before or after.
+    // The disk's speed may vary, so the control is the better of the rates before and after.
     let best = rate(&mut loads, alone).await.max(best);
     let acknowledged = acknowledged(&mut loads).await;
     for load in &mut loads {
@@ -242,7 +242,8 @@ async fn overload_in_512_mib_kills_nothing() {
     for load in &loads {
         load.check(dir.path(), kept).await;
     }
-    // The WAL has more than half a GiB that is in objects already: a start reads it and keeps nothing of it.
+    // The WAL contains more than half a GiB of offloaded records, which a restart must scan without keeping
+    // them in memory.
     node.kill();
     node.start_again().await;
     let (_, most_at_start) = memory_mib(node.id());

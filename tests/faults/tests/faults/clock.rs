@@ -1,4 +1,5 @@
-//! The clock jumps by hours, back and forth: nothing is deleted early, nobody is thrown out of a group.
+//! When the clock jumps by hours in either direction, no record is deleted early and no member is evicted
+//! from its group.
 
 use std::time::Duration;
 

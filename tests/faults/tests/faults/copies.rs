@@ -16,7 +16,7 @@ const NODES: u16 = 3;
 const ROUND: u32 = 1_500;
 const ROUNDS: u32 = 4;
 
-/// Waits until so many records are copied and committed.
+/// Waits until this many records are copied and committed.
 async fn copied(lines: &mut Lines<BufReader<ChildStdout>>, records: u32) {
     let reached = async {
         while let Some(line) = lines.next_line().await.expect("it can be read") {
@@ -67,7 +67,7 @@ async fn a_copy_has_each_record_once_though_nodes_are_killed_drained_and_frozen(
     let readers =
         Script::start("readers.py", &[&bootstrap, "copy", "3", &all]).await.expect("python ran before");
 
-    // Each node once, so that all coordinators and leaders were on one of them, and each while records are on their way.
+    // Fail each node once while records are in flight, so that every coordinator and leader is affected.
     copied(&mut lines, ROUND / 3).await;
     let killed = cluster.kill(3);
     copied(&mut lines, ROUND).await;
@@ -87,7 +87,7 @@ async fn a_copy_has_each_record_once_though_nodes_are_killed_drained_and_frozen(
         cluster.until_fenced(3, 1).await;
     });
     copied(&mut lines, 3 * ROUND).await;
-    // Others have gone on with its transactions: it ends when it hears of that.
+    // Other nodes have taken over its transactions, so the node exits when it resumes.
     cluster.thaw(1);
     cluster.until_ended(1).await;
     cluster.start_again(1, &frozen).await;

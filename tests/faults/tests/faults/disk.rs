@@ -14,7 +14,7 @@ const MIB: u64 = 1 << 20;
 /// Nothing is offloaded in this time: what is read back comes from the WAL.
 const NEVER: (&str, &str) = ("store.offload.interval.ms", "3600000");
 
-/// A client on a busy machine has counted by then what it was told.
+/// Enough time for a client on a busy machine to count the acknowledgements that it has received.
 const HEARD: Duration = Duration::from_millis(1_500);
 
 fn temporary() -> tempfile::TempDir {
@@ -32,7 +32,7 @@ async fn ended(node: &mut Node) -> std::process::ExitStatus {
     }
 }
 
-/// Has all files of a WAL that does not run taken for zeroed: what fails later are frames, and not zeros.
+/// Marks all files of a stopped WAL as zeroed, so that later failures hit frames instead of the zeroing.
 fn take_for_zeroed(wal: &Path) {
     for entry in fs::read_dir(wal).expect("the WAL is there") {
         let path = entry.expect("the directory can be read").path();
@@ -65,7 +65,7 @@ async fn a_failing_disk_ends_acknowledgements(failing: Failing, engine: &str) {
     assert!(!status.success(), "a node whose disk fails ends with an error");
     let log = node.log();
     assert!(log.contains("the WAL has failed") && log.contains(&wal), "the log names what failed:\n{log}");
-    // What the node answered before may be on its way to the producer's counter.
+    // The producer may not have counted the node's last responses yet.
     sleep(HEARD).await;
     let at_end = load.counts().await;
     disk.mend().await;
@@ -116,7 +116,7 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
         NO_SPOOL,
     ];
     let mut node = Node::start(dir.path(), &settings).await;
-    // Slow enough that all of it fits the disk once there is room again.
+    // Slow enough that all of it fits the disk once there is free space again.
     let options = ["size=40000", "burst=5", "pace_ms=20"];
     let Some(mut load) = Load::start(dir.path(), &node.bootstrap(), "full", &options).await else { return };
     load.run(100).await;
@@ -125,7 +125,7 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
     let start = Instant::now();
     let waiting = loop {
         let waiting = node.metric("aquifer_wal_unoffloaded_bytes").await.expect("the node runs");
-        // Producers are slowed down long before it is full.
+        // Producers are throttled long before the WAL is full.
         if waiting > limit / 100 * 80 {
             break waiting;
         }
@@ -134,7 +134,7 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
     };
     let said = loop {
         let answer = http::get(node.http_port(), "/readyz").await.expect("the node runs");
-        // Before it is full it is slow, and producers may wait for that too.
+        // The node may first report only that the store is slow, or that producers are waiting.
         if answer.status == 503 && answer.body.contains("the store is full") {
             break answer.body;
         }
@@ -168,7 +168,7 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
     ));
 }
 
-/// Where a volume was mounted there is an empty directory: nothing may go there, and nothing seem to be lost.
+/// An unmounted volume leaves an empty directory. The node must not write there, or report objects as lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_whose_volume_went_is_waited_for() {
     let dir = temporary();
@@ -251,7 +251,7 @@ async fn a_frame_damaged_at_the_tail_is_told_and_given_up_only_when_asked() {
     if run_script("topic.py", &write, "written", LIMIT).await.is_none() {
         return;
     }
-    // Long enough for the frame that settles the last one.
+    // Long enough for the idle frame that confirms the last frame.
     sleep(Duration::from_millis(200)).await;
     node.kill();
     damage(&dir.path().join("wal"), b"MARKED-0019-");
@@ -291,7 +291,7 @@ fn damage(dir: &Path, marker: &[u8]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_a_hundred_times_slower_costs_time_only() {
-    /// Of a device that does thousands.
+    /// The throttled rate, on a device that can do thousands.
     const WRITES_PER_SECOND: u32 = 20;
     let disk = match SmallDisk::mount(120 * MIB) {
         Ok(disk) => disk,

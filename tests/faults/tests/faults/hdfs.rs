@@ -1,4 +1,5 @@
-//! HDFS loses its servers, and a node the tickets that let it in: nothing is lost, and afterwards all is offloaded.
+//! HDFS servers fail and Kerberos tickets expire. No record is lost, and all records are offloaded
+//! afterwards.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,10 +11,10 @@ use aquifer_services::{HaHdfs, Hdfs, Kdc, Protection, or_skip};
 use tokio::time::{Instant, sleep, timeout};
 
 const LIMIT: Duration = Duration::from_secs(300);
-/// The largest record, in bytes; they are of all sizes below.
+/// The maximum record size in bytes. Sizes vary up to this limit.
 const SIZE: u64 = 20_000;
 
-/// So many records every 20 ms.
+/// A producer that sends `burst` records every 20 ms.
 async fn producer(node: &Node, topic: &str, burst: u32) -> Option<Load> {
     let (size, burst) = (format!("size={SIZE}"), format!("burst={burst}"));
     Load::start(node.dir(), &node.bootstrap(), topic, &[&size, &burst, "pace_ms=20"]).await
@@ -23,7 +24,8 @@ async fn committed(node: &Node) -> u64 {
     node.metric("aquifer_objects_committed_total").await.expect("the node runs")
 }
 
-/// Waits until one more object was committed than `before`. Only without a spool does that say that the store took it.
+/// Waits until more than `before` objects are committed. This proves a successful upload only without a
+/// spool.
 async fn one_more(node: &Node, before: u64) {
     let start = Instant::now();
     while committed(node).await <= before {
@@ -32,7 +34,7 @@ async fn one_more(node: &Node, before: u64) {
     }
 }
 
-/// Has the producer rest, and waits until all that it sent is offloaded; how long that took.
+/// Pauses the producer, waits until all its records are offloaded, and returns the elapsed time.
 async fn all_is_offloaded(node: &Node, load: &mut Load) -> Duration {
     let start = Instant::now();
     load.rest().await;
@@ -47,8 +49,8 @@ async fn all_is_offloaded(node: &Node, load: &mut Load) -> Duration {
     start.elapsed()
 }
 
-/// Ends the load: no record has failed, everything is offloaded, and a node that starts anew has it from the store alone.
-/// How many records there were, and how long the last uploads took.
+/// Stops the load, and checks that no record failed and that a restarted node reads all records from the
+/// store alone. Returns the number of records and the duration of the last uploads.
 async fn all_is_in_the_store(node: &mut Node, mut load: Load) -> (usize, Duration) {
     load.stop().await;
     let took = settled(node, LIMIT).await;
@@ -86,7 +88,7 @@ async fn hdfs_loses_a_datanode_for_good_and_its_namenode_for_a_while() {
     hdfs.kill_namenode();
     sleep(scale.seconds(5, 60)).await;
     hdfs.start_namenode().expect("it starts");
-    // The NameNode counts the dead one no more; what matters is that it answers.
+    // The NameNode no longer counts the dead DataNode. It only needs to respond.
     load.run(5_000).await;
     load.stop().await;
     let took = settled(&node, LIMIT).await;
@@ -104,7 +106,7 @@ async fn hdfs_loses_a_datanode_for_good_and_its_namenode_for_a_while() {
     ));
 }
 
-/// Waits until an upload is on its way.
+/// Waits until an upload is in flight.
 async fn uploading(node: &Node) {
     let start = Instant::now();
     while node.metric("aquifer_store_upload_in_flight_bytes").await == Some(0) {
@@ -166,7 +168,7 @@ async fn hdfs_fails_over_from_one_namenode_to_the_other_and_back() {
     ));
 }
 
-/// The tickets of these tests live for so many seconds.
+/// The ticket lifetime in seconds.
 const TICKET_S: u32 = 10;
 
 /// A node that logs in to HDFS by a keytab.
@@ -261,7 +263,7 @@ async fn a_kdc_that_is_away_when_tickets_end_is_waited_for_with_a_full_wal() {
     let limit = site.node.metric("aquifer_wal_unoffloaded_limit_bytes").await.expect("the node runs");
     for hangs in [false, true] {
         load.run(200).await;
-        // The ticket of the connection that is in use now.
+        // Wait for the current connection's ticket to expire.
         let ended = sleep(Duration::from_secs(u64::from(TICKET_S) + 1));
         site.rest(&mut load).await;
         if hangs {
@@ -272,7 +274,7 @@ async fn a_kdc_that_is_away_when_tickets_end_is_waited_for_with_a_full_wal() {
         site.resume();
         ended.await;
 
-        // Uploads look for the KDC, and hold up nobody else.
+        // Uploads that wait for the KDC must not block other work.
         let tail = if hangs { "hangs" } else { "refuses" };
         let said = run_script("latency.py", &[&bootstrap, tail, "3", "50"], "latency", LIMIT).await;
         let said = said.expect("the clients are there");

@@ -1,5 +1,6 @@
-//! Clusters whose nodes have a host each: processes die and hang, the network splits one way and both, disks are full, round
-//! after round under producers, and the histories of these are compared with what is there afterwards.
+//! Clusters with one host per node, under repeated crashes, hangs, network partitions and full disks.
+//!
+//! The producers' histories are compared with the records that are read afterwards.
 
 use std::env;
 use std::net::TcpListener;
@@ -11,12 +12,12 @@ use aquifer_faults::{ClusterFault, Faults, HostCluster, Kept, Load, Network, Pla
 use aquifer_harness::{Role, Script, in_own_namespaces};
 use tokio::time::Instant;
 
-/// After each so many rounds everything is read and compared, and new topics begin.
+/// After this many rounds, all records are verified and new topics are started.
 const ROUNDS_A_TOPIC: u32 = 30;
 const PARTITIONS: &str = "6";
-/// What each partition must have taken since a fault was mended.
+/// The number of records that each partition must accept after a fault has ended.
 const RECORDS_AFTER: u64 = 20;
-/// How long a cluster may need to serve everything again once a fault is mended.
+/// How long a cluster may need to serve everything again once a fault has ended.
 const SERVES_AGAIN: Duration = Duration::from_secs(120);
 
 fn rounds() -> u32 {
@@ -47,19 +48,20 @@ impl Clients {
         Some(Self { idempotent, plain, group: Script::start("commit.py", &arguments).await? })
     }
 
-    /// Waits until all nodes are ready and both producers go on in every partition; how long that took.
+    /// Waits until all nodes are ready and both producers progress in every partition. Returns the elapsed
+    /// time.
     async fn go_on(&mut self, cluster: &mut HostCluster) -> Duration {
         let start = Instant::now();
         cluster.until_ready().await;
         self.produce_everywhere(cluster).await;
         let served = start.elapsed();
-        // A later commit covers what an earlier one lost: looked at after each fault, when all nodes are well.
+        // A later commit would hide a lost commit, so check after each fault, once all nodes are healthy.
         self.group.tell("look").await;
         self.group.expect("looked", SERVES_AGAIN).await;
         served
     }
 
-    /// Waits until both producers go on in every partition.
+    /// Waits until both producers make progress in every partition.
     async fn produce_everywhere(&mut self, cluster: &mut HostCluster) {
         let going_on = async {
             for load in [&mut self.idempotent, &mut self.plain] {
@@ -73,7 +75,8 @@ impl Clients {
         assert!(well, "producers do not go on within {SERVES_AGAIN:?}:\n{}", cluster.logs());
     }
 
-    /// Ends, and compares what was acknowledged with what is there; how many records of each producer, and commits.
+    /// Stops the clients, and verifies their acknowledgements. Returns each producer's record count, and the
+    /// number of commits.
     async fn judge(mut self, dir: &Path) -> [usize; 3] {
         let mut counted = [0; 3];
         for (load, count) in [&mut self.idempotent, &mut self.plain].into_iter().zip(&mut counted) {
@@ -110,7 +113,7 @@ async fn survives(nodes: u16) {
             fault.begin(&mut cluster);
             cluster.tend(lasts).await;
             if matches!(fault, ClusterFault::SilentDisk(_)) {
-                // Nobody waits for a disk that may never answer again.
+                // Producers must not wait for a disk that may hang forever.
                 clients.produce_everywhere(&mut cluster).await;
             }
             fault.end(&mut cluster);
@@ -146,7 +149,7 @@ async fn five_hosts_lose_nothing_by_faults_at_random() {
     survives(5).await;
 }
 
-/// What the rounds above are worth: a fault of the network that is none would show nothing.
+/// Checks the fault injection itself: ineffective network faults would make the other tests meaningless.
 #[test]
 fn the_faults_of_the_network_cut_the_ways_that_they_say_and_no_other() {
     if in_own_namespaces(&env::temp_dir()).is_none() {

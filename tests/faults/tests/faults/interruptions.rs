@@ -1,6 +1,7 @@
-//! For how long producers wait when nodes die, when partitions move, and when the metadata quorum loses its leader: the longest
-//! time between two acknowledgements of a producer that sends a hundred records a second to each partition. Measured, not
-//! asserted.
+//! Measures how long producers stall when nodes die, partitions move, or the quorum loses its leader.
+//!
+//! The result is the longest gap between acknowledgements, at 100 records per second and partition. It is
+//! reported, not asserted.
 
 use std::env;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use tokio::time::sleep;
 const STEADY: Flow = Flow { partitions: 6, written: 6, per_second: 100, fill_mib: 0 };
 /// Acknowledgements of each partition after which an interruption is over.
 const OVER: u32 = 50;
-/// And then so long, should there be another.
+/// An additional wait, to catch a second interruption.
 const AFTER: Duration = Duration::from_secs(1);
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -21,21 +22,21 @@ fn rounds() -> u32 {
     aquifer_faults::rounds(3, 100)
 }
 
-/// Nodes end, all at once.
+/// A simultaneous failure of nodes.
 #[derive(Clone, Copy, Debug)]
 struct End {
-    /// How many.
+    /// The number of nodes.
     nodes: usize,
-    /// With the host; else the process dies, and the kernel resets its connections.
+    /// Whether the whole host fails. Otherwise only the process dies, and the kernel resets its connections.
     host: bool,
-    /// One of them leads the metadata quorum; else none does.
+    /// Whether the quorum's leader is among the nodes.
     leads_quorum: bool,
 }
 
 impl End {
     const PROCESS: Self = Self { nodes: 1, host: false, leads_quorum: false };
 
-    /// Who that is: leaders of partitions first, then others, as leaders may have become few.
+    /// Chooses the nodes: partition leaders first, and other nodes if there are too few leaders.
     fn of(self, partitions: &[u16], quorum: u16, all: impl Iterator<Item = u16>) -> Vec<u16> {
         let mut nodes: Vec<u16> = self.leads_quorum.then_some(quorum).into_iter().collect();
         for node in partitions.iter().copied().chain(all).filter(|node| *node != quorum) {
@@ -47,7 +48,7 @@ impl End {
         nodes
     }
 
-    /// For how long the partitions that these nodes led waited, and for how long the others did.
+    /// Measures the stall of the partitions that these nodes led, and of the other partitions.
     async fn measure(self, cluster: &mut HostCluster, steady: &mut Steady) -> [Option<Duration>; 2] {
         cluster.until_ready().await;
         cluster.until_copies(3).await;
@@ -74,7 +75,7 @@ impl End {
     }
 }
 
-/// Waits until the interruption is over; the gap of each partition.
+/// Waits until the interruption is over, and returns the gap of each partition.
 async fn gaps(steady: &mut Steady) -> Vec<Duration> {
     steady.flows(OVER).await;
     sleep(AFTER).await;
@@ -106,18 +107,18 @@ async fn how_long_producers_wait_when_nodes_die() {
     cluster.stop().await;
 }
 
-/// What the larger partition of a move holds.
+/// The size of the large partition that is moved.
 fn large_mib() -> u32 {
     Scale::chosen().of(64, 10_240)
 }
 
-/// Partitions that move at once. One librdkafka sends each partition's records in a request of their own: to write to a
-/// thousand all the time would measure the client.
+/// The partitions for a mass move. librdkafka sends a separate request for each partition, so writing to a
+/// thousand partitions would measure the client.
 fn many() -> Flow {
     Flow { partitions: Scale::chosen().of(50, 1_000), written: 50, per_second: 20, fill_mib: 0 }
 }
 
-/// Has the next broker lead all partitions of a topic, once records flow; the gaps.
+/// Once records flow, moves all partitions of a topic to the next broker. Returns the gaps.
 async fn move_all(reassign: &mut Script, steady: &mut Steady, topic: &str) -> Vec<Duration> {
     steady.flows(OVER).await;
     let leader = steady.leaders().await[0];
@@ -150,7 +151,7 @@ async fn how_long_producers_wait_for_moves_and_without_the_quorums_leader() {
             measured(&format!("produce during the move of a partition of {mib} MiB: {times}"));
         }
         let Some(mut steady) = Steady::start(&bootstrap, "many", many()).await else { return };
-        // Brings them together: from here on all of them move.
+        // Gather the partitions on one broker, so that all of them move in later rounds.
         move_all(&mut reassign, &mut steady, "many").await;
         let mut times = Times::default();
         for _ in 0..rounds() {

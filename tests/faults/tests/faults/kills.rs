@@ -21,7 +21,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("auto.create.topics.enable", "false"),
 ];
 
-/// Rounds of kill and restart; `AQUIFER_FAULTS_KILLS` asks for another number.
+/// The number of kills and restarts. `AQUIFER_FAULTS_KILLS` overrides it.
 fn rounds() -> u32 {
     let asked = std::env::var("AQUIFER_FAULTS_KILLS").ok().and_then(|text| text.parse().ok());
     asked.unwrap_or_else(|| Scale::chosen().of(10, 300))
@@ -63,7 +63,7 @@ async fn nothing_acknowledged_is_lost_by_kills_at_random_moments() {
         script.tell("stop").await;
         script.expect("stopped", LIMIT).await;
     }
-    // The last kill comes when nothing is under way: the newest acknowledged record counts too.
+    // The last kill hits an idle node, to check that the newest acknowledged record survives too.
     node.kill();
     node.start_again().await;
     let mut words = Vec::new();
@@ -71,7 +71,7 @@ async fn nothing_acknowledged_is_lost_by_kills_at_random_moments() {
         script.tell("check").await;
         words.push(script.expect("checked", LIMIT).await);
     }
-    // Of many rounds this takes minutes.
+    // After many rounds, this takes minutes.
     let counted = [
         idempotent.check(path, Kept::All).await.acknowledged(),
         plain.check(path, Kept::All).await.acknowledged(),

@@ -1,8 +1,9 @@
-//! The object store is away for long: producers, consumers, restarts and takeovers go on, and afterwards the store has everything.
+//! Producers, consumers, restarts and takeovers continue during a long store outage. Afterwards, the store
+//! has all records.
 //!
-//! The full form of `a_silent_store…` lasts 30 minutes at 50 MB/s with the default sizes, or at the rate that the disk has
-//! space for. `AQUIFER_OUTAGE_MINUTES` and
-//! `AQUIFER_OUTAGE_MB_PER_S` ask for other numbers; `AQUIFER_TEST_KEEP` keeps the nodes' files.
+//! The full form of `a_silent_store…` lasts 30 minutes at 50 MB/s with the default sizes, or at the rate that
+//! the disk has space for. `AQUIFER_OUTAGE_MINUTES` and `AQUIFER_OUTAGE_MB_PER_S` override these values;
+//! `AQUIFER_TEST_KEEP` keeps the nodes' files.
 
 use std::env;
 use std::fs;
@@ -20,7 +21,7 @@ const MB: u64 = 1_000_000;
 /// The most memory that a node may use.
 const MEMORY_BYTES: u64 = 500 * MB;
 const PARTITIONS: u64 = 6;
-/// The largest record, in bytes; they are of all sizes below.
+/// The maximum record size in bytes. Sizes vary up to this limit.
 const SIZE: u64 = 60_000;
 /// The producer whose gaps are measured.
 const STEADY: Flow = Flow { partitions: 6, written: 6, per_second: 50, fill_mib: 0 };
@@ -45,9 +46,9 @@ fn temporary() -> TempDir {
     tempfile::Builder::new().prefix("outage-").disable_cleanup(keep).tempdir().expect("a temporary directory")
 }
 
-/// A store, and the way in which it goes away.
+/// A store, and the way in which it fails.
 enum Store {
-    /// MinIO is frozen: connections stand, and nobody answers.
+    /// MinIO is suspended. Its connections stay open but silent.
     Silent(Minio),
     /// MinIO is killed.
     Refusing(Minio),
@@ -70,7 +71,7 @@ impl Store {
         }
     }
 
-    /// The settings that lead to it.
+    /// The node settings for this store.
     fn settings(&self) -> Vec<(&'static str, String)> {
         match self {
             Self::Silent(minio) | Self::Refusing(minio) => vec![
@@ -108,21 +109,21 @@ fn joined<'a>(store: &'a [(&'a str, String)], more: &[(&'a str, &'a str)]) -> Ve
     store.iter().map(|(name, value)| (*name, value.as_str())).chain(more.iter().copied()).collect()
 }
 
-/// How long the store is away, and under what load.
+/// The duration of the outage, and the load.
 #[derive(Clone, Copy)]
 struct Plan {
-    /// At least; the events take their time too.
+    /// The minimum duration. The events may extend it.
     lasts: Duration,
     mb_per_s: u64,
     sizes: &'static [(&'static str, &'static str)],
-    /// Whether the events come once before, with the store there.
+    /// Whether the events also run once before the outage, as a control.
     compares: bool,
 }
 
 impl Plan {
     const SHORT: Self = Self { lasts: Duration::from_secs(15), mb_per_s: 4, sizes: &SMALL, compares: false };
 
-    /// The one that the environment asks for.
+    /// The plan that the environment selects.
     fn asked() -> Self {
         let full = Self { lasts: Duration::from_secs(1_800), mb_per_s: 50, sizes: &DEFAULTS, compares: true };
         let plan = Scale::chosen().of(Self { compares: true, ..Self::SHORT }, full);
@@ -132,7 +133,7 @@ impl Plan {
         Self { lasts: minutes.unwrap_or(plan.lasts), mb_per_s, ..plan }
     }
 
-    /// For what takes the longer the more was written.
+    /// Time limit for steps whose duration grows with the amount written.
     fn limit(self) -> Duration {
         LIMIT + self.lasts * 2
     }
@@ -226,7 +227,8 @@ impl Site {
         Some(Self { cluster, plan, load, steady, group })
     }
 
-    /// Waits until producers and the group get on in every partition; the longest gap since the mark, in ms.
+    /// Waits until the producers and the group progress in every partition. Returns the longest gap since the
+    /// mark, in ms.
     async fn goes_on(&mut self) -> u128 {
         self.steady.flows(OVER).await;
         let offset = not_sent_yet(&mut self.load).await + 1;
@@ -236,9 +238,10 @@ impl Site {
         self.steady.gaps().await.into_iter().max().expect("it has partitions").as_millis()
     }
 
-    /// Lets it happen, and tells the longest gap.
+    /// Triggers an event, and reports the longest gap.
     async fn meets(&mut self, (event, id): (Event, u16)) -> String {
-        // The contract is for one disk at a time: what the last event left with one copy gets its second one first.
+        // Only one disk failure at a time is tolerated, so wait until the previous event's lost copies are
+        // replaced.
         self.cluster.until_safe(id, self.plan.limit()).await;
         let led = self.steady.leaders().await.into_iter().filter(|leader| *leader == id).count();
         self.steady.mark().await;
@@ -267,7 +270,7 @@ impl Site {
         assert!(said.contains(wanted), "{command}: {said}");
     }
 
-    /// All events while the store is there; the gaps.
+    /// Runs all events with the store available, and returns the gaps.
     async fn undisturbed(&mut self) -> String {
         self.steady.mark().await;
         let mut gaps = vec![format!("nothing {} ms", self.goes_on().await)];
@@ -278,7 +281,8 @@ impl Site {
         gaps.join(", ")
     }
 
-    /// A topic whose producer rests, and whose records only the store has; the offset that each partition has reached.
+    /// Creates a topic with a paused producer, whose records are only in the store. Returns the offset that
+    /// each partition has reached.
     async fn idle_topic(&self, dir: &Path) -> (Load, u64) {
         let mut idle =
             producer(dir, &self.cluster.bootstrap(), "idle", 4).await.expect("the clients are there");
@@ -301,7 +305,8 @@ impl Site {
         (idle, end)
     }
 
-    /// Brings the store back under load, and waits until it has what was parked; the figures.
+    /// Restores the store under load, waits until the spooled objects are uploaded, and returns the
+    /// measurements.
     async fn catches_up(&mut self, store: &mut Store) -> String {
         let node = self.cluster.node(1);
         let objects = until_metric(node, WAITING_OBJECTS, LIMIT, |objects| objects > 0).await;
@@ -322,7 +327,8 @@ impl Site {
         )
     }
 
-    /// Ends the clients. Nothing waits any more, and nodes that begin anew have all from the store alone; how many records.
+    /// Stops the clients, and checks that restarted nodes read all records from the store alone. Returns the
+    /// number of records.
     async fn all_is_in_the_store(self, dir: &Path, mut idle: Load) -> (usize, Vec<u64>) {
         let Self { mut cluster, plan, mut load, steady, mut group } = self;
         group.tell("stop").await;
@@ -396,7 +402,7 @@ async fn three_nodes_go_on(mut store: Store, plan: Plan) {
     let refused = run_script("stretch.py", &["refused", &bootstrap, "idle"], "refused", LIMIT).await;
     reader("read", &bootstrap, "idle", &[idle_end + 1, idle_later]).await.finish(LIMIT).await;
     sleep_until(began + plan.lasts).await;
-    // The disk has no room for what would come while a long outage is read.
+    // Pause the producer: the disk could not hold its records while those of a long outage are read.
     let end = site.load.rest_acknowledged().await / PARTITIONS;
     let lasted = began.elapsed().as_secs_f64();
     early.finish(plan.limit()).await;
@@ -521,7 +527,7 @@ async fn one_node_that_lost_its_spool_starts_only_when_told_and_is_read_past_the
     load.run_everywhere(50).await;
     let sent = load.rest_acknowledged().await;
     load.stop().await;
-    // After a good stop the WAL has nothing: only the spool is missed.
+    // After a graceful stop the WAL is empty, so only the spool's records are missing.
     node.stop().await;
     fs::remove_dir_all(dir.path().join("wal")).expect("the WAL can be removed");
     store.comes_back().await;
@@ -542,7 +548,7 @@ async fn one_node_that_lost_its_spool_starts_only_when_told_and_is_read_past_the
     let mut later = later.expect("the clients are there");
     later.run_everywhere(10).await;
     later.stop().await;
-    // Of so many records, those that a partition got.
+    // The number of these records that went to one partition.
     let share = |records: u64, partition: u64| (records + PARTITIONS - 1 - partition) / PARTITIONS;
     let gaps: Vec<String> =
         (0..PARTITIONS).map(|at| format!("gap {at} {} {}", share(stored, at), share(sent, at))).collect();

@@ -1,7 +1,7 @@
-//! The power fails at random moments: WAL, metadata and file store on a disk that then holds what was flushed.
+//! Power cuts at random moments, with the WAL, the metadata and a file store on one disk.
 //!
-//! A node and a producer run in User Mode Linux on a disk of which every write is logged, and acknowledgements with it.
-//! Then the disk is made again as it stood at each cut, and a node started on it must have all that was acknowledged.
+//! A node and a producer run in User Mode Linux, where all disk writes and acknowledgements are logged. The
+//! disk is then rebuilt as of each cut, and a node that starts on it must have all acknowledged records.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -16,7 +16,7 @@ use aquifer_services::{Artifact, Process, or_skip, skip};
 use tokio::time::{Instant, sleep};
 
 const DISK_BYTES: u64 = 200 << 20;
-/// Sparse; what is logged in all.
+/// The size of the sparse write log.
 const LOG_BYTES: u64 = 4 << 30;
 const MODULES: &str = "/usr/lib/uml/modules";
 const LIMIT: Duration = Duration::from_secs(300);
@@ -30,7 +30,7 @@ fn settings(disk: &Path) -> Vec<(String, String)> {
         ("store.url", format!("file://{}", under("store"))),
         ("wal.size", "64MiB".to_owned()),
         ("store.offload.interval.ms", "200".to_owned()),
-        // What the metadata calls offloaded is gone from the WAL.
+        // Trim records from the WAL as soon as they are offloaded.
         ("wal.retain.after.offload.ms", "0".to_owned()),
     ]
     .map(|(name, value)| (name.to_owned(), value))

@@ -1,4 +1,5 @@
-//! The object store fails in every way under load: nothing is lost, and once it is back all is as it was.
+//! The object store fails in various ways under load. No record is lost, and the node recovers fully
+//! afterwards.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 const LIMIT: Duration = Duration::from_secs(300);
 const BUCKET: &str = "aquifer";
-/// As far as an earlier life of the node may have prepared objects ahead.
+/// Longer than the deadline of any object that an earlier process prepared.
 const PREPARED_HOURS: i64 = 2;
 
 struct Site {
@@ -40,7 +41,8 @@ impl Site {
         Some(Self { minio, proxy, node })
     }
 
-    /// The store is well again: everything is offloaded while nothing more comes; how long that took.
+    /// After the store has recovered, pauses the load until all records are offloaded. Returns the elapsed
+    /// time.
     async fn recovered(&self, load: &mut Load) -> Duration {
         self.proxy.heal();
         load.rest().await;
@@ -49,8 +51,9 @@ impl Site {
         took
     }
 
-    /// After its topics are deleted the store holds nothing but uploads whose outcome was unknown: those are kept for an
-    /// hour, in case they are still on their way. That they go then is shown on a store that takes any clock.
+    /// Checks that after the topics are deleted, only uploads with an unknown outcome remain. These are kept
+    /// for an hour in case they are still in flight. Their removal is tested on a store that tolerates a
+    /// shifted clock.
     async fn leaves_nothing(mut self, topics: &[&str]) {
         let unknown = self.node.metric("aquifer_upload_failures_total").await.expect("the node runs");
         for topic in topics {
@@ -121,7 +124,7 @@ async fn uploads_that_a_kill_ended_leave_no_orphan() {
     );
 }
 
-/// The objects of a file store; what is only staged has a `#` in its name.
+/// The objects of a file store. Staged files have a `#` in their names.
 fn objects(store: &Path) -> Vec<PathBuf> {
     let mut objects = Vec::new();
     let mut directories = vec![store.join("data")];
@@ -138,7 +141,7 @@ fn objects(store: &Path) -> Vec<PathBuf> {
     objects
 }
 
-/// Reads a topic from its begin, again and again, until `load` is over; how often.
+/// Reads a topic from its start repeatedly until `load` completes, and returns the number of passes.
 async fn reading(node: &Node, dir: &Path, topic: &str, load: impl Future<Output = ()>) -> u32 {
     let (out, bootstrap) = (dir.join("again"), node.bootstrap());
     let mut load = std::pin::pin!(load);
@@ -174,7 +177,7 @@ async fn a_store_that_misbehaves_costs_time_and_nothing_else() {
         ("half of the replies of PUTs lost", "PUT", 2, Fault::LoseReply),
         ("every third request lost", "", 3, Fault::LoseRequest),
         ("every third download truncated", "GET", 3, Fault::Truncate(1_000)),
-        // A second download of the same bytes is what the node tries; two damaged in a row are told to the consumer.
+        // The node retries a damaged download once, and reports a second consecutive failure to the consumer.
         ("every eighth download damaged", "GET", 8, Fault::Damage(1_000)),
         ("every second PUT answered by an error", "PUT", 2, Fault::Answer(500, "InternalError")),
     ];
@@ -214,7 +217,7 @@ async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
         return;
     };
     load.run(100).await;
-    // A client that gives up soon hears a retriable error and nothing worse.
+    // A client with a short timeout gets only retriable errors.
     let brief = ["kind=plain", "size=20000", "burst=2", "timeout_ms=3000"];
     let mut brief = Load::start(dir.path(), &site.node.bootstrap(), "brief", &brief).await.expect("as above");
     brief.run(20).await;
@@ -242,7 +245,7 @@ async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
     let took = site.recovered(&mut load).await;
     load.run(500).await;
 
-    // MinIO itself is killed under uploads, and is back with what it has.
+    // MinIO itself is killed during uploads, and restarts with its data.
     for _ in 0..Scale::chosen().of(2, 20) {
         load.run(300).await;
         site.minio.kill();
@@ -252,7 +255,7 @@ async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
     load.run(500).await;
     load.stop().await;
     settled(&site.node, LIMIT).await;
-    // From the store alone.
+    // Restart, so that the records are read from the store alone.
     site.node.stop().await;
     site.node.start_again().await;
     load.check(dir.path(), Kept::All).await;
@@ -285,7 +288,7 @@ async fn readers_of_a_store_that_is_away_hold_up_nobody_at_the_tail() {
     away(&site.proxy);
     let mut readers = Hostile::against(site.node.port());
     for partition in 0..3 {
-        // Each waits for the store until it gives up, and asks again.
+        // Each fetch waits for the store until it times out, and is then repeated.
         let much = fetch("cold", partition, 0, Duration::ZERO, [1, 50 << 20]).repeat(30);
         readers.send_and_sleep(10, &much).await;
     }

@@ -12,8 +12,8 @@ use rand::rngs::SmallRng;
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Every layout is the decoder's: it reads all of what was written along it, and no more; and what
-    /// the decoder's crate encodes passes.
+    /// The decoder consumes exactly the bytes generated from a layout, and the guard accepts the output of
+    /// the decoder's crate.
     #[test]
     fn layouts_are_those_of_the_decoder(seed: u64) {
         let mut random = SmallRng::seed_from_u64(seed);

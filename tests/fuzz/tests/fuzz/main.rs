@@ -1,10 +1,11 @@
-//! The guard against the decoder that it stands before, and a short run of the fuzzer.
+//! Checks that the guard agrees with the decoders, and runs the fuzzer briefly.
 
 mod layouts;
 
 use aquifer_fuzz::run::Run;
 
-/// A few seconds of a dev build. Another seed each time would make a test that fails for whom it is not.
+/// Takes a few seconds in a dev build. The seed is fixed, so that the test does not fail for unrelated
+/// changes.
 #[test]
 fn a_short_run_finds_nothing() {
     let run = Run { seed: 4, first: 0, inputs: 60_000 };

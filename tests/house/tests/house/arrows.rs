@@ -20,7 +20,7 @@ const LAYERS: &[&str] = &[
     "storage-backends",
 ];
 
-/// What each crate may depend on among ours. A crate that is not here may not exist.
+/// The workspace crates that each crate may depend on. Every crate must be listed.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("checksum", &[]),
     ("options", &[]),
@@ -454,7 +454,7 @@ pub(crate) fn metadata() -> Value {
     serde_json::from_str(&json).expect("cargo prints JSON")
 }
 
-/// Each crate of ours with those of ours that it needs outside tests.
+/// Each workspace crate with its workspace dependencies, excluding dev-dependencies.
 fn crates() -> BTreeMap<String, Vec<String>> {
     let ours = |name: &str| name.strip_prefix("aquifer-").map(str::to_owned);
     let metadata = metadata();

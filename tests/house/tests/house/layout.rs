@@ -1,4 +1,4 @@
-//! The agreed top level, and documents that tell the truth about commands.
+//! Checks the repository's top-level layout, and the accuracy of its documents.
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use aquifer_house::{expect_none, files, product_lines, rust_files};
 
-/// Written in two parts, so that this file does not offend itself.
+/// Written in two parts, so that this file does not match its own rules.
 fn word(first: &str, second: &str) -> String {
     format!("{first}{second}")
 }

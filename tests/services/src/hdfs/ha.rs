@@ -10,13 +10,13 @@ use crate::{ServiceError, free_ports, http, ready};
 
 const JOURNALNODE: &str = "org.apache.hadoop.hdfs.qjournal.server.JournalNode";
 const ADMIN: &str = "org.apache.hadoop.hdfs.tools.DFSHAAdmin";
-/// Of a site whose Java programs read from Observers.
+/// The proxy provider of a site whose Java programs read from Observers.
 const PROVIDER: &str = "org.apache.hadoop.hdfs.server.namenode.ha.ObserverReadProxyProvider";
 const NAMENODES: usize = 2;
 const JOURNALS: usize = 3;
 
-/// An HDFS with high availability on loopback: two NameNodes, three JournalNodes, some DataNodes. Who is active is said
-/// by hand: no ZooKeeper.
+/// An HDFS with high availability on loopback: two NameNodes, three JournalNodes, some DataNodes. Failover is
+/// manual, without ZooKeeper.
 #[derive(Debug)]
 pub struct HaHdfs {
     namenodes: Vec<Process>,
@@ -92,7 +92,7 @@ impl HaHdfs {
         self.namenodes[index].kill();
     }
 
-    /// Stops a NameNode in its tracks: connections to it stand, and nobody answers.
+    /// Suspends a NameNode. Its connections stay open but silent.
     ///
     /// # Errors
     /// If it has ended.
@@ -100,7 +100,7 @@ impl HaHdfs {
         self.namenodes[index].freeze()
     }
 
-    /// Makes a standby an Observer, which answers who reads, and lags behind the active one.
+    /// Makes a standby NameNode an Observer, which serves reads and lags behind the active NameNode.
     ///
     /// # Errors
     /// If it cannot be one.

@@ -14,7 +14,7 @@ use site::{NAMENODE, Site, property};
 
 pub use ha::HaHdfs;
 
-/// Three DataNodes are ready in nine seconds when the machine is idle.
+/// The startup timeout, with a wide margin for a busy machine.
 const READY: Duration = Duration::from_secs(180);
 /// A failed start of an external service is not a result of the test, so the start is attempted this many times.
 const STARTS: usize = 3;
@@ -65,7 +65,8 @@ impl Hdfs {
         Ok(hdfs)
     }
 
-    /// As [`Hdfs::start`], for clients whom `kdc` knows; calls and data are protected as said.
+    /// Like [`Hdfs::start`], with Kerberos authentication through `kdc` and the given protection of calls and
+    /// data.
     ///
     /// # Errors
     /// [`ServiceError::Missing`] if it is not installed.
@@ -161,7 +162,7 @@ impl Hdfs {
         self.datanodes[index].kill();
     }
 
-    /// Stops the DataNode with this index in its tracks: connections to it stand, and nobody answers.
+    /// Suspends the DataNode with this index. Its connections stay open but silent.
     ///
     /// # Errors
     /// If it has ended.
@@ -169,7 +170,7 @@ impl Hdfs {
         self.datanodes[index].freeze()
     }
 
-    /// Limits what all copies of all files below a directory may take together. Creates the directory.
+    /// Creates a directory and sets its space quota, which counts all replicas.
     ///
     /// # Errors
     /// If the NameNode refuses.
@@ -259,7 +260,7 @@ fn start_namenode(site: &Site) -> Result<Process, ServiceError> {
     site.start("namenode", &site.java("-Xmx128m", NAMENODE))
 }
 
-/// Whether the NameNode with this HTTP port has left safe mode and counts so many live DataNodes.
+/// Whether the NameNode with this HTTP port has left safe mode and counts this many live DataNodes.
 async fn serves(http_port: u16, datanodes: usize) -> bool {
     let state = http::get(http_port, "/jmx?qry=Hadoop:service=NameNode,name=FSNamesystemState").await;
     state.is_ok_and(|http::Response { status, body, .. }| {

@@ -102,7 +102,7 @@ impl Site {
         command
     }
 
-    /// Runs a command to its good end.
+    /// Runs a command, which must succeed.
     pub(super) fn run(&self, name: &str, mut command: Command) -> Result<(), ServiceError> {
         let output = command.output().map_err(ServiceError::io("start java"))?;
         if output.status.success() {

@@ -19,7 +19,7 @@ const LOGGING: &str = "<Configuration status=\"WARN\">\n\
 /// Clients, controllers, TLS clients.
 const PORTS: usize = 3;
 
-/// Where one node stands.
+/// The id, roles, ports and directory of one node.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     id: usize,

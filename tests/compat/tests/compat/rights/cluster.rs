@@ -29,7 +29,7 @@ use super::topics::topic;
 const ALTERS: Right = (Alter, Cluster);
 const DESCRIBES: Right = (Describe, Cluster);
 
-/// Kafka's numbers of what has a configuration.
+/// Kafka's codes for config resource types.
 const OF_TOPIC: i8 = 2;
 const OF_BROKER: i8 = 4;
 const OF_LOGGERS: i8 = 8;
@@ -191,7 +191,7 @@ pub(crate) fn rows_of_security(token: &Bytes) -> Vec<Row> {
         row("DescribeAcls", &[DESCRIBES], 3, wanted),
         row("DeleteAcls", &[ALTERS], 3, DeleteAclsRequest::default().with_filters(vec![filter])),
         row("DescribeUserScramCredentials", &[DESCRIBES], 0, {
-            // All. Kafka never answers who asks so by a null and has no right.
+            // All users. With a null list, Kafka never responds to an unauthorized client.
             DescribeUserScramCredentialsRequest::default().with_users(Some(Vec::new()))
         }),
         row("AlterUserScramCredentials", &[ALTERS], 0, {

@@ -1,4 +1,4 @@
-//! What each API answers to those who may use it, and to those who may not: the same as Apache Kafka with the same ACLs.
+//! Each API responds to authorized and unauthorized users as Apache Kafka does with the same ACLs.
 //!
 //! `different.txt` says where Aquifer differs, and why. `kafka.txt` has Kafka's answers. To ask it anew:
 //! `AQUIFER_COMPAT_TARGET=kafka AQUIFER_RECORD=1 cargo nextest run -p aquifer-compat rights::`
@@ -33,10 +33,10 @@ use row::Operation::All;
 use row::{Right, Row, text};
 use topics::topic;
 
-/// APIs that ask for no right: they are the login.
+/// The login APIs, which need no permission.
 const LOGIN: [i16; 3] = [17, 18, 36];
 
-/// Errors of coordinators that have just been made, and of what others are told of a moment later.
+/// Transient errors from new coordinators, and from metadata that has not propagated yet.
 const PASSING: [&str; 4] =
     ["CoordinatorLoadInProgress", "CoordinatorNotAvailable", "NotCoordinator", "ConcurrentTransactions"];
 
@@ -45,7 +45,7 @@ const PASSWORD: &str = "secret";
 /// What one user is allowed and denied.
 type Rules = BTreeSet<(Right, bool)>;
 
-/// Users by their rules: those with the same ones are one user.
+/// Users by their ACLs. Cases with the same ACLs share a user.
 struct Users(BTreeMap<Rules, String>);
 
 impl Users {
@@ -54,7 +54,7 @@ impl Users {
         Self(rules.into_iter().zip(0..).map(|(rules, number)| (rules, format!("u{number}"))).collect())
     }
 
-    /// As the login module of PLAIN takes them.
+    /// The users in the format of the PLAIN login module.
     fn logins(&self) -> String {
         let names = self.0.values().map(String::as_str).chain(["admin"]);
         let users: String = names.map(|name| format!(" user_{name}=\"{PASSWORD}\"")).collect();
@@ -78,8 +78,8 @@ impl Users {
     }
 }
 
-/// Who asks: somebody without rights, those who may do all but one of what is needed, and last, as that may change something, who has
-/// the rights that are needed and no others.
+/// The users that send a request: one without permissions, those that lack only one required permission, and
+/// one with exactly the required permissions. That user is last, because its request may change state.
 fn askers(row: &Row) -> Vec<(String, Rules)> {
     let everything = row.needs.iter().map(|(_, resource)| ((All, *resource), true));
     let but_one = row.needs.iter().map(|denied| {
@@ -95,7 +95,7 @@ fn askers(row: &Row) -> Vec<(String, Rules)> {
     askers
 }
 
-/// What the requests name.
+/// The resources that the requests refer to.
 #[derive(Default)]
 struct Named {
     t: Uuid,
@@ -118,7 +118,7 @@ fn rows(named: &Named) -> Vec<Row> {
     rows
 }
 
-/// A node where `User:admin` may do everything, and so may who comes without a login.
+/// A node on which `User:admin` and unauthenticated clients have all permissions.
 async fn start(target: Target, dir: &Path, users: &Users) -> (Node, String) {
     let mut node = Node::prepare(dir, &[]);
     let secured = format!("127.0.0.1:{}", free_port());
@@ -146,7 +146,7 @@ async fn start(target: Target, dir: &Path, users: &Users) -> (Node, String) {
     (node, secured)
 }
 
-/// Makes what the requests name, and the users' ACLs.
+/// Creates the resources that the requests refer to, and the users' ACLs.
 async fn prepare(address: &str, secured: &str, users: &Users) -> Named {
     let mut admin = Client::log_in(secured, "admin", PASSWORD).await;
     let made = ["t", "doomed"].map(|name| {
@@ -168,7 +168,7 @@ async fn prepare(address: &str, secured: &str, users: &Users) -> Named {
     let all = DescribeAclsRequest::default().with_resource_type_filter(1).with_pattern_type_filter(1);
     let all = all.with_operation(1).with_permission_type(1).with_resource_name_filter(None);
     let all = all.with_principal_filter(None).with_host_filter(None);
-    // A broker of Kafka hears of them a moment later.
+    // A Kafka broker applies these changes asynchronously.
     let known = async {
         let mut broker = Client::connect(address).await;
         while broker.call(3, &all).await.resources.iter().map(|one| one.acls.len()).sum::<usize>() < count {
@@ -176,7 +176,7 @@ async fn prepare(address: &str, secured: &str, users: &Users) -> Named {
         }
     };
     timeout(LIMIT, known).await.expect("the broker learns of all ACLs");
-    // The coordinators have something to tell.
+    // Give the coordinators some state to report.
     for row in [
         row::row("", &[], 4, groups::to_find("g", 0)),
         row::row("", &[], 4, groups::to_find("tx", 1)),

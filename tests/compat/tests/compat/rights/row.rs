@@ -1,4 +1,4 @@
-//! A request of the table, the rights that it needs, and how its answer is written down.
+//! A row of the table: a request, its required permissions, and the formatting of its response.
 
 use std::fmt::Debug;
 
@@ -24,7 +24,7 @@ pub(crate) enum Operation {
     DescribeTokens = 14,
 }
 
-/// What they are done to.
+/// The resources that operations apply to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Resource {
     Topic(&'static str),
@@ -49,7 +49,7 @@ impl Resource {
 
 pub(crate) type Right = (Operation, Resource);
 
-/// A request in its bytes.
+/// An encoded request.
 pub(crate) struct Call {
     pub(crate) key: i16,
     pub(crate) version: i16,
@@ -68,12 +68,12 @@ impl Call {
 }
 
 pub(crate) struct Row {
-    /// What is asked for.
+    /// A description of the request.
     pub(crate) what: &'static str,
-    /// What somebody needs who is not refused.
+    /// The required permissions.
     pub(crate) needs: Vec<Right>,
     pub(crate) call: Call,
-    /// Writes an answer down.
+    /// Formats a response.
     pub(crate) show: fn(Bytes, i16) -> String,
 }
 
@@ -88,7 +88,7 @@ where
     Row { what, needs: needs.to_vec(), call: Call::new(version, &request), show }
 }
 
-/// Fields that name what is told.
+/// The fields that name the resources in a response.
 const NAMES: [&str; 8] = [
     "name",
     "topic",
@@ -100,7 +100,7 @@ const NAMES: [&str; 8] = [
     "principal_name",
 ];
 
-/// Of an answer as `{:?}` writes it: errors, rights, and the names of what is told.
+/// Extracts errors, permissions and resource names from the `{:?}` form of a response.
 fn shown(answer: &str) -> String {
     let fields = answer.split([',', '{', '[']).filter_map(|part| part.trim().split_once(": "));
     let kept = fields.filter_map(|(field, value)| {
