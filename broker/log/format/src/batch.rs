@@ -14,6 +14,7 @@ pub struct Batch {
     pub records: u32,
     /// Largest timestamp of the records, milliseconds since the Unix epoch.
     pub max_timestamp_ms: i64,
-    /// The bytes. If their checksum is known, those of the WAL and of objects follow from it, without another look at the bytes.
+    /// The payload. If its checksum is known, the checksums of the WAL and of objects are derived from it
+    /// without reading the payload again.
     pub payload: SummedBytes,
 }

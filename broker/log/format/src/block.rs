@@ -1,4 +1,4 @@
-//! One data block: whole batches of one stream, with a directory of where each lies.
+//! A data block: whole batches of one stream, with a directory of their positions.
 
 use aquifer_checksum::Checksum;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -24,18 +24,18 @@ pub struct Block {
     pub batches: Vec<Batch>,
 }
 
-/// Why bytes are not the block they should be.
+/// Why a block failed validation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BlockDamage {
-    /// Fewer bytes than the header promises, or no whole header.
+    /// The header is incomplete, or the block does not have the length that the header declares.
     #[error("the block has {found} bytes, expected {expected}")]
     Length {
-        /// Bytes that the block should have.
+        /// The expected length in bytes.
         expected: u64,
-        /// Bytes that there are.
+        /// The actual length in bytes.
         found: u64,
     },
-    /// The magic number is not there.
+    /// The magic number is wrong.
     #[error("invalid block magic number {0:#010x}")]
     Magic(u32),
     /// Written by another release.
@@ -44,12 +44,12 @@ pub enum BlockDamage {
     /// The checksum differs.
     #[error("block checksum mismatch: computed CRC32C {found:#010x}, expected {expected:#010x}")]
     Checksum {
-        /// What the block says.
+        /// The stored checksum.
         expected: u32,
-        /// What the bytes give.
+        /// The computed checksum.
         found: u32,
     },
-    /// The checksum holds but the content contradicts itself: a writer's fault, not the store's.
+    /// The checksum matches, but the content is inconsistent. The writer is at fault, not the store.
     #[error("inconsistent block: {0}")]
     Inconsistent(&'static str),
 }
@@ -63,7 +63,7 @@ pub(crate) struct OpenBlock {
     pub(crate) payload_bytes: u64,
 }
 
-/// What the index says of a block, known once the block is laid out.
+/// An encoded block, with the values for its index entry.
 pub(crate) struct Sealed {
     /// Header and directory; the payloads of the batches follow it in order.
     pub(crate) head: Bytes,
@@ -85,7 +85,8 @@ impl OpenBlock {
         self.batches.push(batch);
     }
 
-    /// Lays out header and directory, and sums each batch whose checksum is not known. The block must hold at least one batch.
+    /// Encodes the header and the directory, and computes any missing batch checksums. The block must hold at
+    /// least one batch.
     pub(crate) fn seal(mut self) -> Sealed {
         let (Some(front), Some(back)) = (self.batches.first(), self.batches.last()) else {
             panic!("a block is sealed only with batches in it");

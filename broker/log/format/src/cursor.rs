@@ -1,4 +1,4 @@
-//! Little-endian reads that never run past the bytes that arrived.
+//! Bounds-checked reads of little-endian integers.
 
 /// Reads integers from the front of a slice; every read is checked.
 pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);

@@ -1,4 +1,4 @@
-//! The index block and the footer: where each block lies, and whose object this is.
+//! The index block and the footer, which locate each block and identify the object.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -6,7 +6,7 @@ use crate::cursor::Cursor;
 use crate::writer::Origin;
 use crate::{FORMAT_VERSION, StreamKind};
 
-/// Bytes of the footer, the last of every object.
+/// The size of the footer that ends every object.
 pub const FOOTER_BYTES: usize = 64;
 
 const INDEX_MAGIC: u32 = u32::from_le_bytes(*b"AQIX");
@@ -15,11 +15,10 @@ const INDEX_HEADER_BYTES: usize = 64;
 const SECTION_HEADER_BYTES: usize = 16;
 const ENTRY_BYTES: usize = 64;
 const CRC_BYTES: usize = 4;
-/// Section of block entries. Readers skip sections they do not know; aborted transactions
-/// will travel in one of their own.
+/// The section that contains the block entries. Readers skip unknown sections.
 const SECTION_BLOCKS: u64 = 1;
 
-/// Where one block lies and what it holds.
+/// The position and the contents of one block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexEntry {
     /// The stream of the block.
@@ -49,7 +48,7 @@ impl IndexEntry {
 /// The last bytes of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Footer {
-    /// The object's number: a store that answers with another object is found out.
+    /// The object's id, which reveals a store that returns the wrong object.
     pub object: u64,
     /// The cluster that wrote it.
     pub cluster: [u8; 16],
@@ -66,11 +65,11 @@ pub struct Footer {
 pub struct ObjectIndex {
     /// Who wrote the object, and when.
     pub origin: Origin,
-    /// One entry a block, in the order of the file: by kind, stream and offset.
+    /// One entry per block, in file order: by kind, stream and offset.
     pub entries: Vec<IndexEntry>,
 }
 
-/// Why bytes are not the index or footer they should be.
+/// Why an index or a footer failed validation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IndexDamage {
     /// Too few bytes.
@@ -81,12 +80,12 @@ pub enum IndexDamage {
         /// Bytes found.
         found: u64,
     },
-    /// The magic number is not there: the object is truncated, or not ours.
+    /// The magic number is wrong: the object is truncated, or Aquifer did not write it.
     #[error("invalid magic number {found:#010x} in the {part}")]
     Magic {
-        /// Which part.
+        /// The damaged part.
         part: &'static str,
-        /// What is there instead.
+        /// The value found instead of the magic number.
         found: u32,
     },
     /// Written by another release.
@@ -95,22 +94,22 @@ pub enum IndexDamage {
     /// The checksum differs.
     #[error("checksum mismatch in the {part}: computed CRC32C {found:#010x}, expected {expected:#010x}")]
     Checksum {
-        /// Which part.
+        /// The damaged part.
         part: &'static str,
-        /// What it says.
+        /// The stored checksum.
         expected: u32,
-        /// What the bytes give.
+        /// The computed checksum.
         found: u32,
     },
-    /// The object has another length than its footer says.
+    /// The object's length differs from the length in its footer.
     #[error("the object has {found} bytes, but its footer specifies {expected}")]
     ObjectLength {
-        /// What the footer says.
+        /// The length in the footer.
         expected: u64,
-        /// What the store has.
+        /// The length in the store.
         found: u64,
     },
-    /// The content contradicts itself or what was asked for.
+    /// The content is inconsistent, or does not match the requested object.
     #[error("inconsistent index: {0}")]
     Inconsistent(&'static str),
 }

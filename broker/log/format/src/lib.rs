@@ -46,7 +46,7 @@ pub const FORMAT_VERSION: u16 = 1;
 pub enum StreamKind {
     /// Records: stream offset = Kafka offset.
     Data,
-    /// Checkpoints: one batch each, only the newest counts.
+    /// Checkpoints, one per batch. Only the newest checkpoint is used.
     Meta,
     /// A manifest of a data stream: one batch that covers the offsets of the ranges that it lists.
     Manifest,

@@ -26,7 +26,8 @@ fn batches(first: u64, sizes: &[(u32, usize)]) -> Vec<Batch> {
                 records,
                 max_timestamp_ms: 1_000 + (first as i64 * 7919) % 500,
                 payload: match first.is_multiple_of(2) {
-                    // As from a producer, or as from an older part of the log.
+                    // A batch from a producer has a known checksum, but one from an older part of the log
+                    // does not.
                     true => SummedBytes::new(vec![fill; size].into(), Checksum::of(&vec![fill; size])),
                     false => Bytes::from(vec![fill; size]).into(),
                 },
@@ -172,7 +173,7 @@ proptest! {
         let at = position.index(damaged.len());
         damaged[at] ^= flip;
         let damaged = Bytes::from(damaged);
-        // Either the index is refused, or it is the same and the block that was hit is refused.
+        // Either the index is rejected, or the index is intact and the damaged block is rejected.
         if let Ok(index) = read_index(&damaged) {
             prop_assert_eq!(&index, &whole);
             let refused = index.entries.iter().any(|entry| read_block(&damaged, entry).is_err());

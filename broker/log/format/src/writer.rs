@@ -10,13 +10,13 @@ use crate::block::OpenBlock;
 use crate::index::{Footer, IndexEntry, ObjectIndex};
 use crate::{BLOCK_TARGET_BYTES, FOOTER_BYTES, StreamKind};
 
-/// Payloads below this are copied together, so that a request does not consist of thousands
-/// of slivers; larger ones travel by reference.
+/// Smaller payloads are copied into a shared buffer, so that a request does not consist of thousands of tiny
+/// parts. Larger payloads are passed by reference.
 const COPY_BELOW_BYTES: usize = 8 * 1024;
 /// A part of copied payloads is closed at this size.
 const COPIED_PART_BYTES: usize = 256 * 1024;
 
-/// Who writes an object.
+/// The identity of an object and of its writer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Origin {
     /// The object's number.
@@ -31,7 +31,7 @@ pub struct Origin {
     pub created_ms: i64,
 }
 
-/// What an object holds of one stream.
+/// The range of one stream in an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WrittenRange {
     /// The stream.
@@ -44,7 +44,7 @@ pub struct WrittenRange {
     pub end: u64,
     /// Records.
     pub records: u64,
-    /// Bytes of the batches, without what the format adds.
+    /// The size of the batches, without the format's overhead.
     pub bytes: u64,
     /// Largest timestamp.
     pub max_timestamp_ms: i64,
@@ -57,7 +57,7 @@ pub struct Finished {
     pub parts: Vec<SummedBytes>,
     /// Bytes of the whole object.
     pub object_bytes: u64,
-    /// What it holds, one range a stream, in the order written.
+    /// One range per stream, in the order written.
     pub ranges: Vec<WrittenRange>,
     /// The entries of its index.
     pub blocks: Vec<IndexEntry>,
@@ -65,8 +65,8 @@ pub struct Finished {
     pub excerpt: Vec<(u64, Bytes)>,
 }
 
-/// Lays out an object. Memory: the open block's references, the parts not yet taken, and 64
-/// bytes of index a block.
+/// Encodes an object. It keeps only the open block's references, the parts not yet taken, and 64 bytes of
+/// index per block in memory.
 #[derive(Debug)]
 pub struct ObjectWriter {
     origin: Origin,
@@ -75,7 +75,7 @@ pub struct ObjectWriter {
     entries: Vec<IndexEntry>,
     ranges: Vec<WrittenRange>,
     parts: Parts,
-    /// The data streams that belong into the excerpt, if one is made.
+    /// The data streams to include in the excerpt, if one is built.
     excerpted: Option<BTreeSet<u64>>,
     excerpt: Vec<(u64, Bytes)>,
 }
@@ -95,7 +95,7 @@ impl ObjectWriter {
         }
     }
 
-    /// Makes an excerpt too: the blocks of checkpoints and of these data streams, the index and the footer.
+    /// Also builds an excerpt: the blocks of checkpoints and of these data streams, the index and the footer.
     pub fn with_excerpt(self, streams: BTreeSet<u64>) -> Self {
         Self { excerpted: Some(streams), ..self }
     }
@@ -104,7 +104,7 @@ impl ObjectWriter {
     /// one another without a gap.
     ///
     /// # Panics
-    /// When the order is broken: that would be an object that nobody can read.
+    /// If the batch is out of order, because the object would be unreadable.
     pub fn add(&mut self, kind: StreamKind, stream: u64, batch: Batch) {
         assert!(batch.first < batch.end, "a batch holds at least one offset");
         match self.ranges.last_mut() {
@@ -137,12 +137,12 @@ impl ObjectWriter {
         }
     }
 
-    /// Bytes laid out and not yet taken.
+    /// The number of encoded bytes that have not been taken yet.
     pub fn ready_bytes(&self) -> usize {
         self.parts.bytes
     }
 
-    /// Takes what was laid out so far, in order.
+    /// Takes the parts encoded so far, in order.
     pub fn take_parts(&mut self) -> Vec<SummedBytes> {
         self.parts.take()
     }
@@ -211,7 +211,7 @@ impl ObjectWriter {
 struct Parts {
     done: Vec<SummedBytes>,
     copied: BytesMut,
-    /// Of `copied`.
+    /// The checksum of `copied`.
     checksum: Checksum,
     bytes: usize,
 }

@@ -17,7 +17,7 @@ use futures::StreamExt;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
-/// Deletions in flight at once.
+/// The maximum number of concurrent deletions.
 const DELETES_IN_FLIGHT: usize = 8;
 /// How long the previous store may take for a deletion during a change of the store.
 const PREVIOUS_STORE_LIMIT: Duration = Duration::from_secs(2);
@@ -148,7 +148,7 @@ fn is_unused_folder(image: &Image, folder: u64) -> bool {
 /// limits their number.
 async fn remove_orphans(sweeper: &Sweeper) -> Result<(), StoreError> {
     let image = sweeper.context.metadata.image();
-    // Ids are given out once and in order: one that this image knew and knows no more never comes back.
+    // Ids are assigned in order and never reused, so an id that has left the image never returns.
     let known = image.next_object().get();
     let interval_ms = sweeper.context.config.leftover_interval.as_millis().max(1) as u64;
     let search = sweeper.context.clock.wall_ms().unsigned_abs() / interval_ms;

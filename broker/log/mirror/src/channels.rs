@@ -15,8 +15,9 @@ pub(crate) const WAL_SEAL: Rpc<Json<Seal>, Json<Sealed>> = Rpc::on(&channels::WA
 /// The response is the result of [`join_frames`].
 pub(crate) const WAL_READ: Rpc<Json<Read>, Raw> = Rpc::on(&channels::WAL_READ);
 
-/// How long it may take to connect to a mirror. The WAL replaces a slow mirror sooner if another one is free. If none is, a lost packet
-/// (TCP sends the first one again after 1 s and after 3 s) or a busy machine must not cost another segment roll.
+/// The timeout for connecting to a mirror. The WAL replaces a slow mirror sooner if another broker is
+/// available. If none is, a busy machine or a lost SYN (which TCP resends after 1 s and 3 s) must not cause
+/// another segment roll.
 pub(crate) const OPEN_LIMIT: Duration = Duration::from_secs(5);
 
 /// Maximum size of the frames in an answer of [`WAL_READ`]. Only an empty answer marks the end of a copy.
@@ -83,12 +84,12 @@ pub(crate) struct Read {
     pub(crate) from: usize,
 }
 
-/// What a mirror sends to the segment's owner.
+/// A message from a mirror to the segment's owner.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum MirrorReply {
-    /// How much of the segment it holds, and may be sent.
+    /// How much of the segment the mirror holds, and how much the owner may send.
     Progress(Progress),
-    /// It takes no more frames of the segment, for this reason.
+    /// The mirror accepts no more frames of the segment, for this reason.
     Refused(String),
 }
 
@@ -112,7 +113,7 @@ impl MirrorReply {
         bytes.freeze()
     }
 
-    /// `None` if the bytes are no such message.
+    /// Decodes a message. Returns `None` if it is malformed.
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
         match bytes.try_get_u8().ok()? {
             PROGRESS if bytes.len() == 16 => {
@@ -125,7 +126,7 @@ impl MirrorReply {
     }
 }
 
-/// Concatenates frames, each behind its length.
+/// Concatenates frames, each prefixed with its length.
 pub(crate) fn join_frames(frames: &[Bytes]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(frames.iter().map(|frame| 4 + frame.len()).sum());
     for frame in frames {
@@ -135,7 +136,7 @@ pub(crate) fn join_frames(frames: &[Bytes]) -> Bytes {
     bytes.freeze()
 }
 
-/// The inverse of [`join_frames`]; `None` if the bytes are not what it made.
+/// The inverse of [`join_frames`]. Returns `None` if the bytes are malformed.
 pub(crate) fn split_frames(mut bytes: Bytes) -> Option<Vec<Bytes>> {
     let mut frames = Vec::new();
     while !bytes.is_empty() {

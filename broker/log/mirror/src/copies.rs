@@ -17,7 +17,7 @@ const READ_LIMIT: Duration = Duration::from_secs(5);
 
 /// This node's own copies of the segments that its earlier processes wrote.
 ///
-/// They need no seal: nobody appends to them any more, as each process writes segments of its own.
+/// They need no seal, because each process appends only to its own segments.
 #[derive(Clone, Debug)]
 pub struct OwnCopies {
     member: Member,
@@ -29,13 +29,14 @@ pub struct OwnCopies {
 #[derive(Debug)]
 struct RecoveredLocally {
     segments: BTreeMap<u64, RecoveredSegment>,
-    /// The answer for a segment that the WAL does not have. An intact WAL lacks only segments of which nothing became durable, or
-    /// everything was offloaded. `None` if parts of the WAL are lost: then there is no answer.
+    /// The response for a segment that is not in the WAL. An intact WAL lacks only segments that had no
+    /// durable record or are fully offloaded. `None` if parts of the WAL are lost, in which case this copy
+    /// abstains.
     not_there: Option<SealedTail>,
 }
 
 impl OwnCopies {
-    /// Takes over what the WAL on `disk` of `node` recovered.
+    /// Takes ownership of the segments that the WAL of `node` recovered from `disk`.
     pub fn new(node: NodeId, disk: DiskId, recovered: &Recovered) -> Self {
         let not_there = match recovered.absence {
             Absence::Certain => Some(SealedTail::default()),
@@ -53,7 +54,6 @@ impl OwnCopies {
     }
 
     fn left(&self) -> MutexGuard<'_, Option<RecoveredLocally>> {
-        // Only ever read or cleared.
         self.left.lock()
     }
 
@@ -140,7 +140,7 @@ mod tests {
 
     use super::*;
 
-    /// Of a WAL in which segment 7 has no records.
+    /// Returns the copies of a WAL in which segment 7 has no records.
     fn own(absence: Absence, verdict: Verdict) -> OwnCopies {
         let segments = vec![RecoveredSegment { id: 7, records: Vec::new(), end: Lsn(0), verdict }];
         OwnCopies::new(NodeId(1), DiskId(Uuid::from_u128(2)), &Recovered { segments, absence })

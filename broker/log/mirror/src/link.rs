@@ -72,7 +72,7 @@ async fn run(
     }
 }
 
-/// Passes the mirror's acknowledgements on. Gives the reason why no more will come.
+/// Forwards the mirror's acknowledgements to the WAL. Returns the reason why they ended.
 async fn receive_replies(mut receiver: StreamReceiver, acks: &MirrorAcks) -> String {
     loop {
         let reply = match receiver.receive().await {

@@ -52,8 +52,8 @@ impl MirrorServer {
         server
     }
 
-    /// Stops to mirror, at the shutdown of this `node`. Waits before, at most for `limit`, until all owners have rolled to segments without
-    /// it.
+    /// Stops mirroring when this `node` shuts down. First waits up to `limit` for all owners to roll to
+    /// segments without this mirror.
     pub fn leave(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let mirrored_here = |segment: &Segment| {
@@ -87,13 +87,13 @@ impl MirrorServer {
         }))
     }
 
-    /// Checks in the metadata that the segment is open and mirrored on this disk. So a released segment is never begun again, also when
-    /// this disk has lost all that it knew of it.
+    /// Checks in the metadata that the segment is open and mirrored on this disk. This prevents a released
+    /// segment from being started again, even if the disk has lost all record of it.
     async fn may_write(&self, copy: Copy) -> Result<(), Declined> {
         let mut changes = self.metadata.changes();
         let opened_at = LogIndex(copy.segment.get());
-        // What `wait_for` gives locks the image. Who looks at it again meanwhile waits behind a change that waits too: for ever, and with
-        // them the whole node. So it is let go of here.
+        // The guard from `wait_for` holds a read lock on the image, so drop it here. A second read would
+        // queue behind a waiting update, and deadlock the node.
         let known = async {
             let known = changes.wait_for(|image| image.applied() >= opened_at).await;
             known.ok().map(|image| Arc::clone(&image))

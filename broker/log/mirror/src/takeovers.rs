@@ -1,7 +1,8 @@
 //! Starts takeovers of dead brokers.
 //!
-//! Every broker may take over. The mirrors of the dead one's segments begin first, the others a little later each, so that normally a
-//! single broker does the work. Several at once do no harm: the metadata accepts the first one.
+//! Any broker can perform a takeover. The mirrors of the dead broker's segments start first and the other
+//! brokers follow at intervals, so normally one broker does the work. Concurrent attempts are safe, because
+//! the quorum accepts only the first.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -20,9 +21,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
-/// Delay between two of the first brokers.
+/// The delay between the attempts of the highest-ranked brokers.
 const STAGGER: Duration = Duration::from_millis(500);
-/// Delay between two of the others. In a large cluster they must not all read the same copies at once.
+/// The delay between the attempts of the remaining brokers. In a large cluster, they must not all read the
+/// same copies concurrently.
 const LATE_STAGGER: Duration = Duration::from_secs(5);
 /// Number of brokers that begin [`STAGGER`] apart.
 const FIRST: u32 = 8;
@@ -47,7 +49,7 @@ impl<C> Clone for Takeovers<C> {
 /// The result of a takeover whose loss an operator accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AcceptedLoss {
-    /// What was taken over, and what was given up.
+    /// The report of the recovered and the abandoned data.
     pub taken: TakeoverOutcome,
     /// The dead broker's partitions, each with its new log end offset. Records that were acknowledged from there on are lost.
     pub goes_on_at: Vec<(String, i32, u64)>,
@@ -59,12 +61,12 @@ struct Task<C> {
     /// When each dead broker's takeover may begin again; `None` while one runs.
     not_before: BTreeMap<NodeId, Option<Instant>>,
     blocked: watch::Sender<BTreeMap<NodeId, String>>,
-    /// When the log said last that a takeover is blocked.
+    /// When a blocked takeover was last logged.
     logged: BTreeMap<NodeId, Instant>,
 }
 
 impl<C: Copies + 'static> Takeovers<C> {
-    /// Takes dead brokers over from now on, as a task of `tasks`.
+    /// Starts a task in `tasks` that takes over dead brokers.
     pub fn start(recoverer: Recoverer<C>, tasks: &TaskGroup) -> Self {
         let blocked = watch::Sender::new(BTreeMap::new());
         let recoverer = Arc::new(recoverer);
@@ -98,10 +100,11 @@ impl<C: Copies + 'static> Takeovers<C> {
         owner != self.recoverer.node && lives && image.segments_left_by(owner).next().is_some()
     }
 
-    /// Takes `owner` over from the copies that answer, however few. An operator accepts that acknowledged records are lost.
+    /// Takes over `owner` from the copies that respond, however few. The operator has accepted that
+    /// acknowledged records may be lost.
     ///
     /// # Errors
-    /// The store or the metadata may fail all the same.
+    /// The store or the metadata quorum failed.
     pub fn accept_loss(&self, owner: NodeId) -> BoxFuture<'_, Result<AcceptedLoss, TakeOverError>> {
         Box::pin(async move {
             let metadata = &self.recoverer.metadata;
@@ -132,8 +135,8 @@ impl<C: Copies + 'static> Takeovers<C> {
         self.blocked.borrow().clone()
     }
 
-    /// Takes over the mirrored segments that earlier processes of this node wrote. To be done before it writes new ones. Waits until this
-    /// broker or another one has done it, or an operator has accepted the loss.
+    /// Takes over the mirrored segments of this node's earlier processes. Call it before writing new
+    /// segments. Waits until some broker has completed the takeover, or an operator has accepted the loss.
     ///
     /// # Errors
     /// [`TakeOverError::NotOurs`]: the store belongs to another cluster.
@@ -247,7 +250,8 @@ fn dead(image: &Image) -> impl Iterator<Item = NodeId> {
 fn dead_now(image: &Image, owner: NodeId) -> bool {
     let fenced = image.broker(owner).is_some_and(|broker| !broker.is_live());
     let left = image.segments_left_by(owner).next().is_some() || image.led_count(owner) > 0;
-    // Only its own disk has a segment without mirrors, and that one comes before its mirrored ones: all of them wait for the disk.
+    // An unmirrored segment exists only on the owner's disk, and precedes the mirrored segments, so all of
+    // them must wait for that disk.
     let unmirrored = image.segments_of(owner).any(|segment| segment.members.is_empty());
     fenced && left && !unmirrored
 }

@@ -1,8 +1,8 @@
-//! Which leader epoch began at which offset.
+//! The start offset of each leader epoch.
 
 use serde::{Deserialize, Serialize};
 
-/// An epoch that wrote records, or may.
+/// A leader epoch that has records, or is current and may still receive some.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochStart {
     /// The leader epoch.
@@ -20,7 +20,8 @@ pub struct EpochStart {
 pub(crate) struct Epochs(Vec<EpochStart>);
 
 impl Epochs {
-    /// From `start` on, records are of `epoch`. An epoch that is not newer than the last changes nothing.
+    /// Assigns the records from `start` onwards to `epoch`. Ignores an epoch that is not newer than the
+    /// latest.
     pub(crate) fn assign(&mut self, epoch: i32, start: i64) {
         if self.0.last().is_some_and(|last| last.epoch >= epoch) {
             return;
@@ -31,7 +32,8 @@ impl Epochs {
         self.0.push(EpochStart { epoch, start });
     }
 
-    /// The log starts at `log_start` now: what ended before it is forgotten, what straddles it begins there.
+    /// Removes the epochs that end before `log_start`, and moves the start of the epoch that contains
+    /// `log_start` up to that offset.
     pub(crate) fn trim(&mut self, log_start: i64) {
         let straddling = self.0.partition_point(|entry| entry.start <= log_start);
         if straddling > 0 {
@@ -40,7 +42,6 @@ impl Epochs {
         }
     }
 
-    /// The newest epoch.
     pub(crate) fn latest(&self) -> Option<i32> {
         self.0.last().map(|last| last.epoch)
     }
@@ -56,8 +57,9 @@ impl Epochs {
         self.at(offset).is_none_or(|own| own < epoch)
     }
 
-    /// Where `epoch` ended: the largest known epoch up to it, and the offset behind its last record (`end` for the
-    /// newest). An epoch older than all known ends where the first known begins; a newer one is unknown.
+    /// Returns the largest known epoch up to `epoch`, and the offset after its last record (`end` for the
+    /// latest epoch). An epoch older than all known epochs ends where the first one begins. Returns `None`
+    /// for an epoch newer than the latest.
     pub(crate) fn end_of(&self, epoch: i32, end: i64) -> Option<(i32, i64)> {
         if epoch < 0 {
             return None;

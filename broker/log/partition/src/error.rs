@@ -1,5 +1,5 @@
-//! Why a partition refuses. Kafka's error codes are chosen by the server, by kind; the code each kind is meant for
-//! stands in its doc.
+//! The errors of a partition. The server maps each variant to the Kafka error code that its documentation
+//! names.
 
 use aquifer_image::Level;
 use aquifer_image::features::AQUIFER_VERSION;
@@ -18,21 +18,21 @@ pub enum LookupError {
     /// The topic has no such partition. (UNKNOWN_TOPIC_OR_PARTITION)
     #[error("the topic has no partition {index}")]
     UnknownPartition {
-        /// What was asked for.
+        /// The requested partition index.
         index: i32,
     },
-    /// Another node leads it, or none. (NOT_LEADER_OR_FOLLOWER, with the leader as hint)
+    /// The partition has another leader, or no leader. (NOT_LEADER_OR_FOLLOWER, with the leader as a hint)
     #[error("this broker is not the leader of the partition")]
     NotLeader {
-        /// Who does.
+        /// The current leader.
         leader: Option<NodeId>,
-        /// Since when.
+        /// The current leader epoch.
         leader_epoch: LeaderEpoch,
     },
     /// This node leads it and is still opening it. (NOT_LEADER_OR_FOLLOWER: clients retry)
     #[error("this broker is still opening the partition")]
     Opening,
-    /// This node leads it and cannot open it; it goes on trying. (KAFKA_STORAGE_ERROR)
+    /// This node leads the partition, has failed to open it, and keeps retrying. (KAFKA_STORAGE_ERROR)
     #[error("this broker could not open the partition: {reason}")]
     Failed {
         /// Why the last attempt failed.
@@ -40,23 +40,23 @@ pub enum LookupError {
     },
 }
 
-/// The caller's idea of the leader epoch is not this one.
+/// The leader epoch in a request differs from the partition's leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EpochError {
     /// The caller knows an older leader. (FENCED_LEADER_EPOCH)
     #[error("leader epoch {asked} is older than the current leader epoch {current}")]
     Fenced {
-        /// The caller's.
+        /// The epoch in the request.
         asked: i32,
-        /// Ours.
+        /// The partition's epoch.
         current: i32,
     },
     /// The caller knows a newer leader. (UNKNOWN_LEADER_EPOCH)
     #[error("leader epoch {asked} is newer than this broker's leader epoch {current}")]
     Unknown {
-        /// The caller's.
+        /// The epoch in the request.
         asked: i32,
-        /// Ours.
+        /// The partition's epoch.
         current: i32,
     },
 }
@@ -82,18 +82,19 @@ pub enum AppendError {
     InvalidProducerEpoch {
         /// The producer.
         producer_id: i64,
-        /// The batch's.
+        /// The producer epoch in the batch.
         epoch: i16,
-        /// The one in the log.
+        /// The producer epoch in the log.
         current: i16,
     },
-    /// An older release would take a log with transactions for one without. (UNSUPPORTED_VERSION)
+    /// The feature level does not allow transactions, because an older release would misread them.
+    /// (UNSUPPORTED_VERSION)
     #[error(
         "transactions require {AQUIFER_VERSION}={needed}, but the cluster is at level {present}; raise the level with `aquifer feature upgrade`",
         needed = Level::TRANSACTIONS.0
     )]
     LevelTooLow {
-        /// The level in force.
+        /// The current feature level.
         present: i16,
     },
     /// The producer has a transaction open here, and the batch is not part of it. (INVALID_TXN_STATE)
@@ -104,7 +105,8 @@ pub enum AppendError {
         /// The producer.
         producer_id: i64,
     },
-    /// The transaction's coordinator was not asked about the batch, or the transaction has ended since. (INVALID_TXN_STATE)
+    /// The batch was not verified with the transaction coordinator, or the transaction has ended since.
+    /// (INVALID_TXN_STATE)
     #[error("the batch of producer {producer_id} does not belong to an open transaction")]
     NotInTransaction {
         /// The producer.
@@ -123,19 +125,20 @@ pub enum AppendError {
     CoordinatorFenced {
         /// The producer.
         producer_id: i64,
-        /// The marker's.
+        /// The coordinator epoch in the marker.
         epoch: i32,
-        /// The one in the log.
+        /// The coordinator epoch in the log.
         current: i32,
     },
-    /// The partition remembers as many open or aborted transactions as it can. (An error that every client retries.)
+    /// The partition has reached its limit of tracked transactions. (An error code that every client
+    /// retries.)
     #[error("{0}")]
     TooManyTransactions(String),
-    /// acks=all on a topic that wants more copies of each record than the write-ahead log makes now. (NOT_ENOUGH_REPLICAS)
-    /// Any acks while there are fewer than it takes to write at all.
+    /// The WAL currently makes fewer copies than the topic requires for acks=all, or too few to accept any
+    /// write, whatever its acks. (NOT_ENOUGH_REPLICAS)
     #[error("{}", too_few(*wanted, *copies))]
     NotEnoughReplicas {
-        /// `min.insync.replicas`; for acks other than all the one copy that there must be.
+        /// The required number of copies: `min.insync.replicas` for acks=all, and otherwise 1.
         wanted: i32,
         /// Copies that are durable before an acknowledgement.
         copies: i32,
@@ -143,8 +146,8 @@ pub enum AppendError {
     /// The partition moved away or was deleted while the caller held it. (NOT_LEADER_OR_FOLLOWER)
     #[error("this broker is no longer the leader of the partition")]
     NotLeader,
-    /// What is missing before this batch was refused a moment ago, and comes again. (NOT_LEADER_OR_FOLLOWER: clients send both
-    /// again, in order)
+    /// The preceding batch was recently rejected with a transient error. (NOT_LEADER_OR_FOLLOWER: clients
+    /// retry both batches in order)
     #[error(
         "the batch with sequence {sequence} of producer {producer_id} follows a batch that was just rejected; resend both batches in order"
     )]
@@ -154,7 +157,7 @@ pub enum AppendError {
         /// First sequence of the batch.
         sequence: i32,
     },
-    /// The WAL holds as much as may wait for the object store. (An error that every client retries.)
+    /// The WAL has reached its limit of data that awaits upload. (An error code that every client retries.)
     #[error("{0}")]
     Full(String),
     /// Nothing can be made durable here until the broker restarts. (KAFKA_STORAGE_ERROR)
@@ -177,7 +180,7 @@ fn too_few(wanted: i32, copies: i32) -> String {
 }
 
 impl AppendError {
-    /// Whether the same batch may be taken a moment later.
+    /// Whether the error is transient, so that a retry of the same batch may succeed.
     pub(crate) fn is_passing(&self) -> bool {
         match self {
             Self::NotEnoughReplicas { .. }
@@ -198,9 +201,11 @@ impl AppendError {
     }
 }
 
-/// Whether an append is durable is not known: the WAL died before it said so. The records may be in the log of whoever leads next.
-/// (NOT_ENOUGH_REPLICAS_AFTER_APPEND: clients send them again and know that. They take KAFKA_STORAGE_ERROR for "nothing was
-/// written".)
+/// The outcome of an append is unknown, because the WAL failed before it confirmed the write.
+///
+/// The records may be in the next leader's log. The code is NOT_ENOUGH_REPLICAS_AFTER_APPEND, which clients
+/// retry knowing that the write may have succeeded. They interpret KAFKA_STORAGE_ERROR as "nothing was
+/// written".
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the records were appended, but it is unknown whether they are durable: {reason}")]
 pub struct Unsettled {
@@ -208,13 +213,13 @@ pub struct Unsettled {
     pub reason: String,
 }
 
-/// Why the end of a transaction may not be in the log.
+/// Why a transaction marker may be missing from the log.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EndError {
-    /// It was not appended.
+    /// The marker was not appended.
     #[error(transparent)]
     Refused(#[from] AppendError),
-    /// It was appended, and may not be durable: it is to be written again.
+    /// The marker was appended but may not be durable, so it must be written again.
     #[error(transparent)]
     Unsettled(#[from] Unsettled),
 }
@@ -225,22 +230,22 @@ pub enum ReadError {
     /// The offset is not in the log. (OFFSET_OUT_OF_RANGE)
     #[error("offset {offset} is outside the valid range of {log_start_offset} to {end}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
         /// First offset of the log.
         log_start_offset: i64,
-        /// Its end.
+        /// The end of the log.
         end: i64,
-        /// The high watermark, which the answer to a fetch shows even then.
+        /// The high watermark, which a fetch response includes even with this error.
         high_watermark: i64,
     },
-    /// (FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH)
+    /// The request has the wrong leader epoch. (FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH)
     #[error(transparent)]
     Epoch(#[from] EpochError),
-    /// (NOT_LEADER_OR_FOLLOWER)
+    /// This node no longer leads the partition. (NOT_LEADER_OR_FOLLOWER)
     #[error("this broker is no longer the leader of the partition")]
     NotLeader,
-    /// What the store holds is not what was written. (CORRUPT_MESSAGE)
+    /// The stored data is corrupted. (CORRUPT_MESSAGE)
     #[error("{0}")]
     Damaged(String),
     /// The store did not answer; retrying may help. (KAFKA_STORAGE_ERROR)
@@ -254,20 +259,20 @@ pub enum DeleteError {
     /// Beyond the high watermark, or negative and not -1. (OFFSET_OUT_OF_RANGE)
     #[error("offset {offset} is not between 0 and the high watermark, {high_watermark}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
-        /// The largest possible.
+        /// The high watermark, which is the largest valid offset.
         high_watermark: i64,
     },
-    /// The topic keeps the last record of each key. (POLICY_VIOLATION)
+    /// The topic is compacted, and its cleanup policy does not allow deletion. (POLICY_VIOLATION)
     #[error(
         "cannot delete records from a topic with cleanup.policy=compact; the policy must also include `delete`"
     )]
     Policy,
-    /// (NOT_LEADER_OR_FOLLOWER)
+    /// This node no longer leads the partition. (NOT_LEADER_OR_FOLLOWER)
     #[error("this broker is no longer the leader of the partition")]
     NotLeader,
-    /// The metadata quorum did not take it; retrying helps. (REQUEST_TIMED_OUT)
+    /// The metadata quorum did not confirm the change. A retry may succeed. (REQUEST_TIMED_OUT)
     #[error("{0}")]
     Metadata(String),
 }
@@ -275,7 +280,7 @@ pub enum DeleteError {
 /// Why a partition could not be opened.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The metadata has moved on: it is opened by what they say now, or not at all.
+    /// The metadata has changed. The current image decides whether and how the partition is opened.
     #[error("the metadata changed while the partition was being opened")]
     Stale,
     /// The topic was undeleted, and the opening has to wait for an upload.
@@ -287,10 +292,10 @@ pub enum OpenError {
     /// The stream cannot be opened.
     #[error("could not open the partition's stream: {0}")]
     Stream(String),
-    /// The checkpoint is not what this release, or an older one, writes.
+    /// The checkpoint is not in a format that this release can read.
     #[error("could not decode the partition's checkpoint: {0}")]
     Checkpoint(String),
-    /// A recovered batch is not what an append wrote.
+    /// A recovered batch is invalid.
     #[error("could not read the recovered batch at offset {offset}: {reason}")]
     Replay {
         /// Its offset.

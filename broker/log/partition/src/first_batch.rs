@@ -1,4 +1,4 @@
-//! The first batch that a partition sees of a producer.
+//! The rules for the first batch that a partition receives from a producer.
 //!
 //! A producer has several batches in flight. If the first is refused and the second is stored, the first can never be stored. So a
 //! first batch with a sequence above 0 is refused where an earlier batch must be missing:
@@ -82,7 +82,7 @@ pub(crate) struct DeletedTopics {
 }
 
 impl DeletedTopics {
-    /// Deletions are noted from the image on whose next producer id is `next_producer`.
+    /// Starts to track deletions at the image whose next producer id is `next_producer`.
     pub(crate) fn start_at(&mut self, next_producer: i64) {
         self.first_new_producer = next_producer;
     }

@@ -1,4 +1,5 @@
-//! Following the image: opening, closing and configuring partitions, and what is due from time to time.
+//! Tasks that open, close and configure partitions as the image changes, and that run their periodic
+//! maintenance.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -23,13 +24,15 @@ use crate::replay::ReplayInput;
 /// First and longest pause before a failed opening is retried.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(200);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
-/// After this time an opening lets the next one begin. It may wait for a store that is away, which others do not need.
+/// After this time, a slow opening releases its permit. It may be waiting for an unavailable store that other
+/// openings do not need.
 const OPENING_TURN: Duration = Duration::from_secs(2);
 
-/// Starts the tasks that follow and keep up. They end with the group, or when the last handle of the registry is gone.
+/// Starts the tasks that follow the image and run maintenance. They exit when the task group stops, or when
+/// the last handle of the registry is dropped.
 pub(crate) fn start(inner: &Arc<Inner>) {
     let mut changes = inner.metadata.changes();
-    // What is there already opens before the caller goes on, as far as nothing has to be read for it.
+    // Existing partitions that need no read from the store are open before this function returns.
     let mut seen = changes.borrow_and_update().clone();
     inner.deleted_topics().start_at(seen.next_producer().0);
     // The WAL was recovered under an earlier image, and the changes below begin with `seen`.
@@ -54,7 +57,8 @@ pub(crate) fn start(inner: &Arc<Inner>) {
     start_upkeep(inner);
 }
 
-/// Retention and forgetting producers. A task of its own: it waits for the quorum, which following must not.
+/// Starts the task that applies retention and expires producers. It waits for the quorum, so it is separate
+/// from the task that follows the image, which must not wait.
 fn start_upkeep(inner: &Arc<Inner>) {
     let weak = Arc::downgrade(inner);
     let stopping = inner.tasks.stopping().clone();
@@ -62,7 +66,7 @@ fn start_upkeep(inner: &Arc<Inner>) {
     let mut expiry = tokio::time::interval(inner.config.producer_expiry_interval);
     for interval in [&mut retention, &mut expiry] {
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // The first tick comes at once; there is nothing due then.
+        // Skip the immediate first tick, because nothing is due yet.
         interval.reset();
     }
     let upkeep = async move {
@@ -80,7 +84,8 @@ fn start_upkeep(inner: &Arc<Inner>) {
         }
     };
     inner.tasks.spawn("partitions-upkeep", OnEnd::Continue, async move {
-        // A trim that is cut off here is in the metadata or is not; the next start reads it from there.
+        // Cancelling a trim is safe: it is atomic in the metadata, from which the next start reads the
+        // result.
         tokio::select! {
             () = stopping.cancelled() => {}
             () = upkeep => {}
@@ -89,7 +94,7 @@ fn start_upkeep(inner: &Arc<Inner>) {
     });
 }
 
-/// Takes the step from one image to the next.
+/// Applies the differences between two images to the partitions.
 fn apply(inner: &Arc<Inner>, old: &Image, new: &Image) {
     if old.changed().topics != new.changed().topics {
         for change in new.topic_changes(old) {
@@ -102,7 +107,7 @@ fn apply(inner: &Arc<Inner>, old: &Image, new: &Image) {
         }
     }
     if topic_defaults_changed(inner.config.node, old, new) {
-        // Defaults of brokers concern every topic.
+        // Broker defaults affect every topic.
         let topics: Vec<_> = new.topics().map(|topic| topic.id).collect();
         topics.into_iter().for_each(|topic| configure(inner, new, topic));
     } else if old.changed().topics != new.changed().topics {
@@ -144,7 +149,8 @@ fn apply_partition(inner: &Arc<Inner>, image: &Image, change: PartitionChange<'_
             inner.lead(&open, partition.leader_epoch.get());
             return;
         }
-        // It went away and came back between two images, and another broker wrote to it meanwhile.
+        // Between the two images, the partition moved to another broker, received writes there, and moved
+        // back.
         inner.release(key, partition);
     }
     if let Some(former) = change.old.and_then(|old| old.leader).filter(|former| *former != inner.config.node)
@@ -165,8 +171,9 @@ fn apply_partition(inner: &Arc<Inner>, image: &Image, change: PartitionChange<'_
     }
 }
 
-/// Whether another broker led a partition that is open here and changed its log. A hand-over leaves nothing
-/// uncommitted, neither there nor back: then opening anew costs a look at the checkpoint, and nothing is lost by it.
+/// Whether another broker has led a partition that is open here, and has changed its log. Handovers in both
+/// directions commit all records, so reopening the partition loses nothing and costs only a read of the
+/// checkpoint.
 fn was_elsewhere(image: &Image, metadata: &PartitionMetadata, open: &Partition) -> bool {
     let newer = metadata.leader_epoch.get() > open.leader_epoch();
     let whole = |stream: &aquifer_image::Stream| stream.end >= stream_offset(open.log_end_offset());
@@ -187,7 +194,8 @@ fn configure(inner: &Inner, image: &Image, topic: TopicId) {
     }
 }
 
-/// Opens a partition that has a checkpoint in the store, trying until it succeeds or is not wanted any more.
+/// Opens a partition that has a checkpoint in the store. Retries until it succeeds or the opening is
+/// cancelled.
 fn spawn_opening(inner: &Arc<Inner>, key: (TopicId, i32)) {
     let weak = Arc::downgrade(inner);
     let stopping = inner.tasks.stopping().clone();
@@ -235,8 +243,8 @@ async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> 
             loading.await?
         }
     };
-    // The image may have moved on meanwhile: only what it says now counts, and the follower closes later what it sees
-    // later.
+    // The image may have changed meanwhile, so use the current one. The task that follows the image handles
+    // any later change.
     let image = inner.metadata.image();
     let (Some(topic), Some(metadata)) = (image.topic(key.0), image.partition(key.0, key.1)) else {
         return Ok(());
@@ -258,7 +266,7 @@ async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> 
 }
 
 impl Inner {
-    /// Raises the start of every log that retention has outgrown; the number of them.
+    /// Raises the start of every log that exceeds its retention limits. Returns the number of such logs.
     pub(crate) async fn apply_retention(&self) -> usize {
         let (image, now_ms) = (self.metadata.image(), self.shared.clock.wall_ms());
         let (mut trims, mut sealed, mut concerned) = (Vec::new(), Vec::new(), Vec::new());
@@ -294,7 +302,7 @@ impl Inner {
         let now_ms = self.shared.clock.wall_ms();
         let image = self.metadata.image();
         let options = ConfigSources::new(&image, self.config.node, &self.config.options, None);
-        // What is stored was checked when it was set.
+        // Stored values were validated when they were set.
         let producers = ProducerConfig::read(&options).unwrap_or_default();
         let due = self.expiry.lock().due(now_ms.saturating_sub(producers.id_expiration_ms));
         for key in due {

@@ -2,8 +2,8 @@
 
 use aquifer_image::{Image, Partition as PartitionMetadata};
 
-/// Whether a partition has nothing in the store, so that nothing has to be read to open it. Without a checkpoint it may have
-/// records there all the same: a takeover commits a tail without one.
+/// Whether a partition has nothing in the store, and so can be opened without a read. The absence of a
+/// checkpoint does not prove this, because a takeover commits records without a checkpoint.
 pub(crate) fn is_fresh(image: &Image, partition: &PartitionMetadata) -> bool {
     let offloaded = |id| image.stream(id).is_some_and(|stream| stream.end > 0);
     // The records from before a deletion may be committed at any moment, so `image` may not have them yet.

@@ -1,4 +1,4 @@
-//! Giving partitions away when the metadata asks for it.
+//! Handovers of partitions to the brokers that the metadata names as their next leaders.
 //!
 //! ```text
 //!   asked ─> flush, still serving, until that is quick ─> hold appends ─> flush the rest ─> propose HandOver
@@ -6,8 +6,8 @@
 //!                                                             └── resume: withdrawn, or too slow ┘
 //! ```
 //!
-//! Everything that is asked for at once goes in one round. No data is moved: what is flushed is what the WAL holds of
-//! the partition, however large its history in the store is.
+//! Concurrent handovers are batched into rounds. No stored data moves: only the partition's records in the
+//! WAL are flushed, however large its history is.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -26,19 +26,21 @@ use tracing::{info, warn};
 use crate::partition::{Partition, stream_offset};
 use crate::partitions::Inner;
 
-/// How long appends may be held for the rest of a flush. Beyond, serving goes on and the move is tried again.
+/// How long appends may be held during the final flush. After this time, appends resume and the move is
+/// retried later.
 const HOLD_LIMIT: Duration = Duration::from_secs(5);
-/// Appends are held once a flush took no longer than this: what comes during a flush is what the next one takes, with producers
-/// waiting for it.
+/// Appends are held only after a flush has finished within this time. Records that arrive during one flush
+/// make up the next flush, for which producers must wait.
 const QUICK_FLUSH: Duration = Duration::from_millis(300);
-/// For how long a quick flush is waited for, over all rounds until nothing is asked for any more; after that producers wait for a
-/// slow one. A stop has a minute for all its partitions.
+/// The total time to wait for a quick flush, across all rounds until no handover is pending. After that,
+/// producers wait for a slow flush, because a shutdown has only a minute for all partitions.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Pause after a round that did not succeed.
 const PAUSE: Duration = Duration::from_millis(500);
-/// What it doubles up to while rounds are given up, so that a slow store does not make appends wait most of the time.
+/// The limit of the pause, which doubles after each abandoned round so that a slow store does not block
+/// appends most of the time.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// Pause while something that is asked for is not open yet.
+/// The pause while a partition that must be handed over is not open yet.
 const OPENING_PAUSE: Duration = Duration::from_millis(50);
 
 type Key = (TopicId, i32);
@@ -47,28 +49,31 @@ type PendingHandovers = HashMap<Key, PendingHandover>;
 /// An open partition whose handover has been requested.
 struct PendingHandover {
     partition: Arc<Partition>,
-    /// The entry that asked.
+    /// The metadata entry that requested the move.
     asked_at: LogIndex,
-    /// Under which it is given away, or held no longer.
+    /// The leader epoch in which the partition is handed over or resumes appends.
     leader_epoch: i32,
-    /// A proposal to give it away may still take effect: appends stay held until the image says that this move is over.
+    /// Whether a handover proposal may still take effect. If so, appends stay held until the image shows that
+    /// the move has ended.
     unsettled: bool,
 }
 
-/// Partitions that go in one round: their next leaders open so many within the time that producers wait anyway.
+/// The maximum number of partitions in a round. The next leaders can open this many within the time that
+/// producers wait anyway.
 const ROUND: usize = 500;
 
 /// The step that follows a round of handovers.
 enum NextStep {
-    /// Nothing is asked: the image has to change.
+    /// No handover is pending. Wait for the image to change.
     Change,
-    /// Another round after so long.
+    /// Run another round after this delay.
     Round(Duration),
-    /// Another one, later each time.
+    /// Run another round after an increasing backoff.
     Retry,
 }
 
-/// Starts the task. It ends with the group, or when the last handle of the registry is gone.
+/// Starts the handover task. It exits when the task group stops, or when the last handle of the registry is
+/// dropped.
 pub(crate) fn start(inner: &Arc<Inner>) {
     let weak = Arc::downgrade(inner);
     let stopping = inner.tasks.stopping().clone();
@@ -123,7 +128,7 @@ fn leaving(image: &Image, node: NodeId) -> Option<Leaving> {
 }
 
 impl Inner {
-    /// Hands over what is asked for now.
+    /// Runs one round of the pending handovers.
     async fn round(&self, held: &mut PendingHandovers, patience: &mut Duration) -> NextStep {
         self.ask_anew(held).await;
         let asked = self.asked();
@@ -140,12 +145,12 @@ impl Inner {
             }
             // With their checkpoints in this flush, partitions that receive no more records need no upload while they are held.
             requested.into_iter().for_each(|partition| partition.stream().want_checkpoint(u64::MAX));
-            // The bulk goes while appends go on.
+            // Upload most of the data while appends continue.
             let Ok(took) = self.flush_until_quick(patience).await else {
                 // The uploader has stopped, and the node with it.
                 return NextStep::Retry;
             };
-            // What is asked for may have changed meanwhile.
+            // The requested moves may have changed during the flush.
             let open = self.asked().into_iter().filter_map(|(key, at)| Some((key, at, self.opened(key)?)));
             let mut open: Vec<_> = open.collect();
             if open.is_empty() {
@@ -181,15 +186,17 @@ impl Inner {
                 "the remaining records were not uploaded to the object store within {HOLD_LIMIT:?}"
             )),
         };
-        // From here on nobody may give up before the answer is there: the partitions may be given away by then.
+        // From here on, the round must wait for the proposal's result, because the partitions may already
+        // have been handed over.
         match rest {
             Ok(()) => self.propose(held).await,
             Err(reason) => self.give_up(held, &reason),
         }
     }
 
-    /// Asks once more for moves whose next leader has died while it is not known whether it leads by now. Then what was proposed has no
-    /// effect any more, and the partitions need not be held until that broker is back.
+    /// Requests a move again if its target broker has died while the outcome of the handover is unknown. The
+    /// new request invalidates the earlier proposal, so the partition need not be held until that broker
+    /// returns.
     async fn ask_anew(&self, held: &PendingHandovers) {
         let image = self.metadata.image();
         let mut moves = Vec::new();
@@ -197,7 +204,8 @@ impl Inner {
             let moving = image.partition(topic, index).and_then(|partition| partition.moving);
             let Some(moving) = moving.filter(|moving| moving.asked_at == holding.asked_at) else { continue };
             if image.broker(moving.to).is_some_and(|next| !next.is_live()) {
-                // To stay ends a move, and does not cancel the reassignment that it may be for.
+                // A move to the current leader ends the pending move without cancelling a reassignment that
+                // it may belong to.
                 let asked = |to| MovePartition { topic, index, to: Some(to), replicas: None };
                 moves.extend([asked(self.config.node), asked(moving.to)]);
             }
@@ -209,7 +217,7 @@ impl Inner {
         }
     }
 
-    /// What the image asks for now, as far as who shall lead next is alive.
+    /// Returns the moves that the current image requests and whose target broker is alive.
     fn asked(&self) -> HashMap<Key, LogIndex> {
         let image = self.metadata.image();
         let asked = |(key, _): (Key, _)| {
@@ -253,7 +261,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Gives the held partitions away.
+    /// Proposes the handover of the held partitions.
     async fn propose(&self, held: &mut PendingHandovers) -> NextStep {
         let partitions = held.iter().map(|(&(topic, index), holding)| HandedOver {
             topic,
@@ -279,8 +287,8 @@ impl Inner {
         }
     }
 
-    /// Holds partitions no longer: what this process leads on under the same epoch takes appends again, all else never.
-    /// Those of which a hand-over may still take effect stay held.
+    /// Releases held partitions. A partition accepts appends again only if this process still leads it in the
+    /// same epoch. A partition whose handover may still take effect stays held.
     fn let_go(&self, held: &mut PendingHandovers, keys: &[Key]) {
         let image = self.metadata.image();
         for key in keys {
@@ -307,7 +315,7 @@ impl Inner {
         self.holding.store(!held.is_empty(), Ordering::Relaxed);
     }
 
-    /// Serves on, and tries again later.
+    /// Abandons the round, resumes appends, and schedules a retry.
     fn give_up(&self, held: &mut PendingHandovers, reason: &str) -> NextStep {
         warn!(
             reason,
@@ -316,7 +324,7 @@ impl Inner {
         );
         let all: Vec<Key> = held.keys().copied().collect();
         self.let_go(held, &all);
-        // What may still be given away is held: it must not wait long for its answer.
+        // Partitions with an unknown outcome are still held, so retry without a long backoff.
         if held.is_empty() { NextStep::Retry } else { NextStep::Round(PAUSE) }
     }
 }

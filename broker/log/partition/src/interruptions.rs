@@ -23,7 +23,7 @@ use crate::error::AppendError;
 use crate::partition::{AppendRequest, Partition, PlacedBatch};
 use crate::producers::{Producer, Producers};
 
-/// The pause before an abort marker is appended again that the WAL has refused.
+/// The pause before retrying an abort marker that the WAL rejected.
 const ABORT_PAUSE: Duration = Duration::from_millis(200);
 
 /// The last restore and the last undelete of a partition. Neither changes while the partition is open.

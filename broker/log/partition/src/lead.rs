@@ -1,4 +1,5 @@
-//! Whether this node still leads a partition, by the metadata quorum's word and not by what it has heard so far.
+//! Confirms with the metadata quorum that this node still leads a partition, because the local image may be
+//! stale.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,8 +14,8 @@ use tracing::info;
 
 use crate::partition::Partition;
 
-/// How long the quorum is asked, and for how long it is not asked again after it did not answer. An election may take longer:
-/// clients come again.
+/// The timeout of a query to the quorum, and the pause after a failed query. An election may take longer, in
+/// which case clients retry.
 const ASK_LIMIT: Duration = Duration::from_secs(1);
 
 /// Confirms with the metadata quorum that this node still leads its partitions. Concurrent callers share one request.
@@ -22,16 +23,16 @@ const ASK_LIMIT: Duration = Duration::from_secs(1);
 pub(crate) struct LeadershipCheck {
     node: NodeId,
     metadata: MetadataClient,
-    /// Questions so far.
+    /// The number of queries started so far.
     asked: AtomicU64,
     last: Mutex<CheckResult>,
 }
 
 #[derive(Debug, Default)]
 struct CheckResult {
-    /// Which question's.
+    /// The number of the query that this result belongs to.
     question: u64,
-    /// When the quorum had not answered.
+    /// When the query failed, if it did.
     failed: Option<Instant>,
 }
 
@@ -40,7 +41,6 @@ impl LeadershipCheck {
         Self { node, metadata, asked: AtomicU64::new(0), last: Mutex::default() }
     }
 
-    /// This node.
     pub(crate) fn node(&self) -> NodeId {
         self.node
     }
@@ -54,7 +54,8 @@ impl LeadershipCheck {
     async fn catch_up(&self) -> bool {
         let before = self.asked.load(Ordering::Relaxed);
         let mut last = self.last.lock().await;
-        // A question that was put after this one came is as good; that there is no answer is never wrong to say.
+        // Reuse the result of a query that started after this call. A recent failure can be reused too,
+        // because reporting a failure is always safe.
         if last.question > before || last.failed.is_some_and(|at| at.elapsed() < ASK_LIMIT) {
             return last.failed.is_none();
         }
@@ -74,8 +75,9 @@ impl Partition {
         self.stream().coordinator_permit().await
     }
 
-    /// Whether this node certainly led the partition when this was called. One that was cut off may have been replaced without
-    /// having heard of it: to be asked before a client is told something that makes it give up its place in the log.
+    /// Whether this node certainly led the partition at the time of the call. An isolated node may have been
+    /// replaced without knowing it, so check this before returning an error that makes a client reset its
+    /// position.
     pub async fn surely_leads(&self) -> bool {
         let lead = self.lead_of();
         if !lead.catch_up().await {

@@ -6,20 +6,20 @@ use aquifer_stream::{Batch, ReadRequest as StreamRead, TimeQuery};
 use crate::error::ReadError;
 use crate::partition::{Partition, kafka_offset, stream_offset};
 
-/// Which offset is asked for.
+/// The offset that a ListOffsets request queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
     /// -1: the high watermark, or the last stable offset for read_committed.
     Latest,
-    /// -2: the first of the log.
+    /// -2: the log start offset.
     Earliest,
-    /// -3: of the record with the largest timestamp.
+    /// -3: the offset of the record with the largest timestamp.
     MaxTimestamp,
-    /// -4: the first on the local tier; without tiered storage, the first of the log.
+    /// -4: the first offset in the local tier. Without tiered storage, this is the log start offset.
     EarliestLocal,
-    /// -5: the last on the remote tier; without tiered storage, none.
+    /// -5: the last offset in the remote tier. Without tiered storage, there is none.
     LatestTiered,
-    /// -6: the first not yet on the remote tier; without tiered storage, none.
+    /// -6: the first offset not yet in the remote tier. Without tiered storage, there is none.
     EarliestPendingUpload,
     /// The first record at or after this time.
     Timestamp(i64),
@@ -41,7 +41,7 @@ impl OffsetSpec {
     }
 }
 
-/// An answer. Kafka's "none" is offset -1, timestamp -1 and no epoch.
+/// The result of a lookup. Kafka represents "not found" as offset -1, timestamp -1 and no epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
     /// The offset, or -1.
@@ -57,8 +57,9 @@ impl FoundOffset {
     pub const NONE: Self = Self { offset: -1, timestamp_ms: -1, leader_epoch: None };
 }
 
-/// How far a look-up by time goes on behind the batch that the stream found, when that batch has no fitting record in
-/// the wanted part after all (its start was deleted, or a producer sent a wrong largest timestamp).
+/// How far a timestamp lookup scans past the batch that the stream found, if that batch has no matching
+/// record. This happens if the start of the batch was deleted, or if the producer sent a wrong maximum
+/// timestamp.
 const LOOKUP_SCAN_BYTES: usize = 64 * 1024 * 1024;
 const LOOKUP_READ_BYTES: usize = 1024 * 1024;
 

@@ -32,45 +32,46 @@ use crate::usage::UsageCounters;
 use crate::verification::{Admitted, VerificationGuard};
 use crate::watch::Watchers;
 
-/// Which partition.
+/// The identity of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionId {
     /// Name of the topic.
     pub topic: Arc<str>,
-    /// Its id.
+    /// The topic's id.
     pub topic_id: TopicId,
     /// Index in the topic.
     pub index: i32,
 }
 
-/// Whose disks have a batch before it is acknowledged.
+/// The durability that a batch needs before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// The leader's own (acks=1, and acks=0, which is not answered): the batch may be lost with the leader.
+    /// The batch is on the leader's disk, and may be lost with the leader (acks=1, and acks=0, which has no
+    /// response).
     Leader,
-    /// As many as it takes to be below the high watermark (acks=all). `min.insync.replicas` applies.
+    /// The batch is below the high watermark (acks=all). `min.insync.replicas` applies.
     All,
 }
 
 /// How a batch is to be appended.
 #[derive(Clone, Copy, Debug)]
 pub struct AppendRequest {
-    /// Who appends.
+    /// The source of the batch.
     pub origin: Origin,
-    /// What the producer asked for.
+    /// The durability that the producer requested.
     pub acks: Acks,
     /// Whether the request's version may carry zstd (Produce 7 and later).
     pub zstd_allowed: bool,
     /// Size of the buffer that the batch is a slice of and keeps alive; 0 if it has one of its own. A small slice of a
     /// large buffer is copied rather than pinning it in the cache.
     pub buffer_bytes: usize,
-    /// When the transaction's coordinator was asked, which said that the batch belongs to an open transaction. Without it the batch does
-    /// not begin one here.
+    /// The coordinator's confirmation that the batch belongs to an open transaction. Without it, the batch
+    /// cannot begin a transaction in this partition.
     pub admitted: Option<Admitted>,
 }
 
 impl AppendRequest {
-    /// A coordinator's own batch.
+    /// Returns the request for a batch that a coordinator writes.
     pub fn coordinator() -> Self {
         Self {
             origin: Origin::Coordinator,
@@ -85,12 +86,12 @@ impl AppendRequest {
 /// A batch that is in the log, though not durable yet.
 #[derive(Debug)]
 pub struct Appended {
-    /// Offset of its first record; of the old one when it is a duplicate.
+    /// The offset of the first record. For a duplicate, it refers to the original batch.
     pub base_offset: i64,
     /// Offset of its last record.
     pub last_offset: i64,
-    /// The append time, for topics with LogAppendTime; of a duplicate, the old one's largest timestamp, as in Kafka;
-    /// else -1.
+    /// The append time if the topic uses LogAppendTime, or -1. For a duplicate, it is the original batch's
+    /// largest timestamp, as in Kafka.
     pub log_append_time_ms: i64,
     /// First offset of the log.
     pub log_start_offset: i64,
@@ -100,11 +101,11 @@ pub struct Appended {
     pub ticket: CommitTicket,
 }
 
-/// A batch and its place in the log.
+/// A batch and its position in the log.
 pub(crate) struct PlacedBatch {
     pub(crate) place: BatchPosition,
     pub(crate) header: BatchHeader,
-    /// Set if it ends a transaction, with when that was.
+    /// The marker and its logical time, if the batch ends a transaction.
     pub(crate) marker: Option<(EndMarker, VerificationGuard)>,
     pub(crate) bytes: BytesMut,
 }
@@ -115,7 +116,7 @@ pub(crate) struct PlacedBatch {
 pub struct Partition {
     id: PartitionId,
     pub(crate) shared: Arc<Shared>,
-    /// Of its topic.
+    /// The traffic counters of the partition's topic.
     traffic: Arc<Counters>,
     usage: Arc<UsageCounters>,
     stream: Stream,
@@ -129,8 +130,8 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Opens the partition on its stream: its past and the batches after it give the state, then this node leads
-    /// under `leader_epoch`.
+    /// Opens the partition on its stream. Rebuilds the state from the checkpoint and the later batches, and
+    /// then starts to lead in `leader_epoch`.
     pub(crate) fn open(
         id: PartitionId,
         shared: Arc<Shared>,
@@ -174,8 +175,9 @@ impl Partition {
         Ok(partition)
     }
 
-    /// Fills a gap between the end of the log and its start, so that no record lands where nobody could read it. There is one if
-    /// records were deleted that were not offloaded, and an operator gave up the WAL that had them.
+    /// Fills the gap if the log ends before its start offset, so that new records are readable. Such a gap
+    /// arises if records were deleted before their offload, and an operator then abandoned the WAL that
+    /// contained them.
     fn reach_start(&self) -> Result<(), OpenError> {
         loop {
             let missing = self.log_start_offset() - self.log_end_offset();
@@ -204,7 +206,7 @@ impl Partition {
         &self.shared.lead
     }
 
-    /// The moment of a marker that is about to be written.
+    /// Returns the logical time for a marker that is about to be written.
     pub(crate) fn next_moment(&self) -> VerificationGuard {
         self.shared.verification_clock.next()
     }
@@ -224,7 +226,7 @@ impl Partition {
         self.stream.tail_bytes()
     }
 
-    /// The configs in force.
+    /// The effective topic configs.
     pub fn config(&self) -> Arc<TopicConfig> {
         self.config.read().clone()
     }
@@ -239,12 +241,13 @@ impl Partition {
         (self.shared.lead.node(), self.leader_epoch())
     }
 
-    /// Offset behind the last durable record: what consumers may read up to.
+    /// The offset after the last durable record. Consumers can read up to this offset.
     pub fn high_watermark(&self) -> i64 {
         kafka_offset(self.stream.committed_end())
     }
 
-    /// Offset behind the last record that is in the object store or in several spools, and so outlives every WAL.
+    /// The offset after the last record that is in the object store or in several spools, and so survives the
+    /// loss of every WAL.
     pub fn offloaded_end_offset(&self) -> i64 {
         kafka_offset(self.stream.redundant_end())
     }
@@ -267,13 +270,13 @@ impl Partition {
         kafka_offset(self.stream.start())
     }
 
-    /// Offset behind the last appended record, durable or not.
+    /// The offset after the last appended record, durable or not.
     pub fn log_end_offset(&self) -> i64 {
         self.state().end()
     }
 
-    /// Checks a batch, gives it its offsets and appends it. Synchronous: what takes time (CRC, recompression) happens
-    /// before the lock is taken, durability is awaited with the ticket.
+    /// Validates a batch, assigns its offsets and appends it. The slow steps (CRC, recompression) run before
+    /// the lock is taken. The call does not wait for durability; await the returned ticket for that.
     ///
     /// # Errors
     /// Nothing was appended.
@@ -293,7 +296,7 @@ impl Partition {
         appended
     }
 
-    /// What was read is on its way to a client.
+    /// Counts a read result as sent to a client.
     pub fn sent(&self, read: &ReadResult) {
         self.traffic.sent(read.record_count, read.bytes);
         if read.from_store {
@@ -302,7 +305,8 @@ impl Partition {
         self.shared.used.sent(&self.usage, read.bytes, read.from_store);
     }
 
-    /// A client's batch was refused before it came here, though nothing was wrong with it: those that were sent behind it leave no gap.
+    /// Records that a client's valid batch was rejected before it reached the partition, so that subsequent
+    /// batches cannot leave a gap.
     pub fn note_refusal(&self, records: &[u8]) {
         self.refused_at(Instant::now());
         if let Ok(header) = BatchHeader::parse(records) {
@@ -310,7 +314,7 @@ impl Partition {
         }
     }
 
-    /// A batch was refused then though nothing was wrong with it, here or before the partition was open.
+    /// Records that a valid batch was rejected at `at`, possibly before the partition was open.
     pub(crate) fn refused_at(&self, at: Instant) {
         self.state().refused(at);
     }
@@ -333,24 +337,25 @@ impl Partition {
         self.append_validated(header, batch, request, now_ms)
     }
 
-    /// Refuses what the WAL has too few copies for. Where the store has a record before it is acknowledged, copies are the
-    /// store's business.
+    /// Rejects an append if the WAL has too few copies. If acknowledgements wait for the store, the store is
+    /// responsible for redundancy.
     pub(crate) fn check_copies(&self, acks: Acks, min_insync_replicas: i32) -> Result<(), AppendError> {
         let copies = self.stream.copies();
         let is_enough = |wanted| self.stream.durability() == Durability::Store || copies >= wanted;
-        // Without any, as while brokers that mirror the log are away, nothing is taken: it would wait, and be sent again.
+        // While the WAL can make no copies, for example because its mirrors are unavailable, reject every
+        // batch. It would only wait until the client sent it again.
         let mut wanted = match acks {
             Acks::Leader => 1,
             Acks::All => min_insync_replicas,
         };
         if !is_enough(wanted) {
-            // As in Kafka, a partition is not asked for more copies than it has replicas.
+            // As in Kafka, the required number of copies is capped at the partition's replica count.
             wanted = wanted.min(self.replicas()).max(1);
         }
         if is_enough(wanted) { Ok(()) } else { Err(AppendError::NotEnoughReplicas { wanted, copies }) }
     }
 
-    /// How many replicas a user wants the partition to have.
+    /// The replica count that the user has configured for the partition.
     fn replicas(&self) -> i32 {
         let image = self.shared.lead.image();
         let PartitionId { topic_id, index, .. } = self.id;
@@ -380,9 +385,9 @@ impl Partition {
         }
     }
 
-    /// What a producer gets that sends a batch again.
+    /// Builds the result for a duplicate batch.
     fn duplicate(&self, state: &State, old: &BatchMetadata, acks: Acks) -> Appended {
-        // The first copy may still be on its way to the disk; what was appended last is not earlier.
+        // The original batch may not be durable yet. Waiting for the latest append also covers it.
         let pending = state.last_lsn().filter(|_| self.high_watermark() <= old.last_offset);
         let ticket = |lsn| CommitTicket::new(&self.stream, lsn, stream_offset(old.last_offset + 1), acks);
         Appended {
@@ -395,7 +400,7 @@ impl Partition {
         }
     }
 
-    /// Appends what was planned under the same lock.
+    /// Appends a batch. The caller must have held the lock since it planned the append.
     pub(crate) fn append_placed(
         &self,
         mut state: MutexGuard<'_, State>,
@@ -443,9 +448,9 @@ impl Partition {
         })
     }
 
-    /// A gap in the sequence is the producer's only if the batch before would have been taken. Of those that were sent behind a
-    /// refused one each is told why that was refused, as Kafka does. Told of a gap, librdkafka begins a new epoch and sends in it
-    /// again whatever has no answer yet, and this producer's batches that became durable all the same would be there twice.
+    /// Reports a sequence gap only if the preceding batch would have been accepted. As in Kafka, batches sent
+    /// after a rejected batch get the same error as that batch. On a sequence error, librdkafka starts a new
+    /// epoch and resends all unacknowledged batches, which would duplicate those that did become durable.
     fn whose_gap(&self, error: AppendError, bytes: usize) -> AppendError {
         match error {
             AppendError::OutOfOrderSequence { .. } | AppendError::BehindRefused { .. } => {
@@ -455,7 +460,7 @@ impl Partition {
         }
     }
 
-    /// Compares the leader epoch that a client believes in with this one; clients that know none are let through.
+    /// Compares the client's leader epoch with the current one. A request without an epoch passes.
     ///
     /// # Errors
     /// See [`EpochError`].
@@ -479,17 +484,17 @@ impl Partition {
         self.state().epochs().entries().to_vec()
     }
 
-    /// This node leads on under a newer epoch.
+    /// Continues to lead in a newer epoch.
     pub(crate) fn lead(&self, leader_epoch: i32) {
         self.state().lead(leader_epoch);
     }
 
-    /// Takes changed configs into force.
+    /// Applies changed configs.
     pub(crate) fn configure(&self, config: Arc<TopicConfig>) {
         *self.config.write() = config;
     }
 
-    /// Refuses appends and reads from now on and wakes who waits.
+    /// Rejects all further appends and reads, and wakes all waiters.
     pub(crate) fn close(&self) {
         self.state().close();
         self.closed.store(true, Ordering::Release);
@@ -497,7 +502,7 @@ impl Partition {
         self.watchers.wake_all();
     }
 
-    /// Refuses appends until [`resume`](Self::resume): what there is shall be handed over.
+    /// Rejects appends until [`resume`](Self::resume), so that the log can be handed over.
     pub(crate) fn hold(&self) {
         if !self.is_closed() {
             self.state().hold();
@@ -505,19 +510,19 @@ impl Partition {
         }
     }
 
-    /// Takes appends again, unless the partition was closed meanwhile.
+    /// Accepts appends again, unless the partition was closed meanwhile.
     pub(crate) fn resume(&self) {
         self.stream.resume_renewals();
         self.state().resume();
         self.held.send_replace(false);
     }
 
-    /// Whether appends are refused for the moment of a hand-over.
+    /// Whether appends are suspended for a handover.
     pub fn is_held(&self) -> bool {
         *self.held.borrow()
     }
 
-    /// Waits until the partition was handed over, or takes appends again.
+    /// Waits until the partition has been handed over, or accepts appends again.
     pub async fn released(&self) {
         // An error means that the partition is gone, and this handle with it.
         let _ = self.held.subscribe().wait_for(|held| !held).await;
@@ -548,7 +553,8 @@ impl Partition {
     }
 }
 
-/// What the WAL does not keep of a batch, for [`aquifer_stream::Streams`] to find out at recovery.
+/// Extracts the batch metadata that the WAL does not store. [`aquifer_stream::Streams`] needs it during
+/// recovery.
 pub fn describe(payload: &[u8]) -> Option<Description> {
     let header = BatchHeader::parse(payload).ok()?;
     let whole = payload.len() == header.size();
@@ -575,12 +581,12 @@ fn refused(error: StreamAppendError) -> AppendError {
     }
 }
 
-/// From a stream's offset to Kafka's.
+/// Converts a stream offset to a Kafka offset.
 pub(crate) fn kafka_offset(offset: u64) -> i64 {
     i64::try_from(offset).expect("offsets are assigned from i64 and grow by records appended")
 }
 
-/// From Kafka's offset to a stream's.
+/// Converts a Kafka offset to a stream offset.
 pub(crate) fn stream_offset(offset: i64) -> u64 {
     u64::try_from(offset).expect("checked to be 0 or more where it entered")
 }

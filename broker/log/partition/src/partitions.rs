@@ -34,11 +34,11 @@ use crate::traffic::{Topics, Traffic};
 use crate::usage::{PartitionUsage, UsedPartitions};
 use crate::verification::{VerificationClock, VerificationGuard};
 
-/// Partitions whose checkpoints are read from the store at once, when a node starts or takes over many.
+/// The maximum number of concurrent checkpoint reads when a node starts or takes over many partitions.
 const OPENS_IN_FLIGHT: usize = 16;
 
-/// How long appends wait for a partition that is being opened, counted from when that began. An opening that takes longer holds up
-/// nobody: others' batches come by the same connections.
+/// How long appends wait for a partition to open, measured from the start of the opening. The limit keeps a
+/// slow opening from blocking batches for other partitions on the same connections.
 const OPENING_HOLD: Duration = Duration::from_secs(5);
 
 options! {
@@ -52,7 +52,7 @@ options! {
 }
 
 options! {
-    /// What the registry needs to know of the broker.
+    /// The broker settings that the partition registry uses.
     #[derive(Clone, Debug)]
     pub struct PartitionsConfig {
         /// How often the broker checks for records that retention can delete.
@@ -73,13 +73,13 @@ options! {
         pub aborted_per_chunk: usize = 8_192,
         /// This node.
         pub node: NodeId = NodeId(0),
-        /// What the operator set among the broker options that give topics their defaults.
+        /// The explicitly set broker options that provide defaults for topic configs.
         pub options: BrokerOptions = BrokerOptions::new(),
     }
 }
 
 impl PartitionsConfig {
-    /// The defaults, on this node.
+    /// The default settings for this node.
     pub fn new(node: NodeId) -> Self {
         Self { node, ..Self::default() }
     }
@@ -103,7 +103,7 @@ pub(crate) struct Inner {
     pub(crate) opening: Semaphore,
     /// Slots that are not open.
     unopened: AtomicUsize,
-    /// Up to where partitions follow the image: its [`Changed::topics`](aquifer_image::Changed).
+    /// The [`Changed::topics`](aquifer_image::Changed) of the last image that was applied to the partitions.
     followed: AtomicU64,
     /// Whether a hand-over holds appends.
     pub(crate) holding: AtomicBool,
@@ -130,7 +130,7 @@ impl Slot {
 }
 
 impl Partitions {
-    /// Opens what this node leads and follows the image from now on, until `tasks` stops.
+    /// Opens the partitions that this node leads, and follows the image until `tasks` stops.
     pub fn start(
         config: PartitionsConfig,
         streams: Streams,
@@ -182,8 +182,8 @@ impl Partitions {
         Self(inner)
     }
 
-    /// A partition by topic id. Does not wait: a new one is opened on the spot, one with a history may be
-    /// [`LookupError::Opening`] for a moment.
+    /// Looks up a partition by topic id, without waiting. A new partition is opened immediately. A partition
+    /// with stored data may briefly return [`LookupError::Opening`].
     pub fn get(&self, topic: TopicId, index: i32) -> Result<Arc<Partition>, LookupError> {
         match self.0.slots().get(&(topic, index)) {
             Some(Slot::Open(partition)) => return Ok(partition.clone()),
@@ -194,14 +194,15 @@ impl Partitions {
         self.0.missing(topic, index)
     }
 
-    /// As [`get`](Self::get), for a client's batch: if it is refused, those that were sent behind it leave no gap.
+    /// Like [`get`](Self::get), for a client's batch. A rejection is recorded, so that the client's
+    /// subsequent batches cannot leave a gap.
     pub fn get_for_append(&self, topic: TopicId, index: i32) -> Result<Arc<Partition>, LookupError> {
         let found = self.get(topic, index);
         if let Err(LookupError::NotLeader { .. } | LookupError::Opening | LookupError::Failed { .. }) = &found
         {
             let (key, now) = ((topic, index), Instant::now());
             self.0.refusals().note(key, now);
-            // It may have been opened between the look and the note.
+            // The partition may have opened after the lookup and before the rejection was recorded.
             if let Some(partition) = self.0.opened(key) {
                 partition.refused_at(now);
             }
@@ -219,17 +220,17 @@ impl Partitions {
         })
     }
 
-    /// The present moment, to be noted before a transaction's coordinator is asked about a batch.
+    /// The current verification guard. Take it before verifying a batch with the transaction coordinator.
     pub fn verification_guard(&self) -> VerificationGuard {
         self.0.shared.verification_clock.now()
     }
 
-    /// Everything open, in no order.
+    /// Returns all open partitions, in no particular order.
     pub fn open(&self) -> Vec<Arc<Partition>> {
         self.0.open()
     }
 
-    /// Ticks whenever a partition was opened or closed or its leader epoch changed; then look again.
+    /// Returns a receiver that is notified whenever a partition opens, closes or changes its leader epoch.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changed.subscribe()
     }
@@ -239,7 +240,7 @@ impl Partitions {
         self.0.streams.try_reserve(batches, bytes)
     }
 
-    /// The same, but waits for the space.
+    /// Reserves space in the WAL, and waits if the WAL is full.
     pub async fn room(&self, batches: usize, bytes: usize) -> Reservation {
         self.0.streams.reserve(batches, bytes).await
     }
@@ -249,7 +250,7 @@ impl Partitions {
         self.0.streams.has_long_wal_queue()
     }
 
-    /// Waits until [that](Self::has_long_wal_queue) has ended.
+    /// Waits until the WAL's queue is no longer [long](Self::has_long_wal_queue).
     pub async fn wal_queue_shortened(&self) {
         self.0.streams.wal_queue_shortened().await;
     }
@@ -266,8 +267,8 @@ impl Partitions {
         &self.0.barrier
     }
 
-    /// Waits while a partition that this node leads is about to open, or in the middle of a hand-over. Bound it: afterwards an
-    /// append may be refused all the same.
+    /// Waits while a partition that this node leads is opening or being handed over. The caller must apply a
+    /// timeout, and a subsequent append may still be rejected.
     pub async fn appendable(&self, topic: TopicId, index: i32) {
         let mut changes = self.changes();
         loop {
@@ -296,25 +297,25 @@ impl Partitions {
         image.led_by(self.0.config.node).all(|key| slots.get(&key).is_some_and(Slot::is_open))
     }
 
-    /// How long a producer's connection should be muted after what it has just appended: nothing while the object store
-    /// keeps up, more and more as the WAL fills, so that the point where appends are refused is not reached at full
-    /// speed. Cheap.
+    /// How long to mute a producer's connection after an append. The pause is zero while uploads keep up and
+    /// grows as the WAL fills, so producers slow down before appends are rejected. Cheap to call.
     pub fn produce_pause(&self) -> Duration {
         self.0.streams.backpressure().pause()
     }
 
-    /// Applies retention now: how many partitions got a later start. Runs by itself every
-    /// [`PartitionsConfig::retention_interval`].
+    /// Applies retention now, and returns the number of partitions whose log start advanced. Retention also
+    /// runs every [`PartitionsConfig::retention_interval`].
     pub async fn apply_retention(&self) -> usize {
         self.0.apply_retention().await
     }
 
-    /// Compacts now what is due: how many partitions were. Runs by itself every `log.cleaner.backoff.ms`.
+    /// Compacts the due partitions now, and returns their number. Compaction also runs every
+    /// `log.cleaner.backoff.ms`.
     pub async fn apply_compaction(&self) -> usize {
         self.0.apply_compaction().await
     }
 
-    /// What went in and out of each topic through this node since it started, and of all together, deleted ones too.
+    /// This node's traffic since its start, by topic and in total. The total includes deleted topics.
     pub fn traffic(&self) -> (HashMap<TopicId, Traffic>, Traffic) {
         self.0.shared.traffic.now()
     }
@@ -324,7 +325,7 @@ impl Partitions {
         self.0.shared.used.take()
     }
 
-    /// What compaction has done, and what it cannot do.
+    /// Compaction statistics, including the partitions that could not be compacted.
     pub fn compaction_stats(&self) -> CompactionStats {
         self.0.compaction.stats()
     }
@@ -356,12 +357,12 @@ impl Inner {
         self.deleted_topics.lock()
     }
 
-    /// The partitions are as this image says, or on their way there.
+    /// Records that `image` has been applied, although some partitions may still be opening.
     pub(crate) fn followed_to(&self, image: &Image) {
         self.followed.store(image.changed().topics.get(), Ordering::Release);
     }
 
-    /// Puts a partition where it is looked up, or takes it away; what was there.
+    /// Sets or removes a partition's slot, and returns the previous slot.
     fn set(&self, slots: &mut HashMap<Key, Slot>, key: Key, slot: Option<Slot>) -> Option<Slot> {
         let waits = |slot: Option<&Slot>| slot.is_some_and(|slot| !slot.is_open());
         // A partition that has just opened may have producers of any age.
@@ -390,8 +391,8 @@ impl Inner {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    /// The image's word on a partition that is in no slot. The follower may not have got there yet: a client that was
-    /// just told of a new topic writes to it at once.
+    /// Resolves a partition that has no slot from the image. A client may write to a new topic before the
+    /// task that follows the image has opened its partitions.
     fn missing(&self, topic: TopicId, index: i32) -> Result<Arc<Partition>, LookupError> {
         let image = self.metadata.image();
         let Some(found) = image.topic(topic) else { return Err(LookupError::UnknownTopicId) };
@@ -413,7 +414,7 @@ impl Inner {
         })
     }
 
-    /// Opens a partition whose past is at hand, unless it is open already.
+    /// Opens a partition whose replay input is already loaded, unless the partition is open.
     pub(crate) fn open_now(
         &self,
         image: &Image,
@@ -449,7 +450,7 @@ impl Inner {
         Ok(partition)
     }
 
-    /// Notes that a partition is being opened; false when it is open already or somebody is at it.
+    /// Marks a partition as opening. Returns false if it is already open or opening.
     pub(crate) fn begin_opening(&self, key: Key) -> bool {
         let mut slots = self.slots_mut();
         let vacant = !slots.contains_key(&key);
@@ -459,12 +460,12 @@ impl Inner {
         vacant
     }
 
-    /// Whether an opening that began is still wanted.
+    /// Whether the opening of a partition should continue.
     pub(crate) fn still_opening(&self, key: Key) -> bool {
         self.slots().get(&key).is_some_and(|slot| !slot.is_open())
     }
 
-    /// When it began, or now if it has not.
+    /// When the opening began, or the current time if it has not begun.
     fn opening_since(&self, key: Key) -> Instant {
         match self.slots().get(&key) {
             Some(Slot::Opening { since }) => *since,
@@ -472,7 +473,7 @@ impl Inner {
         }
     }
 
-    /// An attempt failed; the next one follows.
+    /// Records a failed attempt to open a partition. The caller retries.
     pub(crate) fn opening_failed(&self, key: Key, reason: String) {
         let mut slots = self.slots_mut();
         if let Some(slot) = slots.get_mut(&key).filter(|slot| !slot.is_open()) {
@@ -522,7 +523,7 @@ impl Inner {
         }
     }
 
-    /// An open partition goes on under a newer leader epoch.
+    /// Advances an open partition to a newer leader epoch.
     pub(crate) fn lead(&self, partition: &Partition, leader_epoch: i32) {
         if partition.leader_epoch() < leader_epoch {
             partition.lead(leader_epoch);
@@ -530,7 +531,7 @@ impl Inner {
         }
     }
 
-    /// The configs of a topic in force.
+    /// Returns the effective configs of a topic.
     pub(crate) fn topic_config(&self, image: &Image, topic: &Topic) -> TopicConfig {
         let own = Some(&topic.configs);
         TopicConfig::of_topic(

@@ -1,10 +1,11 @@
-//! Idempotent and transactional producers: which batches of whom are in the log, so that none is appended twice or out of order, and who
-//! has a transaction open.
+//! The state of idempotent and transactional producers: their recent batches, which reveal duplicates and
+//! reordering, and their open transactions.
 //!
-//! Kafka's rules: a batch with the epoch and the exact sequence range of one of the last five is a duplicate; a newer
-//! epoch starts at sequence 0; the next batch continues the sequence, which wraps from 2^31-1 to 0; a producer that
-//! is not known here (new, or expired) may begin with any sequence, except as [`crate::first_batch`] says. A transaction begins with a producer's first transactional batch
-//! and ends with a marker, which may bring the epoch that the producer goes on with.
+//! The rules are Kafka's. A batch is a duplicate if its epoch and sequence range equal those of one of the
+//! last five batches. A newer epoch starts at sequence 0. Each batch continues the sequence, which wraps from
+//! 2^31-1 to 0. A new or expired producer may start at any sequence, except as described in
+//! [`crate::first_batch`]. A transaction begins with the producer's first transactional batch, and ends with
+//! a marker that may raise the producer's epoch.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +18,8 @@ use crate::verification::VerificationGuard;
 /// Batches remembered per producer: as many as a client has in flight (`max.in.flight.requests.per.connection`).
 pub const REMEMBERED_BATCHES: usize = 5;
 
-/// Producers remembered per partition. Beyond it the one idle for longest is forgotten, which costs that producer
-/// the recognition of duplicates and nothing else. Who has a transaction open is never forgotten.
+/// The maximum number of producers per partition. Above it, the producer that has been idle longest is
+/// evicted, and loses only duplicate detection. A producer with an open transaction is never evicted.
 pub const MAX_PRODUCERS: usize = 100_000;
 
 /// The number of idle producers that one scan of all producers selects to be forgotten.
@@ -34,15 +35,17 @@ pub(crate) struct BatchMetadata {
     pub(crate) timestamp_ms: i64,
 }
 
-/// What is known of one producer.
+/// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Producer {
     pub(crate) epoch: i16,
-    /// When it last appended, by the broker's clock: a producer that copies old records is not idle.
+    /// The time of the last append. It uses the broker's clock, so that a producer that copies old records
+    /// does not appear idle.
     pub(crate) appended_ms: i64,
-    /// The last ones, oldest first, at most [`REMEMBERED_BATCHES`].
+    /// The most recent batches, oldest first, at most [`REMEMBERED_BATCHES`].
     pub(crate) batches: Vec<BatchMetadata>,
-    /// Later ones may have been deleted before anybody noted them: it may go on with any later sequence.
+    /// Whether later batches may have been deleted before they were replayed. If so, the producer may
+    /// continue at any later sequence.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) missed: bool,
     /// First offset of its open transaction.
@@ -51,7 +54,7 @@ pub(crate) struct Producer {
     /// Epoch of the coordinator that wrote its last marker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) coordinator_epoch: Option<i32>,
-    /// When that was written, as far as this process knows.
+    /// The logical time of that marker, if this process wrote it.
     #[serde(skip)]
     ended: VerificationGuard,
 }
@@ -81,7 +84,7 @@ impl Producer {
             || (header.producer_epoch == self.epoch && self.batches.last().is_none_or(is_later))
     }
 
-    /// Goes on with this epoch, which begins at sequence 0 if it is another one.
+    /// Switches to this epoch. A different epoch restarts at sequence 0.
     fn enter(&mut self, epoch: i16, now_ms: i64) {
         if self.epoch != epoch {
             self.epoch = epoch;
@@ -118,8 +121,9 @@ impl Producer {
         if continues { Ok(Verdict::Fresh) } else { out_of_order(last.last_sequence) }
     }
 
-    /// Judges a marker. With [`EPOCH_BUMPS`] it brings a new epoch: one with the present epoch is from an earlier transaction, unless
-    /// nothing is open that it could end, or no newer epoch is left.
+    /// Validates a marker. From [`EPOCH_BUMPS`], every marker raises the epoch. A marker with the current
+    /// epoch then belongs to an earlier transaction, and is accepted only if no transaction is open or the
+    /// epoch is exhausted.
     fn check_end(&self, marker: &EndMarker, transaction_version: i16) -> Result<(), AppendError> {
         let EndMarker { producer_id, producer_epoch, coordinator_epoch, .. } = *marker;
         self.check_epoch(producer_id, producer_epoch)?;
@@ -137,7 +141,7 @@ impl Producer {
     }
 }
 
-/// The `transaction.version` from which on each end of a transaction brings a new epoch (KIP-890).
+/// The first `transaction.version` in which the end of each transaction raises the producer epoch (KIP-890).
 const EPOCH_BUMPS: i16 = 2;
 
 /// All producers of a partition.
@@ -145,8 +149,9 @@ const EPOCH_BUMPS: i16 = 2;
 #[serde(transparent)]
 pub(crate) struct Producers {
     by_id: BTreeMap<i64, Producer>,
-    /// When batches were last found deleted that had never been recorded. Until their producers would have expired, an unknown producer
-    /// may be one of them. The checkpoint stores this in a field of its own.
+    /// When a replay last found that batches had been deleted before they were recorded. Until their
+    /// producers would have expired, an unknown producer may be one of them. The checkpoint stores this in a
+    /// separate field.
     #[serde(skip)]
     pub(crate) gap_ms: Option<i64>,
     /// The times and ids of the producers that were idle for longest at the last scan, the oldest last.
@@ -165,12 +170,12 @@ impl FromIterator<(i64, Producer)> for Producers {
 pub(crate) enum Verdict {
     /// Append it.
     Fresh,
-    /// It is in the log already, here.
+    /// The batch duplicates this earlier batch.
     Duplicate(BatchMetadata),
 }
 
 impl Producers {
-    /// Judges a batch; changes nothing.
+    /// Validates a batch without changing the state.
     pub(crate) fn check(&self, header: &BatchHeader, origin: Origin) -> Result<Verdict, AppendError> {
         if !header.has_producer_id() {
             return Ok(Verdict::Fresh);
@@ -179,7 +184,7 @@ impl Producers {
         let producer_id = header.producer_id;
         let verdict = match origin {
             Origin::Client => known.check_sequence(header)?,
-            // Its batches have no sequence.
+            // A coordinator's batches have no sequence.
             Origin::Coordinator => {
                 known.check_epoch(producer_id, header.producer_epoch).map(|()| Verdict::Fresh)?
             }
@@ -190,8 +195,8 @@ impl Producers {
         Ok(verdict)
     }
 
-    /// Whether a batch is the first that is seen of its producer, or the first after some that were missed, and its producer may have
-    /// sent others before it that are not here.
+    /// Whether the producer may have sent earlier batches that are not in the log. This applies only to a
+    /// producer's first batch here, or to its first batch after missed ones.
     pub(crate) fn begins_late(&self, header: &BatchHeader) -> bool {
         if !header.has_producer_id() || header.base_sequence == 0 {
             return false;
@@ -207,7 +212,7 @@ impl Producers {
         self.gap_ms.is_none() && !self.by_id.contains_key(&producer_id)
     }
 
-    /// Judges the end of a transaction; changes nothing.
+    /// Validates a transaction marker without changing the state.
     pub(crate) fn check_end(&self, marker: &EndMarker, transaction_version: i16) -> Result<(), AppendError> {
         self.by_id
             .get(&marker.producer_id)
@@ -224,7 +229,8 @@ impl Producers {
         self.by_id.get(&producer_id)?.transaction
     }
 
-    /// Remembers a batch that was appended; `header` has its offsets. Whether a transaction began with it.
+    /// Records an appended batch, whose offsets are in `header`. Returns whether the batch began a
+    /// transaction.
     pub(crate) fn record(&mut self, header: &BatchHeader, now_ms: i64) -> bool {
         if !header.has_producer_id() {
             return false;
@@ -255,7 +261,7 @@ impl Producers {
         self.by_id.get(&producer_id).map_or(VerificationGuard::default(), |known| known.ended)
     }
 
-    /// Remembers a marker that was appended. The first offset of the transaction that it ended, if there was one.
+    /// Records an appended marker. Returns the first offset of the transaction that it ended, if any.
     pub(crate) fn end(&mut self, marker: &EndMarker, at: VerificationGuard, now_ms: i64) -> Option<i64> {
         // A marker has no sequence, and the missed batches may already have had its epoch.
         let missed = self.by_id.get(&marker.producer_id).map_or(self.gap_ms.is_some(), |known| known.missed);
@@ -266,7 +272,7 @@ impl Producers {
         producer.transaction.take()
     }
 
-    /// The entry of a producer that appends now, in its epoch.
+    /// Returns the entry of an appending producer, updated to its epoch.
     fn entry(&mut self, producer_id: i64, epoch: i16, now_ms: i64) -> &mut Producer {
         if self.by_id.len() >= MAX_PRODUCERS && !self.by_id.contains_key(&producer_id) {
             self.forget_idlest();
@@ -276,8 +282,9 @@ impl Producers {
         producer
     }
 
-    /// Batches of whomever are gone that were never recorded. Markers may be among them: transactions count as ended, and begin anew with
-    /// the first batch that is still there.
+    /// Handles batches of unknown producers that were deleted before they were recorded. They may have
+    /// included markers, so open transactions are treated as ended, and begin again at their first remaining
+    /// batch.
     pub(crate) fn miss(&mut self, now_ms: i64) {
         self.gap_ms = Some(now_ms);
         for producer in self.by_id.values_mut() {
@@ -294,7 +301,7 @@ impl Producers {
         });
     }
 
-    /// Whether some have taken part in transactions.
+    /// Whether any producer has taken part in a transaction.
     pub(crate) fn are_transactional(&self) -> bool {
         self.by_id
             .values()
@@ -339,12 +346,12 @@ impl Producers {
     }
 }
 
-/// Whether a sequence lies behind `last`, by less than half of the ring that they are on.
+/// Whether `sequence` comes after `last`, by less than half of the wrapping sequence space.
 fn is_later(sequence: i32, last: i32) -> bool {
     (1..=i32::MAX / 2).contains(&(sequence.wrapping_sub(last) & i32::MAX))
 }
 
-/// The sequence behind `last`: wraps from 2^31-1 to 0.
+/// The sequence after `last`, wrapping from 2^31-1 to 0.
 fn next_sequence(last: i32) -> i32 {
     last.checked_add(1).unwrap_or(0)
 }
@@ -385,7 +392,7 @@ mod tests {
             producers.check(&batches[0], Origin::Client),
             Err(AppendError::OutOfOrderSequence { last: 11, .. })
         ));
-        // The same start with another length is no duplicate.
+        // A batch with the same first sequence but a different length is not a duplicate.
         assert!(producers.check(&batch(1, 0, 10, 1, 0), Origin::Client).is_err());
     }
 
@@ -525,7 +532,7 @@ mod tests {
             producers.check(&batch(1, 4, 1, 1, 9), Origin::Client),
             Err(AppendError::OutOfOrderSequence { .. })
         ));
-        // Another one may have been refused that belongs before it.
+        // A preceding batch may have been rejected.
         assert!(
             producers.begins_late(&batch(1, 4, 9, 1, 9)) && !producers.begins_late(&batch(1, 4, 3, 1, 9))
         );

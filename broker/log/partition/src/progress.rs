@@ -10,18 +10,18 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// Where the count of bytes begins when a partition opens. What transactions wrote before is not counted: when one of them ends, it is
-/// taken for so much, which is more than any fetch waits for.
+/// The initial byte position of an opened partition. The size of earlier transactions is unknown, so the end
+/// of such a transaction credits this many bytes, which is more than any fetch waits for.
 const OPENING_POSITION: u64 = 1 << 48;
 
 /// The effect of an append on its producer's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TransactionStep {
-    /// Neither its beginning nor its end, or there is none.
+    /// The batch neither begins nor ends a transaction.
     None,
-    /// The first batch.
+    /// The batch begins a transaction.
     Begin,
-    /// The marker of the one that began at this offset.
+    /// The batch is the marker of the transaction that began at this offset.
     End(i64),
 }
 
@@ -34,12 +34,12 @@ pub(crate) struct Readable {
     pub(crate) stable: u64,
 }
 
-/// Appends on their way to the disk, and transactions on their way to a decision.
+/// Tracks the appends that are not yet durable, and the undecided transactions.
 #[derive(Debug)]
 pub(crate) struct Progress {
-    /// End offset and bytes of batches in flight; bounded by what the WAL takes in flight.
+    /// The end offset and size of each batch in flight. The WAL's in-flight limit bounds the queue.
     in_flight: VecDeque<(i64, u64)>,
-    /// Position behind the last append.
+    /// The position after the last append.
     appended: u64,
     /// Position of the high watermark.
     durable: u64,
@@ -82,7 +82,7 @@ impl Progress {
         self.appended += bytes as u64;
     }
 
-    /// The last batch was refused, which was appended with this `turn`.
+    /// Undoes the last append, which had this `turn`, because the stream rejected it.
     pub(crate) fn refused(&mut self, first: i64, turn: TransactionStep) {
         match turn {
             TransactionStep::None => {}

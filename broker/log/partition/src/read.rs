@@ -8,18 +8,19 @@ use crate::error::ReadError;
 use crate::gaps::{final_gap, reconcile_aborted, remove_fillers};
 use crate::partition::{Partition, kafka_offset, stream_offset};
 
-/// What a fetch asks of one partition.
+/// The parameters of a fetch from one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadRequest {
     /// The first batch returned has the first record at or after this offset.
     pub offset: i64,
-    /// Bytes wanted at most.
+    /// The maximum number of bytes to return.
     pub max_bytes: usize,
-    /// Return the first batch even when it is larger than `max_bytes` (KIP-74), so that a consumer always gets on.
+    /// Return the first batch even if it exceeds `max_bytes` (KIP-74), so that a consumer always makes
+    /// progress.
     pub min_one_batch: bool,
     /// Stop at the last stable offset.
     pub read_committed: bool,
-    /// The leader epoch that the client believes in, if it told one.
+    /// The leader epoch that the client sent, if any.
     pub current_leader_epoch: Option<i32>,
     /// The epoch of the last batch that the client fetched, to find out whether its log diverged.
     pub last_fetched_epoch: Option<i32>,
@@ -39,21 +40,21 @@ impl ReadRequest {
     }
 }
 
-/// Where the client's log and this one part.
+/// The point at which the client's log diverges from this log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DivergingEpoch {
     /// The largest epoch up to the client's that is known here.
     pub epoch: i32,
-    /// Where it ended.
+    /// The end offset of that epoch.
     pub end_offset: i64,
 }
 
-/// What a fetch gets of one partition.
+/// The result of a fetch from one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadResult {
-    /// What consumers may read up to.
+    /// The offset up to which consumers can read.
     pub high_watermark: i64,
-    /// What read_committed consumers may read up to.
+    /// The offset up to which read_committed consumers can read.
     pub last_stable_offset: i64,
     /// First offset of the log.
     pub log_start_offset: i64,
@@ -67,15 +68,16 @@ pub struct ReadResult {
     pub record_count: u64,
     /// Bytes of all records.
     pub bytes: usize,
-    /// Whether more could be read behind them now: a limit ended them, or what had to be fetched from the store.
+    /// Whether more records are readable now. The read stopped at a limit, or at data that must be fetched
+    /// from the store.
     pub more: bool,
     /// Whether the records were older than the log cache, and came from the block cache, a spool or the object store.
     pub from_store: bool,
 }
 
 impl Partition {
-    /// Reads what memory holds, without waiting; `None` when the object store has to be asked, or, for an offset that is
-    /// [out of range](Self::is_out_of_range), the metadata quorum.
+    /// Reads from memory without waiting. Returns `None` if the read needs the object store, or needs the
+    /// metadata quorum because the offset is [out of range](Self::is_out_of_range).
     pub fn read_cached(&self, request: &ReadRequest) -> Option<Result<ReadResult, ReadError>> {
         if self.is_out_of_range(request) {
             return None;
@@ -104,9 +106,9 @@ impl Partition {
     /// Reads batches, from memory without waiting or from the object store.
     ///
     /// # Errors
-    /// See [`ReadError`]; never wrong records.
+    /// See [`ReadError`]. A read never returns wrong records.
     pub async fn read(&self, request: &ReadRequest) -> Result<ReadResult, ReadError> {
-        // In a box of its own: it is rare, and large beside the rest of this future.
+        // Boxed, because this rare path would otherwise dominate the size of the future.
         if self.is_out_of_range(request) && !Box::pin(self.surely_leads()).await {
             return Err(ReadError::NotLeader);
         }
@@ -167,19 +169,20 @@ impl Partition {
         if fits { vec![batch] } else { Vec::new() }
     }
 
-    /// Whether a read that memory cannot answer would wait for an object store that is away.
+    /// Whether a read that misses the memory would have to wait for an unavailable object store.
     pub fn waits_for_store(&self, request: &ReadRequest) -> bool {
         u64::try_from(request.offset).is_ok_and(|offset| self.stream().waits_for_store(offset))
     }
 
-    /// Where parts of the log begin that lie in different objects, after `start`: whoever reads all of it may ask for several at once.
+    /// Returns the offsets after `start` at which the log continues in another object, so that a reader of
+    /// the whole log can fetch several parts concurrently.
     pub fn parts_after(&self, start: i64) -> Vec<i64> {
         let ends = self.stream().ranges().into_iter().map(|range| kafka_offset(range.end));
         ends.filter(|end| *end > start).collect()
     }
 
-    /// Whether the client has a place that this log does not have. Either its records are gone, and it has to hear that and begin
-    /// elsewhere; or another node leads, and this one has not heard of it.
+    /// Whether the client's position is outside this log. Either the records are gone and the client must
+    /// reset its position, or this node has lost the leadership without knowing it.
     pub fn is_out_of_range(&self, request: &ReadRequest) -> bool {
         let known = self.log_start_offset()..=self.high_watermark();
         !known.contains(&request.offset)
@@ -188,7 +191,8 @@ impl Partition {
             && self.check_leader_epoch(request.current_leader_epoch).is_ok()
     }
 
-    /// All that is decided before the stream is asked; no read when there is nothing to ask for.
+    /// Performs the checks that precede a read from the stream. Returns no stream request if there is nothing
+    /// to read.
     fn prepare_read(&self, request: &ReadRequest) -> Result<(ReadResult, Option<StreamRead>), ReadError> {
         if self.is_closed() {
             return Err(ReadError::NotLeader);
@@ -208,7 +212,7 @@ impl Partition {
         }
         let limit = if request.read_committed { result.last_stable_offset } else { high_watermark };
         if request.offset < result.log_start_offset || request.offset > high_watermark {
-            // Appended but not durable yet: it is there, only not to be read.
+            // An offset that is appended but not yet durable is in range, although it is not readable.
             if request.offset > high_watermark && request.offset <= self.log_end_offset() {
                 return Ok((result, None));
             }
@@ -237,7 +241,8 @@ impl Partition {
             let offset = kafka_offset(read.offset);
             reconcile_aborted(&mut batches, &mut aborted);
             result.aborted = Some(aborted);
-            // What was aborted before the start of the log is forgotten, and the log may have been trimmed since the read.
+            // Aborted transactions before the log start are discarded, and the log may have been trimmed
+            // since the read.
             if offset < self.log_start_offset() {
                 return Err(self.out_of_range(offset));
             }
@@ -266,7 +271,7 @@ impl Partition {
 
     pub(crate) fn read_error(&self, error: StreamReadError, offset: i64) -> ReadError {
         match error {
-            // The start moved on between the check and the read.
+            // The log start advanced between the check and the read.
             StreamReadError::OutOfRange { .. } => self.out_of_range(offset),
             StreamReadError::Closed(_) => ReadError::NotLeader,
             StreamReadError::Damaged(_) | StreamReadError::Missing { .. } | StreamReadError::Hole { .. } => {
@@ -276,8 +281,8 @@ impl Partition {
         }
     }
 
-    /// Where `epoch` ended, for OffsetForLeaderEpoch: the largest known epoch up to it, and the offset behind its last
-    /// record. `None` when the epoch is newer than all known.
+    /// Returns the largest known epoch up to `epoch` and the offset after its last record, for
+    /// OffsetForLeaderEpoch. Returns `None` if `epoch` is newer than all known epochs.
     pub fn epoch_end_offset(&self, epoch: i32) -> Option<(i32, i64)> {
         let high_watermark = kafka_offset(self.stream().committed_end());
         self.state().epochs().end_of(epoch, high_watermark)

@@ -1,4 +1,4 @@
-//! Recent refusals of batches that had no fault of their own.
+//! Tracks recent rejections of valid batches.
 //!
 //! An idempotent producer has several batches in flight. When one is refused because the partition is not open yet, or is being
 //! handed over, later ones may arrive after appends are accepted again. The missing sequence numbers are then not a gap: the
@@ -22,7 +22,7 @@ const MAX_PARTITIONS: usize = 10_000;
 pub(crate) struct RecentRejections(HashMap<(TopicId, i32), Instant>);
 
 impl RecentRejections {
-    /// A batch of this partition was refused.
+    /// Records that a batch for this partition was rejected.
     pub(crate) fn note(&mut self, key: (TopicId, i32), now: Instant) {
         if self.0.len() >= MAX_PARTITIONS && !self.0.contains_key(&key) {
             self.0.retain(|_, at| is_recent(*at, now));

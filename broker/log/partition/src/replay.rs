@@ -1,4 +1,4 @@
-//! What a partition knows of its past when it opens.
+//! The stored data from which a partition rebuilds its state when it opens.
 
 use aquifer_record::{BatchHeader, EndMarker};
 use aquifer_stream::{Batch, ReadRequest, Stream};
@@ -10,7 +10,7 @@ use crate::partition::kafka_offset;
 use crate::shared::Shared;
 use crate::state::State;
 
-/// One read of what was offloaded after the checkpoint.
+/// The size of each read of the records that were offloaded after the checkpoint.
 const READ_BYTES: usize = 4 << 20;
 /// The number of objects that a replay reads concurrently. The batches after a deferred checkpoint may be in many small ranges.
 const READS_IN_FLIGHT: usize = 32;
@@ -25,7 +25,7 @@ pub(crate) struct ReplayInput {
     pub(crate) is_behind: bool,
 }
 
-/// What the state keeps of a batch that is in the log.
+/// The parts of a stored batch that a replay needs.
 #[derive(Debug)]
 pub(crate) struct Replayed {
     pub(crate) header: BatchHeader,
@@ -43,7 +43,7 @@ impl Replayed {
 }
 
 impl ReplayInput {
-    /// Reads it from the store.
+    /// Reads the replay input from the store.
     pub(crate) async fn load(stream: &Stream, shared: &Shared) -> Result<Self, OpenError> {
         let checkpoint = match stream.load_checkpoint().await.map_err(failed)? {
             Some(bytes) => Checkpoint::decode(&bytes)?,

@@ -8,8 +8,8 @@ use crate::error::DeleteError;
 use crate::partition::{Partition, kafka_offset, stream_offset};
 
 impl Partition {
-    /// Deletes all records before `offset`; -1 means up to the high watermark. The first offset of the log afterwards,
-    /// which is larger than asked for when it was so before.
+    /// Deletes all records before `offset`, where -1 means the high watermark. Returns the resulting log
+    /// start offset, which exceeds `offset` if the log already started later.
     ///
     /// # Errors
     /// See [`DeleteError`].
@@ -21,8 +21,8 @@ impl Partition {
         self.raise_log_start(offset).await
     }
 
-    /// Deletes as [`delete_records`](Self::delete_records), whatever the topic's cleanup policy: for a coordinator,
-    /// which has written what is still valid behind `offset`.
+    /// Like [`delete_records`](Self::delete_records), but ignores the cleanup policy. A coordinator calls it
+    /// after rewriting its live state from `offset` onwards.
     ///
     /// # Errors
     /// See [`DeleteError`].
@@ -46,7 +46,7 @@ impl Partition {
         Ok(self.log_start_offset())
     }
 
-    /// What retention would delete now.
+    /// The records that retention would delete now.
     pub(crate) fn expired(&self, image: &Image, now_ms: i64) -> Expiry {
         let config = self.config();
         if self.is_closed() || !config.delete {
@@ -59,7 +59,7 @@ impl Partition {
         }
     }
 
-    /// The start of the stream moved.
+    /// Updates the state after the stream's start has advanced.
     pub(crate) fn trimmed(&self) {
         let log_start = self.log_start_offset();
         let mut state = self.state();

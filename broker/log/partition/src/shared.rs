@@ -1,4 +1,4 @@
-//! What all partitions of a node have in common.
+//! The state shared by all partitions of a node.
 
 use aquifer_record::Decompressors;
 use aquifer_runtime::Clock;
@@ -9,7 +9,7 @@ use crate::traffic::Topics;
 use crate::usage::UsedPartitions;
 use crate::verification::VerificationClock;
 
-/// One for all partitions.
+/// The services and settings that all partitions share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) clock: Clock,

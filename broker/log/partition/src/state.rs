@@ -1,4 +1,4 @@
-//! The pure state of a partition: where the log ends, whose batches and transactions are in it, which epochs wrote it.
+//! The pure state of a partition: its log end, producers, transactions and leader epochs.
 
 use std::collections::BTreeSet;
 
@@ -18,10 +18,12 @@ use crate::progress::TransactionStep;
 use crate::replay::Replayed;
 use crate::verification::VerificationGuard;
 
-/// Transactions that may be open in a partition at a time: so many that others than their producers can still be remembered.
+/// The maximum number of open transactions in a partition. It leaves capacity in the producer table for other
+/// producers.
 const MAX_OPEN_TRANSACTIONS: usize = MAX_PRODUCERS / 2;
 
-/// Everything that the append path decides by. Behind one short lock in [`crate::Partition`].
+/// The state that decides whether a batch is appended. [`crate::Partition`] guards it with one briefly held
+/// lock.
 #[derive(Debug)]
 pub(crate) struct State {
     opened: VerificationGuard,
@@ -35,11 +37,11 @@ pub(crate) struct State {
     /// The number of aborted transactions in a chunk.
     aborted_per_chunk: usize,
     pub(crate) budget: Budget,
-    /// The newest append of this process, for waiting on behalf of duplicates.
+    /// The latest append of this process. The acknowledgement of a duplicate waits for it.
     last_lsn: Option<Lsn>,
     closed: bool,
     held: bool,
-    /// When a client's batch was last refused though nothing was wrong with it.
+    /// When a valid batch from a client was last rejected.
     refused_at: Option<Instant>,
     not_admitted: RefusedBatches,
     /// Producers with lower ids may have written to a deleted topic of the same name.
@@ -52,9 +54,9 @@ pub(crate) struct State {
 /// The action that an append requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AppendPlan {
-    /// Put the batch there, then [`State::appended`].
+    /// Append the batch at this position, and then call [`State::appended`].
     Append(BatchPosition),
-    /// It is in the log already.
+    /// The batch is already in the log.
     Duplicate(BatchMetadata),
 }
 
@@ -63,7 +65,7 @@ pub(crate) enum AppendPlan {
 pub(crate) struct BatchPosition {
     pub(crate) base_offset: i64,
     pub(crate) leader_epoch: i32,
-    /// What it is for its producer's transaction.
+    /// The batch's effect on its producer's transaction.
     pub(crate) turn: TransactionStep,
 }
 
@@ -102,7 +104,7 @@ impl State {
         self.opened = opened;
     }
 
-    /// Takes up a batch that was appended after the checkpoint, as recovery found it.
+    /// Applies a recovered batch that was appended after the checkpoint.
     pub(crate) fn replay(&mut self, batch: &Replayed, now_ms: i64) -> Result<(), OpenError> {
         let Replayed { header, marker } = batch;
         if header.end_offset() <= self.end {
@@ -119,8 +121,9 @@ impl State {
         Ok(())
     }
 
-    /// The replay is over and the stream ends at `end`, which is further if what lay between was deleted. It begins at `start`, which is
-    /// further still if the last records were deleted, and lost before they were in the store.
+    /// Finishes the replay of a stream with the offsets `start..end`. `end` is past the replayed batches if
+    /// the rest were deleted. `start` can even exceed `end` if the last records were deleted, and then lost
+    /// before their upload.
     pub(crate) fn replayed(&mut self, start: i64, end: i64, now_ms: i64) {
         assert!(end >= self.end, "a stream never ends before its own batches");
         self.skip_to(end, now_ms);
@@ -129,7 +132,8 @@ impl State {
         }
     }
 
-    /// What lies before `offset` and was not replayed was deleted after the checkpoint, as by a takeover that found it trimmed.
+    /// Skips to `offset`. The skipped records were deleted after the checkpoint, for example by a takeover
+    /// that found them trimmed.
     fn skip_to(&mut self, offset: i64, now_ms: i64) {
         if offset > self.end {
             self.miss(now_ms);
@@ -137,13 +141,13 @@ impl State {
         }
     }
 
-    /// Some batches were never replayed, and nobody can read them any more.
+    /// Records that some batches were never replayed and can no longer be read.
     fn miss(&mut self, now_ms: i64) {
         self.producers.miss(now_ms);
         self.open.clear();
     }
 
-    /// Takes up what a batch says of its producer.
+    /// Updates the producer state from a batch.
     fn record(&mut self, header: &BatchHeader, marker: Option<(EndMarker, VerificationGuard)>, now_ms: i64) {
         self.budget.uncovered_bytes += header.size() as u64;
         self.not_admitted.forget(header.producer_id);
@@ -163,7 +167,7 @@ impl State {
         }
     }
 
-    /// This node leads from here on, or goes on to lead under a newer epoch.
+    /// Starts to lead at the current log end, or continues to lead in a newer epoch.
     pub(crate) fn lead(&mut self, leader_epoch: i32) {
         if leader_epoch > self.leader_epoch {
             self.leader_epoch = leader_epoch;
@@ -171,8 +175,8 @@ impl State {
         }
     }
 
-    /// Decides about a batch; changes nothing. `behind_refused`: another one was refused lately though nothing was wrong with it,
-    /// and this one may have been sent behind it.
+    /// Decides whether to append a batch, without changing the state. `behind_refused` means that a valid
+    /// batch was recently rejected, and that this batch may have been sent after it.
     pub(crate) fn plan(
         &self,
         header: &BatchHeader,
@@ -211,7 +215,7 @@ impl State {
         Ok(AppendPlan::Append(self.next(if begins { TransactionStep::Begin } else { TransactionStep::None })))
     }
 
-    /// Decides about the end of a transaction; changes nothing.
+    /// Decides whether to append a transaction marker, without changing the state.
     pub(crate) fn plan_end(
         &self,
         marker: &EndMarker,
@@ -267,11 +271,12 @@ impl State {
         Ok(())
     }
 
-    /// Whether what the transaction's coordinator said about a producer's first batch still holds.
+    /// Checks that the coordinator's verification of a transaction's first batch is still valid.
     fn check_admitted(&self, producer_id: i64, request: &AppendRequest) -> Result<(), AppendError> {
         match request.admitted.map(|admitted| admitted.at) {
             Some(at) if at >= self.opened.max(self.producers.last_end(producer_id)) => Ok(()),
-            // Somebody else may have led, and written markers. A client asks again who leads; the coordinator of a group knows that it does.
+            // Another leader may have written markers meanwhile. A client is sent to look up the leader
+            // again, whereas a group coordinator knows that it is the leader.
             Some(at) if at < self.opened && request.origin == Origin::Client => Err(AppendError::NotLeader),
             _ => Err(AppendError::NotInTransaction { producer_id }),
         }
@@ -287,7 +292,7 @@ impl State {
         Ok(())
     }
 
-    /// A client's batch was refused then though nothing was wrong with it.
+    /// Records that a valid batch from a client was rejected at `at`.
     pub(crate) fn refused(&mut self, at: Instant) {
         self.refused_at = Some(at);
     }
@@ -306,12 +311,12 @@ impl State {
         }
     }
 
-    /// When a batch was last refused though nothing was wrong with it.
+    /// When a valid batch was last rejected.
     pub(crate) fn refused_at(&self) -> Option<Instant> {
         self.refused_at
     }
 
-    /// The batch is in the log; `header` has its offsets.
+    /// Records an appended batch. `header` contains its assigned offsets.
     pub(crate) fn appended(
         &mut self,
         header: &BatchHeader,
@@ -325,22 +330,21 @@ impl State {
         self.end = header.end_offset();
     }
 
-    /// The newest append since the start; what recovery found is durable.
+    /// The latest append since the partition opened. Recovered batches are already durable.
     pub(crate) fn last_lsn(&self) -> Option<Lsn> {
         self.last_lsn
     }
 
-    /// Nothing is appended until [`resume`](Self::resume).
+    /// Rejects appends until [`resume`](Self::resume).
     pub(crate) fn hold(&mut self) {
         self.held = true;
     }
 
-    /// Appends go on.
     pub(crate) fn resume(&mut self) {
         self.held = false;
     }
 
-    /// Nothing more is appended.
+    /// Rejects appends permanently.
     pub(crate) fn close(&mut self) {
         self.closed = true;
     }

@@ -1,4 +1,4 @@
-//! What an append waits for before it is acknowledged.
+//! Tickets that wait until an append is durable enough to be acknowledged.
 
 use std::future::Future as _;
 use std::pin::pin;
@@ -18,16 +18,18 @@ pub struct CommitTicket {
 
 #[derive(Clone, Debug)]
 enum Pending {
-    /// It is durable already.
+    /// The append is already durable.
     Nothing,
-    /// A record of the WAL, which is one sequence for all partitions: when one is durable, all before it are.
+    /// A record in the WAL. All partitions share the WAL's sequence, so when a record is durable, all earlier
+    /// records are too.
     Record(Stream, Lsn),
-    /// Ends of streams in the store. Each for itself: one that another broker leads by now never gets there.
+    /// The offset up to which each stream must be offloaded. Streams are tracked separately, because a stream
+    /// that has moved to another broker never reaches its offset.
     Offload(Vec<(Stream, u64)>),
 }
 
 impl CommitTicket {
-    /// For what ends at `end` and is in the WAL at `lsn` or before it.
+    /// Creates a ticket for records that end at `end` and are in the WAL at or before `lsn`.
     pub(crate) fn new(stream: &Stream, lsn: Lsn, end: u64, acks: Acks) -> Self {
         let pending = match stream.durability() {
             Durability::Wal => Pending::Record(stream.clone(), lsn),
@@ -36,7 +38,7 @@ impl CommitTicket {
         Self { acks, pending }
     }
 
-    /// For what is durable.
+    /// Creates a ticket for records that are already durable.
     pub(crate) fn durable(acks: Acks) -> Self {
         Self { acks, pending: Pending::Nothing }
     }
@@ -62,18 +64,19 @@ impl CommitTicket {
         Self { acks: self.acks, pending }
     }
 
-    /// Whether the append is as durable as was asked for by now.
+    /// Whether the append has reached the requested durability.
     #[must_use]
     pub fn is_met(&self) -> bool {
         let waiting = pin!(self.clone().wait());
         matches!(waiting.poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(())))
     }
 
-    /// Resolves when the append is as durable as was asked for; where that is the store's part, acks=1 is acks=all. One that
-    /// joins several appends waits for each of them, also when another one fails.
+    /// Waits until the append has the requested durability. If the store provides durability, acks=1 behaves
+    /// like acks=all. A joined ticket waits for all of its appends, even if one fails.
     ///
     /// # Errors
-    /// The WAL died, nothing is uploaded any more, or another broker leads now: whether the append became durable is unknown.
+    /// The WAL failed, the uploader stopped, or another broker now leads. The append may or may not be
+    /// durable.
     pub async fn wait(self) -> Result<(), Unsettled> {
         let died = |dead: WalDead| Unsettled { reason: dead.reason };
         match (self.pending, self.acks) {

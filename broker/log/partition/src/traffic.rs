@@ -1,4 +1,4 @@
-//! What goes in and out, by topic.
+//! Counters of produced and fetched data, by topic.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use aquifer_image::Image;
 use aquifer_types::TopicId;
 use parking_lot::Mutex;
 
-/// What this node has written and sent since it started.
+/// The data that this node has appended and sent since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Records that were appended.
@@ -71,15 +71,15 @@ impl std::ops::AddAssign for Traffic {
     }
 }
 
-/// The counters of all topics. They outlive the partitions that use them: a counter that began anew with each move would look like a
-/// restart of the node.
+/// The counters of all topics. They outlive the partitions, because a counter that was reset by each move
+/// would look like a restart of the node.
 #[derive(Debug, Default)]
 pub(crate) struct Topics(Mutex<TopicCounters>);
 
 #[derive(Debug, Default)]
 struct TopicCounters {
     topics: HashMap<TopicId, Arc<Counters>>,
-    /// Of topics that were deleted.
+    /// The total traffic of deleted topics.
     gone: Traffic,
 }
 
@@ -88,7 +88,7 @@ impl Topics {
     pub(crate) fn of(&self, topic: TopicId, image: &Image) -> Arc<Counters> {
         let mut known = self.0.lock();
         let TopicCounters { topics, gone } = &mut *known;
-        // As many others as there are topics: some were deleted.
+        // If the map is as large as the image's topic list but lacks this topic, it contains deleted topics.
         if !topics.contains_key(&topic) && topics.len() >= image.topic_count() {
             topics.retain(|id, counters| {
                 let is_there = image.topic(*id).is_some();
@@ -101,7 +101,7 @@ impl Topics {
         topics.entry(topic).or_default().clone()
     }
 
-    /// What went in and out of each topic, and of all together, deleted ones too.
+    /// The traffic by topic and in total. The total includes deleted topics.
     pub(crate) fn now(&self) -> (HashMap<TopicId, Traffic>, Traffic) {
         let known = self.0.lock();
         let mut total = known.gone;

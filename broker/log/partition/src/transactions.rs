@@ -1,4 +1,4 @@
-//! Transactions in a partition: their ends, and what is told of them.
+//! Writes the markers that end a partition's transactions, and reports producer and transaction state.
 
 use aquifer_image::Level;
 use aquifer_record::{BatchHeader, EndMarker};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::{AppendError, EndError};
 use crate::partition::{Acks, AppendRequest, Appended, Partition, PlacedBatch};
 
-/// What DescribeProducers shows of a producer.
+/// A producer's state as DescribeProducers reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerView {
     /// Its id.
@@ -16,7 +16,8 @@ pub struct ProducerView {
     pub producer_epoch: i16,
     /// Sequence of its last record.
     pub last_sequence: i32,
-    /// Largest timestamp of its last batch; without one that is known, when its last transaction ended.
+    /// The largest timestamp of its last batch or, if no batch is known, the time at which its last
+    /// transaction ended.
     pub last_timestamp_ms: i64,
     /// Epoch of the transaction coordinator that ended its last transaction here; -1 if there was none.
     pub coordinator_epoch: i32,
@@ -25,8 +26,8 @@ pub struct ProducerView {
 }
 
 impl Partition {
-    /// Ends a producer's transaction here: all that it has written since the last marker is committed or aborted as one. Resolves when the
-    /// marker is durable. May be repeated, also where the producer has written nothing.
+    /// Commits or aborts all records that a producer has written here since its last marker. Resolves when
+    /// the marker is durable. The call can be repeated, even if the producer has written nothing.
     ///
     /// `transaction_version` is the level of `transaction.version` under which the transaction ran: from 2 on, `marker` has a newer epoch
     /// than the transaction.
@@ -38,7 +39,8 @@ impl Partition {
         Ok(appended.ticket.wait().await?)
     }
 
-    /// The same without waiting, for a coordinator whose log this partition is: it alone writes there, and has to know the order.
+    /// Appends a marker without waiting for durability. This is for the coordinator that owns the partition,
+    /// which is its only writer and must know the order of the appends.
     ///
     /// # Errors
     /// Nothing was appended.
@@ -54,15 +56,15 @@ impl Partition {
         self.append_placed(state, batch, &AppendRequest::coordinator(), now_ms)
     }
 
-    /// Whether the end of a transaction would be taken now.
+    /// Checks whether a transaction marker would be accepted now.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why the marker would be rejected.
     pub fn check_end(&self, marker: &EndMarker, transaction_version: i16) -> Result<(), AppendError> {
         self.state().plan_end(marker, transaction_version).map(drop)
     }
 
-    /// Refuses transactions while some node may have a release that would take their records for committed ones.
+    /// Rejects transactions while any node may run a release that would treat their records as committed.
     pub(crate) fn check_level(&self) -> Result<(), AppendError> {
         let level = self.lead_of().image().level();
         if level < Level::TRANSACTIONS {
@@ -71,13 +73,13 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether a producer has a transaction open here in this epoch. Without one, who leads asks the transaction's coordinator before it
-    /// appends.
+    /// Whether a producer has an open transaction here in this epoch. If not, the leader verifies a batch
+    /// with the transaction coordinator before appending it.
     pub fn has_transaction(&self, producer_id: i64, producer_epoch: i16) -> bool {
         self.state().producers().has_transaction(producer_id, producer_epoch)
     }
 
-    /// How many transactions are open here whose producers have written nothing for so long.
+    /// The number of open transactions whose producers have been idle for the given time.
     pub fn idle_transactions(&self, idle_ms: i64) -> usize {
         let state = self.state();
         if state.open_transactions().is_empty() {

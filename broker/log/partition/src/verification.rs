@@ -30,12 +30,11 @@ impl From<VerificationGuard> for Admitted {
 pub(crate) struct VerificationClock(AtomicU64);
 
 impl VerificationClock {
-    /// The current guard.
     pub(crate) fn now(&self) -> VerificationGuard {
         VerificationGuard(self.0.load(Ordering::Acquire))
     }
 
-    /// A new one, later than all before.
+    /// Issues a guard that is later than all previous guards.
     pub(crate) fn next(&self) -> VerificationGuard {
         VerificationGuard(self.0.fetch_add(1, Ordering::AcqRel) + 1)
     }

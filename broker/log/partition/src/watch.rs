@@ -1,7 +1,8 @@
 //! Long polls: waiting until partitions have enough new bytes.
 //!
-//! One [`LongPoll`] stands for one waiting fetch over any number of partitions. Each of them credits it with what
-//! becomes readable; the fetch wakes once, when the sum reaches what it waits for. Dropping it unregisters it.
+//! A [`LongPoll`] represents one waiting fetch over any number of partitions. Each partition credits it with
+//! the bytes that become readable, and the fetch wakes once, when the sum reaches its minimum. Dropping the
+//! poll unregisters it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +42,8 @@ impl Shared {
 }
 
 impl LongPoll {
-    /// Waits for `missing_bytes` more than the fetch has seen (its min bytes less what it read); at least one.
+    /// Creates a poll that waits for `missing_bytes`, the fetch's minimum less the bytes already read. It
+    /// waits for at least one byte.
     pub fn new(missing_bytes: usize) -> Self {
         let missing = i64::try_from(missing_bytes).unwrap_or(i64::MAX / 4).clamp(1, i64::MAX / 4);
         Self {
@@ -50,12 +52,14 @@ impl LongPoll {
         }
     }
 
-    /// Counts what becomes readable in `partition` beyond `seen`: the high watermark that the fetch was told, or with `read_committed` the
-    /// last stable offset. Wakes at once when the partition is past it already, or closed.
+    /// Counts the bytes that become readable in `partition` beyond `seen`, which is the high watermark that
+    /// the fetch saw, or the last stable offset with `read_committed`. Wakes immediately if the partition is
+    /// already past `seen`, or is closed.
     pub fn watch(&mut self, partition: &Arc<Partition>, seen: i64, read_committed: bool) {
         let id = partition.watchers().register(self.shared.clone(), read_committed);
         self.registrations.push((partition.clone(), id));
-        // Looked at after registering: what comes later is credited, what came before is seen here.
+        // Check after registering, so that no append is missed: later appends are credited, and earlier ones
+        // are seen here.
         if partition.readable_end(read_committed) > seen || partition.is_closed() {
             self.shared.wake();
         }
@@ -105,7 +109,7 @@ struct Waiter {
 }
 
 impl Watchers {
-    /// Those of a partition that opens with these transactions open.
+    /// Creates the watchers of a partition that starts with these open transactions.
     pub(crate) fn new(open_transactions: impl IntoIterator<Item = i64>) -> Self {
         let watchers = Self::default();
         let mut waiting = watchers.lock();
@@ -124,8 +128,9 @@ impl Watchers {
         self.first_undecided.store(first, Ordering::Release);
     }
 
-    /// First offset of the oldest transaction whose end is not durable; [`i64::MAX`] without one. Whoever compares it with the high watermark
-    /// asks for that first: a transaction is known here before its first batch can be read.
+    /// The first offset of the oldest transaction without a durable marker, or [`i64::MAX`]. To compare it
+    /// with the high watermark, read the high watermark first: a transaction is registered here before its
+    /// first batch becomes readable.
     pub(crate) fn first_undecided(&self) -> i64 {
         self.first_undecided.load(Ordering::Acquire)
     }
@@ -142,7 +147,7 @@ impl Watchers {
         self.lock().polls.remove(&id);
     }
 
-    /// A batch with these offsets is about to be appended: called before, because it may be durable before the append returns.
+    /// Registers a batch before it is appended, because it may become durable before the append returns.
     pub(crate) fn appending(&self, offsets: (i64, i64), bytes: usize, turn: TransactionStep) {
         let mut waiting = self.lock();
         waiting.progress.appending(offsets, bytes, turn);
@@ -169,7 +174,7 @@ impl Watchers {
         }
     }
 
-    /// Wakes everyone, because the partition closes.
+    /// Wakes all polls, because the partition is closing.
     pub(crate) fn wake_all(&self) {
         for waiter in self.lock().polls.values() {
             waiter.poll.wake();
@@ -238,7 +243,7 @@ mod tests {
         watchers.appending((0, 1), 5, TransactionStep::None);
         watchers.committed(1);
         assert!(!is_ready(&poll));
-        // A topic with many partitions goes away at once.
+        // All partitions of a deleted topic close together.
         for _ in 0..9 {
             watchers.wake_all();
         }

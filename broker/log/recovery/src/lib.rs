@@ -1,5 +1,5 @@
-//! Everything that makes the object store alone sufficient: the journal of restore points, the restore of a cluster, the verification of
-//! a store, and the change to another store.
+//! Recovery from the object store alone: the journal of restore points, the restore of a cluster, the
+//! verification of a store, and the change to another store.
 //!
 //! ```text
 //!   running cluster ── Recovery ──> store:  cluster-journal/  data/ ──> RestorePlan ──> the first image of a new cluster

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::JournalConfig;
 use crate::journal::Writer;
 
-/// What [`Recovery`] is built from.
+/// The dependencies of [`Recovery`].
 #[derive(Debug)]
 pub struct RecoveryParts {
     /// The options of the journal.

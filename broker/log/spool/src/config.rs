@@ -1,7 +1,7 @@
 use aquifer_options::{Kind, options, ours};
 use serde::{Deserialize, Serialize};
 
-/// The most that a spool takes of a disk if the operator has not given it a size.
+/// The upper limit of a spool's default size.
 const LARGEST_DEFAULT_BYTES: u64 = 256 << 30;
 /// Number of full WALs that the reserve holds: a rolling restart of three brokers, which all use the same spools, and one more failure.
 const RESERVED_TAKEOVERS: u64 = 4;
@@ -28,7 +28,7 @@ options! {
         /// Default: for each broker in the cluster, 500 000 plus 250 000 per TB of `wal.spool.size`, and at least 1 000 000 in total.
         pub max_ranges: Option<u64> = ours("wal.spool.max.ranges", Kind::Int { min: 1_000, max: i64::MAX }),
     } and {
-        /// Objects leave this much of the file system free: the metadata may lie on it too.
+        /// The space that objects must leave free, because the metadata may be on the same file system.
         pub free_bytes: u64 = 1 << 30,
         /// Objects with [`Quota::Reserve`] may exceed the size by this much.
         pub reserve_bytes: u64 = 1 << 30,

@@ -1,4 +1,4 @@
-//! What a copy holds: some extents of an object, or all of it as one. Pure.
+//! The content of a copy: some extents of an object, or the whole object as one extent. Pure.
 //!
 //! ```text
 //!   version u32 │ extents u32 │ position u64, length u64 │ … │ the bytes of the extents, in order
@@ -23,12 +23,12 @@ const EXTENT_BYTES: u64 = 16;
 pub(crate) enum Key {
     /// A whole object.
     Whole(ObjectId),
-    /// An excerpt of one.
+    /// An excerpt of an object.
     Excerpt(ObjectId),
 }
 
 impl Key {
-    /// The inverse of the key's text, which is the name of its file.
+    /// Parses a key from its file name.
     pub(crate) fn parse(name: &str) -> Option<Self> {
         let object = ObjectId(name.split_once('.')?.0.parse().ok()?);
         [Self::Whole(object), Self::Excerpt(object)].into_iter().find(|key| key.to_string() == name)
@@ -58,10 +58,10 @@ impl Excerpt {
         Self { extents: std::iter::once(0..size).collect(), parts }
     }
 
-    /// Adds the bytes that lie at `position`.
+    /// Adds the object's bytes at `position`.
     ///
     /// # Panics
-    /// If they do not lie behind those that were added before.
+    /// If the bytes do not come after those added earlier.
     pub fn push(&mut self, position: u64, bytes: Bytes) {
         let end = position + bytes.len() as u64;
         match self.extents.last_mut() {
@@ -111,7 +111,7 @@ pub(crate) fn head_of_whole(size_bytes: u64) -> (u64, Vec<Bytes>) {
     (length, parts)
 }
 
-/// Where the extents of a copy lie in its content.
+/// The positions of a copy's extents within its content.
 #[derive(Debug)]
 pub(crate) struct Extents(Vec<(Range<u64>, u64)>);
 
@@ -138,7 +138,7 @@ impl Extents {
         Self(table[HEAD_BYTES as usize..].chunks_exact(EXTENT_BYTES as usize).map(extent).collect())
     }
 
-    /// Where a range of the object lies in the content, if the copy has all of it.
+    /// The position of a range of the object within the content, if the copy has the whole range.
     pub(crate) fn find(&self, range: &Range<u64>) -> Option<Range<u64>> {
         let (extent, begins) = self.0.get(self.0.partition_point(|(extent, _)| extent.end <= range.start))?;
         let from = begins.checked_add(range.start.checked_sub(extent.start)?)?;

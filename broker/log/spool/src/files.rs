@@ -1,6 +1,6 @@
-//! The copies on this broker's disk, a file each.
+//! The copies on this broker's disk, one file per copy.
 //!
-//! A file is written under a temporary name, and gets its own once all of it is synced. It never changes after that.
+//! A file is written under a temporary name, and renamed once it is fully synced. It is immutable after that.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, Range};
@@ -21,13 +21,13 @@ use crate::content::{Extents, HEAD_BYTES, Key};
 use crate::page::{self, PageWriter, Pages};
 use crate::{Quota, SpoolConfig};
 
-/// The end of a temporary name.
+/// The suffix of a temporary file name.
 const PART: &str = ".part";
 /// Number of files that stay open.
 const OPEN_FILES: usize = 16;
 /// Excerpts are small and needed at all times: they leave only this fraction of [`SpoolConfig::free_bytes`] free.
 const EXCERPTS_LEAVE_ONE_IN: u64 = 16;
-/// The same for objects with [`Quota::Reserve`].
+/// The fraction of that space that objects with [`Quota::Reserve`] must leave free.
 const RESERVE_LEAVES_ONE_IN: u64 = 4;
 
 /// Why a copy cannot be written or read.
@@ -49,13 +49,13 @@ pub(crate) enum FileError {
     Disk(#[from] DiskError),
 }
 
-/// What is known of a copy.
+/// The in-memory state of a copy.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     file_bytes: u64,
     /// When a read last found damage. Its other pages can still be read.
     pub(crate) damaged: Option<Instant>,
-    /// Known from the first read on.
+    /// Loaded by the first read.
     extents: Option<Arc<Extents>>,
 }
 
@@ -87,9 +87,9 @@ struct State {
     changed: BTreeSet<ObjectId>,
     /// Size of all files, those that are being written included.
     used_bytes: u64,
-    /// The one that was used last is at the back.
+    /// The open files, with the most recently used at the back.
     open: VecDeque<(Key, Arc<dyn BlockFile>)>,
-    /// Size of the object that it was last asked for, if there was no room for that.
+    /// The size of the last requested object, if it was rejected for lack of space.
     refused_bytes: u64,
     /// Number of temporary names so far.
     parts: u64,
@@ -125,7 +125,7 @@ impl State {
 }
 
 impl SpoolFiles {
-    /// Opens the directory. Reads no copy, so that it takes the same time however much waits there.
+    /// Opens the directory. No copy is read, so the time does not depend on the amount of spooled data.
     ///
     /// # Errors
     /// The disk failed.
@@ -165,7 +165,7 @@ impl SpoolFiles {
         self.state().used_bytes
     }
 
-    /// Bytes of objects that it could take now. What is too little for the object that waits counts as none.
+    /// The free space for objects. Returns 0 if the space is too small for the object that is waiting.
     pub(crate) async fn room_bytes(&self) -> Result<u64, DiskError> {
         let on_disk = self.0.disk.available().await?.saturating_sub(self.0.config.free_bytes);
         let state = self.state();
@@ -219,7 +219,7 @@ impl SpoolFiles {
             .collect()
     }
 
-    /// Sets room aside for a copy whose content has this length.
+    /// Reserves space for a copy whose content has this length.
     pub(crate) async fn reserve(&self, key: Key, length: u64, quota: Quota) -> Result<NewFile, FileError> {
         let Inner { disk, limit_bytes, config, .. } = &*self.0;
         let is_ordinary = matches!(key, Key::Whole(_)) && quota == Quota::Ordinary;
@@ -252,7 +252,7 @@ impl SpoolFiles {
     /// Reads a range of the object, if the copy has it.
     pub(crate) async fn read(&self, key: Key, range: &Range<u64>) -> Result<Bytes, FileError> {
         let read = match self.read_once(key, range).await {
-            // It may have been damaged on its way from the disk.
+            // The data may have been corrupted during the read rather than on the disk.
             Err(FileError::Damaged(_)) => self.read_once(key, range).await,
             read => read,
         };
@@ -274,7 +274,7 @@ impl SpoolFiles {
                 let head = read_content(&*file, pages, 0..HEAD_BYTES).await?;
                 let table = Extents::table_bytes(&head).map_err(FileError::Damaged)?;
                 let extents = Arc::new(Extents::decode(&read_content(&*file, pages, 0..table).await?));
-                // Not if the file was replaced meanwhile.
+                // Cache the extents only if the file has not been replaced meanwhile.
                 let mut state = self.state();
                 if state.opened(key).is_some_and(|open| Arc::ptr_eq(&open, &file)) {
                     state.entries.entry(key).and_modify(|entry| entry.extents = Some(Arc::clone(&extents)));
@@ -329,7 +329,6 @@ impl SpoolFiles {
         }
     }
 
-    /// Removes a copy, if it exists.
     pub(crate) async fn discard(&self, key: Key) {
         if self.state().take(key).is_some() {
             self.remove(&key.to_string()).await;
@@ -363,7 +362,7 @@ async fn read_content(file: &dyn BlockFile, pages: Pages, range: Range<u64>) -> 
     pages.content(&range, &read).map_err(damaged)
 }
 
-/// Room for a copy. It is given back when this is dropped.
+/// Space reserved for a copy. Dropping the value releases the space.
 #[derive(Debug)]
 pub(crate) struct NewFile {
     files: SpoolFiles,
@@ -373,8 +372,8 @@ pub(crate) struct NewFile {
 }
 
 impl NewFile {
-    /// Writes the content, in the place of an earlier copy if there is one. It is durable when this returns. If the future is dropped, a
-    /// part of the file may stay until the next start.
+    /// Writes the content durably, replacing any earlier copy. If the future is dropped, a partial file may
+    /// remain until the next start.
     pub(crate) async fn write(
         self,
         content: impl Stream<Item = Result<Bytes, String>>,

@@ -13,7 +13,8 @@ use futures::future::{BoxFuture, join_all};
 
 use crate::{placement, remote};
 
-/// Number of other brokers that must have each excerpt, where there are so many. The same as for parked objects.
+/// The number of other brokers that must have each excerpt, if the cluster is large enough. It is the same as
+/// for spooled objects.
 const OTHER_COPIES: usize = 2;
 
 /// The excerpts on one broker. `None` if its release cannot list them.

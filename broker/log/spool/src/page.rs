@@ -41,7 +41,8 @@ impl Pages {
         self.0.append(&number.to_le_bytes()).append(payload).crc().to_le_bytes()
     }
 
-    /// The part of a file of this size that has a range of its content. `None` if the file ends before, or within a block.
+    /// The byte range of a file of this size that contains a range of its content. `None` if the file is too
+    /// short, or ends within a block.
     pub(crate) fn span(range: &Range<u64>, file_bytes: u64) -> Option<Range<u64>> {
         let fits = range.end <= file_bytes && self::file_bytes(range.end) <= file_bytes;
         let fits = fits && file_bytes.is_multiple_of(BLOCK as u64);
@@ -65,13 +66,13 @@ impl Pages {
     }
 }
 
-/// Cuts a content into the writes of its file.
+/// Splits a copy's content into file writes.
 #[derive(Debug)]
 pub(crate) struct PageWriter {
     pages: Pages,
     pool: BufferPool,
     file_bytes: u64,
-    /// Where the next write goes.
+    /// The file position of the next write.
     position: u64,
     buffer: Option<AlignedBuf>,
 }
@@ -82,7 +83,8 @@ impl PageWriter {
         Self { pages, pool, file_bytes: file_bytes(length), position: 0, buffer: None }
     }
 
-    /// Takes bytes from the front of `content`, until they fill a write. Gives that write with its position.
+    /// Consumes bytes from the front of `content` until they fill a write. Returns that write and its
+    /// position.
     pub(crate) fn push(&mut self, content: &mut &[u8]) -> Option<(u64, AlignedBuf)> {
         while !content.is_empty() {
             let left = usize::try_from(self.file_bytes - self.position).unwrap_or(WRITE_BYTES);
@@ -100,7 +102,7 @@ impl PageWriter {
         None
     }
 
-    /// Gives what is left as a write.
+    /// Returns the remaining bytes as the final write.
     pub(crate) fn flush(&mut self) -> Option<(u64, AlignedBuf)> {
         let mut buffer = self.buffer.take()?;
         buffer.extend_zeros(buffer.len().next_multiple_of(BLOCK) - buffer.len());

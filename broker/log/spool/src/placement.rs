@@ -1,11 +1,12 @@
-//! Which brokers get copies, and which are asked for them. Pure.
+//! Selects the brokers that store copies, and the brokers to read them from. Pure.
 
 use std::collections::BTreeSet;
 
 use aquifer_image::{Broker, Image, Leaving, Parked};
 use aquifer_types::{NodeId, ObjectId};
 
-/// Number of copies of a parked object, and of an excerpt, where there are so many brokers. As for the WAL.
+/// The number of copies of a spooled object or an excerpt, if the cluster has enough brokers. It is the same
+/// as for the WAL.
 pub(crate) const COPIES: usize = 3;
 
 /// The brokers that may get another copy of an object that `holders` have, the best first: racks without a copy, then in an order that
@@ -28,7 +29,7 @@ pub(crate) fn targets(image: &Image, node: NodeId, object: ObjectId, holders: &[
     ranked.into_iter().map(|(_, node)| node).collect()
 }
 
-/// The brokers that may hold an object that `node` parks, the best first. It comes last itself if it is leaving.
+/// The candidate brokers for an object that `node` spools, best first. A `node` that is leaving comes last.
 pub(crate) fn candidates(image: &Image, node: NodeId, object: ObjectId) -> Vec<NodeId> {
     if image.broker(node).is_some_and(|broker| broker.leaving.is_some()) {
         return [targets(image, node, object, &[]), vec![node]].concat();
@@ -36,12 +37,12 @@ pub(crate) fn candidates(image: &Image, node: NodeId, object: ObjectId) -> Vec<N
     [vec![node], targets(image, node, object, &[node])].concat()
 }
 
-/// The holder that uploads an object, and makes copies that are missing: the first one that lives.
+/// The first live holder, which uploads the object and replaces its missing copies.
 pub(crate) fn first_holder(image: &Image, parked: &Parked) -> Option<NodeId> {
     parked.holders.iter().copied().find(|holder| image.is_live(*holder))
 }
 
-/// Number of an object's copies on brokers that live and stay.
+/// The number of an object's copies on live brokers that are not leaving.
 pub(crate) fn sound_copies(image: &Image, parked: &Parked) -> usize {
     parked.holders.iter().filter_map(|holder| image.broker(*holder)).filter(|broker| stays(broker)).count()
 }

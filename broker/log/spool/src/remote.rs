@@ -1,4 +1,4 @@
-//! Copies on other brokers, over the internal port: both ends of sending one and of reading from one.
+//! The client and the server for writing and reading copies on other brokers over the internal port.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -19,15 +19,15 @@ use crate::content::Key;
 use crate::files::{FileError, NewFile};
 use crate::{Quota, SpoolFiles};
 
-/// The most that one frame or one read carries.
+/// The maximum size of one frame or one read.
 pub(crate) const PIECE_BYTES: usize = channels::SPOOL_PUT.max_bytes;
-/// The most object ids in one answer. Each takes at most 21 bytes.
+/// The maximum number of object ids in a response. Each takes at most 21 bytes.
 const LISTED_AT_ONCE: usize = PIECE_BYTES / 32;
-/// The most parts in one frame.
+/// The maximum number of parts in a frame.
 const FRAME_PARTS: usize = 256;
-/// How long the other end may take to answer an opening or a read.
+/// The timeout for opening a transfer, and for a read.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
-/// How long it may take for the next step of a copy.
+/// The timeout for each step of a transfer.
 const STEP_LIMIT: Duration = Duration::from_secs(10);
 
 /// The receiver of a copy responds with one frame: an empty one once the copy is durable, or else the reason for the failure.
@@ -52,7 +52,7 @@ struct Read {
     range: Range<u64>,
 }
 
-/// Takes copies from other brokers and reads for them, from now on.
+/// Starts to serve other brokers' requests to store and read copies.
 pub fn serve(files: &SpoolFiles, listener: &Listener) {
     PUT.serve_streams(listener, files.clone(), |files, _, Put { key, length, quota }| async move {
         let file =
@@ -92,13 +92,14 @@ async fn receive(file: NewFile, mut answers: StreamSender, parts: StreamReceiver
         Some((part, parts))
     });
     let answer = file.write(content).await.map_or_else(|error| error.to_string().into(), |()| Bytes::new());
-    // The sender may have gone on without this copy.
+    // The sender may have stopped waiting for this copy.
     if step(answers.send(&[answer])).await.is_ok() {
         let _ = step(answers.end()).await;
     }
 }
 
-/// Sends a copy, and waits until it is durable there. `accepted` is awaited once the broker has set room aside, before any byte goes.
+/// Sends a copy, and waits until it is durable on the other broker. `accepted` is awaited after that broker
+/// has reserved space, and before any data is sent.
 pub(crate) async fn send(
     peers: &Peers,
     to: NodeId,
@@ -135,7 +136,7 @@ pub(crate) async fn read(
     }
 }
 
-/// How many bytes a broker's spool can take; 0 if it does not say.
+/// The free space in a broker's spool, or 0 if the broker does not respond.
 pub(crate) async fn room_bytes(peers: &Peers, of: NodeId) -> u64 {
     ROOM.call(peers, of, &(), ANSWER_LIMIT).await.unwrap_or(0)
 }

@@ -1,4 +1,5 @@
-//! A broker's handle of the spool: parks objects and keeps excerpts on several brokers, and reads them wherever they are.
+//! A broker's handle to the spool. It replicates objects and excerpts to several brokers, and reads them from
+//! any replica.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -26,29 +27,30 @@ use crate::placement::{self, COPIES};
 use crate::remote::{self, PIECE_BYTES, Put};
 use crate::{Excerpt, Quota, SpoolFiles, SpoolStatus, upkeep};
 
-/// Once enough copies are durable, the others get as long again as those took, and at least this long. Later ones are made by the upkeep.
+/// Once enough copies are durable, the write waits for the others for the same time again, and at least this
+/// long. The upkeep task makes any copies that are still missing.
 const LATE_COPIES: Duration = Duration::from_millis(500);
 /// How long an upload waits for the copies of its excerpt. A broker that has missed one fetches it later.
 const EXCERPT_LIMIT: Duration = Duration::from_millis(500);
-/// A large excerpt gets more, for so many bytes a second.
+/// The transfer rate, in bytes per second, by which the wait is extended for a large excerpt.
 const EXCERPT_BYTES_PER_SECOND: f64 = 50e6;
 /// The number of pieces that one read fetches concurrently. Each is in memory twice until it has been appended to the result.
 const PIECES_IN_FLIGHT: usize = 2;
 
-/// What a spool is made from.
+/// The dependencies of a spool.
 #[derive(Debug)]
 pub struct SpoolParts {
     /// This broker's directory. `None` on a broker without a durable disk, which only reads from others.
     pub files: Option<SpoolFiles>,
-    /// The way to the other brokers, in a cluster.
+    /// The internal port to the other brokers, if this is a cluster.
     pub peers: Option<Peers>,
     /// The metadata, with this broker registered.
     pub metadata: MetadataClient,
     /// This node.
     pub node: NodeId,
-    /// Its registration.
+    /// The epoch of this broker's registration.
     pub broker_epoch: BrokerEpoch,
-    /// With fewer copies no object is parked (`wal.min.copies`).
+    /// The minimum number of copies of a spooled object (`wal.min.copies`).
     pub min_copies: usize,
     /// Start although objects are missing that no other broker has (`wal.accept.blank`).
     pub accept_missing: bool,
@@ -56,7 +58,7 @@ pub struct SpoolParts {
     pub tasks: TaskGroup,
 }
 
-/// The directory lacks objects that only it had.
+/// The spool directory is missing objects that have no other copy.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{} is missing {} with acknowledged records that are neither in the object store nor on another \
@@ -69,24 +71,24 @@ pub struct MissingCopies {
     objects: usize,
 }
 
-/// Why an object was not parked.
+/// Why an object could not be spooled.
 #[derive(Debug, thiserror::Error)]
 pub enum ParkError {
     /// See [`Spool::is_on`].
     #[error("spooling is disabled on this broker: it requires wal.spool.size greater than 0 and aquifer.version {}", Level::SPOOL.0)]
     Off,
-    /// The metadata of parked objects would take too much memory.
+    /// The metadata of spooled objects would use too much memory.
     #[error("the spooled objects have reached the maximum number of partition ranges (wal.spool.max.ranges)")]
     TooManyRanges,
-    /// Too few brokers took a copy.
+    /// Too few brokers accepted a copy.
     #[error("{reasons}; spool replicas required: {need} (wal.min.copies)")]
     TooFew {
         /// `wal.min.copies`.
         need: usize,
-        /// What the others said.
+        /// The errors from the other brokers.
         reasons: String,
     },
-    /// The metadata refused.
+    /// The metadata quorum rejected the proposal.
     #[error(transparent)]
     Refused(#[from] Rejection),
 }
@@ -105,7 +107,7 @@ impl fmt::Debug for Spool {
 }
 
 impl Spool {
-    /// Looks after this broker's copies from now on.
+    /// Starts the spool, and the tasks that maintain this broker's copies.
     ///
     /// # Errors
     /// See [`MissingCopies`].
@@ -119,7 +121,7 @@ impl Spool {
                 if objects > 0 && !parts.accept_missing {
                     return Err(MissingCopies { path: files.path(), objects });
                 }
-                // Metadata that were restored from a backup give these ids out again.
+                // Metadata that was restored from a backup will assign these ids again.
                 files.retain_excerpts(|object| object < image.next_object()).await;
             }
             let (tell, status) = watch::channel(SpoolStatus::default());
@@ -129,26 +131,27 @@ impl Spool {
         })
     }
 
-    /// Whether this broker parks objects: it has a spool of some size, and all brokers know of parked objects.
+    /// Whether this broker spools objects: its spool has a non-zero size, and all brokers support spooled
+    /// objects.
     pub fn is_on(&self) -> bool {
         self.is_known() && self.parts.files.as_ref().is_some_and(|files| files.limit_bytes() > 0)
     }
 
-    /// Whether the cluster's level says that all brokers have a spool.
+    /// Whether the cluster's feature level guarantees that all brokers support the spool.
     pub fn is_known(&self) -> bool {
         self.image().level() >= Level::SPOOL
     }
 
-    /// Its numbers, at most a second old.
+    /// The spool's status, which is at most a second old.
     pub fn status(&self) -> SpoolStatus {
         *self.status.borrow()
     }
 
-    /// Writes a prepared object to several brokers' disks, and tells the metadata. Then it may be committed. Safe to repeat with the
-    /// same bytes.
+    /// Writes a prepared object to several brokers' disks, and records its holders in the metadata. The
+    /// object can then be committed. Safe to repeat with the same bytes.
     ///
     /// # Errors
-    /// It must not be committed, unless the store has it.
+    /// The object was not spooled, and must not be committed unless the store has it.
     pub fn park(
         &self,
         object: ObjectId,
@@ -180,7 +183,7 @@ impl Spool {
         }
     }
 
-    /// Whether enough brokers have room for this many bytes, by their own word.
+    /// Whether enough brokers report free space for this many bytes.
     pub fn could_park(&self, bytes: u64) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let status = self.status();
@@ -196,7 +199,7 @@ impl Spool {
         })
     }
 
-    /// Copies an object to the first [`COPIES`] candidates that take it. Names them as its holders.
+    /// Copies an object to the first [`COPIES`] candidates that accept it, and records them as its holders.
     async fn copy_to(
         &self,
         object: ObjectId,
@@ -210,7 +213,8 @@ impl Spool {
         }
         let (seen, whole) = (self.image().applied(), Excerpt::whole(parts));
         let (size_bytes, content) = (whole.bytes(), &whole.into_content());
-        // Nothing is written before enough brokers have room: a full spool is asked again and again.
+        // Write nothing until enough brokers have reserved space, because requests to a full spool are
+        // retried repeatedly.
         let accepting = &watch::Sender::new(0);
         let enough = async || {
             accepting.send_modify(|count| *count += 1);
@@ -248,7 +252,8 @@ impl Spool {
         Ok(self.add_holders(object, size_bytes, holders, seen).await?)
     }
 
-    /// Streams this broker's replica from its disk to the first of the other brokers that takes it. Names that broker as a holder.
+    /// Streams this broker's replica from its disk to the first other broker that accepts it, and records
+    /// that broker as a holder.
     pub(crate) async fn replicate(
         &self,
         object: ObjectId,
@@ -274,7 +279,7 @@ impl Spool {
         Err(refusals.join("; "))
     }
 
-    /// Names holders, unless they were changed after the entry `seen`.
+    /// Records the holders in the metadata, unless they have changed since the entry `seen`.
     pub(crate) async fn add_holders(
         &self,
         object: ObjectId,
@@ -287,7 +292,8 @@ impl Spool {
         metadata.propose_until_known(command, "the registration of a spooled object").await.map(drop)
     }
 
-    /// Writes a copy to one broker's disk, once that has set room aside and `accepted` has resolved. Gives up when that one is fenced.
+    /// Writes a copy to a broker's disk after the broker has reserved space and `accepted` has resolved.
+    /// Fails if that broker is fenced.
     async fn send(
         &self,
         to: NodeId,
@@ -319,7 +325,7 @@ impl Spool {
         }
     }
 
-    /// Writes in a task of its own, which leaves no half of a file if the caller goes away.
+    /// Writes in a separate task, so that cancelling the caller leaves no partial file.
     async fn write_here(
         &self,
         key: Key,
@@ -341,7 +347,7 @@ impl Spool {
     /// Reads a range of an object from any broker whose copy or excerpt has it.
     ///
     /// # Errors
-    /// What each of them said.
+    /// No broker could serve the range. The message contains each broker's error.
     pub fn read(&self, object: ObjectId, range: Range<u64>) -> BoxFuture<'_, Result<Bytes, String>> {
         Box::pin(async move {
             let mut refusals = Vec::new();
@@ -377,10 +383,10 @@ impl Spool {
         }
     }
 
-    /// Reads all of this broker's copy of a parked object.
+    /// Reads this broker's whole copy of a spooled object.
     ///
     /// # Errors
-    /// It is missing or damaged.
+    /// The copy is missing or damaged.
     pub async fn load(&self, object: ObjectId, size_bytes: u64) -> Result<Vec<Bytes>, String> {
         let parts = self.parts(object, size_bytes).try_collect().await?;
         self.files()?.found_intact(Key::Whole(object));
@@ -421,7 +427,7 @@ impl Spool {
         })
     }
 
-    /// Tells the metadata that the store has a parked object.
+    /// Records in the metadata that a spooled object is now in the store.
     ///
     /// # Errors
     /// This broker is fenced.
@@ -434,7 +440,7 @@ impl Spool {
             .map(drop)
     }
 
-    /// Gives an object's excerpt to the brokers that should have it, as far as they take it soon.
+    /// Sends an object's excerpt to the brokers that should have it, with a short timeout.
     pub fn keep(&self, object: ObjectId, excerpt: Excerpt) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if excerpt.is_empty() {
@@ -512,7 +518,7 @@ pub(crate) fn may_be_committed(image: &Image, object: ObjectId) -> bool {
     }
 }
 
-/// A range in pieces that one read carries.
+/// Splits a range into pieces that each fit into one read.
 fn pieces(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let end = range.end;
     range.step_by(PIECE_BYTES).map(move |start| start..end.min(start + PIECE_BYTES as u64))

@@ -1,4 +1,4 @@
-//! The numbers of a spool, with estimates from how they changed lately. Pure.
+//! The status of a spool, with estimates based on recent trends. Pure.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,31 +8,31 @@ use tokio::time::Instant;
 use crate::inventory::Totals;
 use crate::placement::COPIES;
 
-/// Estimates follow the change within this time.
+/// The time window on which estimates are based.
 const TREND: Duration = Duration::from_secs(30);
 
-/// What waits for the object store in the cluster, and how full this broker's spool is.
+/// The cluster's upload backlog, and the usage of this broker's spool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SpoolStatus {
     /// Size of this broker's copies, excerpts included.
     pub used_bytes: u64,
-    /// How much more it can take: within `wal.spool.size` and `wal.spool.max.ranges`, and on its file system.
+    /// The remaining capacity, as limited by `wal.spool.size`, `wal.spool.max.ranges` and the file system.
     pub room_bytes: u64,
-    /// Whether `wal.spool.max.ranges` leaves less room than the others, if the ranges keep growing as they did lately.
+    /// Whether `wal.spool.max.ranges` is the tightest limit at the recent growth rate of the ranges.
     pub is_bound_by_ranges: bool,
     /// Whether `wal.spool.max.ranges` is reached.
     pub is_out_of_ranges: bool,
-    /// When that room will be used up, if it shrinks as it did lately.
+    /// The estimated time until the spool is full, at the recent rate.
     pub full_in: Option<Duration>,
     /// Objects of all brokers that the store does not have yet.
     pub waiting_objects: u64,
     /// Their size, each counted once.
     pub waiting_bytes: u64,
-    /// When the store will have them all, if they become fewer as they did lately.
+    /// The estimated time until all spooled objects are uploaded, at the recent rate.
     pub stored_in: Option<Duration>,
-    /// Those of them that only one live broker holds.
+    /// The number of spooled objects that only one live broker holds.
     pub single_objects: u64,
-    /// Those of them that no live broker holds: they cannot be read.
+    /// The number of spooled objects that no live broker holds, and that are therefore unreadable.
     pub unreadable_objects: u64,
 }
 
@@ -43,11 +43,10 @@ pub(crate) struct Capacity {
     /// The free space within `wal.spool.size` and on the file system.
     pub(crate) room_bytes: u64,
     pub(crate) max_ranges: u64,
-    /// The number of brokers in the cluster.
     pub(crate) brokers: u64,
 }
 
-/// Makes a status of each look.
+/// Computes a status from each sample.
 ///
 /// The estimates follow the live bytes. The size of the objects is no basis for them, because it rises and falls with every merge.
 #[derive(Debug, Default)]
@@ -136,7 +135,8 @@ fn time_for(bytes: u64, bytes_per_second: f64) -> Option<Duration> {
 struct Trend(VecDeque<(Instant, u64)>);
 
 impl Trend {
-    /// Adds a value. Gives the change per second since the highest recent value if this one is lower, else since the oldest one.
+    /// Adds a value, and returns the change per second. The change is measured from the highest recent value
+    /// if the new value is lower, and otherwise from the oldest value.
     fn note(&mut self, value: u64, now: Instant) -> f64 {
         while self.0.pop_front_if(|(at, _)| now.duration_since(*at) > TREND).is_some() {}
         self.0.push_back((now, value));

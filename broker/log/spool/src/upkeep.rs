@@ -1,11 +1,11 @@
-//! Keeps a broker's copies and the metadata in agreement, and makes copies that are missing.
+//! Reconciles a broker's copies with the metadata, and replaces missing copies.
 //!
-//! | the metadata says | the disk has | so |
+//! | Object in the metadata | Local disk | Action |
 //! |---|---|---|
-//! | in the store, or given up | a copy | it is deleted |
-//! | held by this broker | none, or a damaged one | DropCopies |
-//! | held by too few, and not by this broker | a copy | it is checked, then ParkObject |
-//! | held by too few, this broker is the first | a copy | it is sent to another broker, then ParkObject |
+//! | in the store, or abandoned | a copy | delete the copy |
+//! | held by this broker | no copy, or a damaged copy | DropCopies |
+//! | under-replicated, and not held by this broker | a copy | verify the copy, then ParkObject |
+//! | under-replicated, with this broker as first holder | a copy | send the copy to another broker, then ParkObject |
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -28,9 +28,9 @@ use crate::placement::{self, COPIES};
 use crate::status::{Capacity, Observer};
 use crate::{Spool, SpoolFiles, SpoolParts, SpoolStatus};
 
-/// Interval between two looks.
+/// The interval between checks.
 const LOOK: Duration = Duration::from_millis(500);
-/// The longest pause after copies that failed. It doubles from [`LOOK`] on.
+/// The longest backoff after failed copies. The backoff starts at [`LOOK`] and doubles.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// A copy in which damage was found is checked again after this time: the device may have failed only for a moment.
 const CHECK_AGAIN: Duration = Duration::from_secs(30);
@@ -96,7 +96,7 @@ async fn look_after(
     }
 }
 
-/// Takes this broker off the holders of objects that it lacks.
+/// Removes this broker from the holders of the objects that it lacks.
 async fn drop_missing(spool: &Spool, image: &Image, objects: Vec<ObjectId>) {
     let SpoolParts { node, broker_epoch, ref metadata, .. } = *spool.parts;
     if objects.is_empty() {
@@ -114,15 +114,15 @@ async fn drop_missing(spool: &Spool, image: &Image, objects: Vec<ObjectId>) {
     }
 }
 
-/// What this broker can do for an object with too few copies.
+/// How this broker can repair an under-replicated object.
 enum Repair {
-    /// It has a copy that the metadata does not know of.
+    /// Register a local copy that the metadata does not list.
     Offer,
-    /// It sends its copy to one of these.
+    /// Send the local copy to one of these brokers.
     Send(Vec<NodeId>),
 }
 
-/// Makes one copy after the other, in at most half of the time.
+/// Repairs one object at a time, and is active at most half of the time.
 async fn repair(spool: Spool, files: SpoolFiles, inventory: &Mutex<Inventory>) {
     // Objects that failed wait until all others had their turn.
     let (mut backoff, mut failed) = (Backoff::new(LOOK, LONGEST_PAUSE), BTreeSet::new());
@@ -148,7 +148,7 @@ async fn repair(spool: Spool, files: SpoolFiles, inventory: &Mutex<Inventory>) {
     }
 }
 
-/// Of the objects with the fewest copies the newest one, as it stays longest.
+/// Selects the newest of the objects with the fewest copies, because it will stay in the spool longest.
 fn next_repair(
     spool: &Spool,
     files: &SpoolFiles,

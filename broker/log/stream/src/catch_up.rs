@@ -1,7 +1,7 @@
-//! Uploads parked objects from the spool to the store, oldest first, and tells how far that is.
+//! Uploads spooled objects to the store, oldest first, and logs the progress.
 //!
-//! Each object is uploaded by the first of its holders that lives, with the bytes and under the key that it would have had anyway. New
-//! objects go straight to the store meanwhile, and go first.
+//! An object's first live holder uploads it, with the same bytes and key as a direct upload. Meanwhile, new
+//! objects are written directly to the store, and have priority.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,25 +24,29 @@ use tracing::{debug, info, warn};
 use crate::gauges::Gauges;
 use crate::state_index::StateIndex;
 
-/// Interval between two looks for work, and at a store that is away.
+/// The interval between checks for work, and between probes of an unavailable store.
 const LOOK: Duration = Duration::from_millis(500);
-/// The longest pause after uploads that a store refused although it answers. It doubles from [`LOOK`] on.
+/// The longest backoff after a reachable store has rejected uploads. The backoff starts at [`LOOK`] and
+/// doubles.
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
-/// An outage ends no sooner without an upload from here: the object that found it out may not be parked yet.
+/// The minimum duration of an outage that ends without an upload by this task. The object that revealed the
+/// outage may not be spooled yet.
 const SHORTEST_OUTAGE: Duration = Duration::from_secs(2);
-/// Number of objects that are uploaded at a time, and are in memory for it.
+/// The number of objects that are held in memory and uploaded concurrently.
 const IN_FLIGHT: usize = 2;
-/// Larger objects, as of a takeover, go from their file to the store in parts. The parts in flight to S3 take this much memory too.
+/// Larger objects, such as those of takeovers, are streamed from their file in parts. The parts in flight to
+/// S3 also use this much memory.
 const SINGLE_PUT_BYTES: u64 = 40 << 20;
 /// Number of objects that are chosen at a time.
 const ROUND: usize = 32;
-/// How long an object waits while new ones are late. Then it goes all the same, or a busy cluster would never catch up.
+/// How long a spooled object yields to lagging uploads of new objects. Without this limit, a busy cluster
+/// would never catch up.
 const YIELD: Duration = Duration::from_secs(2);
 /// Other holders take over from one that has uploaded nothing for this long.
 const STALLED: Duration = Duration::from_secs(20);
-/// Pause for an object that could not be uploaded for a reason of its own.
+/// The retry delay after a failure that is specific to one object.
 const SKIPPED: Duration = Duration::from_secs(10);
-/// How often the log tells of the progress, and how often of a store that is still away.
+/// The intervals for logging the progress and a continuing outage.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 const AWAY_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -66,7 +70,7 @@ pub(crate) async fn run(uploader: SpoolUploader, spool: Spool) -> Result<(), Inf
     Ok(())
 }
 
-/// Waits until this broker has nothing more to upload from its spool, or the store is away.
+/// Waits until this broker has nothing left to upload from its spool, or the store is unavailable.
 pub(crate) async fn until_idle(access: &StoreAccess, spool: &Spool) {
     let has_work =
         || spool.held(&access.context.metadata.image()).any(|(.., first)| first == access.context.node);
@@ -78,11 +82,11 @@ pub(crate) async fn until_idle(access: &StoreAccess, spool: &Spool) {
 struct CatchUp<'a> {
     uploader: &'a SpoolUploader,
     spool: &'a Spool,
-    /// The oldest object here that another holder should upload, and since when it is that.
+    /// The oldest local object that another holder should upload, and since when it has been the oldest.
     oldest: Option<(ObjectId, Instant)>,
-    /// The holder whose objects are uploaded from here too, as it does not get on.
+    /// A holder that makes no progress, and whose objects this broker therefore uploads too.
     helped: Option<NodeId>,
-    /// Objects that are not tried again before a time.
+    /// The earliest retry time of each failed object.
     skipped: BTreeMap<ObjectId, Instant>,
     /// The objects with records after their partition's newest checkpoint, such as the object of a takeover. They stay in the spool until
     /// a leader has written a checkpoint, because opening a partition must not depend on the store. Kept only while the spool holds objects.
@@ -91,9 +95,9 @@ struct CatchUp<'a> {
 
 /// Why an object is not in the store yet.
 enum CatchUpError {
-    /// The store failed, and would for the next one too.
+    /// The store failed, and would also fail for other objects.
     Store(String),
-    /// Something is wrong with this one.
+    /// The failure is specific to this object.
     Object(String),
     /// The store has other bytes under its key.
     Taken,
@@ -124,7 +128,8 @@ impl CatchUp<'_> {
             let before =
                 std::mem::replace(&mut oldest, metadata.image().backlog().next().map(|(object, _)| object));
             if due.is_empty() {
-                // There is nothing here to try the store with. It takes objects if others get on, or nothing waits anywhere.
+                // This broker has no object with which to test the store. Assume that it accepts writes if
+                // other brokers make progress, or if the cluster has no backlog.
                 let is_taking = oldest.is_none() || (before.is_some() && before < oldest);
                 if is_taking
                     && outage.lasts().is_some_and(|lasts| lasts >= SHORTEST_OUTAGE)
@@ -172,7 +177,7 @@ impl CatchUp<'_> {
         due.map(|(object, size_bytes, _)| (object, size_bytes)).take(ROUND).collect()
     }
 
-    /// Fails with the reason if the store does.
+    /// Returns the store's error if the store fails.
     async fn upload_all(&mut self, due: Vec<(ObjectId, u64)>) -> Result<(), String> {
         let (uploader, spool) = (self.uploader, self.spool);
         let upload =
@@ -215,7 +220,7 @@ async fn upload(
     if metadata.image().parked(object).is_none() {
         return Ok(());
     }
-    // The PUT goes on: it is what finds out that the store is back.
+    // Let the PUT continue, because its success reveals that the store has recovered.
     let watch = async {
         outage.noticed(uploader.access.store()).await;
         std::future::pending::<()>().await;
@@ -267,7 +272,7 @@ async fn write(
     Ok(upload.finish_again().await?)
 }
 
-/// Tells the log how much waits, as long as anything does for more than a moment.
+/// Logs the size of the backlog, unless the backlog is only brief.
 async fn report(uploader: &SpoolUploader, spool: &Spool) {
     let (mut looks, mut told_away) = (0_u64, Instant::now());
     loop {

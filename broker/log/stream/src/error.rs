@@ -6,18 +6,18 @@ use crate::Durability;
 /// Why an append was refused. Nothing of it was written.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum AppendError {
-    /// Retriable: the WAL holds as much as may wait for the object store.
+    /// The WAL has reached its limit of data that awaits upload. The append can be retried.
     #[error(
         "the WAL is full: {unoffloaded_bytes} of {limit_bytes} bytes are waiting for upload to the object \
          store; retry after uploads have caught up"
     )]
     Full {
-        /// Bytes that wait.
+        /// The bytes that await upload.
         unoffloaded_bytes: u64,
-        /// Bytes that may wait.
+        /// The limit for those bytes.
         limit_bytes: u64,
     },
-    /// The batch is larger than the WAL takes.
+    /// The batch exceeds the WAL's maximum record size.
     #[error("a batch of {bytes} bytes exceeds the maximum record size of the WAL")]
     TooLarge {
         /// Its size.
@@ -47,10 +47,10 @@ pub enum OpenError {
         stream: StreamId,
         /// The offset that should come next.
         expected: u64,
-        /// The one that does.
+        /// The offset that was found instead.
         found: u64,
     },
-    /// The WAL holds offsets twice, or a record straddles what was offloaded.
+    /// The WAL contains duplicate offsets, or a record spans the offloaded end.
     #[error(
         "the WAL contains offsets {first}..{end} of stream {stream}, but offset {expected} was expected \
          next: the WAL was written by two owners, or it does not date from the same time as the cluster's \
@@ -66,7 +66,7 @@ pub enum OpenError {
         /// Offset after its last.
         end: u64,
     },
-    /// The WAL's disk is blank though a segment on it was not offloaded.
+    /// The WAL's disk is empty, although one of its segments has not been offloaded.
     #[error(
         "the WAL directory is empty, but according to the metadata, this node's WAL segment {segment} on \
          disk {disk} has not been uploaded: the missing disk may hold acknowledged records. Mount that \
@@ -78,7 +78,7 @@ pub enum OpenError {
         /// The disk that it was on.
         disk: aquifer_types::DiskId,
     },
-    /// Mirrored segments were left and are not ended yet.
+    /// Mirrored segments of an earlier process have not been ended by a takeover yet.
     #[error("mirrored WAL segment {segment} from a previous run of this node has not been taken over yet")]
     NotTakenOver {
         /// The first of them.
@@ -87,7 +87,7 @@ pub enum OpenError {
     /// The WAL could not be started.
     #[error(transparent)]
     Wal(#[from] aquifer_wal::OpenError),
-    /// A recovered record is not what an append wrote.
+    /// A recovered record has an invalid payload.
     #[error(
         "the WAL record with offsets {first}..{end} of stream {stream} has a valid checksum but is not a record batch"
     )]
@@ -108,7 +108,7 @@ pub enum OpenError {
     /// The stream is not in the metadata.
     #[error("stream {0} does not exist")]
     NoSuchStream(StreamId),
-    /// The image does not know its cluster.
+    /// The image has no cluster id yet.
     #[error("the metadata quorum is not bootstrapped")]
     NotBootstrapped,
 }
@@ -121,17 +121,17 @@ pub enum TrimError {
     OutOfRange {
         /// The stream.
         stream: StreamId,
-        /// What was asked for.
+        /// The requested start offset.
         new_start: u64,
         /// The committed end.
         end: u64,
     },
-    /// The metadata quorum refused or did not answer; the trim can be asked for again.
+    /// The metadata quorum rejected the trim or did not respond. The trim can be retried.
     #[error("could not trim stream {stream} in the metadata: {reason}")]
     Metadata {
         /// The stream.
         stream: StreamId,
-        /// What it said.
+        /// The quorum's error.
         reason: String,
     },
     /// The streams are shutting down, or the stream was removed.
@@ -139,15 +139,16 @@ pub enum TrimError {
     Closed(StreamId),
 }
 
-/// What a shutdown could not do in its time. Nothing that was acknowledged is lost: the next start recovers it from the WAL.
+/// A shutdown could not offload all records in time. No acknowledged record is lost, because the next start
+/// recovers the WAL.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{unoffloaded_bytes} bytes {}: {reason}", left(*durability))]
 pub struct ShutdownError {
     /// Bytes that were not offloaded.
     pub unoffloaded_bytes: u64,
-    /// Whether they were acknowledged.
+    /// The durability mode, which determines whether those bytes were acknowledged.
     pub durability: Durability,
-    /// Why.
+    /// The cause of the failure.
     pub reason: String,
 }
 

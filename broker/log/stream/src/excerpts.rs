@@ -1,9 +1,10 @@
-//! Keeps on brokers' disks what it takes to open partitions, so that they open while the store is away.
+//! Keeps the data needed to open partitions on the brokers' disks, so that partitions can open during a store
+//! outage.
 //!
-//! That is the *state* in objects: the newest checkpoint of each partition with its attachments and the records after it, and the
-//! records of internal topics, which coordinators load.
-//! An object's excerpt has those blocks, its index and its footer. The writer of the object hands it out before the commit. This task
-//! fetches the excerpts that a broker has missed, from other brokers or from the store, and removes those that nobody needs.
+//! This data is called *state*: each partition's newest checkpoint with its attachments and later records,
+//! and the records of internal topics, which coordinators load. An object's excerpt contains those blocks,
+//! the index and the footer. The object's writer distributes the excerpt before the commit. This task fetches
+//! missed excerpts from other brokers or from the store, and removes excerpts that are no longer needed.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,12 +23,13 @@ use crate::state_index::StateIndex;
 
 /// Number of excerpts that are fetched at a time.
 const FETCHES_IN_FLIGHT: usize = 4;
-/// How long one may take. Others must not wait for one that only a store has that is away.
+/// The timeout for fetching an excerpt. An excerpt that only an unavailable store has must not block the
+/// others.
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
 /// Interval between two rounds while a broker is being decommissioned, which waits for the others to fetch its excerpts.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Looks after this broker's excerpts until the streams stop.
+/// Maintains this broker's excerpts until the streams stop.
 pub(crate) async fn run(cold: Arc<ColdReader>, spool: Spool) -> Result<(), Infallible> {
     let keeping = async {
         let mut state = StateIndex::new(state_from);

@@ -10,10 +10,10 @@ use crate::StreamsConfig;
 /// The longest throttle time, reached just before appends are refused.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// What producers should do, given the WAL's filling.
+/// The back-pressure on producers, which depends on how full the WAL is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Backpressure {
-    /// Nothing.
+    /// Producers are not throttled.
     Free,
     /// From 70 % on: wait this long before the next append of the same connection.
     Throttle(Duration),
@@ -47,7 +47,7 @@ pub(crate) struct Gauges {
     /// Bytes of all [reservations](crate::Reservation).
     pub(crate) reserved_bytes: AtomicU64,
     pub(crate) tail_cache_bytes: AtomicU64,
-    /// How full the WAL is, as the uploader has seen last.
+    /// How full the WAL was at the uploader's last check.
     pub(crate) wal_percent: AtomicU64,
     pub(crate) objects_committed: AtomicU64,
     pub(crate) object_bytes_committed: AtomicU64,
@@ -58,7 +58,7 @@ pub(crate) struct Gauges {
 }
 
 impl Gauges {
-    /// Whether more waits for upload than two uploads take.
+    /// Whether the backlog exceeds the size of two uploads.
     pub(crate) fn is_uploading_late(&self, config: &StreamsConfig) -> bool {
         self.unoffloaded_bytes.load(Ordering::Relaxed) > 2 * config.upload_bytes
     }

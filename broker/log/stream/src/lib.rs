@@ -22,7 +22,7 @@
 //!
 //! Entry points: [`Streams::open`], then [`Streams::stream`] for each partition. Offsets are `u64`, and an `end` is exclusive.
 
-/// A point where a test can stop the uploader for good, as a kill would.
+/// A point at which a test can stop the uploader permanently, as a kill would.
 macro_rules! fault {
     ($shared:expr, $stage:ident) => {
         #[cfg(test)]

@@ -19,7 +19,7 @@ const ENTRY_BYTES: u64 = std::mem::size_of::<Entry>() as u64 + 16;
 #[derive(Debug)]
 struct Entry {
     batch: Batch,
-    /// Its place in the WAL, which must not be trimmed up to here before the batch is offloaded.
+    /// The batch's position in the WAL, which must be retained until the batch is offloaded.
     lsn: u64,
 }
 
@@ -57,17 +57,17 @@ pub(crate) struct LogCache {
     unoffloaded_bytes: u64,
 }
 
-/// The answer to a read.
+/// The result of a read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Lookup {
-    /// The batches. None if the offset is at the end, or the first batch is too large.
+    /// The batches. Empty if the offset is at the end, or if the first batch is too large.
     Here(Vec<Batch>),
-    /// The offset lies before the cache.
+    /// The offset precedes the first cached batch.
     Before,
 }
 
 impl LogCache {
-    /// The empty cache of a stream of which everything before `end` is offloaded.
+    /// Creates an empty cache for a stream that is offloaded up to `end`.
     pub(crate) fn new(end: u64) -> Self {
         LogCache {
             entries: VecDeque::new(),
@@ -142,7 +142,8 @@ impl LogCache {
         Lookup::Here(found)
     }
 
-    /// The cached batches from the one that contains `offset` on; `None` if it lies before the cache.
+    /// Returns the cached batches, starting with the batch that contains `offset`. Returns `None` if `offset`
+    /// precedes the cache.
     pub(crate) fn batches_from(&self, offset: u64) -> Option<impl Iterator<Item = &Batch>> {
         (offset >= self.first())
             .then(|| self.entries.range(self.position(offset)..).map(|entry| &entry.batch))
@@ -159,7 +160,7 @@ impl LogCache {
         self.entries.range(self.position(self.offloaded)..).map(|entry| entry.batch.clone()).collect()
     }
 
-    /// Gives the batches up to `to` to an upload. They stay cached. `to` must be a batch's end.
+    /// Assigns the batches up to `to` to an upload. They stay cached. `to` must be the end of a batch.
     pub(crate) fn cut(&mut self, to: u64) -> Vec<Batch> {
         assert!(self.cut <= to && to <= self.end, "a cut lies between the last one and the end");
         let span = self.position(self.cut)..self.position(to);
@@ -170,13 +171,14 @@ impl LogCache {
         taken
     }
 
-    /// Cancels cuts, back to the end of an earlier one at `to`.
+    /// Cancels the cuts after `to`, which is the end of an earlier cut.
     pub(crate) fn cancel_cut(&mut self, to: u64) {
         assert!(self.offloaded <= to && to <= self.cut, "only a cut can be cancelled");
         self.cut = to;
     }
 
-    /// Notes that everything before `to` is in committed objects. Gives how many payload bytes the WAL needs no longer for it.
+    /// Records that the batches before `to` are in committed objects. Returns the payload bytes that the WAL
+    /// no longer has to keep.
     pub(crate) fn offload(&mut self, to: u64) -> u64 {
         assert!(self.offloaded <= to && to <= self.cut, "only what was cut is offloaded");
         let span = self.position(self.offloaded)..self.position(to);
@@ -186,7 +188,8 @@ impl LogCache {
         bytes
     }
 
-    /// Drops the oldest offloaded batches that end at or before `to`, until `wanted` bytes are free. Gives how many were freed.
+    /// Evicts the oldest offloaded batches that end at or before `to`, until `wanted` bytes are freed.
+    /// Returns the freed bytes.
     pub(crate) fn evict(&mut self, to: u64, wanted: u64) -> u64 {
         let to = to.min(self.offloaded);
         let mut freed = 0;
@@ -206,7 +209,8 @@ impl LogCache {
         self.entries.get(self.position(self.offloaded)).map(|entry| entry.lsn)
     }
 
-    /// Drops everything, as the stream was deleted. Gives how many bytes were freed: of memory, not offloaded, not cut.
+    /// Drops all batches of a deleted stream. Returns the freed memory, the bytes that were not offloaded,
+    /// and the bytes that were not cut.
     pub(crate) fn clear(&mut self) -> (u64, u64, u64) {
         let uncut =
             self.entries.range(self.position(self.cut)..).map(|entry| entry.batch.payload.len() as u64).sum();

@@ -1,7 +1,8 @@
-//! Gives up parked objects whose copies are all lost, as an operator asks.
+//! Abandons spooled objects whose copies are all lost, at an operator's request.
 //!
-//! Offsets stay. Batches without records take the place of the lost ones, so that consumers read past the gap.
-//! State that an excerpt still has is kept. A lost checkpoint becomes an empty one: the partition is replayed from its start.
+//! Offsets do not change. Batches without records replace the lost batches, so that consumers read past the
+//! gap. State that survives in an excerpt is kept. A lost checkpoint becomes an empty one, and its partition
+//! is replayed from the start.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -20,7 +21,7 @@ use tracing::{info, warn};
 
 use crate::{Batch, Streams};
 
-/// How long the store may take to say whether it has an object.
+/// The timeout for checking whether the store has an object.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// Makes batches without records that cover these offsets. The layer above supplies it, as it knows the format.
@@ -37,25 +38,27 @@ pub struct LostRecords {
     pub offsets: Range<u64>,
 }
 
-/// Whose copies are taken for lost.
+/// Selects the copies that are treated as lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LostSpool {
-    /// Those that this broker lacks. Objects that others hold are kept, also if these are away.
+    /// The copies that this broker is missing. Objects that other brokers hold are kept, even if those
+    /// brokers are unavailable.
     Own,
-    /// Those of this dead broker, and of the dead brokers that share its objects.
+    /// The copies on this dead broker, and on the dead brokers that share its objects.
     Of(NodeId),
 }
 
 impl Streams {
-    /// Number of parked objects that [`give_up`](Self::give_up) would give up now.
+    /// The number of spooled objects that [`give_up`](Self::give_up) would abandon now.
     pub fn lost_objects(&self, whose: LostSpool) -> usize {
         lost(self.tier(), &self.0.context.metadata.image(), whose).len()
     }
 
-    /// Gives up the parked objects that nobody holds any more, and those that only lost spools hold.
+    /// Abandons the spooled objects that have no holder, or that only lost spools hold.
     ///
     /// # Errors
-    /// Neither the store nor the spool takes what replaces them, or the metadata fails. It can be repeated.
+    /// Neither the store nor the spool accepted the replacement objects, or the quorum failed. The call can
+    /// be repeated.
     pub fn give_up(
         &self,
         whose: LostSpool,
@@ -114,7 +117,8 @@ fn lost(tier: &Tier, image: &Image, whose: LostSpool) -> BTreeSet<ObjectId> {
     lost.map(|(object, _)| object).collect()
 }
 
-/// Notes which lost objects the store has after all, if it answers: a holder died after its PUT, or the metadata are from a backup.
+/// Marks lost objects as uploaded if the store responds and has them. That happens if a holder died after its
+/// PUT, or if the metadata comes from a backup.
 async fn find_stored(tier: &Tier, whose: LostSpool) -> Result<(), String> {
     let (Some(spool), image) = (&tier.access.spool, tier.context.metadata.image()) else { return Ok(()) };
     for object in lost(tier, &image, whose) {
@@ -139,7 +143,7 @@ async fn find_stored(tier: &Tier, whose: LostSpool) -> Result<(), String> {
     Ok(())
 }
 
-/// The batches that take the place of a run. Adds the records that they lack to `given_up`.
+/// Builds the batches that replace a run, and adds the lost records to `given_up`.
 async fn substitute(
     tier: &Tier,
     image: &Image,

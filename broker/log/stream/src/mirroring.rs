@@ -35,12 +35,12 @@ use crate::signals::Signals;
 
 /// Interval between two attempts to choose mirrors while too few are available, if the metadata does not change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The first delay before the log rolls to a segment with more copies. Several mirrors may come back at once, and one that fails again
-/// and again must not stop the log each time.
+/// The initial delay before the log rolls to a segment with more copies. Several mirrors may return together,
+/// and a mirror that fails repeatedly must not stall the log each time.
 const GROW_AFTER: Duration = Duration::from_secs(3);
 /// The longest such delay. It doubles with each lost mirror.
 const GROW_AFTER_MAX: Duration = Duration::from_secs(60);
-/// After this time, mirrors in other racks are tried again that failed before.
+/// The time after which failed mirrors in other racks are retried.
 const SPREAD_AGAIN: Duration = Duration::from_secs(3600);
 /// Delay between two brokers' rolls to a new rack. Each broker then sees the mirror slots that the previous one has taken.
 const SPREAD_STAGGER: Duration = Duration::from_millis(250);
@@ -81,7 +81,7 @@ impl Mirroring {
         self.needed.map_or(members + 1, |needed| needed.min(members + 1))
     }
 
-    /// Chooses members among all brokers but those in `without`. `None` if these are too few.
+    /// Chooses members among the brokers that are not in `without`. Returns `None` if too few remain.
     fn pick(&self, image: &Image, node: NodeId, without: &[NodeId]) -> Option<Vec<SegmentMember>> {
         let least = self.min_copies.saturating_sub(1);
         let members = aquifer_controller::mirrors_at_least(image, node, least, self.copies - 1, without);
@@ -150,7 +150,7 @@ async fn changed(images: &mut watch::Receiver<Arc<Image>>) {
     }
 }
 
-/// A member as the WAL names it.
+/// Converts a member to the WAL's representation.
 pub(crate) fn member(member: &SegmentMember) -> Member {
     Member { node: member.node.get(), disk: member.disk.get().as_u128() }
 }
@@ -166,7 +166,6 @@ pub(crate) struct SegmentFenced {
     reason: String,
 }
 
-/// The handles of the [`Roller`].
 pub(crate) struct RollerHandles {
     pub(crate) context: Arc<Context>,
     pub(crate) wal: Wal<Committed>,
@@ -184,7 +183,7 @@ pub(crate) struct Roller {
     members: Vec<Member>,
     /// Mirror failures in quick succession. Each doubles the delay before more mirrors are added.
     grow_retries: u32,
-    /// From then on the log may roll to a segment with more copies.
+    /// The earliest time at which the log may roll to a segment with more copies.
     grow_at: Instant,
     frozen_at: Option<Instant>,
     /// Where the present segment begins. `None` for the first one of this process.
@@ -250,7 +249,7 @@ impl Roller {
         }
     }
 
-    /// Rolls whenever there is a reason, until the streams stop.
+    /// Rolls to a new segment whenever necessary, until the streams stop.
     pub(crate) async fn run(mut self) -> Result<(), SegmentFenced> {
         let stop = self.handles.context.stop.clone();
         stop.run_until_cancelled(self.work()).await.unwrap_or(Ok(()))
@@ -375,8 +374,9 @@ impl Roller {
         self.began + roll_backoff::delay(retries, cause, usage.files_percent)
     }
 
-    /// The members that the next segment should not have, if the log should roll for that: lost ones, slow ones, and those that left or
-    /// moved to another disk. Slow members alone are no reason to roll while too few others are available.
+    /// The members to exclude from the next segment, if they justify a roll: lost and slow members, and those
+    /// that left or changed their disk. Slow members alone justify a roll only if enough other brokers are
+    /// available.
     fn failed_members(&self, health: &MirrorHealth, image: &Image) -> Option<Vec<Member>> {
         if health.segment != self.rolling.segment() {
             return None;
@@ -470,7 +470,8 @@ impl Roller {
         }
     }
 
-    /// Counts the present segment for the backoff if nothing was committed in it. One that has lasted for long had nothing to commit.
+    /// Increases the backoff if the current segment had no commit. A long-lived segment does not count,
+    /// because it was merely idle.
     fn count(&mut self, end: Lsn) {
         let idle_after = 2 * roll_backoff::delay(self.retries, Cause::SlowMirror, 0);
         let same =
@@ -543,7 +544,8 @@ impl Roller {
         info!(segment, copies, ?frozen, "rolled the WAL to a new segment");
         (self.members, self.spread_since) = (members, None);
         self.grow_at = Instant::now() + Backoff::new(GROW_AFTER, GROW_AFTER_MAX).nth_delay(self.grow_retries);
-        // The old segment may have too few copies. Its records are uploaded at once, instead of being copied to the new mirrors.
+        // The old segment may have too few copies. Upload its records immediately instead of copying them to
+        // the new mirrors.
         self.handles.signals.ask_flush();
         Ok(Log::Alive)
     }

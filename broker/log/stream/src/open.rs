@@ -38,19 +38,20 @@ pub struct StreamsParts {
     pub wal: aquifer_wal::Opened,
     /// The object stores.
     pub stores: StoreSet,
-    /// The spool. Without one, nothing is offloaded and no partition opens while the store is away.
+    /// The spool. Without it, nothing is offloaded and no partition opens while the store is unavailable.
     pub spool: Option<Spool>,
     /// The metadata, with this broker registered.
     pub metadata: MetadataClient,
     /// This node.
     pub node: NodeId,
-    /// Its registration.
+    /// The epoch of this broker's registration.
     pub broker_epoch: BrokerEpoch,
     /// The WAL's disk.
     pub disk: DiskId,
-    /// How the WAL is mirrored; `None`: not at all. Mirrored segments of earlier processes of this node must have been taken over before.
+    /// How the WAL is mirrored, if at all. The mirrored segments of this node's earlier processes must
+    /// already have been taken over.
     pub mirroring: Option<Mirroring>,
-    /// Reads what the WAL does not store of a batch.
+    /// Extracts the batch metadata that the WAL does not store.
     pub describe: Describe,
     /// Wall time.
     pub clock: Clock,
@@ -65,7 +66,7 @@ impl Streams {
     /// Waits only briefly for the store. A node without a WAL that cannot do without the store waits up to [`StreamsConfig::store_wait`].
     ///
     /// # Errors
-    /// Each says what is wrong, and what to do.
+    /// The store check, the WAL recovery or the opening of the segment failed. The message states the remedy.
     pub fn open(
         config: StreamsConfig,
         parts: StreamsParts,
@@ -121,8 +122,8 @@ impl Streams {
         let needed = u32::try_from(needed).expect("a few copies");
         let segment = match config.durability {
             Durability::Wal => segment::open(&metadata, (node, broker_epoch), disk, listed, needed).await?,
-            // The metadata need not list it, as nobody recovers it. The id must be larger than those of earlier segments, and the
-            // registration's entry is.
+            // This segment is never recovered, so the metadata need not list it. The index of the
+            // registration entry serves as its id, because it exceeds all earlier segment ids.
             Durability::Store => SegmentId(broker_epoch.get()),
         };
         let sink: fn(&mut Vec<Committed>) = match config.durability {
@@ -217,9 +218,10 @@ fn publish(committed: &mut Vec<Committed>) {
     }
 }
 
-/// Refuses a blank WAL if the metadata lists a segment that is on this node's disk alone: the disk was replaced, wiped or not mounted.
+/// Rejects an empty WAL if the metadata lists a segment that only this node's disk had. The disk was
+/// replaced, wiped or not mounted.
 fn check_wal_is_there(image: &Image, node: NodeId, blank: bool) -> Result<(), OpenError> {
-    // Also closed ones: they are listed until they are fully offloaded.
+    // Include closed segments, which are listed until they are fully offloaded.
     match image.segments_of(node).filter(|segment| segment.members.is_empty()).last() {
         Some(segment) if blank => Err(OpenError::BlankWal { segment: segment.id, disk: segment.disk }),
         _ => Ok(()),
@@ -241,7 +243,7 @@ fn old_segments(image: &Image, node: NodeId, recovered: &[RecoveredSegment]) -> 
     let end_lsn = recovered.iter().map(|segment| segment.end.0).max().unwrap_or(0);
     let ends: HashMap<_, _> =
         recovered.iter().map(|segment| (SegmentId(segment.id), segment.end.0)).collect();
-    // Where a trimmed segment ended is not known. All of it lies before the end of the log.
+    // The end of a trimmed segment is unknown, but the end of the log is an upper bound.
     let end_of = |id| ends.get(&id).copied().filter(|end| *end > 0).unwrap_or(end_lsn);
     let segments: Vec<_> = image.segments_of(node).map(|segment| (segment.id, end_of(segment.id))).collect();
     (!segments.is_empty()).then_some(OldSegments { end_lsn, segments })

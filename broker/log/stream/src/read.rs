@@ -1,13 +1,14 @@
-/// What a read asks for.
+/// The parameters of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadRequest {
     /// The first batch returned contains this offset.
     pub offset: u64,
-    /// Batches that end beyond this offset are not returned (a last stable offset); the committed end always limits.
+    /// Batches that end beyond this offset, such as a last stable offset, are not returned. A read never
+    /// passes the committed end either.
     pub limit: u64,
-    /// Payload bytes wanted at most.
+    /// The maximum number of payload bytes to return.
     pub max_bytes: usize,
-    /// Return the first batch even when it is larger than `max_bytes`, so that a reader always gets on.
+    /// Return the first batch even if it exceeds `max_bytes`, so that a reader always makes progress.
     pub min_one_batch: bool,
 }
 
@@ -18,7 +19,7 @@ impl ReadRequest {
     }
 }
 
-/// What a committed object holds of a stream, for retention and time look-ups.
+/// A stream's range in a committed object, as used for retention and timestamp lookups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StreamRange {
     /// First offset.

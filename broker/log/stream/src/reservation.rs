@@ -5,8 +5,8 @@ use crate::shared::{REFUSE_PERCENT, Shared};
 
 /// Space in the WAL that is reserved for the appends of one request. Drop it when they are done.
 ///
-/// A producer sends a refused batch again, behind those that it sent after it. So a request waits until the WAL has space for all of its
-/// batches, instead of being refused in part.
+/// A producer's retry of a rejected batch arrives after its later batches. A request therefore waits until
+/// the WAL has space for all of its batches, instead of being partly rejected.
 #[derive(Debug)]
 pub struct Reservation {
     shared: Arc<Shared>,

@@ -1,7 +1,7 @@
 //! Rewriting of committed ranges, for log compaction.
 //!
 //! ```text
-//!   Stream::scan ──> Scan::next ──> the partition says what stays ──> Rewrite::add ──> Rewrite::commit
+//!   Stream::scan ──> Scan::next ──> the partition filters the records ──> Rewrite::add ──> Rewrite::commit
 //! ```
 //!
 //! A rewrite is a merge whose records the layer above chooses. One new object replaces a run of adjacent ranges in each of one or more

@@ -11,9 +11,11 @@ use aquifer_wal::Usage;
 
 /// The first delay.
 const FIRST: Duration = Duration::from_secs(1);
-/// The longest delay after a lost mirror. Only another roll can replace it, and it may be back without being noticed.
+/// The longest delay after a mirror is lost. Only another roll can replace the mirror, or discover that it
+/// has returned.
 const LONGEST_LOST: Duration = Duration::from_secs(5);
-/// The longest delay after a slow mirror. It may still acknowledge, while in a new segment it would have to begin anew.
+/// The longest delay after a mirror is slow. The mirror may still acknowledge, whereas a new segment would
+/// make it start again.
 const LONGEST_SLOW: Duration = Duration::from_secs(30);
 /// From this share of used WAL files on, the remaining files are saved for the time when the mirrors are back.
 const SCARCE_PERCENT: u64 = Usage::THROTTLE_PERCENT;
@@ -37,8 +39,8 @@ pub(crate) fn delay(retries: u32, cause: Cause, files_percent: u64) -> Duration 
     Backoff::new(FIRST, longest).nth_delay(retries)
 }
 
-/// Whether the delay is skipped once other brokers are available than when the segment's mirrors were chosen. So when two brokers die
-/// together and are noticed one after the other, the second roll follows at once.
+/// Whether to skip the delay if the available brokers have changed since the mirrors were chosen. If two
+/// brokers die together and are detected separately, the second roll then follows immediately.
 pub(crate) fn is_skipped(cause: Cause, files_percent: u64) -> bool {
     cause == Cause::LostMirror && files_percent < SCARCE_PERCENT
 }

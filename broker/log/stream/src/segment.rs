@@ -29,7 +29,7 @@ pub(crate) struct Segments {
 #[derive(Debug)]
 struct RegisteredSegments {
     present: SegmentId,
-    /// Each with its end, oldest first. They stay listed until everything before that end is offloaded.
+    /// The closed segments and their ends, oldest first. Each stays listed until it is fully offloaded.
     closed: Vec<(SegmentId, u64)>,
 }
 
@@ -72,7 +72,8 @@ impl Segments {
         !self.listed.lock().closed.is_empty()
     }
 
-    /// Removes and gives the closed segments that end at or before `floor`, below which nothing is needed.
+    /// Removes and returns the closed segments that end at or before `floor`, the oldest LSN that is still
+    /// needed.
     pub(crate) fn take_closed(&self, floor: u64) -> impl Iterator<Item = (SegmentId, u64)> + use<> {
         let mut listed = self.listed.lock();
         let done: Vec<_> = listed.closed.extract_if(.., |(_, end_lsn)| *end_lsn <= floor).collect();
@@ -116,7 +117,7 @@ pub(crate) async fn release(context: &Context, segments: &[(SegmentId, u64)]) ->
     Ok(())
 }
 
-/// Does the same in the background, and retries until it succeeds.
+/// Closes and removes fully offloaded segments in the background, and retries until that succeeds.
 pub(crate) fn release_in_background(context: &Arc<Context>, segments: Vec<(SegmentId, u64)>) {
     let task = Arc::clone(context);
     context.tasks.spawn("segment-release", OnEnd::Continue, async move {

@@ -19,7 +19,7 @@ use crate::segment::Segments;
 use crate::signals::Signals;
 use crate::stream::StreamInner;
 
-/// The tag of a record in the WAL, which gives it back once the record is durable.
+/// The tag of a WAL record. The WAL returns the tag once the record is durable.
 #[derive(Debug)]
 pub(crate) struct Committed {
     pub(crate) stream: Arc<StreamInner>,
@@ -53,9 +53,10 @@ pub(crate) struct Shared {
     pub(crate) faults: crate::tests::Faults,
 }
 
-/// Producers are throttled from this filling of the WAL on, in percent.
+/// The WAL usage, in percent, from which producers are throttled.
 const THROTTLE_PERCENT: u64 = 70;
-/// Reservations wait from this filling on, in percent. The rest is for appends without a reservation.
+/// The WAL usage, in percent, from which reservations wait. The remainder is for appends without a
+/// reservation.
 pub(crate) const REFUSE_PERCENT: u64 = 90;
 /// The least value of [`Shared::evictable_limit`].
 pub(crate) const EVICTABLE_LIMIT: usize = 1_000;
@@ -68,8 +69,8 @@ impl Shared {
         of_limit.max(self.gauges.wal_percent.load(Ordering::Relaxed))
     }
 
-    /// Whether this many bytes can be appended within the limit for bytes that are not offloaded. While there are none, a batch may be
-    /// larger than the limit. Otherwise it would be refused for ever.
+    /// Whether this many bytes fit within the limit for unoffloaded bytes. If the backlog is empty, a batch
+    /// may exceed the limit, because it could otherwise never be accepted.
     pub(crate) fn fits(&self, bytes: u64) -> bool {
         let waiting = self.gauges.unoffloaded_bytes.load(Ordering::Relaxed);
         waiting == 0 || waiting + bytes <= self.context.config.unoffloaded_max_bytes
@@ -90,8 +91,8 @@ impl Shared {
         }
     }
 
-    /// Whether uploads are late, or the store catches up with the spool. Background work, which needs memory, processors and the store too,
-    /// waits then.
+    /// Whether uploads are lagging, or spooled objects are being uploaded. Background work then waits,
+    /// because it competes for memory, CPU and the store.
     pub(crate) fn is_store_busy(&self) -> bool {
         self.gauges.is_uploading_late(&self.context.config)
             || self.tier.access.spool.as_ref().is_some_and(|spool| spool.status().waiting_objects > 0)
@@ -138,8 +139,8 @@ impl Shared {
         }
     }
 
-    /// Removes entries of `evictable` that are no longer cached, as their streams were trimmed or deleted. Looks at those in front, and at
-    /// all of them once they are many.
+    /// Removes the entries of `evictable` whose streams were trimmed or deleted. Normally checks only the
+    /// front of the queue, and scans all entries once there are many.
     fn clean_evictable(&self) {
         loop {
             let Some((stream, end)) = self.evictable.lock().pop_front() else { return };

@@ -35,7 +35,7 @@ pub(crate) struct Signals {
     pub(crate) cut_request: Mutex<Option<CutRequest>>,
     /// How fast the store takes uploads.
     pub(crate) upload_rate: Mutex<UploadRate>,
-    /// Number of flushes that were asked for.
+    /// The number of requested flushes.
     pub(crate) flush_asked: AtomicU64,
     /// Number of flushes that are done. An error once the uploader has ended.
     pub(crate) flush_done: watch::Sender<Result<u64, String>>,
@@ -60,7 +60,7 @@ impl Signals {
         }
     }
 
-    /// Asks for an upload of everything that was appended so far. Gives the number of the flush.
+    /// Requests an upload of all batches appended so far. Returns the number of the flush.
     pub(crate) fn ask_flush(&self) -> u64 {
         let asked = self.flush_asked.fetch_add(1, Ordering::AcqRel) + 1;
         self.wake.notify_one();

@@ -43,7 +43,6 @@ impl fmt::Debug for Stream {
     }
 }
 
-/// The state behind all handles of a stream.
 pub(crate) struct StreamInner {
     pub(crate) data: StreamId,
     /// Not known before [`bind`](Self::bind), as a recovery sees only data streams.
@@ -234,7 +233,7 @@ impl StreamInner {
         self.forget(start);
     }
 
-    /// Drops what is cached of offloaded batches before `to`.
+    /// Evicts the offloaded batches before `to` from the cache.
     pub(crate) fn forget(&self, to: u64) {
         let freed = self.log.lock().cache.evict(to, u64::MAX);
         self.shared.gauges.tail_cache_bytes.fetch_sub(freed, Ordering::Relaxed);
@@ -298,8 +297,8 @@ impl Stream {
         self.0.shared.signals.wake.notify_one();
     }
 
-    /// Appends a batch that continues the stream (`batch.first` = [`end`](Self::end)), in the order of the calls.
-    /// It can be read once it is durable, which [`durable`](Self::durable) tells for the returned LSN.
+    /// Appends a batch, in call order. `batch.first` must equal [`end`](Self::end). The batch becomes
+    /// readable once it is durable; pass the returned LSN to [`durable`](Self::durable) to wait for that.
     ///
     /// `buffer_bytes` is the size of the buffer that `batch.payload` keeps alive. A small slice of a large buffer is copied. Pass the
     /// payload's length if the size is unknown.
@@ -324,7 +323,8 @@ impl Stream {
         if !shared.fits(bytes) {
             return Err(self.full());
         }
-        // Before the WAL gives out an LSN: whoever trims the WAL by LSN must find the stream among the dirty ones.
+        // Mark the stream dirty before the WAL assigns an LSN, so that a concurrent trim of the WAL sees the
+        // stream.
         inner.mark_dirty(&mut log);
         let record = Record {
             stream: inner.data.get(),
@@ -458,9 +458,10 @@ impl Stream {
         self.0.log.lock().cache.offloaded()
     }
 
-    /// Offset before which all batches outlive any one disk: they are in the store, or parked on several brokers.
+    /// The offset before which all batches survive the loss of any one disk, because they are in the store or
+    /// spooled on several brokers.
     pub fn redundant_end(&self) -> u64 {
-        // Before the image, which has the ranges of all that is offloaded.
+        // Read this before the image, so that the image contains the ranges of all these offloaded batches.
         let offloaded = self.offloaded_end();
         let image = self.0.shared.context.metadata.image();
         let is_single = |object| image.parked(object).is_some_and(|parked| parked.holders.len() < 2);
@@ -471,7 +472,7 @@ impl Stream {
         single.map_or(offloaded, |range| range.first.min(offloaded))
     }
 
-    /// Whether the store is away, and only it has the object with this offset.
+    /// Whether the object with this offset exists only in the store, and the store is unavailable.
     pub fn waits_for_store(&self, offset: u64) -> bool {
         let shared = &self.0.shared;
         shared.tier.access.outage.is_on() && {
@@ -481,7 +482,7 @@ impl Stream {
         }
     }
 
-    /// Waits until the committed end is greater than `beyond`, or the stream is closed. Gives the committed end.
+    /// Waits until the committed end exceeds `beyond`, or the stream is closed. Returns the committed end.
     pub async fn wait_committed(&self, beyond: u64) -> u64 {
         loop {
             let moved = self.0.moved.notified();
@@ -501,10 +502,11 @@ impl Stream {
         self.0.read_cached(request)
     }
 
-    /// Reads batches in order, from the one that contains the offset on: from memory if they are there, shortly after a handover
-    /// from the memory of the former leader, and otherwise from the object store.
-    /// May give fewer batches than asked for. Gives none only at the committed end, at `request.limit`, or if the first batch is too large
-    /// and `min_one_batch` is off.
+    /// Reads batches in order, starting with the batch that contains the offset.
+    ///
+    /// The source is this broker's memory if possible, the former leader's memory shortly after a handover,
+    /// and otherwise the object store. The result may be shorter than requested. It is empty only at the
+    /// committed end, at `request.limit`, or if the first batch is too large and `min_one_batch` is off.
     ///
     /// # Errors
     /// Damaged data is always an error.

@@ -26,7 +26,8 @@ use crate::{
 /// How long the WAL may take to write its last frames at a shutdown. With too few mirrors it would wait for ever.
 const CLOSE_LIMIT: Duration = Duration::from_secs(10);
 
-/// How long a shutdown lets the store catch up with this broker's spool. Other holders go on with the rest, or the next start does.
+/// How long a shutdown waits for this broker's spooled objects to be uploaded. Other holders, or the next
+/// start, upload the rest.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 
 /// Interval between two attempts to reserve space in the WAL.
@@ -53,7 +54,7 @@ pub struct StreamStats {
     pub index_cache_bytes: u64,
     /// Objects committed since the start.
     pub objects_committed: u64,
-    /// Bytes of those.
+    /// The total size of the committed objects.
     pub object_bytes_committed: u64,
     /// Attempts to upload or commit that failed.
     pub upload_failures: u64,
@@ -77,7 +78,7 @@ pub struct StreamStats {
     pub block_misses: u64,
     /// Ranged reads from the store.
     pub fetches: u64,
-    /// Bytes of those.
+    /// The bytes that ranged reads have fetched.
     pub fetched_bytes: u64,
     /// Damaged blocks, indexes and footers that were read.
     pub damaged: u64,
@@ -97,7 +98,7 @@ impl Streams {
     /// The data stream of a partition that this broker leads, with its recovered batches. All handles of a stream share their state.
     ///
     /// # Errors
-    /// One of the two is not in the metadata.
+    /// The data stream or the meta stream is not in the metadata.
     pub fn stream(&self, data: StreamId, meta: StreamId) -> Result<Stream, OpenError> {
         let Streams(shared) = self;
         let mut streams = shared.streams.lock();
@@ -170,7 +171,7 @@ impl Streams {
     /// Checks that the store is the cluster's current one, and that no other cluster has taken it over.
     ///
     /// # Errors
-    /// The reason why that is not known.
+    /// The reason why the store could not be verified.
     pub fn check_store(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move { fence::check(&self.0.tier.access).await.map_err(|error| error.to_string()) })
     }
@@ -216,7 +217,7 @@ impl Streams {
         Box::pin(async move { crate::trim::trim(&self.0, trims).await.map(drop) })
     }
 
-    /// What producers should do now. Cheap.
+    /// The current back-pressure on producers. Cheap to call.
     pub fn backpressure(&self) -> Backpressure {
         self.0.backpressure()
     }
@@ -246,14 +247,15 @@ impl Streams {
         self.0.tier.access.fence.mismatch().map(|(_, reason)| reason)
     }
 
-    /// The numbers of the spool, if there is one.
+    /// The status of the spool, if there is one.
     pub fn spool_status(&self) -> Option<SpoolStatus> {
         let status = self.0.tier.access.spool.as_ref()?.status();
         // Retention makes the backlog shrink too.
         Some(SpoolStatus { stored_in: status.stored_in.filter(|_| self.outage().is_none()), ..status })
     }
 
-    /// Whether enough spools have room for what this broker's WAL holds, so that a broker can stop without the store.
+    /// Whether enough spools have free space for the contents of this broker's WAL, so that a broker can stop
+    /// during a store outage.
     pub fn can_stop_without_store(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let Streams(shared) = self;
@@ -269,7 +271,7 @@ impl Streams {
         Reservation::new(&self.0, (bytes + batches * Record::OVERHEAD) as u64)
     }
 
-    /// The same, but waits for the space.
+    /// Reserves space in the WAL, and waits if the WAL is full.
     pub async fn reserve(&self, batches: usize, bytes: usize) -> Reservation {
         loop {
             let space = self.0.signals.space.notified();
@@ -290,7 +292,7 @@ impl Streams {
         self.0.wal.has_long_queue()
     }
 
-    /// Waits until [that](Self::has_long_wal_queue) has ended.
+    /// Waits until the WAL's queue is no longer [long](Self::has_long_wal_queue).
     pub async fn wal_queue_shortened(&self) {
         self.0.wal.queue_shortened().await;
     }

@@ -1,4 +1,5 @@
-//! Whole streams on a simulated disk, a store and a quorum in memory; a node dies as often as a test likes.
+//! Tests of streams with a simulated disk, an in-memory store and quorum, and nodes that can be killed
+//! repeatedly.
 
 mod basics;
 mod checkpoints;

@@ -1,4 +1,4 @@
-//! Trimming of streams, in the metadata, and of the WAL, once its records are offloaded.
+//! Trims streams in the metadata, and trims the WAL once its records are offloaded.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use crate::TrimError;
 use crate::shared::Shared;
 
-/// Raises the starts of streams, in the metadata first. Gives the streams that were left out, as this broker does not lead them any
-/// more.
+/// Raises the start offsets of streams, first in the metadata. Returns the streams that were skipped because
+/// this broker no longer leads them.
 pub(crate) async fn trim(
     shared: &Arc<Shared>,
     trims: Vec<(StreamId, u64)>,
@@ -46,8 +46,8 @@ pub(crate) async fn trim(
     Ok(left_out)
 }
 
-/// Proposes trims. A refusal names a stream that this broker does not lead. That one is removed from `part`, and the others are
-/// proposed again.
+/// Proposes trims. If the quorum rejects a stream that this broker does not lead, removes that stream from
+/// `part` and proposes the rest again.
 pub(crate) async fn propose(
     shared: &Shared,
     part: &mut Vec<(StreamId, u64)>,
@@ -96,7 +96,6 @@ impl TrimQueue {
         }
     }
 
-    /// Whether nothing waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
@@ -106,7 +105,8 @@ impl TrimQueue {
         self.parts.front().map(|part| part.due)
     }
 
-    /// Removes the parts that are due, and as many more as have `excess_bytes` together. Gives the LSN below which to trim.
+    /// Removes the parts that are due, and further parts until `excess_bytes` are covered. Returns the LSN
+    /// below which to trim.
     pub(crate) fn take(&mut self, now: Instant, excess_bytes: u64) -> Option<u64> {
         let (mut below, mut freed) = (None, 0);
         while let Some(part) = self.parts.front() {

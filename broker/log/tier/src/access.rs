@@ -42,7 +42,7 @@ impl StoreAccess {
         self.store().refusal().is_some_and(|refusal| refusal.kind == ErrorKind::Full)
     }
 
-    /// Whether objects are parked in the spool while the store is away.
+    /// Whether objects are spooled while the store is unavailable.
     pub fn can_park(&self) -> bool {
         self.spool.as_ref().is_some_and(Spool::is_on)
     }

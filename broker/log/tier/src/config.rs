@@ -5,7 +5,7 @@ use std::time::Duration;
 use aquifer_image::MAX_RANGES_PER_MANIFEST;
 use aquifer_options::{Kind, options, ours};
 
-/// When a record counts as durable: only then it is acknowledged, and below the high watermark.
+/// When a record counts as durable. Only then is it acknowledged and below the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
     /// Once enough copies of the WAL's segment have it.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aquifer_types::StreamId;
 
-/// Why a read gave nothing. Clone, because all readers that waited for one fetch get it.
+/// Why a read failed. It is `Clone` because all readers that wait for one fetch receive the error.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReadError {
     /// The offset is not between the stream's start and its committed end.
@@ -12,17 +12,17 @@ pub enum ReadError {
     OutOfRange {
         /// The stream.
         stream: StreamId,
-        /// What was asked for.
+        /// The requested offset.
         offset: u64,
         /// The stream's start.
         start: u64,
         /// The stream's committed end.
         end: u64,
     },
-    /// The object is there but its bytes are not what was written. Wrong data is never returned.
+    /// The object is corrupted. Corrupted data is never returned.
     #[error(transparent)]
     Damaged(Arc<DamagedObject>),
-    /// The store says that the object does not exist, the metadata says that it does.
+    /// The object is listed in the metadata, but is missing from the store.
     #[error(
         "object '{key}' with offsets {first}..{end} of stream {stream} is missing from the object store; \
          check that it was not deleted manually and that store.url is correct"
@@ -32,17 +32,17 @@ pub enum ReadError {
         key: String,
         /// The stream.
         stream: StreamId,
-        /// First offset that the object holds of it.
+        /// The stream's first offset in the object.
         first: u64,
         /// Offset after the last one.
         end: u64,
     },
-    /// The store did not answer as it should; a later attempt may work.
+    /// The request to the store failed. A retry may succeed.
     #[error("could not read stream {stream} from the object store: {reason}")]
     Store {
         /// The stream.
         stream: StreamId,
-        /// What the store said.
+        /// The store's error.
         reason: String,
     },
     /// The metadata and the streams contradict each other.
@@ -52,11 +52,11 @@ pub enum ReadError {
     Hole {
         /// The stream.
         stream: StreamId,
-        /// What was asked for.
+        /// The requested offset.
         offset: u64,
         /// The stream's start.
         start: u64,
-        /// End of what was offloaded.
+        /// The stream's offloaded end.
         end: u64,
     },
     /// The stream was removed.
@@ -64,7 +64,7 @@ pub enum ReadError {
     Closed(StreamId),
 }
 
-/// An object whose bytes are not what was written, and what that costs.
+/// A corrupted object, and the offsets that are unreadable as a result.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "object '{key}' is damaged{}: {reason}; offsets {first}..{end} of stream {stream} cannot be read from it",
@@ -86,7 +86,7 @@ pub struct DamagedObject {
 }
 
 impl ReadError {
-    /// Whether an object was deleted, as its ranges were trimmed, or lie in another one by now.
+    /// Whether an object was deleted because its ranges were trimmed or moved to another object.
     pub fn is_missing(&self) -> bool {
         matches!(self, Self::Missing { .. })
     }
@@ -107,10 +107,10 @@ pub enum UnusableStore {
         store: String,
         /// The cluster in the marker.
         found: String,
-        /// Ours.
+        /// This node's cluster.
         expected: String,
     },
-    /// The cluster has a store, and this one is blank.
+    /// The cluster already has a store, but the configured store has no marker.
     #[error(
         "the object store '{store}' has no '{marker}' object, but cluster {cluster} already has a store \
          with {objects} objects; check that the volume is mounted and that store.url is the same on all \
@@ -151,12 +151,12 @@ pub enum UnusableStore {
     StaleStore {
         /// The store's URL.
         store: String,
-        /// What it lacks.
+        /// A description of the missing data.
         reason: String,
         /// The value of `store.accept.state` that accepts it.
         state: String,
     },
-    /// A cluster with other metadata has used the store since this metadata did.
+    /// Another cluster, with different metadata, has used the store more recently.
     #[error(
         "the object store '{store}' has generation {found}, which this cluster did not write (its metadata \
          is at generation {known}): metadata.dir is a copy or a backup, or a copy of it has taken over the \
@@ -175,7 +175,7 @@ pub enum UnusableStore {
         /// The value of `store.accept.state` that accepts it.
         state: String,
     },
-    /// The cluster is new, its store is not.
+    /// The cluster is new, but the store already contains objects.
     #[error(
         "the object store '{store}' contains objects of this cluster, such as '{key}', but the metadata is \
          new and references none of them, so they would be deleted. Restore the matching metadata \
@@ -184,13 +184,13 @@ pub enum UnusableStore {
     UnknownObjects {
         /// The store's URL.
         store: String,
-        /// One of them.
+        /// The key of one such object.
         key: String,
     },
-    /// The quorum did not take note of the store.
+    /// The quorum did not record the store.
     #[error("could not register this node's object store with the metadata quorum: {0}")]
     Adopt(String),
-    /// The store did not answer a node that has nothing else.
+    /// The store did not respond, and the node cannot start without it.
     #[error(
         "the object store '{store}' did not respond within {waited:?} (store.start.wait.ms), and a node \
          without an existing WAL cannot start without it: {reason}; start the object store, or correct \
@@ -199,12 +199,12 @@ pub enum UnusableStore {
     SilentStore {
         /// The store's URL.
         store: String,
-        /// How long it was waited for.
+        /// How long the node waited.
         waited: std::time::Duration,
-        /// What the last look gave.
+        /// The error of the last attempt.
         reason: String,
     },
-    /// The store refused.
+    /// The store rejected a request.
     #[error("could not check which cluster the object store belongs to: {0}")]
     Store(String),
     /// The cluster changes its store, and this broker knows only one of the two.

@@ -1,4 +1,4 @@
-//! The marker: an object that says which cluster a store belongs to.
+//! The marker, an object that identifies the cluster that owns a store.
 
 use std::time::Duration;
 
@@ -28,12 +28,13 @@ const FIRST_OBJECT: ObjectId = ObjectId(1);
 const RESTART_WAIT: Duration = Duration::from_secs(1);
 /// How long the rest of that check may take once the store has answered.
 const ANSWERED_WAIT: Duration = Duration::from_secs(5);
-/// How long a new broker waits for the marker that another founder of the cluster is writing, and how often it looks.
+/// How long a new broker waits for the marker that another founding broker is writing, and how often it
+/// polls.
 const FOUNDER_WAIT: Duration = Duration::from_secs(10);
 const FOUNDER_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause between two requests to a store that does not answer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How often the log says that the start waits for the store.
+/// How often a starting broker logs that it is waiting for the store.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why the store is checked. It decides how much is checked, and what the check may change.
@@ -63,7 +64,7 @@ pub enum CheckError {
     /// A request to it failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// It is not.
+    /// The store is not usable as this cluster's store.
     #[error(transparent)]
     NotOurs(#[from] UnusableStore),
     /// The metadata to compare it with is unavailable.
@@ -90,7 +91,8 @@ pub(crate) async fn within<T>(
     })
 }
 
-/// Waits until the store answers anything, for a broker without a WAL. To be done before its registration: from then on it gets partitions.
+/// Waits for any response from the store, for a broker without a WAL. Call it before registering, because a
+/// registered broker receives partitions.
 ///
 /// # Errors
 /// [`UnusableStore::SilentStore`] after `limit`.
@@ -130,8 +132,9 @@ pub fn until_answered(store: &Store, limit: Duration) -> BoxFuture<'_, Result<()
     })
 }
 
-/// The same for a broker with a spool: it stops waiting when other brokers miss the store too. Until then a wrong `store.url` is more
-/// likely than an outage. Gives whether the store answered.
+/// Waits for the store on a broker with a spool, and returns whether the store responded. The wait ends early
+/// if other brokers cannot reach the store either; until then, a wrong `store.url` is more likely than an
+/// outage.
 ///
 /// # Errors
 /// [`UnusableStore::SilentStore`] after `limit`.
@@ -187,7 +190,7 @@ fn content(cluster: ClusterId, store: StoreId) -> Bytes {
     format!("{TITLE}\n{CLUSTER_ID}{cluster}\n{STORE_ID}{store}\n").into()
 }
 
-/// What was found in a store whose marker names this cluster.
+/// The findings in a store whose marker names this cluster.
 pub(crate) struct StoreContents {
     /// The store's id. Markers of earlier releases have none.
     store: Option<StoreId>,
@@ -230,7 +233,8 @@ impl<'a> StoreCheck<'a> {
         self.metadata.image().store_switched_at() != self.switched_at
     }
 
-    /// Checks the store at the start of a broker. The inner error says why a broker that starts all the same could not verify the store.
+    /// Checks the store when a broker starts. An inner error means that the broker may start although the
+    /// store could not be verified.
     ///
     /// A broker that `needs` the store waits up to `limit` for it. Others wait only briefly. One that `can_park` also starts
     /// if the store rejects its requests: an outage may show as 403, as a proxy's 404 or as an expired certificate. It starts on an empty
@@ -303,7 +307,7 @@ impl<'a> StoreCheck<'a> {
         }
     }
 
-    /// Reads the marker. A blank store gets one if the cluster has no store yet.
+    /// Reads the marker. Writes one to an empty store if the cluster has no store yet.
     async fn find(self, occasion: CheckReason) -> Result<StoreContents, CheckError> {
         let image = self.metadata.image();
         let cluster = image.cluster_id().expect("a broker is registered in a cluster that was formed");
@@ -318,7 +322,7 @@ impl<'a> StoreCheck<'a> {
         let text = String::from_utf8_lossy(&content);
         let (found, expected) = (value_of(&text, CLUSTER_ID).unwrap_or("unknown"), cluster.to_string());
         if found != expected {
-            // The text is shown to users: no more of it than an id has.
+            // The text is shown to users, so truncate it to the length of an id.
             let found = found.chars().take(64).collect();
             return Err(
                 UnusableStore::ForeignStore { store: self.store.url().to_owned(), found, expected }.into()
@@ -331,7 +335,8 @@ impl<'a> StoreCheck<'a> {
         })
     }
 
-    /// Writes the marker into a blank store, and gives the store's marker: an earlier process may have written one first.
+    /// Writes the marker to an empty store, and returns the stored marker. An earlier process may have
+    /// written one first.
     ///
     /// The quorum chooses the one broker that writes it, because not every store has a conditional PUT.
     async fn mark(
@@ -389,7 +394,7 @@ impl<'a> StoreCheck<'a> {
         }
     }
 
-    /// Registers the store that this node sees in the metadata. Gives the store that the cluster uses.
+    /// Registers this node's store in the metadata. Returns the store that the cluster uses.
     async fn adopt(self, store: StoreId) -> Result<StoreId, UnusableStore> {
         let command = AdoptStore { node: self.node, broker_epoch: self.broker_epoch, store };
         match self.metadata.propose_until_known(command, "the registration of this node's object store").await
@@ -406,7 +411,7 @@ fn has_no_objects(image: &Image) -> bool {
     image.next_object() == FIRST_OBJECT
 }
 
-/// The value behind `name` in a marker.
+/// The value of the field `name` in a marker.
 fn value_of<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim)
 }

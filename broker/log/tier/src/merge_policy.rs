@@ -28,7 +28,8 @@ pub enum Class {
         /// Whether the topic is compacted.
         is_compacted: bool,
     },
-    /// What a leader reads to open a partition. Brokers keep excerpts of these objects, so the objects stay small.
+    /// The data that a leader reads to open a partition. Brokers keep excerpts of these objects, so the
+    /// objects stay small.
     State,
 }
 

@@ -36,7 +36,7 @@ impl MergeQueue {
         self.policies.get_or_init(|| source);
     }
 
-    /// Asks the merger to look at these data streams.
+    /// Queues these data streams for the merger's next round.
     pub fn note(&self, streams: impl IntoIterator<Item = StreamId>) {
         self.changed.lock().extend(streams);
     }

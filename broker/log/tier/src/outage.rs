@@ -19,25 +19,26 @@ use tracing::{info, warn};
 
 use crate::marker::MARKER;
 
-/// While a PUT is under way, the store is asked at this interval whether it answers.
+/// The interval at which the store is probed while a PUT is in flight.
 const LOOK: Duration = Duration::from_millis(300);
-/// How long it may take for that. At 100 MB/s the WAL takes records for 1.8 s before producers are throttled.
+/// The timeout of a probe. It is short, because a busy WAL fills up to the throttling threshold within
+/// seconds.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
-/// A store that answers is unavailable all the same if it has finished no upload for this long.
+/// A responsive store still counts as unavailable if it has completed no upload for this long.
 const UPLOAD_LIMIT: Duration = Duration::from_secs(10);
-/// Or if so many attempts to write have failed since it finished one.
+/// The store also counts as unavailable after this many failed writes since its last completed upload.
 const FAILED_WRITES: u64 = 3;
-/// Number of objects that are parked at a time. Each may be in memory a second time meanwhile.
+/// The number of objects that are spooled concurrently. Each may need a second copy in memory.
 const PARKED_AT_ONCE: usize = 2;
 
 /// The availability of the store, as this broker observes it.
 #[derive(Debug)]
 pub struct Outage {
-    /// Since when it is unavailable.
+    /// When the current outage began.
     since: watch::Sender<Option<Instant>>,
-    /// The latest reason for that.
+    /// The latest reason for the outage.
     reason: Mutex<String>,
-    /// When it last took an object.
+    /// When the store last accepted an object.
     last_upload: Mutex<Instant>,
     pub(crate) parking: Semaphore,
 }
@@ -74,7 +75,7 @@ impl Outage {
         }
     }
 
-    /// Notes that the store has taken an object, or may be given one.
+    /// Records that the store has accepted an object, or that uploads may be tried again.
     pub fn end(&self) {
         *self.last_upload.lock() = Instant::now();
         if let Some(since) = self.since.send_replace(None) {
@@ -82,7 +83,7 @@ impl Outage {
         }
     }
 
-    /// Resolves when the store is unavailable. To be awaited beside a PUT.
+    /// Resolves when the store becomes unavailable. Await it concurrently with a PUT.
     pub async fn noticed(&self, store: &Store) {
         let mut since = self.since.subscribe();
         let known = async { drop(since.wait_for(Option::is_some).await) };
@@ -98,7 +99,7 @@ impl Outage {
         let (mut since, mut failed) = (Instant::now(), store.failed_writes());
         loop {
             sleep(LOOK).await;
-            // A single refusal says little.
+            // A single failure does not prove an outage.
             let silent = |_| Err(format!("{} did not respond within {ANSWER_LIMIT:?}", store.url()));
             let answer = timeout(ANSWER_LIMIT, answers(store).or_else(|_| answers(store)))
                 .await

@@ -24,18 +24,19 @@ use crate::{Context, Durability, StoreAccess, object_key, state};
 pub const STREAMS_PER_OBJECT: usize = 8_000;
 /// Larger objects are uploaded in parts.
 const SINGLE_PUT_BYTES: u64 = 128 << 20;
-/// The same for objects of small batches. These are copied into larger buffers, and a whole object of copies would take too much memory.
+/// The multipart threshold for objects of small batches. Such batches are copied into larger buffers, and a
+/// whole object of copies would use too much memory.
 const SINGLE_PUT_SMALL_BATCHES_BYTES: u64 = 8 << 20;
 /// Batches below this average size count as small.
 const SMALL_BATCH_BYTES: u64 = 8 << 10;
-/// Bytes that are laid out at a time.
+/// The number of bytes that are encoded at a time.
 const PORTION_BYTES: usize = 1 << 20;
 /// Maximum number of an object's parts in flight while spooled objects await upload. Those uploads need memory too, and they slow the
 /// store down, so that a merge would fill all of `store.background.bytes.in.flight`.
 const PARTS_DURING_CATCH_UP: usize = 4;
-/// The first and the longest pause after an object could not be parked.
+/// The initial and the maximum backoff after an object could not be spooled.
 const PARK_PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
-/// How often the log repeats that.
+/// How often the failure to spool is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An object in the store or in the spool that is not committed yet.
@@ -67,7 +68,7 @@ pub enum PutError {
     Store(#[from] StoreError),
 }
 
-/// Where a new object goes, and what is known of it before its batches.
+/// The destination and the identity of a new object.
 pub struct Target<'a> {
     /// The current store.
     pub store: &'a Store,
@@ -75,7 +76,8 @@ pub struct Target<'a> {
     pub spool: Option<&'a Spool>,
     /// The ids of the object and its writer.
     pub origin: Origin,
-    /// The data streams whose blocks belong into its excerpt, beside the checkpoints. `None`: its writer hands out no excerpt.
+    /// The data streams whose blocks the excerpt includes, in addition to the checkpoints. `None` if the
+    /// writer distributes no excerpt.
     pub excerpted: Option<BTreeSet<u64>>,
 }
 
@@ -90,7 +92,7 @@ impl<'a> Target<'a> {
             created_ms: access.context.clock.wall_ms(),
         };
         let spool = access.spool.as_ref();
-        // Where producers wait for each upload, they do not wait for excerpts too.
+        // If producers wait for each upload, they must not also wait for excerpts.
         let hands_out =
             spool.is_some_and(Spool::is_known) && access.context.config.durability == Durability::Wal;
         let excerpted = hands_out.then(|| state::internal_streams(&access.context.metadata.image()));
@@ -102,8 +104,8 @@ impl<'a> Target<'a> {
         ObjectId(self.origin.object)
     }
 
-    /// Begins an object of about `bytes` bytes in the store. It is uploaded in parts if these are more than `limit`. The streams that are
-    /// `replayed` belong into its excerpt too.
+    /// Begins an object of about `bytes` bytes in the store, as a multipart upload if that exceeds `limit`.
+    /// Its excerpt also includes the `replayed` streams.
     pub async fn begin(&self, bytes: u64, limit: u64, replayed: &[u64]) -> Result<NewObject, StoreError> {
         let key = object_key(self.object());
         let sink = match bytes <= limit {
@@ -135,7 +137,8 @@ impl<'a> Target<'a> {
     }
 }
 
-/// An object that is to be written. Each attempt gives the same bytes, wherever they go.
+/// An object that is ready to be written. Every attempt produces the same bytes, in the store or in the
+/// spool.
 pub struct Draft<'a> {
     /// Where the object is written.
     pub target: Target<'a>,
@@ -153,7 +156,7 @@ impl<'a> Draft<'a> {
         Self { target: Target::new(access, object), batches, replayed: Vec::new(), quota: Quota::Ordinary }
     }
 
-    /// Writes it to the store.
+    /// Writes the object to the store.
     pub async fn put(&self) -> Result<WrittenObject, StoreError> {
         let bytes: u64 = self.batches.iter().map(|(.., batch)| batch.payload.len() as u64).sum();
         let small = bytes / (self.batches.len() as u64).max(1) < SMALL_BATCH_BYTES;
@@ -165,7 +168,8 @@ impl<'a> Draft<'a> {
         object.finish().await
     }
 
-    /// Parks it in the spool. It stays there as long as batches of it are replayed, so that its excerpt need not have those.
+    /// Writes the object to the spool. It stays there while a replay needs its batches, so its excerpt can
+    /// omit them.
     pub fn park(&self) -> BoxFuture<'_, Result<WrittenObject, ParkError>> {
         Box::pin(async move {
             let spool = self.target.spool.filter(|spool| spool.is_on()).ok_or(ParkError::Off)?;
@@ -176,7 +180,7 @@ impl<'a> Draft<'a> {
             }
             let Finished { parts: last, object_bytes, ranges, blocks, excerpt } = writer.finish();
             spool.park(object, parts.into_iter().chain(last).map(Bytes::from).collect(), self.quota).await?;
-            // The copies go when the store has the object, the excerpt stays.
+            // The spooled copies are deleted after the upload, but the excerpt stays.
             spool.keep(object, to_excerpt(excerpt)).await;
             Ok(WrittenObject { object_bytes, ranges, blocks })
         })
@@ -199,7 +203,7 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Takes what was laid out, once that is a portion.
+/// Takes the encoded parts once they fill a portion.
 async fn next_portion(writer: &mut ObjectWriter) -> Option<Vec<SummedBytes>> {
     if writer.ready_bytes() < PORTION_BYTES {
         return None;
@@ -241,7 +245,7 @@ impl NewObject {
         std::future::pending().await
     }
 
-    /// Ends the object, which is in the store then. Its excerpt is handed out meanwhile.
+    /// Completes the object in the store, and distributes its excerpt concurrently.
     pub async fn finish(self) -> Result<WrittenObject, StoreError> {
         let Self { writer, mut sink, object, spool } = self;
         let Finished { parts, object_bytes, ranges, blocks, excerpt } = writer.finish();
@@ -259,7 +263,7 @@ impl NewObject {
     }
 }
 
-/// The written ranges as the metadata's commands have them.
+/// Converts the written ranges to the form that metadata commands use.
 pub fn commit_ranges(written: &[WrittenRange]) -> Vec<StreamRange> {
     let range = |range: &WrittenRange| StreamRange {
         stream: StreamId(range.stream),

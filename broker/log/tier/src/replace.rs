@@ -14,7 +14,8 @@ use crate::{RangeLocation, StoreAccess};
 /// Adjacent ranges of one stream.
 pub type Run = Vec<CommittedRange>;
 
-/// Of each stream the first adjacent ranges in these objects; of as many streams as an object takes, in the order of their ids.
+/// The first run of adjacent ranges of each stream in these objects. Streams are taken in id order, up to the
+/// limit for one object.
 pub fn first_runs(image: &Image, objects: &BTreeSet<ObjectId>) -> Vec<Run> {
     let is_in = |range: &CommittedRange| objects.contains(&range.object);
     let run = |stream| image.ranges(stream, 0).skip_while(|range| !is_in(range)).take_while(is_in).collect();
@@ -79,7 +80,8 @@ pub async fn commit(
     merged.map(drop).map_err(|rejection| rejection.to_string())
 }
 
-/// Writes a parked object's records again, under another id. Its own is taken in the store if the metadata were restored from a backup.
+/// Rewrites a spooled object under a new id. Its original id may be in use in the store if the metadata was
+/// restored from a backup.
 pub async fn renumber(access: &StoreAccess, cold: &Arc<ColdReader>, object: ObjectId) -> Result<(), String> {
     let image = access.context.metadata.image();
     let runs = first_runs(&image, &BTreeSet::from([object]));

@@ -12,13 +12,15 @@ use aquifer_types::ObjectId;
 use super::Merged;
 use crate::seal::{self, SealLimits};
 
-/// A plan looks at the oldest candidates of each stream, this many times `merge_from`, so its cost does not grow with the backlog.
+/// A plan examines only each stream's oldest candidates, at most this multiple of `merge_from`, so its cost
+/// does not grow with the backlog.
 pub(super) const LOOK_AHEAD: usize = 6;
 
 /// The number of a stream's oldest extents among which ranges are sealed. Sealing brings later ones within reach.
 const EXTENTS_LOOKED_AT: usize = 16 * MAX_RANGES_PER_MANIFEST;
 
-/// The same between two passes, so that a long backlog of unmerged ranges does not slow the passes down.
+/// The smaller number of extents examined between two passes, so that a long backlog of unmerged ranges does
+/// not slow the passes down.
 const EXTENTS_BETWEEN_PASSES: usize = 256;
 
 /// The reason for a merge, which determines the objects that it reads.
@@ -26,7 +28,8 @@ const EXTENTS_BETWEEN_PASSES: usize = 256;
 pub(super) enum Reason<'a> {
     /// Small ranges fill the metadata. They are merged as soon as there are enough of them.
     SmallRanges,
-    /// The same during a store outage. The sources and the merged objects are in the spool.
+    /// Small ranges fill the metadata during a store outage. The sources and the merged objects are in the
+    /// spool.
     SpooledRanges,
     /// Small objects fill the store. They are merged once they have reached an age, so records with a short retention are written once.
     SmallObjects,

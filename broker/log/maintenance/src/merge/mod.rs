@@ -41,7 +41,7 @@ use crate::seal::Sealing;
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
 /// The number of searches for small objects within `store.merge.age.ms`.
 const SEARCHES_PER_AGE: u32 = 8;
-/// A round lets other tasks run after it has looked at this many streams.
+/// A round yields to other tasks after examining this many streams.
 const STREAMS_PER_YIELD: usize = 32;
 
 /// Merges and seals until the streams stop.
@@ -61,7 +61,8 @@ pub(crate) async fn run(tier: Tier, streams: Arc<dyn OpenStreams>) -> Result<(),
 struct Merger {
     tier: Tier,
     streams: Arc<dyn OpenStreams>,
-    /// The data streams that have changed recently, each with the time of its last change. No other streams are looked at.
+    /// The data streams that have changed recently, each with the time of its last change. Only these streams
+    /// are examined.
     active: BTreeMap<StreamId, Instant>,
     /// Whether there may be small ranges to merge, or ranges to seal.
     has_changes: bool,
@@ -282,7 +283,7 @@ enum Merged {
     NothingLeft,
 }
 
-/// The policies of the topics that one round looks at.
+/// The policies of the topics that one round examines.
 #[derive(Default)]
 struct Policies(BTreeMap<TopicId, MergePolicy>);
 

@@ -20,7 +20,7 @@ const MOST_CLASSES: usize = 6;
 /// The number of streams that a plan for the spool tries to follow. Each attempt visits all candidates.
 const STREAMS_TRIED: usize = 4;
 
-/// What one pass does.
+/// The plan of one pass.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Plan {
     /// In the order of the object format, which is the order in which each source has them.
@@ -163,7 +163,8 @@ impl<'a> Planner<'a> {
         GROWTH.min(self.config.merge_from)
     }
 
-    /// Whether a stream has almost as many candidates as a plan looks at, so that they will soon hide its later ranges.
+    /// Whether a stream has almost as many candidates as a plan examines, so that they will soon hide its
+    /// later ranges.
     fn is_crowded(&self, stream: &Candidates) -> bool {
         stream.ranges.len() >= (LOOK_AHEAD - 2) * self.config.merge_from
     }
@@ -173,7 +174,7 @@ impl<'a> Planner<'a> {
         if sources.len() < min_sources {
             return None;
         }
-        // Sources that no run uses must not take the places of those that one does.
+        // Unused sources must not displace the sources that runs need.
         let runs = self.runs(sources);
         let (used, most) = (sources_of(&runs), self.config.max_merge_sources());
         match used.len() > most {

@@ -28,7 +28,7 @@ const INDEX_READS_IN_FLIGHT: usize = 8;
 pub(super) struct Vacuum {
     /// When each of them is to be rewritten.
     due_at: BTreeMap<ObjectId, Instant>,
-    /// Those that are not rewritten early, because an attempt found nothing to copy.
+    /// The objects that are not rewritten early, because an attempt found nothing to copy.
     postponed: BTreeSet<ObjectId>,
 }
 
@@ -89,7 +89,6 @@ impl Vacuum {
         Ok(Selection { objects, streams })
     }
 
-    /// Leaves objects alone for a while.
     pub(super) fn postpone(&mut self, tier: &Tier, objects: &BTreeSet<ObjectId>) {
         self.due_at.extend(objects.iter().map(|object| (*object, Instant::now() + delay(tier))));
         self.postponed.extend(objects);

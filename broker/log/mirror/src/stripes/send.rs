@@ -22,7 +22,7 @@ pub(crate) struct StripedSender {
     pub(crate) segment: SegmentId,
 }
 
-/// What the task of a stripe reports.
+/// An event that the task of a stripe reports.
 enum Event {
     Opened(OpenStripe),
     Broken(StreamError),
@@ -71,7 +71,7 @@ impl StripedSender {
             }
             main.send_checked(frame).await?;
         }
-        // The segment has ended. The mirror need not hear of it.
+        // The segment has ended, so it does not matter whether the mirror is notified.
         let _ = main.end().await;
         Ok(())
     }

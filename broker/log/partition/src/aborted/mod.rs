@@ -25,7 +25,7 @@ const MIN_CHECKPOINT_COST: u64 = 64 << 10;
 /// An aborted transaction, as Fetch shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Whose it was.
+    /// The transaction's producer.
     pub producer_id: i64,
     /// Offset of its first record.
     pub first_offset: i64,

@@ -82,7 +82,8 @@ fn outdated_checkpoints_and_chunks_in_memory_stay_bounded() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Whatever overlaps and is trimmed, a range gets exactly what a search of all would find, before and after a checkpoint.
+    /// For any overlaps and trims, a range query returns the same transactions as a full scan, before and
+    /// after a checkpoint.
     #[test]
     fn a_range_gets_what_a_search_of_all_finds(
         steps in prop::collection::vec((0..6i64, 1..40i64, 0..12u8), 0..300),

@@ -1,10 +1,11 @@
 //! The encoded state of a partition at an offload cut.
 //!
-//! One byte of version, then a MessagePack map with named fields: a later release may add fields (with a default) under
-//! the same version and reads what this one wrote. Integrity is the object format's business.
+//! The encoding is a version byte followed by a MessagePack map with named fields. A later release can add
+//! fields with defaults under the same version, and still read older checkpoints. The object format provides
+//! the checksums.
 //!
-//! Version 2 has transactions. It is written only where there are some, so that a release without them reads all else, and refuses what it
-//! would misread.
+//! Version 2 adds transactions, and is written only for partitions that have some. A release without
+//! transactions can therefore read all other checkpoints, and rejects those that it would misread.
 //!
 //! Version 3 is written from `Level::SCALE` on. Its body is [`compact`], and it refers to old aborted transactions instead of listing them.
 
@@ -22,14 +23,14 @@ use crate::producers::Producers;
 use crate::varint::{Reader, Writer};
 
 const VERSION: u8 = 1;
-/// The same with transactions.
+/// The version of checkpoints that contain transactions.
 const TRANSACTIONAL_VERSION: u8 = 2;
 const COMPACT_VERSION: u8 = 3;
 
-/// What a replay starts from.
+/// The state from which a replay starts.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Checkpoint {
-    /// Log end at which the rest is exact.
+    /// The log end offset at which the other fields were captured.
     pub(crate) cut: i64,
     pub(crate) epochs: Epochs,
     pub(crate) producers: Producers,
@@ -98,7 +99,7 @@ mod tests {
         checkpoint
     }
 
-    /// What version 1 wrote, kept for ever: a later release must read it.
+    /// A checkpoint in version 1. Never change it: every later release must be able to read it.
     const GOLDEN: &str = "0183a363757407a665706f6368739282a565706f636800a5737461727400\
         82a565706f636803a5737461727405a970726f647563657273810983a565706f636802ab617070656e6465645f6d7363\
         a7626174636865739185ae66697273745f73657175656e636500ad6c6173745f73657175656e636500ab626173655f6f66\
@@ -112,7 +113,7 @@ mod tests {
         assert_eq!(Checkpoint::decode(&encoded).unwrap(), sample());
     }
 
-    /// What version 2 wrote, the same.
+    /// A checkpoint in version 2, which must also stay readable.
     const TRANSACTIONAL_GOLDEN: &str = "0284a363757407a665706f6368739282a565706f636800a573746172740082a565706f636803a5737461727405a97072\
         6f647563657273810984a565706f636802ab617070656e6465645f6d7363a7626174636865739285ae66697273745f73\
         657175656e636500ad6c6173745f73657175656e636500ab626173655f6f666673657400ab6c6173745f6f6666736574\

@@ -23,7 +23,7 @@ pub(super) struct ActiveSegment {
 }
 
 impl ActiveSegment {
-    /// An empty one at the end of a log.
+    /// Creates an empty active segment at the end of a log.
     pub(super) fn new(end: u64, now_ms: i64) -> Self {
         Self { base: end, since_ms: now_ms, was_empty: false, overdue_end: 0 }
     }

@@ -1,4 +1,4 @@
-//! Decides whether a partition is due, and how much of it. Pure.
+//! Decides whether a partition is due for compaction, and which offsets to compact. Pure.
 
 use aquifer_image::{CommittedRange, Extent, Image, Summary};
 use aquifer_types::ObjectId;
@@ -27,13 +27,13 @@ pub(crate) struct DirtyRange {
     pub(crate) from: u64,
     /// The keys between `from` and this offset are read again, but their records do not make the partition due.
     pub(crate) examined: u64,
-    /// What is at this offset or behind it stays as it is for now.
+    /// Records at or after this offset are not compacted yet.
     pub(crate) to: u64,
     /// An upper bound for the number of records between `from` and `to`.
     pub(crate) records: u64,
     /// Share of the bytes before `to` that are not compacted.
     pub(crate) ratio: f64,
-    /// Whether that is enough, or waited long enough.
+    /// Whether the dirty part is large enough or old enough to be compacted.
     pub(crate) is_due: bool,
     /// The `min.compaction.lag.ms` that `to` respects.
     pub(crate) min_lag_ms: i64,
@@ -55,7 +55,7 @@ struct Unexamined {
 }
 
 impl Partition {
-    /// What is to be compacted here; `None` if nothing may be.
+    /// The offsets that are eligible for compaction, or `None` if there are none.
     pub(crate) fn dirty_range(&self, image: &Image, now_ms: i64) -> Option<DirtyRange> {
         self.check_compaction(image, now_ms).0
     }
@@ -113,7 +113,8 @@ fn tolerance(rules: &CompactionRules) -> f64 {
     if rules.max_lag_ms == i64::MAX { rules.min_dirty_ratio.min(MAX_TOLERANCE) } else { 0.0 }
 }
 
-/// Of ranges whose time is known, those behind `compacted` are dirty. None at or behind `stable` may be compacted.
+/// Computes the dirty range from ranges with known times. Ranges after `compacted` are dirty, and those at or
+/// after `stable` must not be compacted.
 fn dirty_range(
     ranges: &[CommittedRange],
     earlier_bytes: u64,
@@ -200,13 +201,13 @@ fn last_segment(dirty: &[CommittedRange], rules: &CompactionRules) -> (u64, Opti
     (closed, began)
 }
 
-/// Where the newest part begins that Kafka would still have in its active segment.
+/// The first offset of the part of the log that Kafka would still have in its active segment.
 fn closed_end(dirty: &[CommittedRange], active_base: u64, rules: &CompactionRules, now_ms: i64) -> u64 {
     let (closed, began) = last_segment(dirty, rules);
     let has_rolled =
         dirty.iter().find(|range| range.first >= closed).is_some_and(|open| open.first < active_base);
     match (began, dirty.last()) {
-        // Kafka closes it only with the next record.
+        // Kafka closes the segment only when the next record arrives.
         (Some(began), Some(last)) if has_rolled && now_ms.saturating_sub(began) > roll_ms(rules) => last.end,
         _ => closed,
     }

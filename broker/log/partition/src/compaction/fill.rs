@@ -1,4 +1,4 @@
-//! Makes the batches that stay touch each other, as those of a stream do. Pure.
+//! Closes the offset gaps between retained batches, because a stream must be contiguous. Pure.
 
 use std::ops::Range;
 
@@ -7,37 +7,37 @@ use aquifer_stream::Batch;
 
 use crate::partition::{describe, kafka_offset};
 
-/// Covers the offsets of batches that are left out: by the batch before them, or by a filler without records. A fetch skips
-/// both: see [`crate::gaps`].
+/// Covers the offsets of removed batches, either by extending the preceding batch or with a filler that has
+/// no records. A fetch skips both; see [`crate::gaps`].
 #[derive(Clone, Debug)]
 pub(super) struct GapFiller {
-    /// The last batch that stays. It may become longer.
+    /// The last retained batch, which may still be extended.
     last: Option<Batch>,
-    /// End of the last batch that stays.
+    /// The end of the last retained batch.
     end: u64,
-    /// End and leader epoch of the last batch that was left out behind it.
+    /// The end and the leader epoch of the last batch removed since then.
     gap: Option<(u64, i32)>,
 }
 
 impl GapFiller {
-    /// For batches from `first` on.
+    /// Starts at offset `first`.
     pub(super) fn new(first: u64) -> Self {
         Self { last: None, end: first, gap: None }
     }
 
-    /// A batch stays. Puts out what is complete.
+    /// Adds a retained batch, and emits the batches that are now final.
     pub(super) fn keep(&mut self, batch: Batch, out: &mut Vec<Batch>) {
         self.close(out);
         self.end = batch.end;
         out.extend(self.last.replace(batch));
     }
 
-    /// A batch that ends at `end` is left out.
+    /// Records the removal of a batch that ends at `end`.
     pub(super) fn leave_out(&mut self, end: u64, leader_epoch: i32) {
         self.gap = Some((end, leader_epoch));
     }
 
-    /// Puts out the rest.
+    /// Emits the remaining batches.
     pub(super) fn finish(mut self, out: &mut Vec<Batch>) {
         self.close(out);
         out.extend(self.last);
@@ -67,16 +67,18 @@ impl GapFiller {
     }
 }
 
-/// Batches without records that cover these offsets, for [`aquifer_stream::Streams`] to put in the place of lost ones.
+/// Builds batches without records that cover these offsets. [`aquifer_stream::Streams`] substitutes them for
+/// lost batches.
 pub fn filler(offsets: Range<u64>) -> Vec<Batch> {
     let (mut fill, mut batches) = (GapFiller::new(offsets.start), Vec::new());
-    // Their leader epoch is not known. The first one begins no new epoch in a replay.
+    // The lost batches' leader epoch is unknown. Use the first epoch, which never starts a new epoch during a
+    // replay.
     fill.leave_out(offsets.end, 0);
     fill.finish(&mut batches);
     batches
 }
 
-/// A batch of a stream from a record batch.
+/// Converts a record batch to a stream batch.
 pub(super) fn batch_of(first: u64, payload: bytes::Bytes) -> Option<Batch> {
     let header = BatchHeader::parse(&payload).ok()?;
     let description = describe(&payload)?;

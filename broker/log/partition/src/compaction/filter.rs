@@ -1,4 +1,4 @@
-//! Which records of a batch stay. Pure.
+//! Decides which records of a batch compaction retains. Pure.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use super::keys::Keys;
 use crate::aborted::AbortedTransaction;
 use crate::partition::kafka_offset;
 
-/// Which producers' transactions were aborted where.
+/// The offset ranges of aborted transactions, by producer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Aborts(Arc<[AbortedTransaction]>);
 
 impl Aborts {
-    /// Transactions that have a part in what is read.
+    /// Indexes the transactions that overlap the offsets being read.
     pub(super) fn new(mut transactions: Vec<AbortedTransaction>) -> Self {
         transactions.sort_by_key(|transaction| (transaction.producer_id, transaction.last_offset));
         Self(transactions.into())
     }
 
-    /// Whether a batch belongs to one, or ends it.
+    /// Whether a batch belongs to an aborted transaction, or is its marker.
     pub(super) fn have(&self, header: &BatchHeader) -> bool {
         let offset = header.base_offset;
         let before =
@@ -36,18 +36,18 @@ impl Aborts {
     }
 }
 
-/// What decides in one pass over a partition.
+/// The rules and the state of one pass over a partition.
 #[derive(Clone, Debug)]
 pub(super) struct Filter {
     /// The newest offsets of keys before `end`.
     pub(super) keys: Arc<Keys>,
-    /// Records from here on stay as they are.
+    /// Records at or after this offset remain unchanged.
     pub(super) end: u64,
     /// The last stable offset. The record before it stays, as it does in Kafka's active segment: clients that advance only by records
     /// could not reach the end of the log without it.
     pub(super) stable: u64,
     pub(super) now_ms: i64,
-    /// When tombstones may go that are seen for the first time.
+    /// The delete horizon for tombstones that this pass sees for the first time.
     pub(super) horizon_ms: i64,
     pub(super) aborts: Aborts,
     /// The aborted transactions in the stored checkpoint. The next leader reports them to consumers, even if this one has forgotten them.
@@ -179,10 +179,10 @@ impl Filter {
         Ok(retained)
     }
 
-    /// A marker stays as long as there are records of its transaction, and then as long as a tombstone.
+    /// A marker is retained while its transaction has records, and then for as long as a tombstone.
     ///
-    /// That of an aborted one also stays while this leader or the next one may report the transaction: consumers skip the producer's
-    /// records up to the marker.
+    /// An abort marker is also retained while this leader or the next may report the transaction, because
+    /// consumers skip the producer's records until they see the marker.
     fn retained_marker(&mut self, batch: &Batch, header: &BatchHeader) -> Result<Retained, BatchError> {
         let had_records = self.undecided.remove(&header.producer_id);
         let is_end = EndMarker::parse(header, &batch.payload)?.is_some();

@@ -8,16 +8,16 @@ pub struct Uncompacted {
     pub topic: Arc<str>,
     /// Its index.
     pub index: i32,
-    /// What was in the way.
+    /// The error.
     pub reason: String,
 }
 
-/// What a node's compactions have done.
+/// The compaction statistics of a node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CompactionStats {
     /// Partitions compacted since the start.
     pub partitions: u64,
-    /// Records that these had and have no longer.
+    /// Records removed since the start.
     pub records_removed: u64,
     /// Bytes read from the store.
     pub read_bytes: u64,
@@ -25,9 +25,9 @@ pub struct CompactionStats {
     pub written_bytes: u64,
     /// Compactions that failed since the start.
     pub failures: u64,
-    /// The largest share of a partition that waits for compaction, as seen last.
+    /// The largest dirty ratio of any partition at its last check.
     pub max_dirty_ratio: f64,
-    /// When partitions were last looked through, milliseconds since the Unix epoch; 0 before.
+    /// When partitions were last checked, in milliseconds since the Unix epoch. 0 before the first check.
     pub last_round_ms: i64,
     /// Partitions whose last compaction failed.
     pub failing: Vec<Uncompacted>,
@@ -41,7 +41,7 @@ pub(super) struct Gauges {
     read_bytes: AtomicU64,
     written_bytes: AtomicU64,
     failures: AtomicU64,
-    /// The bits of a number.
+    /// The bit pattern of an `f64`.
     max_dirty_ratio: AtomicU64,
     last_round_ms: AtomicI64,
 }

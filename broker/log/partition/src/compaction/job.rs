@@ -1,4 +1,4 @@
-//! What the compaction of a large partition and of a group of small partitions have in common.
+//! The steps shared by the compaction of a large partition and of a group of small partitions.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -123,7 +123,7 @@ impl Job {
         dirty: DirtyRange,
     ) -> Result<Self, CompactionError> {
         let (cut, stored_aborts) = stored_checkpoint(&partition, dirty.to).await?;
-        // What follows the checkpoint is replayed when the partition is opened, and has to be as it was written.
+        // Batches after the checkpoint are replayed when the partition opens, so they must remain unchanged.
         let to = dirty.to.min(cut);
         Ok(Self { partition, dirty, to, stored_aborts })
     }

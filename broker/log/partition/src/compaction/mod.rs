@@ -1,4 +1,4 @@
-//! Log compaction: of each key the newest record stays.
+//! Log compaction, which retains the newest record of each key.
 //!
 //! ```text
 //!   partitions to check (schedule) ──> dirty offsets (dirty_range) ──┬──> many small partitions in memory (group) ──┬──> image
@@ -9,8 +9,8 @@
 //! objects, in the background. The metadata records how far a partition is compacted, so the next leader continues from there. An
 //! interrupted compaction leaves the remaining records in place, and the next compaction starts again.
 //!
-//! The difference to Kafka: there are no log segments. `segment.bytes` and `segment.ms` say how much of the end of a log is left as it is, as
-//! Kafka leaves its active segment.
+//! Unlike Kafka, Aquifer has no log segments. `segment.bytes` and `segment.ms` determine how much of the
+//! log's end is exempt from compaction, like Kafka's active segment.
 
 mod active;
 mod dirty_range;
@@ -57,16 +57,16 @@ use crate::config::ConfigSources;
 use crate::partition::{Partition, kafka_offset};
 use crate::partitions::Inner;
 
-/// A partition that could not be compacted is left alone for this long.
+/// The delay before a failed compaction is retried.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(300);
 /// How long a round waits for the upload of overdue records. If the upload takes longer, a later round compacts them.
 const UPLOAD_WAIT: Duration = Duration::from_secs(10);
-/// Between two looks for partitions to compact, whatever the option says.
+/// The minimum interval between rounds, regardless of the configured backoff.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 /// The memory that a range needs in a group, in addition to its batches.
 const RANGE_OVERHEAD_BYTES: u64 = 256;
 
-/// What the compactions of a node have in common.
+/// The state shared by all compactions of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Compaction {
     /// One round at a time.
@@ -97,7 +97,7 @@ fn size_in_group(image: &Image, partition: &Partition, dirty: &DirtyRange, limit
     (size <= limits.small_bytes && dirty.records <= Keys::capacity(limits.keys_bytes)).then_some(size)
 }
 
-/// Compacts what is due, again and again, until the group stops.
+/// Starts the task that compacts due partitions until the task group stops.
 pub(crate) fn start(inner: &Arc<Inner>) {
     let (weak, stopping) = (Arc::downgrade(inner), inner.tasks.stopping().clone());
     let mut pause = inner.compaction_config().interval;
@@ -120,22 +120,22 @@ pub(crate) fn start(inner: &Arc<Inner>) {
         }
     };
     inner.tasks.spawn("compaction", OnEnd::Continue, async move {
-        // What is cut off here is an object that nobody knows, which is deleted later.
+        // A cancelled round leaves only uncommitted objects, which are deleted later.
         stopping.run_until_cancelled(compacting).await;
         Ok::<_, Infallible>(())
     });
 }
 
 impl Inner {
-    /// The options as they are now.
+    /// The current values of the options.
     fn compaction_config(&self) -> CompactionConfig {
         let image = self.metadata.image();
         let options = ConfigSources::new(&image, self.config.node, &self.config.options, None);
-        // What is stored was checked when it was set.
+        // Stored values were validated when they were set.
         CompactionConfig::read(&options).unwrap_or_default()
     }
 
-    /// Compacts each partition that is due once; how many were.
+    /// Compacts each due partition once, and returns the number of compacted partitions.
     pub(crate) async fn apply_compaction(&self) -> usize {
         let _round = self.compaction.rounds.lock().await;
         self.compaction.forget_aborted(self.config.forget_aborted_after);
@@ -292,7 +292,7 @@ impl Inner {
                 debug!(%topic, partition = index, left_out, took_ms, "compacted a partition");
                 true
             }
-            // It is another broker's now, or nobody's.
+            // The partition has moved or has been deleted.
             Err(_) if partition.is_closed() => false,
             Err(reason @ CompactionError::Reconfigured) => {
                 info!(%topic, partition = index, %reason, "stopped compacting the partition");

@@ -16,7 +16,7 @@ pub(super) fn key(id: &PartitionId) -> Key {
     (id.topic_id, id.index)
 }
 
-/// What the leader keeps in memory about the compaction of one partition.
+/// The leader's in-memory compaction state for one partition.
 #[derive(Debug)]
 pub(crate) struct CompactionState {
     pub(super) active: Mutex<ActiveSegment>,

@@ -1,4 +1,4 @@
-//! Whatever was written, a pass leaves the newest record of each key, in its place.
+//! Tests that, for any log, a pass retains the newest record of each key at its original offset.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -46,7 +46,7 @@ fn records(log: &[Batch]) -> Vec<Found> {
     records.map(|record| record.expect("readable")).map(|r| (r.offset, byte(r.key), byte(r.value))).collect()
 }
 
-/// One pass over everything before `end`, in portions of so many batches.
+/// Runs one pass over the records before `end`, feeding the filter the given number of batches at a time.
 fn pass(log: Vec<Batch>, end: u64, now_ms: i64, portion: usize) -> (Vec<Batch>, bool) {
     let mut keys = Keys::new(0, 1_000, 1 << 20);
     for (offset, key, value) in records(&log).into_iter().filter(|(offset, ..)| offset.unsigned_abs() < end) {
@@ -111,7 +111,7 @@ proptest! {
         prop_assert_eq!(records(&after), expected.clone());
         prop_assert!(is_changed || expected == written);
 
-        // Once more: nothing to do, until tombstones may go.
+        // Another pass changes nothing until the tombstones expire.
         let (again, is_changed) = pass(after.clone(), end, NOW_MS + 99, portion);
         prop_assert!(!is_changed && again == after);
         let (last, _) = pass(after, end, NOW_MS + 100, portion);

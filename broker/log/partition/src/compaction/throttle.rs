@@ -52,7 +52,7 @@ impl Throttle {
         late_since.get_or_insert_with(Instant::now).elapsed() < LONGEST_WAIT_FOR_UPLOADS
     }
 
-    /// Rests as long as work took that kept a processor busy.
+    /// Pauses for as long as the preceding CPU-bound work took.
     pub(super) async fn rest(&self, worked: Duration) {
         sleep(worked).await;
     }

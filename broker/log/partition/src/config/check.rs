@@ -1,4 +1,4 @@
-//! Checking the values that users give.
+//! Validation of the config values that users set.
 
 use std::collections::BTreeMap;
 
@@ -10,20 +10,20 @@ pub enum InvalidConfig {
     /// Kafka has no such topic config.
     #[error("Unknown topic config name: {name}")]
     Unknown {
-        /// As given.
+        /// The unknown name.
         name: String,
     },
-    /// The value does not fit.
+    /// The value is invalid for the config.
     #[error("Invalid value {value} for configuration {name}: {expected}")]
     Value {
         /// The config.
         name: String,
-        /// As given.
+        /// The rejected value.
         value: String,
-        /// What would fit.
+        /// A description of the valid values.
         expected: String,
     },
-    /// Records would have to be compacted before they may be.
+    /// The maximum compaction lag is less than the minimum.
     #[error("conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})")]
     CompactionLag {
         /// `min.compaction.lag.ms`
@@ -34,10 +34,11 @@ pub enum InvalidConfig {
 }
 
 impl Definition {
-    /// The value as it is stored and shown: ` TRUE` is `true`.
+    /// Validates a value, and returns the normalized form that is stored and shown. For example, ` TRUE`
+    /// becomes `true`.
     ///
     /// # Errors
-    /// It may not be set; says what would fit.
+    /// The config cannot be set to this value. The error describes the valid values.
     pub fn check(&self, value: &str) -> Result<String, InvalidConfig> {
         let checked = self.option.kind.check(value).map(|value| value.to_string());
         checked.map_err(|expected| InvalidConfig::Value {
@@ -47,14 +48,14 @@ impl Definition {
         })
     }
 
-    /// A value that was stored once, as it is shown. One that does not fit is shown as it is.
+    /// Normalizes a stored value for display. An invalid value is returned unchanged.
     pub(super) fn shown(&self, value: &str) -> String {
         self.check(value).unwrap_or_else(|_| value.trim().to_owned())
     }
 }
 
-/// Checks what a topic's own configs would be after a change: each alone, then together, with `effective` giving the
-/// value of those that the topic does not set.
+/// Validates a topic's configs as they would be after a change, first individually and then in combination.
+/// `effective` returns the value of a config that the topic does not set.
 pub fn check_topic_configs<'a>(
     configs: impl IntoIterator<Item = (&'a str, &'a str)>,
     effective: impl Fn(&Definition) -> String,
@@ -70,7 +71,7 @@ pub fn check_topic_configs<'a>(
         let value = set.get(name).cloned().unwrap_or_else(|| effective(definition));
         value.parse::<i64>().unwrap_or_default()
     };
-    // Of `local.retention.*` nothing is asked: Kafka compares it only where there is tiered storage.
+    // `local.retention.*` is not checked, because Kafka compares it only if tiered storage is enabled.
     let (least, most) = (number("min.compaction.lag.ms"), number("max.compaction.lag.ms"));
     if least > most { Err(InvalidConfig::CompactionLag { least, most }) } else { Ok(()) }
 }

@@ -1,4 +1,4 @@
-//! The one table of topic configs, with the brokers' options that give their defaults.
+//! The table of topic configs, with the broker options that provide their defaults.
 
 use aquifer_options::{Kind, MILLIS, NATURAL, POSITIVE, Spec, Update, int, kafka, long};
 
@@ -7,16 +7,16 @@ use aquifer_options::{Kind, MILLIS, NATURAL, POSITIVE, Spec, Update, int, kafka,
 pub struct Definition {
     /// Its name, type, default and documentation.
     pub option: Spec,
-    /// The brokers' options that give its default, the strongest first.
+    /// The broker options that provide its default, in order of precedence.
     pub brokers: &'static [BrokerDefault],
 }
 
-/// An option of brokers that gives the default of a topic config, in another unit maybe.
+/// A broker option that provides the default of a topic config, possibly in a different unit.
 #[derive(Clone, Copy, Debug)]
 pub struct BrokerDefault {
     /// The option.
     pub name: &'static str,
-    /// What its value is multiplied with.
+    /// The factor that converts the option's value to the unit of the topic config.
     pub factor: i64,
     /// Its type and default, where they are not those of the topic config.
     own: Option<(Kind, Option<&'static str>)>,
@@ -53,7 +53,7 @@ const MOVES: &str = "partitions are reassigned without copying their records";
 const CUT: &str = "object size is controlled by 'store.offload.bytes' and 'store.offload.interval.ms'";
 const TIERS: &str = "the object store is the primary storage of every topic, and there is no local tier";
 
-/// All topic configs, by name; a table, one row each.
+/// All topic configs, one per row, sorted by name.
 #[rustfmt::skip]
 pub const TOPIC_CONFIGS: &[Definition] = &[
     topic(kafka("cleanup.policy", Kind::ListOf(&["compact", "delete"])).default("delete")
@@ -179,24 +179,24 @@ impl Definition {
         Some(&TOPIC_CONFIGS[position])
     }
 
-    /// The definition whose default the brokers' option `name` gives.
+    /// The topic config for which the broker option `name` provides the default.
     pub fn given_by(name: &str) -> Option<(&'static Definition, BrokerDefault)> {
         let named = |broker: &&BrokerDefault| broker.name == name;
         TOPIC_CONFIGS.iter().find_map(|of| Some((of, *of.brokers.iter().find(named)?)))
     }
 
-    /// Its default when nobody set anything.
+    /// The built-in default.
     pub fn default(&self) -> &'static str {
         self.option.default.unwrap_or_default()
     }
 
-    /// The default of one of the brokers' options that stand for it.
+    /// The default of one of this config's broker options.
     pub fn default_of(&self, broker: &BrokerDefault) -> Option<&'static str> {
         broker.own.map_or(self.option.default, |(_, default)| default)
     }
 }
 
-/// The brokers' options that give topics their defaults.
+/// The broker options that provide defaults for topic configs.
 pub fn broker_defaults() -> impl Iterator<Item = Spec> + Clone {
     let options = |topic: &'static Definition| {
         topic.brokers.iter().map(|broker| {

@@ -1,4 +1,4 @@
-//! Which value of a config is in force, and where it comes from.
+//! The effective value of a config, and the source of that value.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use aquifer_types::NodeId;
 
 use super::definition::{BrokerDefault, Definition, TOPIC_CONFIGS};
 
-/// Where a value comes from, by Kafka's names in DescribeConfigs; the strongest first.
+/// The source of a value, as DescribeConfigs names it, in order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigSource {
     /// DYNAMIC_TOPIC_CONFIG
@@ -23,37 +23,38 @@ pub enum ConfigSource {
     Default,
 }
 
-/// A value that was considered.
+/// A candidate for the effective value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SynonymValue {
     /// Name under which it was set.
     pub name: String,
-    /// The value as set there.
+    /// The value as it was set, without unit conversion.
     pub value: String,
-    /// Where.
+    /// The source of the value.
     pub source: ConfigSource,
 }
 
-/// The value in force.
+/// The effective value of a config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EffectiveConfig {
-    /// In the unit of the topic config.
+    /// The value, in the unit of the topic config.
     pub value: String,
-    /// Where it comes from.
+    /// The source of the value.
     pub source: ConfigSource,
-    /// What DescribeConfigs lists, the strongest first.
+    /// The synonyms that DescribeConfigs lists, in order of precedence.
     pub synonyms: Vec<SynonymValue>,
 }
 
 impl EffectiveConfig {
-    /// Where DescribeConfigs says that the value comes from: what it lists first, as in Kafka. A default in another unit, such
-    /// as `log.retention.hours`, is not listed, and does not make every topic look configured.
+    /// The source that DescribeConfigs reports. As in Kafka, it is that of the first synonym. A default in
+    /// another unit, such as `log.retention.hours`, is not listed, so it does not make every topic appear
+    /// configured.
     pub fn described_source(&self) -> ConfigSource {
         self.synonyms.first().map_or(ConfigSource::Default, |first| first.source)
     }
 }
 
-/// What the operator set in the properties file, by Kafka's broker option names.
+/// The options set in the properties file, by their Kafka names.
 pub type BrokerOptions = BTreeMap<String, String>;
 
 /// All places where a topic's configs may be set.
@@ -66,7 +67,8 @@ pub struct ConfigSources<'a> {
 }
 
 impl<'a> ConfigSources<'a> {
-    /// The places for a topic with these own configs (`None`: a topic yet to be made) on this node.
+    /// Collects this node's sources for a topic with the given configs. Pass `None` for a topic that does not
+    /// exist yet.
     pub fn new(
         image: &'a Image,
         node: NodeId,
@@ -90,7 +92,7 @@ impl<'a> ConfigSources<'a> {
         })
     }
 
-    /// The value in force, without its history.
+    /// Returns the effective value, without its synonyms.
     pub fn value(&self, definition: &Definition) -> String {
         if let Some(value) = self.topic.and_then(|configs| configs.get(definition.option.name)) {
             return definition.shown(value);
@@ -102,7 +104,7 @@ impl<'a> ConfigSources<'a> {
         )
     }
 
-    /// The value in force with all that was considered.
+    /// Returns the effective value and all its synonyms.
     pub fn describe(&self, definition: &Definition) -> EffectiveConfig {
         let name = definition.option.name;
         let own = self.topic.and_then(|configs| configs.get(name)).map(|value| SynonymValue {
@@ -112,7 +114,7 @@ impl<'a> ConfigSources<'a> {
         });
         let given = self.of_brokers(definition).next().map(|(.., source)| source);
         let source = own.as_ref().map(|own| own.source).or(given).unwrap_or(ConfigSource::Default);
-        // As in Kafka a default that stands in the properties file in another unit is not listed.
+        // As in Kafka, a default that the properties file sets in another unit is not listed.
         let main = definition.brokers.first().map(|main| main.name);
         let is_aside =
             |value: &SynonymValue| value.source >= ConfigSource::StaticBroker && Some(&*value.name) != main;
@@ -120,13 +122,13 @@ impl<'a> ConfigSources<'a> {
         EffectiveConfig { value: self.value(definition), source, synonyms }
     }
 
-    /// What DescribeConfigs lists for the broker option `name`: of all that stand for the same topic config those from the first on
-    /// that has this name.
+    /// The synonyms that DescribeConfigs lists for the broker option `name`: those of its topic config,
+    /// starting at the first entry with this name.
     pub fn synonyms(&self, definition: &Definition, name: &str) -> Vec<SynonymValue> {
         self.considered(definition).skip_while(|value| value.name != name).collect()
     }
 
-    /// What was set for brokers, the strongest first, and the defaults.
+    /// The broker-level values in order of precedence, followed by the defaults.
     fn considered(&self, definition: &Definition) -> impl Iterator<Item = SynonymValue> {
         let defaults = definition.brokers.iter().filter_map(|broker| {
             let value = definition.default_of(broker)?;
@@ -139,7 +141,7 @@ impl<'a> ConfigSources<'a> {
         })
     }
 
-    /// What was set for the broker option `name`, the strongest first.
+    /// The values set for the broker option `name`, in order of precedence.
     pub fn set(&self, name: &str) -> impl Iterator<Item = (&'a str, ConfigSource)> + use<'a> {
         let (broker, default_broker, options) = (self.broker, self.default_broker, self.options);
         let broker = broker.and_then(|configs| configs.get(name)).map(|value| (value, ConfigSource::Broker));
@@ -149,7 +151,7 @@ impl<'a> ConfigSources<'a> {
         [broker, all, fixed].into_iter().flatten().map(|(value, source)| (value.as_str(), source))
     }
 
-    /// What brokers say, the strongest first: place before name.
+    /// Returns the broker-level values in order of precedence: by source first, then by name.
     fn of_brokers<'d>(
         &self,
         definition: &'d Definition,
@@ -159,20 +161,20 @@ impl<'a> ConfigSources<'a> {
             .iter()
             .flat_map(|broker| self.set(broker.name).map(|(value, source)| (*broker, value, source)))
             .collect();
-        // Stable: what was set in one place keeps its order.
+        // The sort is stable, so values from the same source keep their order.
         set.sort_by_key(|(.., source)| *source);
         set.into_iter()
     }
 }
 
 impl Texts for ConfigSources<'_> {
-    /// The broker's options as they are now, for settings that change while it runs.
+    /// The broker's current options, including dynamic changes.
     fn text(&self, name: &str) -> Option<&str> {
         self.set(name).next().map(|(value, _)| value)
     }
 }
 
-/// What a broker option gives a topic, in the topic config's unit.
+/// Converts the value of a broker option to the unit of its topic config.
 fn converted(definition: &Definition, by: BrokerDefault, value: &str) -> String {
     match value.trim().parse::<i64>() {
         // Negative means "no limit", whatever the unit.

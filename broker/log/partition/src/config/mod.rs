@@ -1,4 +1,4 @@
-//! Topic configs: the one table that defines them, checking what users set, and what is in force.
+//! Topic configs: their definitions, their validation and their effective values.
 //!
 //! ```text
 //!   topic's own  >  this broker's dynamic  >  all brokers' dynamic  >  server.properties  >  default

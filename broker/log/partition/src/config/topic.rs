@@ -1,4 +1,4 @@
-//! What a partition needs of its topic's configs, parsed once per change.
+//! The topic configs that a partition uses, parsed once per change.
 
 use aquifer_image::SHARE_STATE_TOPIC;
 use aquifer_image::retention::Retention;
@@ -11,7 +11,7 @@ use aquifer_stream::MergePolicy;
 use super::definition::Definition;
 use super::effective::ConfigSources;
 
-/// When records of a compacted topic go.
+/// The configs that determine when compaction removes records.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CompactionRules {
     /// `delete.retention.ms`.
@@ -31,11 +31,11 @@ pub struct CompactionRules {
 /// The configs of a topic that its partitions act upon.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
-    /// For checking what is produced.
+    /// The validation rules for produced batches.
     pub rules: Rules,
     /// `cleanup.policy` has `compact`.
     pub compact: bool,
-    /// When, if it has.
+    /// The compaction settings, which apply if `compact` is set.
     pub compaction: CompactionRules,
     /// `cleanup.policy` has `delete`.
     pub delete: bool,
@@ -46,7 +46,8 @@ pub struct TopicConfig {
 }
 
 impl TopicConfig {
-    /// Reads what is in force. A value that does not parse (it was checked when it was set) counts as the default.
+    /// Parses the effective configs. Values are validated when they are set; a value that still fails to
+    /// parse is replaced by the default.
     pub fn new(sources: &ConfigSources<'_>) -> Self {
         let policy = text(sources, "cleanup.policy");
         let compact = entries(&policy).any(|entry| entry == "compact");

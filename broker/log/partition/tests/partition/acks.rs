@@ -1,4 +1,4 @@
-//! What an acknowledgement waits for: acks=1 for the leader's own disk, acks=all for every copy.
+//! Tests that acks=1 waits for the leader's disk, and that acks=all waits for every copy.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,10 +13,10 @@ use tokio::time::timeout;
 use crate::batches::{batch, consume, leader_request, numbered, request};
 use crate::machine::{Machine, NODE, PATIENCE};
 
-/// How long something is watched that should not happen.
+/// How long a test waits to confirm that an event does not occur.
 const A_WHILE: Duration = Duration::from_millis(200);
 
-/// A mirror that takes frames and acknowledges none before it is told to.
+/// A mirror that receives frames, but acknowledges them only when the test allows it.
 #[derive(Clone, Debug, Default)]
 struct Reticent(Arc<Mutex<Sent>>);
 
@@ -26,7 +26,7 @@ struct Sent {
     links: Vec<(MirrorAcks, u64)>,
 }
 
-/// The way to its copy of one segment.
+/// The link to the mirror's copy of one segment.
 #[derive(Debug)]
 struct Link {
     mirror: Reticent,
@@ -129,7 +129,7 @@ async fn min_insync_replicas_is_for_acks_all_alone() {
     answered(one.ticket).await.unwrap();
 }
 
-/// As with Kafka, where a partition is never asked for more copies than it has replicas.
+/// As in Kafka, the required number of copies is capped at the partition's replica count.
 #[tokio::test]
 async fn a_topic_with_fewer_replicas_than_min_insync_replicas_takes_acks_all() {
     let machine = Machine::new(83).await;
@@ -140,7 +140,7 @@ async fn a_topic_with_fewer_replicas_than_min_insync_replicas_takes_acks_all() {
     let three = node.create_replicated("three", 1, 3, &configs).await;
     let refused = three.append(batch(&["a"]), &request()).unwrap_err();
     assert!(matches!(refused, AppendError::NotEnoughReplicas { wanted: 2, copies: 1 }), "{refused}");
-    // A user's assignment is what counts once there is one.
+    // An explicit assignment overrides the replication factor.
     let replicas = Some(vec![NODE]);
     let PartitionId { topic_id: topic, index, .. } = *three.id();
     let moves = vec![MovePartition { topic, index, to: None, replicas }];

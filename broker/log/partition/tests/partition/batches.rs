@@ -1,4 +1,4 @@
-//! What producers send, and what comes back.
+//! Helpers that build, produce and consume batches.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub(crate) fn request() -> AppendRequest {
     }
 }
 
-/// One with acks=1.
+/// A producer's request with acks=1.
 pub(crate) fn leader_request() -> AppendRequest {
     AppendRequest { acks: Acks::Leader, ..request() }
 }
@@ -31,12 +31,12 @@ pub(crate) fn batch(values: &[&str]) -> BytesMut {
     builder(values).build()
 }
 
-/// The same of an idempotent producer.
+/// A batch with these values from an idempotent producer.
 pub(crate) fn numbered(id: i64, epoch: i16, sequence: i32, values: &[&str]) -> BytesMut {
     builder(values).producer(id, epoch, sequence).build()
 }
 
-/// The same as part of a transaction.
+/// A batch with these values that is part of a transaction.
 pub(crate) fn transactional(id: i64, epoch: i16, sequence: i32, values: &[&str]) -> BytesMut {
     builder(values).producer(id, epoch, sequence).transactional().build()
 }
@@ -63,12 +63,12 @@ pub(crate) fn timed(compression: Compression, timestamps: &[i64]) -> BytesMut {
     builder.build()
 }
 
-/// The same for a batch that the coordinator has just said belongs to a transaction.
+/// The request for a batch that the transaction coordinator has just verified.
 pub(crate) fn admitted(partitions: &Partitions) -> AppendRequest {
     AppendRequest { admitted: Some(partitions.verification_guard().into()), ..request() }
 }
 
-/// Appends such a batch, and waits until it is durable.
+/// Appends a verified batch, and waits until it is durable.
 pub(crate) async fn append_admitted(node: &Node, partition: &Partition, batch: BytesMut) {
     let appended = partition.append(batch, &admitted(&node.partitions)).unwrap();
     appended.ticket.wait().await.unwrap();
@@ -81,7 +81,7 @@ pub(crate) async fn produce(partition: &Partition, batch: BytesMut) -> Result<Ap
     Ok(appended)
 }
 
-/// Everything from `from` to the high watermark, read in pieces of `max_bytes`: offset and value of each record.
+/// Returns the offset and value of each record from `from` to the high watermark, using reads of `max_bytes`.
 pub(crate) async fn consume(partition: &Partition, from: i64, max_bytes: usize) -> Vec<(i64, String)> {
     let mut found = Vec::new();
     let mut next = from;
@@ -106,8 +106,8 @@ pub(crate) async fn consume(partition: &Partition, from: i64, max_bytes: usize) 
     found
 }
 
-/// What a read_committed consumer sees from `from` on, read in pieces of `max_bytes`, and where it stops. It skips records as Kafka's clients
-/// do: by the list of aborted transactions that comes with each piece.
+/// Returns the records that a read_committed consumer sees from `from` with reads of `max_bytes`, and its
+/// final position. Like Kafka's clients, it skips the aborted transactions that each response lists.
 pub(crate) async fn consume_committed(
     partition: &Partition,
     from: i64,

@@ -1,4 +1,5 @@
-//! Checkpoints are deferred until the records outweigh them, and the state survives all the same.
+//! Tests that checkpoints are deferred until the records outweigh them, and that the state still survives
+//! restarts.
 
 use std::time::Duration;
 

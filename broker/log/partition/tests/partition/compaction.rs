@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use crate::batches::{append_admitted, produce};
 use crate::machine::{Machine, NODE, Node, START_MS};
 
-/// Compacts whatever is in objects and older than a moment.
+/// Topic configs that make uploaded records eligible for compaction almost immediately.
 pub(crate) const COMPACT: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("segment.ms", "1"),
@@ -34,7 +34,7 @@ pub(crate) async fn write(partition: &Partition, records: &[(&str, Option<&str>)
     produce(partition, keyed(records)).await.unwrap();
 }
 
-/// Everything that a consumer gets that begins at `from` and never waits.
+/// All records that a consumer can read from `from` without waiting.
 pub(crate) async fn read(partition: &Partition, from: i64) -> Vec<Found> {
     let text = |bytes: bytes::Bytes| String::from_utf8_lossy(&bytes).into_owned();
     let (mut next, mut found) = (from, Vec::new());
@@ -56,7 +56,7 @@ pub(crate) fn found(offset: i64, key: &str, value: Option<&str>) -> Found {
     (offset, key.to_owned(), value.map(str::to_owned))
 }
 
-/// Uploads everything and forgets what is in memory, then compacts.
+/// Uploads all records, restarts the node to clear its memory, and compacts.
 pub(crate) async fn compact(machine: &Machine, node: Node) -> (Node, usize) {
     node.streams.flush().await.unwrap();
     machine.kill(node).await;
@@ -90,7 +90,7 @@ async fn the_newest_value_of_each_key_stays_and_consumers_pass_the_gaps() {
     assert_eq!((stats.partitions, stats.records_removed, stats.failures), (1, 4, 0));
     assert_eq!(node.partitions.apply_compaction().await, 0, "nothing is dirty");
 
-    // New records bring the next compaction, which the tombstone does not outlive.
+    // New records trigger the next compaction, which removes the tombstone.
     machine.hand.advance(2_000);
     write(&partition, &[("c", Some("2"))]).await;
     drop(partition);
@@ -118,7 +118,7 @@ async fn what_is_in_the_log_alone_and_what_is_not_stable_stays() {
     assert_eq!(read(&node.get("kept"), 0).await.len(), 2, "it is not a compacted topic");
 }
 
-/// Many uploads, kills in the middle of compactions, and merges besides.
+/// Combines many uploads with merges and with kills during compactions.
 #[tokio::test]
 async fn no_kill_loses_the_newest_value() {
     let machine = Machine::new(82).await;

@@ -1,4 +1,4 @@
-//! The WAL dies under producers that have several requests in flight.
+//! Tests of WAL failures while producers have several requests in flight.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +44,7 @@ async fn behind_a_batch_that_a_stopping_broker_refused_there_is_no_gap() {
     }
 }
 
-/// A way to a mirror that is never there.
+/// A link to a mirror that is never reachable.
 #[derive(Debug)]
 struct Nowhere(MirrorAcks);
 
@@ -107,8 +107,8 @@ async fn history(seed: u64) {
     assert_eq!(found[..sent.len()], sent, "seed {seed}, epoch {}", producer.epoch);
 }
 
-/// Does what librdkafka does with enable.idempotence: sends as many batches as a broker remembers without waiting, the same ones again
-/// after an error, and begins a new epoch when one behind the first is called out of order.
+/// Imitates librdkafka with `enable.idempotence`. It pipelines as many batches as a broker remembers, resends
+/// them after an error, and starts a new epoch if any batch but the first is reported as out of order.
 #[derive(Default)]
 struct Pipeliner {
     epoch: i16,
@@ -132,7 +132,7 @@ impl Pipeliner {
         let mut bump = false;
         for (number, answer) in answers {
             match answer {
-                // What was acknowledged behind a batch stands for it too.
+                // The acknowledgement of a batch also covers all earlier batches.
                 Ok(appended) if appended.ticket.clone().wait().await.is_ok() => {
                     self.acknowledged = number + 1;
                 }

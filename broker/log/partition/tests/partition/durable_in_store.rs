@@ -11,9 +11,9 @@ use crate::batches::{batch, consume, leader_request, numbered, produce, request}
 use crate::machine::{Machine, NODE, OTHER, PATIENCE, START_MS};
 use crate::moves::served;
 
-/// How long something is watched that should not happen.
+/// How long a test waits to confirm that an event does not occur.
 const A_WHILE: Duration = Duration::from_millis(200);
-/// Uploads that nobody waits to begin by themselves.
+/// An upload interval so long that no upload starts by itself during a test.
 const NEVER: Duration = Duration::from_secs(3_600);
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-//! Random histories of a retrying producer, uploads and crashes: what was acknowledged is there once, in order.
+//! Random histories of producer retries, uploads and crashes. Each acknowledged record must appear once, in
+//! order.
 
 use aquifer_runtime::Random;
 
@@ -17,7 +18,7 @@ async fn history(seed: u64) {
     let random = Random::seeded(seed);
     let mut node = machine.start().await;
     drop(node.create("t", 1, &[]).await);
-    // What the client sent and does not know the outcome of is sent again, as Kafka's clients do.
+    // Like a Kafka client, the producer resends a batch whose outcome is unknown.
     let mut acknowledged = 0;
     for _ in 0..40 {
         let partition = node.get("t");

@@ -1,4 +1,4 @@
-//! What partitions cost that nobody uses.
+//! Tests of the resource use of idle partitions.
 
 use crate::batches::{batch, produce};
 use crate::machine::Machine;
@@ -10,7 +10,7 @@ const LIMIT_BYTES: usize = 8 * 1024;
 async fn ten_thousand_idle_partitions_cost_at_most_eight_kilobytes_each() {
     let machine = Machine::new(60).await;
     let node = machine.start().await;
-    // Whatever the first one of anything allocates.
+    // Warm up, so that one-time allocations are not counted.
     let warm = node.create("warm", 1, &[]).await;
     produce(&warm, batch(&["a"])).await.unwrap();
     let before = resident_bytes();

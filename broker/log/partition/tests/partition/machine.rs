@@ -1,4 +1,5 @@
-//! A machine with all that a node's partitions stand on: a simulated disk, a store in memory, a quorum of one.
+//! A test machine with the dependencies of partitions: a simulated disk, an in-memory store and a single-node
+//! quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,34 +18,34 @@ use aquifer_stream::{Durability, Mirroring, Streams, StreamsConfig, StreamsParts
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, TopicId};
 use aquifer_wal::{Identity, WalConfig};
 
-/// Far beyond what anything here takes; reached only by a bug.
+/// A timeout that only a bug can reach.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// When the clock of every test starts.
 pub(crate) const START_MS: i64 = 1_700_000_000_000;
-/// The node.
+/// The node under test.
 pub(crate) const NODE: NodeId = NodeId(1);
 
-/// A second one.
+/// A second node.
 pub(crate) const OTHER: NodeId = NodeId(2);
 
-/// What outlives a process.
+/// The state that survives a process restart.
 pub(crate) struct Machine {
     pub(crate) disk: SimulatedDisk,
     pub(crate) store: Store,
     pub(crate) random: Random,
-    /// Of all brokers.
+    /// The stream settings of all brokers.
     pub(crate) streams: StreamsConfig,
     metadata: MemoryStorage,
     clock: Clock,
     /// Moves the wall clock.
     pub(crate) hand: SimulatedClock,
-    /// How its WAL is mirrored. [`OTHER`] offers to, if it is.
+    /// How the WAL is mirrored. If set, [`OTHER`] registers as a mirror.
     pub(crate) mirroring: Option<Mirroring>,
     /// A topic that is deleted after a starting broker has recovered its WAL, and before it opens its partitions.
     pub(crate) deleted_during_start: Option<TopicId>,
 }
 
-/// A process on it.
+/// A broker process on a machine.
 pub(crate) struct Node {
     pub(crate) partitions: Partitions,
     pub(crate) streams: Streams,
@@ -76,7 +77,7 @@ impl Machine {
         }
     }
 
-    /// The same, whose brokers acknowledge what committed objects have.
+    /// Creates a machine whose brokers acknowledge records only after their object is committed.
     pub(crate) async fn durable_in_store(seed: u64) -> Self {
         let upload_age = Duration::from_millis(20);
         let streams = StreamsConfig { durability: Durability::Store, upload_age, ..StreamsConfig::default() };
@@ -92,7 +93,7 @@ impl Machine {
         (Self { store, ..machine }, simulated)
     }
 
-    /// Starts a process, which recovers what an earlier one left.
+    /// Starts a process, which recovers the data of the previous process.
     pub(crate) async fn start(&self) -> Node {
         self.start_with(PartitionsConfig::new(NODE)).await
     }
@@ -173,13 +174,13 @@ impl Machine {
         epoch
     }
 
-    /// Ends a process as `kill -9` does: what the disk has in flight is written, nothing else happens.
+    /// Kills a process like `kill -9`: disk writes in flight complete, and nothing else happens.
     pub(crate) async fn kill(&self, node: Node) {
         self.disk.kill();
         node.end().await;
     }
 
-    /// Ends a process, and replaces the machine by a new one that is restored to what the store has.
+    /// Kills a process, and replaces the machine with one that is restored from the store.
     pub(crate) async fn restore(&mut self, node: Node) {
         let newest = node.metadata.image();
         self.kill(node).await;
@@ -196,7 +197,7 @@ impl Machine {
         aquifer_quorum::create_in_memory(&self.metadata, NODE, "", &image).unwrap();
     }
 
-    /// Ends it by cutting the power.
+    /// Kills a process by cutting the power.
     pub(crate) async fn crash(&self, node: Node) {
         self.disk.crash();
         node.end().await;
@@ -210,12 +211,12 @@ impl Node {
         self.tasks.shutdown(PATIENCE).await.expect("all tasks watch the group");
     }
 
-    /// Takes the metadata quorum away from the process, which goes on.
+    /// Makes the metadata quorum unavailable while the process keeps running.
     pub(crate) async fn lose_quorum(&self) {
         self.quorum.shutdown().await;
     }
 
-    /// Waits until all that this node leads is open.
+    /// Waits until all partitions that this node leads are open.
     pub(crate) async fn wait_open(&self) {
         let mut changes = self.partitions.changes();
         tokio::time::timeout(PATIENCE, async {
@@ -227,7 +228,7 @@ impl Node {
         .expect("partitions open");
     }
 
-    /// Creates a topic with replication factor 1; its partition 0.
+    /// Creates a topic with replication factor 1, and returns its partition 0.
     pub(crate) async fn create(
         &self,
         name: &str,
@@ -237,7 +238,7 @@ impl Node {
         self.create_replicated(name, partitions, 1, configs).await
     }
 
-    /// The same with another replication factor.
+    /// Creates a topic with the given replication factor, and returns its partition 0.
     pub(crate) async fn create_replicated(
         &self,
         name: &str,
@@ -253,12 +254,10 @@ impl Node {
         self.partitions.get(id, 0).expect("a new partition is there at once")
     }
 
-    /// Deletes a topic.
     pub(crate) async fn delete(&self, topic: TopicId, now_ms: i64) {
         self.metadata.propose(DeleteTopic { id: topic, now_ms }).await.unwrap();
     }
 
-    /// Sets one config of a topic.
     pub(crate) async fn set(&self, topic: &str, name: &str, value: &str) {
         let resource = ConfigResource::Topic(topic.to_owned());
         let changes = vec![(name.to_owned(), Some(value.to_owned()))];

@@ -1,4 +1,5 @@
-//! Partitions on a whole node below the sockets: simulated disk, store in memory, a quorum of one.
+//! Tests of partitions on a node without sockets, with a simulated disk, an in-memory store and a single-node
+//! quorum.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails where it stands")]
 

@@ -1,4 +1,5 @@
-//! A partition goes to another broker while it is written: nothing lost, nothing twice, epochs and producers with it.
+//! Tests that a partition moves between brokers during writes without loss or duplicates, and keeps its
+//! epochs and producers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +56,7 @@ async fn moves_under_load_and_back(machine: &Machine) {
         produce(&partition, numbered(7, 0, sequence, &["settled"])).await.unwrap();
         sequence += 1;
         ask(&first, &partition, Some(to)).await;
-        // As a client does: the same batch again until its answer is known.
+        // Like a client, retry the batch until its outcome is known.
         let serving = loop {
             let appended = partition.append(numbered(7, 0, sequence, &["under way"]), &request());
             match appended {

@@ -1,4 +1,4 @@
-//! Following the image.
+//! Tests that the partition registry follows the image.
 
 use aquifer_image::CreatePartitions;
 use aquifer_partition::{LookupError, ReadError, ReadRequest};

@@ -1,4 +1,4 @@
-//! What survives a process, with and without an upload in between.
+//! Tests of the state that survives a restart, with and without a preceding upload.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Transactions: what read_committed readers see, and what survives.
+//! Tests of transactions: their visibility to read_committed consumers, and their recovery.
 
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
 use aquifer_partition::{
@@ -124,7 +124,7 @@ async fn a_batch_that_comes_after_the_end_of_its_transaction_begins_none() {
     let partition = node.create("t", 1, &[]).await;
     let unasked = partition.append(transactional(1, 0, 0, &["a"]), &request()).unwrap_err();
     assert!(matches!(unasked, AppendError::NotInTransaction { producer_id: 1 }), "{unasked}");
-    // The coordinator says yes, and aborts before the batch is appended.
+    // The coordinator verifies the batch, and then aborts the transaction before the batch is appended.
     let early = admitted(&node.partitions);
     finish(&partition, 1, false).await;
     let late = partition.append(transactional(1, 0, 0, &["a"]), &early).unwrap_err();
@@ -170,7 +170,7 @@ async fn a_marker_that_was_lost_with_deleted_records_holds_up_nobody() {
     drop(partition);
     machine.kill(node).await;
 
-    // The marker was only on a disk that is gone, and an operator gives up what it had.
+    // The marker was only on a lost disk, whose records an operator abandons.
     machine.disk = SimulatedDisk::new(68, SimulatedFaults::default());
     machine.streams.accept_blank_wal = true;
     let node = machine.start().await;
@@ -230,7 +230,7 @@ async fn random_transactions_are_read_whole_or_not_at_all_after_any_crash() {
     }
 }
 
-/// What became of a record's transaction.
+/// The outcome of a record's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Open,
@@ -238,7 +238,7 @@ enum Fate {
     Aborted,
 }
 
-/// Producers that each write one transaction after the other, and what a reader has to see of it.
+/// Producers that write consecutive transactions, and the records that a reader must see.
 struct History {
     machine: Machine,
     random: Random,

@@ -57,7 +57,7 @@ async fn retention_deletes_what_is_too_old_and_then_what_is_too_much() {
     assert_eq!(node.partitions.apply_retention().await, 1);
     assert_eq!((partition.log_start_offset(), kept.log_start_offset()), (1, 0));
     machine.hand.advance(10_000);
-    // Only in the WAL: it stays until it is offloaded.
+    // Retention keeps records that are only in the WAL.
     assert_eq!(node.partitions.apply_retention().await, 0);
     node.streams.flush().await.unwrap();
     assert_eq!(node.partitions.apply_retention().await, 1);
@@ -80,7 +80,7 @@ async fn a_log_that_lost_its_deleted_records_goes_on_behind_them() {
     drop(partition);
     machine.kill(node).await;
 
-    // Nothing was offloaded, the disk is gone, and an operator gives up what it had.
+    // Nothing was offloaded, the disk is lost, and an operator abandons its records.
     machine.disk = SimulatedDisk::new(53, SimulatedFaults::default());
     machine.streams.accept_blank_wal = true;
     let node = machine.start().await;

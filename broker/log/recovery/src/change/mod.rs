@@ -46,14 +46,14 @@ pub struct StoreStatus {
     pub error: Option<String>,
 }
 
-/// How far the copy between two stores is.
+/// The progress of the copy between two stores.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyProgress {
     /// The objects from before the switch that the cluster still needs.
     pub objects: u64,
     /// Their size.
     pub bytes: u64,
-    /// Those among them that are copied.
+    /// The number of those objects that have been copied.
     pub copied_objects: u64,
     /// Their size.
     pub copied_bytes: u64,
@@ -104,7 +104,7 @@ impl Recovery {
     pub fn add_store(&self) -> BoxFuture<'_, Result<StoreStatus>> {
         Box::pin(async move {
             let image = self.current_image().await?;
-            // Before the store is marked.
+            // Check this before the marker is written to the store.
             image
                 .check_level(&self.command(StoreStep::Add(StoreId::default())).into())
                 .map_err(ProposeError::from)?;

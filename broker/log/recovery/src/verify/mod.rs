@@ -29,7 +29,7 @@ const READS_IN_FLIGHT: usize = 4;
 const MAX_LISTED: usize = 10_000;
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(10);
 
-/// What a verification checks.
+/// The options of a verification.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifyOptions {
     /// Read every object and check its checksums. Otherwise only the existence and the size are checked.
@@ -38,7 +38,7 @@ pub struct VerifyOptions {
     pub bytes_per_second: Option<u64>,
 }
 
-/// How far a verification is.
+/// The progress of a verification.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifyProgress {
     /// The objects to check.
@@ -143,7 +143,7 @@ impl Recovery {
         })
     }
 
-    /// The stores to ask, the objects to check by folder, and the beginning of the report.
+    /// The stores to query, the objects to check by folder, and the initial report.
     fn survey(
         &self,
         progress: &watch::Sender<VerifyProgress>,

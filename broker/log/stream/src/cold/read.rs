@@ -82,7 +82,8 @@ impl StreamInner {
         };
         let mut taker = BatchCollector::new(request, self.committed_end());
         let mut current = block(&shared.tier.cold, &place, &index, number, window).await?;
-        // Only cached blocks follow, because the reader has something to go on with. It gets any error when it asks for that block.
+        // Add only cached blocks, because the reader already has data to process. It receives any error when
+        // it requests the failing block.
         while taker.take(&current) {
             if current.end() == place.end {
                 let following = goes_on.then(|| self.range_after(&place).now_or_never()).flatten().flatten();
@@ -101,7 +102,8 @@ impl StreamInner {
 
         let next = taker.taken.last().map_or(request.offset, |batch| batch.end);
         self.read_ahead.lock().note(request.offset, next);
-        // With less room, what is fetched ahead would push out what other readers are about to get to.
+        // With a smaller share of the cache, read-ahead would evict blocks that other readers are about to
+        // read.
         if goes_on && share >= NARROWEST_WINDOW {
             self.read_ahead(&place, &index, next, window);
         }
@@ -117,7 +119,7 @@ impl StreamInner {
         Some((following, index))
     }
 
-    /// Begins to fetch what a reader that goes on from `next` will ask for.
+    /// Starts to prefetch the blocks for a reader that continues at `next`.
     fn read_ahead(self: &Arc<Self>, place: &RangeLocation, index: &Arc<ObjectIndex>, next: u64, window: u64) {
         let shared = &self.shared;
         let (mut offset, mut ahead) = (next, 0);
@@ -143,7 +145,8 @@ impl StreamInner {
         });
     }
 
-    /// Fetches about `window` bytes from `offset` on. Small ranges lie in different objects, and are fetched concurrently.
+    /// Fetches about `window` bytes from `offset`. Small ranges are in different objects, and are fetched
+    /// concurrently.
     async fn fetch_ahead(&self, offset: u64, window: u64) -> Result<(), ReadError> {
         let shared = &self.shared;
         let ranges =
@@ -196,9 +199,9 @@ impl StreamInner {
         let place = RangeLocation::of(&image, range).ok_or_else(|| hole.clone())?;
         let index = index(&self.shared.tier.cold, &place).await?;
         let number = index.block_at(meta.get(), range.end - 1).ok_or(hole)?;
-        // The blocks behind it are other partitions' checkpoints, which a starting broker asks for next.
+        // The following blocks are other partitions' checkpoints, which a starting broker reads next.
         let block = block(&self.shared.tier.cold, &place, &index, number, WIDEST_WINDOW).await?;
-        // An empty one stands for one that was given up.
+        // An empty checkpoint replaces one whose loss was accepted.
         Ok(block
             .batches
             .last()
@@ -221,7 +224,7 @@ impl<'a> BatchCollector<'a> {
         BatchCollector { request, limit, room: request.max_bytes, taken: Vec::new() }
     }
 
-    /// Adds the block's batches that the request asks for. Gives whether it takes more.
+    /// Adds the block's batches that match the request. Returns whether there is capacity for more.
     fn take(&mut self, block: &Block) -> bool {
         let from = block.batches.partition_point(|batch| batch.end <= self.request.offset);
         for batch in &block.batches[from..] {

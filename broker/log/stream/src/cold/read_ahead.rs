@@ -2,7 +2,8 @@
 
 use aquifer_tier::cold::{NARROWEST_WINDOW, WIDEST_WINDOW};
 
-/// Maximum number of sequential readers that are remembered for a stream. Of more, the least recent ones count as new.
+/// The maximum number of sequential readers tracked per stream. Above it, the least recent readers are
+/// treated as new.
 const CURSORS: usize = 8;
 
 /// The readers of a stream's objects, most recent last.
@@ -15,7 +16,7 @@ pub(crate) struct ReadAhead {
 struct Cursor {
     /// Where the last read began.
     offset: u64,
-    /// Where the reader goes on if it is sequential.
+    /// The offset at which a sequential reader continues.
     next: u64,
     window: u64,
 }
@@ -29,7 +30,7 @@ impl ReadAhead {
         }
     }
 
-    /// Notes that a read at `offset` gave everything before `next`.
+    /// Records that a read at `offset` returned the batches up to `next`.
     pub(crate) fn note(&mut self, offset: u64, next: u64) {
         let window = match self.continued_by(offset) {
             Some(at) => (self.cursors.remove(at).window * 2).min(WIDEST_WINDOW),

@@ -7,18 +7,18 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// A stream that was not read from objects for so long has no share of the cache.
+/// A stream loses its share of the cache after this time without a read from objects.
 const IDLE: Duration = Duration::from_secs(2);
-/// Each reader has up to this many runs in the cache: the one that it reads, the next one, the last one, which leaves the cache only after
-/// what is older, and one to spare.
+/// The number of runs that a reader may have in the cache: the current run, the next run, the previous run
+/// (which is evicted only after older data), and one spare.
 const RUNS: u64 = 4;
 /// Maximum number of concurrent read-aheads. Beyond it none is started, and the reader fetches when it gets there.
 const READ_AHEADS_IN_FLIGHT: usize = 8;
 
 /// The streams that are read from objects now, which share the block cache.
 ///
-/// Of a run that leaves the cache before its reader gets there, all was fetched for nothing. So the more streams are read, the less is
-/// fetched at a time.
+/// A run that is evicted before its reader reaches it was fetched in vain. The fetch size therefore shrinks
+/// as more streams are read.
 #[derive(Debug)]
 pub(crate) struct Readers {
     pub(super) read_aheads: Arc<Semaphore>,
@@ -43,7 +43,7 @@ impl Readers {
         }
     }
 
-    /// Notes a read of the stream. Gives how many bytes may be fetched at a time for it.
+    /// Records a read of the stream, and returns the stream's maximum fetch size.
     pub(super) fn share(&self, stream: StreamId) -> u64 {
         let now = Instant::now();
         let mut active = self.active.lock();

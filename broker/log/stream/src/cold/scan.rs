@@ -31,7 +31,7 @@ type Located = (CommittedRange, RangeLocation);
 /// A read of a *run*: adjacent committed ranges that may become one range.
 pub struct Scan {
     pub(crate) tier: Tier,
-    /// At least one.
+    /// Never empty.
     pub(crate) ranges: Vec<Located>,
     /// Blocks outside of these offsets are skipped.
     wanted: Range<u64>,

@@ -1,4 +1,4 @@
-//! Keeps consumers at the end of a partition away from the object store after a handover.
+//! Lets consumers at the end of a partition avoid reads from the object store after a handover.
 //!
 //! ```text
 //!   former leader                                   next leader

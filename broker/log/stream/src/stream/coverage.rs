@@ -90,7 +90,7 @@ impl Shared {
 }
 
 impl Stream {
-    /// Has a checkpoint written soon, even without new batches.
+    /// Requests a checkpoint soon, even without new batches.
     pub fn renew_checkpoint(&self) {
         self.0.renew_with_next_upload();
         self.0.shared.signals.renewal.notify_one();

@@ -63,8 +63,8 @@ impl CutCheckpoint {
 }
 
 impl StreamInner {
-    /// Cuts the stream for an upload. `None` if there are no new batches, unless the checkpoint is to be `renew`ed, and if no partition
-    /// is attached.
+    /// Cuts the stream for an upload. Returns `None` if no partition is attached, or if there are no new
+    /// batches and `renew` is not set.
     pub(crate) fn cut(self: &Arc<Self>, renew: bool) -> Option<Cut> {
         let (coverage, next_entry) = {
             let mut log = self.log.lock();
@@ -81,7 +81,8 @@ impl StreamInner {
         let (owner, meta) = (self.owner()?, self.meta()?);
         let mut required = renew || self.needs_checkpoint(&coverage);
         loop {
-            // Without the lock of this stream: the partition takes its own, and holds that one while it appends.
+            // Do not hold the stream's lock here. The partition takes its own lock, which it also holds while
+            // it appends to the stream.
             let (end, reply) = owner.checkpoint(CheckpointRequest { required, next_entry });
             let mut log = self.log.lock();
             let nothing_new = end == log.cache.cut_end() && !renew;

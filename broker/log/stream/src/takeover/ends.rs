@@ -14,7 +14,8 @@ use super::{Blocked, Copies, DiscardedTail, Loss, TakeOverError};
 /// How long to wait for the other copies once enough have answered. A disk that has lost synced writes has a shorter copy that looks
 /// intact. A broker that counts as dead may be restarting, and answer too.
 const OTHER_ANSWERS: Duration = Duration::from_millis(50);
-/// The same while a live broker has not answered. It syncs the seal to its disk first.
+/// The wait that applies while a live broker has not responded. That broker must first sync the seal to its
+/// disk.
 const LIVE_ANSWERS: Duration = Duration::from_millis(250);
 
 /// A segment's end and the records before it.
@@ -117,7 +118,8 @@ fn epoch(image: &Image, segment: &Segment) -> u64 {
 }
 
 impl CopyResponses {
-    /// Asks all copies at once that have not answered yet. Ends some time after the answers are enough, so that late ones count too.
+    /// Concurrently queries all copies that have not responded yet. After enough responses, it waits a little
+    /// longer to include late ones.
     async fn ask_missing<C: Copies>(&mut self, copies: &C, image: &Image, segment: &Segment) {
         let epoch = epoch(image, segment);
         let lives = |member: &Member| image.broker(NodeId(member.node)).is_some_and(Broker::is_live);
@@ -184,7 +186,7 @@ mod tests {
     use super::*;
     use crate::takeover::CopyError;
 
-    /// Copies without records. That of node `n` answers after `n - 1` times 20 ms, with its end.
+    /// Copies without records. The copy on node `n` reports its end after `n - 1` times 20 ms.
     struct Ends([Option<u64>; 3]);
 
     impl Copies for Ends {
@@ -201,7 +203,7 @@ mod tests {
         }
     }
 
-    /// The end that is found for a segment with three copies that must all have a record before it is acknowledged, and how long that took.
+    /// Finds the end of a segment whose acknowledgements need all three copies. Also returns the time taken.
     async fn end(ends: [Option<u64>; 3]) -> (u64, Duration) {
         let member = |node| SegmentMember { node: NodeId(node), disk: DiskId::ZERO };
         let segment = Segment {
@@ -219,7 +221,7 @@ mod tests {
         for node in 1..=3 {
             image.apply(LogIndex(1 + u64::from(node)), &register(node)).expect("registers");
         }
-        // The last one's broker is dead.
+        // The broker with the last copy is dead.
         let fence = FenceBroker { node: NodeId(3), broker_epoch: BrokerEpoch(4) };
         image.apply(LogIndex(5), &fence.into()).expect("fenced");
         let start = Instant::now();

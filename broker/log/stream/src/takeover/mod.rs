@@ -11,11 +11,13 @@
 //! one before the `TakeOver`. Further `TakeOver` entries without segments assign the remaining partitions after it. Another recoverer
 //! can continue after any of these entries.
 //!
-//! The object is parked in the spool whether the store is there or not: there is no time to find out. It may use the spool's reserve, so
-//! that full spools keep no partition closed. The store is asked only if the spool does not take it.
+//! The object is written to the spool first, because there is no time to find out whether the store is
+//! available. It may use the spool's reserve, so that full spools keep no partition closed. The store is used
+//! only if the spool rejects the object.
 //!
-//! Any broker may do it, also several at once: the metadata accepts the first entry, and the others start again with the rest. It is
-//! blocked while too few copies answer. The error then says which ones are missing.
+//! Several brokers may attempt a takeover concurrently. The quorum accepts the first entry, and the other
+//! brokers start again with whatever remains. A takeover is blocked while too few copies respond, and its
+//! error names the missing copies.
 
 mod ends;
 mod parts;
@@ -45,11 +47,12 @@ pub use self::report::{Blocked, DiscardedTail, TakeOverError};
 use crate::recovery::{self, Gaps, Tails};
 use crate::{Describe, StoreSet};
 
-/// How long an object of a takeover may stay uncommitted: the store may be slow, and much may have waited for it. Not longer than
-/// `StreamsConfig::prepared_limit`, after which the sweep takes an upload for a left-over.
+/// How long a takeover's object may stay uncommitted. The store may be slow and the backlog large. This must
+/// not exceed `StreamsConfig::prepared_limit`, after which the sweep treats an upload as abandoned.
 const PREPARED_LIMIT_MS: i64 = 3_600_000;
 
-/// The same for one that is parked. It keeps its space in the spools for this long if it cannot be abandoned.
+/// How long a spooled object of a takeover may stay uncommitted. If it cannot be abandoned, it occupies the
+/// spools for this long.
 const PARKED_LIMIT_MS: i64 = 300_000;
 
 /// Access to the copies of segments: those on mirrors, and the owner's own if this broker is the owner.
@@ -70,13 +73,13 @@ pub trait Copies: Send + Sync {
     ) -> impl Future<Output = Result<Vec<(Lsn, Record)>, CopyError>> + Send;
 }
 
-/// Why a copy gives no answer. The text is for the operator.
+/// Why a copy gave no usable response. The text is for the operator.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CopyError {
-    /// It may answer later. Implementations must have a time limit.
+    /// The copy may respond later. Implementations must apply a timeout.
     #[error("no response: {0}")]
     Unreachable(String),
-    /// It is lost, damaged or on another disk.
+    /// The copy is lost, damaged or on another disk.
     #[error("its copy cannot be used for recovery: {0}")]
     Abstains(String),
 }
@@ -95,9 +98,9 @@ pub struct Recoverer<C> {
     pub clock: Clock,
     /// This broker.
     pub node: NodeId,
-    /// Its registration.
+    /// The epoch of this broker's registration.
     pub broker_epoch: BrokerEpoch,
-    /// Reads what the WAL does not store of a batch.
+    /// Extracts the batch metadata that the WAL does not store.
     pub describe: Describe,
     /// See [`StreamsConfig::takeover_partitions`](crate::StreamsConfig::takeover_partitions).
     pub partitions_per_entry: usize,
@@ -114,9 +117,9 @@ impl<C> fmt::Debug for Recoverer<C> {
 /// Whether acknowledged records may be lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
-    /// No: too few copies are an error.
+    /// No loss is allowed, so too few copies are an error.
     Refused,
-    /// An operator accepts it: take the longest copy that answers.
+    /// An operator accepts the loss. Use the longest copy that responds.
     Accepted,
 }
 
@@ -131,7 +134,7 @@ pub struct TakeoverOutcome {
     pub given_up: Vec<DiscardedTail>,
 }
 
-/// What was recovered, before it is committed.
+/// The recovered data, before it is committed.
 struct RecoveredData {
     ends: Vec<SegmentEnd>,
     tails: Tails,
@@ -235,13 +238,14 @@ impl<C: Copies> Recoverer<C> {
         Ok(RecoveredData { ends, tails, given_up })
     }
 
-    /// The records of segments that were written without mirrors, and are on this node's disk alone. Streams may go on from them in mirrored
-    /// segments.
+    /// The records of unmirrored segments, which exist only on this node's disk. Their streams may continue
+    /// in mirrored segments.
     async fn unmirrored(&self, image: &Image) -> Vec<(SegmentId, Vec<(Lsn, Record)>)> {
         let mut segments = Vec::new();
         for segment in image.segments_of(self.node).filter(|segment| segment.members.is_empty()) {
             let (own, copy) = ends::own_copy(segment);
-            // The present segment has no copy yet, nor has one on a wiped disk. If records are missing, the gap is noticed later.
+            // The current segment has no copy yet, and neither does a segment on a wiped disk. Missing
+            // records are detected later as a gap.
             if let Ok(records) = self.copies.records(own, copy).await {
                 segments.push((segment.id, records));
             }
@@ -249,7 +253,7 @@ impl<C: Copies> Recoverer<C> {
         segments
     }
 
-    /// Parks or uploads the recovered batches of these streams as one object.
+    /// Spools or uploads the recovered batches of these streams as one object.
     async fn upload(&self, image: &Image, tails: Tails) -> Result<RecoveredObject, TakeOverError> {
         let cluster = image.cluster_id().expect("segments are left in a cluster that was formed");
         let check = || StoreCheck::new(&self.stores, &self.metadata, self.node, self.broker_epoch);
@@ -319,8 +323,8 @@ impl<C: Copies> Recoverer<C> {
         }
     }
 
-    /// Proposes until the outcome is known. The metadata answers a repeated entry as the first one. If it rejects the entry, the
-    /// entry's `object` is abandoned, because the next attempt writes a new one.
+    /// Repeats a proposal until its outcome is known; a repeated entry gets the same result as the first. If
+    /// the entry is rejected, its `object` is abandoned, because the next attempt writes a new one.
     async fn propose(
         &self,
         owner: NodeId,
@@ -346,7 +350,8 @@ impl<C: Copies> Recoverer<C> {
     }
 }
 
-/// The next leaders of the owner's partitions. None if it is alive again, or if its disk alone has a segment.
+/// The next leaders of the owner's partitions. There are none if the owner is alive again, or if a segment
+/// exists only on its disk.
 fn leaders(image: &Image, owner: NodeId, loads: &LoadDigest) -> Vec<(TopicId, i32, NodeId)> {
     let live = image.broker(owner).is_some_and(|owner| owner.fenced.is_none());
     let only_there = image.segments_of(owner).any(|segment| segment.members.is_empty());

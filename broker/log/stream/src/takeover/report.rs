@@ -19,12 +19,13 @@ pub enum TakeOverError {
     /// Too few copies answer: acknowledged records might be lost.
     #[error("{0}")]
     Blocked(Box<Blocked>),
-    /// Another broker was faster, or the owner is alive again. Look at the metadata again.
+    /// Another broker finished first, or the owner is alive again. The caller should check the metadata
+    /// again.
     #[error("the takeover of broker {owner} was superseded: {reason}")]
     Overtaken {
         /// The owner of the segments.
         owner: NodeId,
-        /// The metadata's answer.
+        /// The quorum's rejection.
         reason: String,
     },
     /// The copies contradict the metadata.
@@ -34,7 +35,7 @@ pub enum TakeOverError {
     Contradiction {
         /// The owner of the segments.
         owner: NodeId,
-        /// What does not fit.
+        /// A description of the inconsistency.
         reason: String,
     },
     /// The takeover needs several metadata entries, which the cluster's feature level does not allow.
@@ -56,7 +57,7 @@ pub enum TakeOverError {
     /// The store belongs to another cluster.
     #[error(transparent)]
     NotOurs(UnusableStore),
-    /// The metadata did not answer, or refuses this broker.
+    /// The metadata quorum did not respond, or rejected this broker's proposal.
     #[error("could not commit a takeover to the metadata: {0}")]
     Metadata(#[from] ProposeError),
 }
@@ -78,7 +79,7 @@ pub struct Blocked {
     pub owner: NodeId,
     /// The segment.
     pub segment: SegmentId,
-    /// What is missing.
+    /// Why the segment's end cannot be determined.
     pub undecided: Undecided,
     /// The copies without an answer, each with the reason.
     pub silent: Vec<(Member, String)>,
@@ -124,12 +125,12 @@ impl Blocked {
     }
 }
 
-/// A segment of which records may be lost, as an operator accepted.
+/// A segment whose possible loss of records an operator has accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DiscardedTail {
     /// The segment.
     pub segment: SegmentId,
-    /// Its end now: that of the longest copy that answered.
+    /// The segment's new end, which is that of the longest copy that responded.
     pub end: Lsn,
     /// Why its true end is not known.
     pub undecided: Undecided,

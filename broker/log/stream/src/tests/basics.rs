@@ -164,7 +164,7 @@ async fn brokers_that_see_different_stores_are_noticed() {
     let node = world.start().await;
     let first = world.store.get(MARKER).await.expect("the node has marked it");
     world.stop(node).await;
-    // Nothing is in it and nobody else sees it: another one will do.
+    // The store is empty and no other broker uses it, so it can be replaced.
     world.store = memory_store(&world.clock, 12).await;
     let node = world.start().await;
     let broker_epoch = world.register(&node.metadata, OTHERS[0]).await;
@@ -189,7 +189,7 @@ async fn new_metadata_do_not_take_over_a_store_with_objects() {
     let marker = first.store.get(MARKER).await.expect("the node has marked it");
     first.stop(node).await;
     let marker = String::from_utf8_lossy(&marker).into_owned();
-    // An earlier release did not say which store it is.
+    // The marker of an earlier release has no store id.
     let older = marker.lines().filter(|line| !line.starts_with("store.id")).collect::<Vec<_>>().join("\n");
     for marker in [None, Some(marker), Some(older)] {
         let world = World::new(14).await;

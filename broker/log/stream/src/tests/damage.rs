@@ -48,7 +48,8 @@ async fn a_damaged_block_is_named_and_costs_only_itself() {
     world.stop(node).await;
 }
 
-/// Checksums of frames and objects follow from the one that was verified when the batch came in.
+/// The checksums of frames and objects are derived from the checksum that was verified when the batch
+/// arrived.
 #[tokio::test(start_paused = true)]
 async fn what_rots_in_memory_is_found_in_the_object_and_in_the_wal() {
     let write_rotten = async |world: &World| {
@@ -130,7 +131,8 @@ async fn a_dead_disk_ends_a_node_that_has_nothing_to_upload() {
     owner.write(1, 100).await;
     node.streams.flush().await.expect("flushed");
     world.disk.fail_next_write();
-    // The next write is the frame that settles the last one, or tells a trim, or this record: nothing is appended after it.
+    // The failing write is the frame that settles the previous frame, a trim, or this record. In each case,
+    // nothing is appended after it.
     let _ = owner.append(1, 100).map(|lsn| owner.stream.durable(lsn));
     let stopped = tokio::time::timeout(Duration::from_secs(60), node.tasks.stopping().cancelled()).await;
     stopped.expect("a node with a dead WAL does not live on");

@@ -27,7 +27,7 @@ async fn nothing_is_read_or_acknowledged_before_an_object_has_it() {
     let topic = node.create_topic("a", 1).await;
     let owner = node.open(topic, 0).await;
     let lsn = owner.append(5, 100).expect("room");
-    // The WAL's disk has it.
+    // The record is on the WAL's disk.
     owner.stream.synced(lsn).await.expect("the disk works");
     assert!(timeout(A_WHILE, owner.stream.offloaded(5)).await.is_err(), "nothing was uploaded");
     assert_eq!((owner.stream.end(), owner.stream.committed_end()), (5, 0));
@@ -65,7 +65,7 @@ async fn uploads_begin_by_themselves_and_the_high_watermark_follows_in_order() {
     world.stop(node).await;
 }
 
-/// Dies at a stage of an upload, with or without its disk, and goes on from what is committed.
+/// Kills the node at a stage of an upload, optionally loses its disk, and resumes from the committed records.
 async fn dies_at(stage: Stage, loses_disk: bool) {
     let mut world = world(100 + stage as u64, Duration::from_secs(3_600)).await;
     let node = world.start().await;
@@ -182,7 +182,7 @@ async fn what_a_process_with_a_durable_wal_acknowledged_is_kept_by_the_next_one_
     drop(owner);
     world.kill(node).await;
 
-    // And back: what the buffer holds was acknowledged to nobody.
+    // Switch back to WAL durability. The buffered records were never acknowledged.
     world.config.durability = Durability::Wal;
     let node = world.start().await;
     let owner = node.open(topic, 0).await;

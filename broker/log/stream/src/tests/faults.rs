@@ -1,12 +1,12 @@
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// Where the uploader can be stopped for good.
+/// The stages at which a test can stop the uploader permanently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// An object id was prepared, nothing is in the store.
     Prepared,
-    /// The object is in the store, nobody knows.
+    /// The object is in the store, but is not committed.
     Put,
     /// The object is committed, the WAL still has everything.
     Committed,
@@ -26,7 +26,7 @@ impl Default for Faults {
 }
 
 impl Faults {
-    /// From now on the first upload that comes to `stage` stays there.
+    /// Blocks the next upload that reaches `stage`.
     pub(crate) fn stop_at(&self, stage: Stage) {
         *self.stop_at.lock() = Some(stage);
     }

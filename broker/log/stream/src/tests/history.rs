@@ -1,4 +1,4 @@
-//! Random histories against the simplest model: per partition a list of what was appended.
+//! Random histories, checked against a model that lists the appends of each partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::ReadRequest;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// Appends batches to a partition; waits for them or not.
+    /// Appends batches to a partition, and optionally waits until they are durable.
     Append {
         partition: usize,
         batches: Vec<(u32, usize)>,
@@ -58,7 +58,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a partition must hold.
+/// The expected contents of a partition.
 #[derive(Debug, Default, Clone)]
 struct Model {
     /// End and state sum after each batch that was appended.
@@ -100,7 +100,8 @@ impl Run {
         }
     }
 
-    /// After a start: everything acknowledged is there, as a prefix of what was appended, with its state.
+    /// Checks after a restart that each log is a prefix of its appends, includes all acknowledged batches,
+    /// and has the matching state.
     async fn reopen(&mut self) {
         self.node = Some(self.world.start().await);
         self.open().await;
@@ -133,7 +134,7 @@ impl Run {
             Step::Append { partition, batches, wait } => {
                 let (owner, model) = (&self.owners[partition], &mut self.models[partition]);
                 for (records, size) in batches {
-                    // Refused by back-pressure: nothing of it may be there later.
+                    // A batch that back-pressure rejects must never appear in the log.
                     let Ok(lsn) = owner.append(records, size) else { break };
                     model.ends.insert(owner.stream.end(), owner.sum());
                     if wait {

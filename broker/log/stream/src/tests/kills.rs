@@ -1,7 +1,7 @@
 use super::Stage;
 use super::world::World;
 
-/// Dies at a stage of an upload, starts again, and finds everything.
+/// Kills the node at a stage of an upload, restarts it, and checks that no record is lost.
 async fn dies_at(stage: Stage, power_cut: bool) {
     let world = World::new(20 + stage as u64).await;
     let node = world.start().await;
@@ -90,7 +90,7 @@ async fn a_wal_that_was_wiped_is_noticed() {
     node.open(topic, 0).await.write(1, 100).await;
     world.kill(node).await;
     world.disk = aquifer_disk::SimulatedDisk::new(31, Default::default());
-    // However often a supervisor starts it.
+    // The result must be the same however often a supervisor restarts the node.
     for _ in 0..3 {
         let error = world.try_start().await.err().expect("refused");
         assert!(error.to_string().contains("wal.accept.blank"), "{error}");

@@ -6,14 +6,14 @@ use futures::FutureExt as _;
 use super::world::{Node, Owner, World};
 use crate::ReadRequest;
 
-/// Looks of the merger, and time for readers of what it takes the place of.
+/// Waits for the merger's checks, and for the delay that protects readers of the replaced objects.
 async fn settle(world: &World) {
     tokio::time::sleep(Duration::from_secs(60)).await;
     world.hand.advance(600_000);
     tokio::time::sleep(Duration::from_secs(30)).await;
 }
 
-/// So many uploads, each with a batch of each partition.
+/// Runs `times` uploads, each with one batch per partition.
 async fn upload(node: &Node, owners: &[Arc<Owner>], times: usize) {
     for _ in 0..times {
         for owner in owners {

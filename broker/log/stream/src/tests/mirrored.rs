@@ -1,4 +1,4 @@
-//! A mirrored WAL whose mirrors take nothing.
+//! Tests of a mirrored WAL whose mirrors accept no frames.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::world::{Node, OTHERS, World};
 use crate::Mirroring;
 
-/// A way to a member that takes frames, or is not there.
+/// A link to a mirror that either accepts frames or is unreachable.
 #[derive(Debug)]
 struct Way {
     acks: MirrorAcks,
@@ -31,7 +31,7 @@ impl Mirror for Way {
     }
 }
 
-/// A world whose brokers offer to mirror, and take no frame while the switch is off.
+/// A world whose mirrors accept frames only while the returned switch is on.
 async fn switched(seed: u64) -> (World, Arc<AtomicBool>) {
     let (mut world, switch) = (World::new(seed).await, Arc::new(AtomicBool::new(false)));
     let there = switch.clone();
@@ -43,12 +43,12 @@ async fn switched(seed: u64) -> (World, Arc<AtomicBool>) {
     (world, switch)
 }
 
-/// One in which it stays off.
+/// A world whose mirrors never accept frames.
 async fn world(seed: u64) -> World {
     switched(seed).await.0
 }
 
-/// All others are taken for dead: the log freezes, and stays so.
+/// Fences all other brokers, so that the WAL freezes and stays frozen.
 async fn leave_alone(node: &Node) {
     for other in OTHERS {
         let broker_epoch = node.metadata.image().broker_epoch(other).expect("registered");
@@ -89,8 +89,8 @@ async fn rolls_that_nobody_takes_come_later_each_time() {
         found.push(rolls() - before);
         before = rolls();
     }
-    // Each costs a file of the ring. At the longest back-off there are six in a minute: a segment is kept for 5 s, and its mirrors
-    // are left out of the next one for as long.
+    // Each segment uses a file of the ring. At the longest backoff there are six per minute: a segment is
+    // kept for 5 s, and its mirrors are then excluded for another 5 s.
     assert!(found[0] <= 10, "{found:?}");
     assert!(found[1..].iter().all(|rolls| (5..=7).contains(rolls)), "{found:?}");
     world.kill(node).await;
@@ -156,7 +156,7 @@ async fn a_broker_that_registers_anew_is_tried_at_once() {
     world.kill(node).await;
 }
 
-/// After a rack was away, copies would else stay in those that were there.
+/// Otherwise, after a rack outage, all copies would stay in the racks that remained available.
 #[tokio::test(start_paused = true)]
 async fn a_log_moves_to_mirrors_in_more_racks() {
     let (world, there) = switched(7).await;
@@ -245,7 +245,7 @@ async fn a_broker_whose_mirrors_refuse_is_not_ready_whether_it_is_idle_or_not() 
     world.kill(node).await;
 }
 
-/// A node that is fenced stops its member of the quorum too, which from then on answers everything at once.
+/// A fenced node also stops its quorum member, which then fails every request immediately.
 #[test]
 fn a_roll_whose_quorum_has_stopped_hears_that_the_node_stops() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
@@ -254,7 +254,7 @@ fn a_roll_whose_quorum_has_stopped_hears_that_the_node_stops() {
         let world = world(5).await;
         let node = world.start().await;
         node.quorum.shutdown().await;
-        // Nobody takes the first frame: by then the next segment is asked for.
+        // No mirror accepts the first frame, so the next segment is requested within this time.
         sleep(Duration::from_secs(4)).await;
         world.disk.kill();
         node.tasks.shutdown(Duration::from_secs(10)).await

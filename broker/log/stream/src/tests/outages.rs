@@ -1,4 +1,4 @@
-//! One broker with a spool, and a store that is away. Several of them are in the simulation.
+//! Tests of one broker with a spool during a store outage. The simulation covers several brokers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const SOON: Duration = Duration::from_secs(3);
 pub(super) const SILENT: fn() -> StoreFaults = || StoreFaults { down: true, ..StoreFaults::default() };
 const REFUSING: fn() -> StoreFaults = || StoreFaults { refused_per_mille: 1_000, ..StoreFaults::default() };
 
-/// The WAL bridges 1 MiB.
+/// The WAL can hold 1 MiB of unoffloaded records.
 pub(super) async fn world(seed: u64, spool_bytes: u64) -> (World, SimulatedStore) {
     let mut world = World::new(seed).await;
     let store = SimulatedStore::new(seed, StoreFaults::default(), world.clock.clone());
@@ -29,7 +29,7 @@ pub(super) async fn world(seed: u64, spool_bytes: u64) -> (World, SimulatedStore
     (world, store)
 }
 
-/// Writes 200 kB a second, as long as nothing holds it up.
+/// Writes 200 kB per second, unless back-pressure slows it down.
 pub(super) async fn produce(node: &Node, owner: &Owner, seconds: u64) {
     for _ in 0..seconds * 10 {
         assert!(node.streams.stats().unoffloaded_bytes < MIB * 7 / 10, "producers would be slowed down");
@@ -114,7 +114,8 @@ async fn a_store_that_is_only_slow_is_not_taken_for_away() {
 
 #[tokio::test(start_paused = true)]
 async fn a_partition_opens_without_the_store_wherever_its_checkpoint_lies() {
-    // In the store since before the outage, in the spool, and in the spool behind a graceful stop.
+    // The checkpoint is in the store from before the outage, in the spool, or in the spool after a graceful
+    // stop.
     for (seconds, is_killed) in [(0, true), (10, true), (10, false)] {
         let (world, store) = world(92, 64 * MIB).await;
         let (node, topic, owner) = begun(&world).await;
@@ -303,7 +304,7 @@ async fn the_spool_counts_as_full_when_its_objects_have_too_many_ranges() {
     world.stop(node).await;
 }
 
-/// As after the metadata were restored from a backup.
+/// This is the state after the metadata was restored from a backup.
 #[tokio::test(start_paused = true)]
 async fn a_parked_object_whose_key_is_taken_goes_to_the_store_under_another_one() {
     let (world, store) = world(98, 64 * MIB).await;

@@ -100,7 +100,7 @@ async fn a_first_start_waits_for_the_store_until_its_limit() {
     let random = aquifer_runtime::Random::seeded(76);
     let store = aquifer_objects::open(&url, &options, world.clock.clone(), random).await;
     world.store = store.expect("opened");
-    // The directory itself comes back: another one that is empty is taken for a volume that is not mounted.
+    // Restore the same directory later, because a new, empty one would be treated as an unmounted volume.
     let away = place.path().join("away");
     std::fs::rename(&here, &away).expect("renamed");
     std::fs::write(&here, b"not a directory").expect("written");
@@ -122,14 +122,14 @@ async fn a_first_start_waits_for_the_store_until_its_limit() {
     drop(owner);
     world.stop(node).await;
 
-    // With a history nobody waits: records in the WAL are served.
+    // A node with existing data does not wait for the store, and serves the records in its WAL.
     std::fs::rename(&here, &away).expect("renamed");
     std::fs::write(&here, b"not a directory").expect("written");
     let began = tokio::time::Instant::now();
     let node = world.start().await;
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 
-    // Once the store is back, what nobody needs goes, also when nothing is uploaded.
+    // Once the store is available again, unused objects are deleted even if nothing is uploaded.
     node.delete_topic(topic, NOON_MS).await;
     std::fs::remove_file(&here).expect("removed");
     std::fs::rename(&away, &here).expect("renamed");

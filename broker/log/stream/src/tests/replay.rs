@@ -66,7 +66,7 @@ async fn partitions_that_are_read_side_by_side_are_fetched_once() {
         for owner in &owners {
             let read = owner.stream.read(&ReadRequest::new(offset, 100_000)).await.expect("readable");
             assert_eq!(read.len(), 1);
-            // For what is fetched ahead.
+            // Wait for the read-ahead.
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }

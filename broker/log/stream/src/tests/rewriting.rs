@@ -3,7 +3,7 @@ use bytes::Bytes;
 use super::world::{Node, World};
 use crate::{Batch, Rewrite, Scan, Stream};
 
-/// Reads everything, and writes batches of these bytes in its place. Not committed yet.
+/// Reads the whole stream and writes replacement batches with these bytes, without committing them.
 async fn rewritten(stream: &Stream, payload: &'static [u8]) -> Rewrite {
     let mut scan = stream.scan(0, u64::MAX).await.expect("located").expect("there are ranges");
     let mut new = scan.rewrite().await.expect("begun");
@@ -38,7 +38,7 @@ async fn a_rewrite_takes_the_place_of_what_was_read_and_of_nothing_else() {
     };
     assert_eq!(sums(&node), (1, 6, 15, 0));
 
-    // What is in memory is as it was written, until the stream is said to be compacted.
+    // The cache keeps the original batches until the stream is marked as compacted.
     assert_eq!(owner.read_from(0, 100).await.expect("readable")[0].payload.len(), 500);
     stream.mark_compacted(4).await.expect("proposed");
     assert_eq!(sums(&node), (1, 6, 15, 4));
@@ -51,7 +51,7 @@ async fn a_rewrite_takes_the_place_of_what_was_read_and_of_nothing_else() {
         .collect();
     assert_eq!(payloads[..2], [&b"first"[..], b"first"]);
 
-    // The next process goes on from there.
+    // The next process continues from the compacted offset.
     drop(owner);
     world.kill(node).await;
     let node = world.start().await;

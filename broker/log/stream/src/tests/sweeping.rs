@@ -30,7 +30,8 @@ async fn a_trim_really_deletes_objects() {
     let early = owner.stream.read(&ReadRequest::new(24, 100)).await;
     assert!(matches!(early, Err(ReadError::OutOfRange { start: 25, .. })), "{early:?}");
     owner.check_all(100).await;
-    // The checkpoints in the old objects were replaced by newer ones; readers get their time.
+    // Newer checkpoints have replaced those in the old objects. Wait for the deletion delay that protects
+    // readers.
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert_eq!(world.objects().await.len(), 5);
     world.hand.advance(600_000);
@@ -190,7 +191,7 @@ async fn what_a_dead_process_uploaded_and_never_committed_is_swept() {
     let owner = node.open(topic, 0).await;
     node.streams.flush().await.expect("flushed");
     assert_eq!(world.objects().await.len(), 2);
-    // First its time limit, then the delay for readers.
+    // Wait for the upload's time limit, and then for the deletion delay.
     for _ in 0..2 {
         world.hand.advance(4_000_000);
         tokio::time::sleep(Duration::from_secs(30)).await;
@@ -213,7 +214,7 @@ async fn a_deleted_topics_objects_go_with_it() {
     node.streams.flush().await.expect("flushed");
     owner.write(1, 1_000).await;
     node.delete_topic(topic, world.clock.wall_ms()).await;
-    // The uploader meets the deletion before anybody told it.
+    // The uploader encounters the deletion before it has been notified.
     node.streams.flush().await.expect("flushed");
     world.hand.advance(600_000);
     tokio::time::sleep(Duration::from_secs(30)).await;
@@ -267,7 +268,7 @@ async fn a_backlog_of_deletions_is_cleared_without_pauses_and_its_folders_are_re
     world.stop(node).await;
 }
 
-/// HDFS limits how many folders there may be beside each other.
+/// HDFS limits the number of entries in a directory.
 #[tokio::test(start_paused = true)]
 async fn a_folder_goes_when_its_objects_have_gone_and_no_more_can_come() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -284,7 +285,7 @@ async fn a_folder_goes_when_its_objects_have_gone_and_no_more_can_come() {
     node.streams.flush().await.expect("flushed");
     let folder = |number: u64| directory.path().join(aquifer_tier::object_folder(number));
     assert!(folder(0).exists());
-    // The ids of more than the first folder are given out, and never used.
+    // Allocate object ids beyond the first folder, and never use them.
     let (broker, broker_epoch) = node.streams.registration();
     for _ in 0..11 {
         let now_ms = world.clock.wall_ms();
@@ -304,7 +305,7 @@ async fn a_folder_goes_when_its_objects_have_gone_and_no_more_can_come() {
     world.stop(node).await;
 }
 
-/// The hand-over may be applied while such an upload is on its way: no reason for the broker to stop.
+/// A handover may be applied while such an upload is in flight. That must not stop the broker.
 #[tokio::test(start_paused = true)]
 async fn a_checkpoint_that_is_written_anew_may_come_after_its_partition_went_away() {
     let world = World::new(68).await;

@@ -1,4 +1,4 @@
-//! A dead broker's tail, found in what its mirrors keep.
+//! Tests that recover a dead broker's WAL tail from its mirrors.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ const CLUSTER: u64 = 7;
 #[derive(Clone, Debug, Default)]
 struct Stores(BTreeMap<u32, MirrorStore>, Own);
 
-/// What the owner's own disk has, by segment.
+/// The records on the owner's disk, by segment.
 type Own = BTreeMap<u64, Vec<(Lsn, Record)>>;
 
 impl Stores {
@@ -67,7 +67,7 @@ impl Copies for Stores {
     }
 }
 
-/// The way to a store in the same process.
+/// A link to a mirror store in the same process.
 #[derive(Debug)]
 struct Link {
     copy: MirrorCopy,
@@ -211,7 +211,7 @@ impl<'a> Owner<'a> {
         self.wal.resume(self.segment.get(), ensemble).await.expect("alive");
     }
 
-    /// The broker is taken for dead; it may live on.
+    /// Fences the broker, whose process may keep running.
     async fn fence(&self) {
         let fence = FenceBroker { node: OWNER, broker_epoch: self.broker_epoch };
         self.node.metadata.propose(fence).await.expect("fenced");
@@ -236,7 +236,7 @@ impl<'a> Owner<'a> {
         }
     }
 
-    /// Everything that was acknowledged can be read where the partitions are now.
+    /// Checks that all acknowledged records are readable from the current leaders.
     async fn check(&self) {
         let image = self.node.metadata.image();
         assert_eq!(image.segments_of(OWNER).count(), 0, "its segments are ended");
@@ -296,7 +296,7 @@ async fn the_tail_of_a_dead_broker_is_committed_and_others_lead() {
     owner.roll().await;
     owner.write(0, 1, 500).await;
     owner.fence().await;
-    // One mirror is enough when every acknowledgement took all of them.
+    // One mirror is enough if every acknowledgement required all mirrors.
     let mut stores = owner.stores.clone();
     stores.0.remove(&MIRRORS[0].get());
     let recoverer = owner.recoverer(&world, stores);

@@ -1,4 +1,5 @@
-//! Records on their way from uploads through merged objects into manifests, and out again.
+//! Tests of the path of records from uploads through merged objects into manifests, and back out of
+//! manifests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

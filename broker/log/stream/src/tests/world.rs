@@ -28,10 +28,10 @@ const NODE: NodeId = NodeId(1);
 /// Brokers that offer to mirror the WAL, where it is mirrored.
 pub(super) const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(600);
-/// Where the clock stands at first.
+/// The initial wall-clock time.
 pub(super) const NOON_MS: i64 = 1_700_000_000_000;
 
-/// What outlives a process: the disk, the metadata on its disk, the store.
+/// The state that survives a process restart: the disk, the stored metadata and the store.
 pub(super) struct World {
     pub(super) disk: SimulatedDisk,
     storage: MemoryStorage,
@@ -104,7 +104,7 @@ impl World {
         config.features.retain(|(feature, _)| feature != AQUIFER_VERSION);
         config.features.push((AQUIFER_VERSION.to_owned(), self.level.0));
         let router = Router::new(self.random.clone());
-        // As in a node: its end stops nothing else.
+        // As in a real node, the exit of this task group stops no other task.
         let deciding = TaskGroup::new();
         let started = Quorum::start(config, router.endpoint(NODE), &self.random, &deciding).await;
         let quorum = started.expect("the quorum starts");
@@ -216,7 +216,7 @@ impl World {
         self.end(node).await;
     }
 
-    /// Cuts the power: what the disk had not synced is torn.
+    /// Cuts the power, which tears the writes that were not synced.
     pub(super) async fn cut_power(&self, node: Node) {
         self.disk.crash();
         self.spool_disk.crash();
@@ -247,7 +247,7 @@ impl World {
 }
 
 impl Node {
-    /// Creates a topic, and gives its id.
+    /// Creates a topic, and returns its id.
     pub(super) async fn create_topic(&self, name: &str, partitions: usize) -> TopicId {
         let mut id = [0; 16];
         id[..name.len()].copy_from_slice(name.as_bytes());
@@ -292,7 +292,7 @@ impl Node {
         owner
     }
 
-    /// Drops all that is cached of offloaded records.
+    /// Evicts all offloaded records from the caches.
     pub(super) fn empty_caches(&self) {
         let shared = &self.streams.0;
         shared.tier.cold.clear();
@@ -343,7 +343,7 @@ impl Owner {
         Ok(lsn)
     }
 
-    /// The same, and waits until it is durable.
+    /// Appends one batch, and waits until it is durable.
     pub(super) async fn write(&self, records: u32, size: usize) {
         let lsn = self.append(records, size).expect("there is room");
         self.stream.durable(lsn).await.expect("the disk works");
@@ -383,7 +383,7 @@ impl Owner {
     }
 }
 
-/// A batch whose bytes follow from where it is.
+/// A batch whose payload is derived from its stream and offset.
 pub(super) fn batch(stream: u64, first: u64, records: u32, size: usize, timestamp_ms: i64) -> Batch {
     let mut payload = BytesMut::with_capacity(size);
     payload.put_u32_le(records);
@@ -394,7 +394,7 @@ pub(super) fn batch(stream: u64, first: u64, records: u32, size: usize, timestam
         payload.put_u64_le(word);
     }
     payload.truncate(size.max(12));
-    // As from a producer, or as from an older part of the log.
+    // A batch from a producer has a known checksum, but one from an older part of the log does not.
     let payload = payload.freeze();
     let checksum = Checksum::of(&payload);
     Batch {

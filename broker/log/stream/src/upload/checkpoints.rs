@@ -26,7 +26,7 @@ pub(super) struct Deadlines {
     renewal: Option<Instant>,
     /// For the streams whose last upload deferred its checkpoint.
     idle: BTreeMap<StreamId, Instant>,
-    /// The same in the order of time.
+    /// The same deadlines, ordered by time.
     idle_by_time: BTreeSet<(Instant, StreamId)>,
 }
 

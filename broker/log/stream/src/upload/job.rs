@@ -96,8 +96,8 @@ impl Job {
         ranges
     }
 
-    /// Removes cuts of this stream that only renew a checkpoint: the partition was handed over meanwhile, with all of its records. False if
-    /// the stream has batches, which this broker alone has.
+    /// Removes this stream's checkpoint-only cuts, because the partition has been handed over with all its
+    /// records. Returns false if the job has batches of the stream, which only this broker holds.
     fn leave_out(&mut self, stream: StreamId) -> bool {
         let of_stream = |cut: &Cut| {
             cut.stream.data == stream
@@ -120,7 +120,8 @@ pub(crate) struct CompletedUpload {
     pub(crate) is_parked: bool,
 }
 
-/// Performs a job whose batches are durable. `turn` resolves when the job before it has committed, `committed` does so for the next one.
+/// Runs a job whose batches are durable. `turn` resolves when the previous job has committed, and `committed`
+/// signals the next job.
 pub(crate) async fn run(
     shared: Arc<Shared>,
     mut job: Job,
@@ -227,7 +228,7 @@ async fn store_object(
             backoff.after_failure(shared).await;
             continue;
         }
-        // The same draft for the same id: copies of an earlier attempt may lie in the spool.
+        // Reuse the draft for the same id, because the spool may hold copies from an earlier attempt.
         let is_prepared = |draft: &Draft<'_>| {
             matches!(
                 shared.context.metadata.image().object(draft.target.object()),
@@ -265,7 +266,7 @@ async fn prepare(shared: &Shared, backoff: &mut UploadBackoff) -> Result<ObjectI
         match prepare_object(&shared.context).await {
             Ok(object) => return Ok(object),
             Err(ProposeError::Rejected(rejection)) => return Err(UploadError::Refused(rejection)),
-            // If the metadata has prepared an id all the same, it expires.
+            // If the quorum has prepared an id despite the error, that id expires.
             Err(error) => {
                 warn!(%error, "could not allocate an object id for an upload; retrying");
                 backoff.after_failure(shared).await;
@@ -274,7 +275,8 @@ async fn prepare(shared: &Shared, backoff: &mut UploadBackoff) -> Result<ObjectI
     }
 }
 
-/// Commits the object. Repeats the command until the outcome is known, as the metadata answers a repeated commit as the first one.
+/// Commits the object, and repeats the command until the outcome is known. A repeated commit gets the same
+/// result as the first.
 async fn commit(
     shared: &Shared,
     object: ObjectId,

@@ -3,11 +3,11 @@
 //! ```text
 //!   dirty streams ── cut at each owner's log end ─────> jobs (a few, in order) ── once durable ──> in flight
 //!      each job:  PrepareObjects ─> PUT, or park ─> wait for its turn ─> CommitObject
-//!      in order:  log caches learn what is offloaded ─> WAL trimmed below the oldest that is not
+//!      in order:  batches are marked as offloaded ─> the WAL is trimmed up to the oldest remaining batch
 //! ```
 //!
-//! A full WAL may be unable to commit anything before it is trimmed. So when nothing becomes durable for a while, jobs that wait for that
-//! are cancelled, and only durable batches are uploaded.
+//! A full WAL may be unable to commit until it is trimmed. If the WAL makes no progress for a while, the jobs
+//! that wait for it are therefore cancelled, and only durable batches are uploaded.
 //!
 //! Several PUTs are in flight at once. They are committed in order, as each range must continue its stream. One task owns all of this,
 //! and appends only update counters and wake it.
@@ -38,20 +38,20 @@ use crate::signals::CutRequest;
 use crate::stream::{Cut, StreamInner};
 use crate::trim::TrimQueue;
 
-/// Above this filling of the WAL's files, or of its mirrors' windows, in percent, offloaded bytes are trimmed before their retention ends,
-/// and uploads begin early.
+/// The usage of the WAL's files or its mirrors' windows, in percent, above which uploads start early and
+/// offloaded bytes are trimmed before their retention ends.
 const BUSY_PERCENT: u64 = 50;
 /// Offloaded bytes may use this share of the mirrors' windows, in percent. The windows are small, and must have space for the records
 /// that arrive during an upload.
 const MIRRORS_KEEP_PERCENT: u64 = 25;
 /// While the WAL is that full, batches are uploaded after this time.
 const BUSY_AGE: Duration = Duration::from_secs(1);
-/// Interval between two checks of the WAL's filling while there is work.
+/// The interval between checks of the WAL's usage while there is work.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// After this time without a commit of the WAL, uploads do not wait for one any longer.
 const STUCK_AFTER: Duration = Duration::from_secs(2);
-/// While the store is away, batches wait this many times longer for an upload. The spool is no safer than the WAL, and what is parked
-/// should be large objects.
+/// During a store outage, batches wait this many times longer for an upload. The spool is no safer than the
+/// WAL, and spooled objects should be large.
 const AWAY_AGE_TIMES: u32 = 10;
 
 /// Segments of earlier processes, which are released once they are fully offloaded.
@@ -69,7 +69,7 @@ pub(crate) struct Uploader {
     queued: VecDeque<Job>,
     /// The committed end of the WAL, as seen last.
     committed: Lsn,
-    /// Since when it has not changed while jobs wait.
+    /// Since when that end has been unchanged while jobs are waiting.
     committed_since: Instant,
     in_flight: FuturesOrdered<BoxFuture<'static, Result<CompletedUpload, UploadError>>>,
     /// Resolves when the last job that was started has committed.
@@ -80,7 +80,7 @@ pub(crate) struct Uploader {
     old_segments: Option<OldSegments>,
     /// Since when there are bytes that belong to no upload.
     waiting_since: Option<Instant>,
-    /// The time of the next cut, after one that gave nothing, as no partitions are attached to the streams.
+    /// When to cut again after a cut was empty because the streams had no attached partitions.
     not_before: Instant,
     flushes_cut: u64,
     deadlines: Deadlines,
@@ -112,7 +112,8 @@ impl Uploader {
         let working = async {
             tokio::select! {
                 biased;
-                // Also while there is nothing to upload: a broker must end with its WAL, instead of refusing all appends.
+                // Watch the WAL even when there is nothing to upload. A broker must exit when its WAL fails,
+                // instead of rejecting all appends.
                 dead = dead_while_open(&shared) => Err(dead.into()),
                 ended = self.work() => ended,
             }
@@ -228,7 +229,7 @@ impl Uploader {
         [age, look, self.trims.next_due(), self.deadlines.next().filter(|_| free)].into_iter().flatten().min()
     }
 
-    /// Updates the WAL's filling, and trims offloaded parts that are due.
+    /// Updates the gauge of the WAL's usage, and trims the offloaded parts that are due.
     fn check_wal(&mut self, now: Instant) {
         let usage = self.shared.wal.usage();
         if usage.committed > self.committed || self.queued.is_empty() {
@@ -310,7 +311,7 @@ impl Uploader {
         self.has_place() && !self.queued.is_empty() && now >= self.committed_since + STUCK_AFTER
     }
 
-    /// Cancels the waiting jobs, and makes others of durable batches alone.
+    /// Cancels the waiting jobs, and replaces them with jobs that contain only durable batches.
     async fn cut_durable(&mut self) {
         let shared = Arc::clone(&self.shared);
         for job in self.queued.drain(..).rev() {

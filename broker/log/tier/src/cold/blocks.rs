@@ -105,7 +105,8 @@ pub fn cached_block(cold: &ColdReader, object: ObjectId, position: u64) -> Optio
     Some(run.block_at(position))
 }
 
-/// The block of this number. If it is neither cached nor being fetched, it is fetched with up to `window` bytes of those behind it.
+/// Returns the block with this number. If it is neither cached nor being fetched, fetches it with up to
+/// `window` bytes of the following blocks.
 pub async fn block(
     cold: &Arc<ColdReader>,
     place: &RangeLocation,
@@ -132,12 +133,12 @@ pub async fn block(
             }
         }
     };
-    // The task that fetches gives no answer only if the node stops.
+    // The fetch task drops its sender only when the node stops.
     let fetched = fetch.await.unwrap_or(Err(ReadError::Closed(place.stream)));
     fetched?.block_at(position)
 }
 
-/// Fetches in a task of its own, which goes on when one of the readers that share it goes away.
+/// Fetches in a separate task, so that cancelling one reader does not affect the others.
 fn start_fetch(
     cold: &Arc<ColdReader>,
     place: &RangeLocation,
@@ -161,7 +162,7 @@ fn start_fetch(
                 state.keep(place.object, run, bytes);
             }
         }
-        // All readers may have gone away.
+        // All readers may have been cancelled.
         let _ = answer.send(fetched);
         Ok::<_, String>(())
     });
@@ -190,7 +191,7 @@ fn run_from(
     number..end
 }
 
-/// Fetches a run, and once more if a block of it is damaged, as that may have happened in transit.
+/// Fetches a run. Retries once if a block is damaged, because the damage may have occurred in transit.
 pub async fn read_run(
     cold: &ColdReader,
     place: &RangeLocation,
@@ -230,7 +231,7 @@ async fn fetch_run(
     let mut run =
         BlockRun { first_block: blocks.start, positions, blocks: Vec::with_capacity(entries.len()) };
     for (number, entry) in blocks.zip(entries) {
-        // The store gave exactly the span that was asked for.
+        // The store returned exactly the requested span.
         let from = (entry.position - span.start) as usize;
         let decoded = decode(&bytes.slice(from..from + entry.size as usize), entry);
         run.blocks.push(decoded.map_err(|reason| {

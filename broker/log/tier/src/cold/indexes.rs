@@ -26,7 +26,8 @@ pub(super) struct IndexCache(Mutex<State>);
 #[derive(Debug)]
 struct State {
     cached: SizedCache<ObjectId, Arc<ObjectIndex>>,
-    /// Apart for readers of state, who must not wait for a fetch that only asks the store.
+    /// Readers of state have separate fetches, because they must not wait for a fetch that only tries the
+    /// store.
     fetching: HashMap<(ObjectId, bool), Fetch>,
 }
 
@@ -63,12 +64,12 @@ pub async fn index(cold: &Arc<ColdReader>, place: &RangeLocation) -> Result<Arc<
         }
         state.fetching.entry((object, place.is_state)).or_insert_with(|| start_fetch(cold, place)).clone()
     };
-    // The task that fetches gives no answer only if the node stops.
+    // The fetch task drops its sender only when the node stops.
     let fetched = fetch.await.unwrap_or(Err(ReadError::Closed(place.stream)));
     holds(place, fetched?)
 }
 
-/// Fetches in a task of its own, which goes on when one of the readers that share it goes away.
+/// Fetches in a separate task, so that cancelling one reader does not affect the others.
 fn start_fetch(cold: &Arc<ColdReader>, place: &RangeLocation) -> Fetch {
     let (answer, fetch) = oneshot::channel();
     let (tasks, cold, place) = (&cold.context.tasks, Arc::clone(cold), place.clone());
@@ -82,14 +83,14 @@ fn start_fetch(cold: &Arc<ColdReader>, place: &RangeLocation) -> Fetch {
                 state.cached.insert(place.object, Arc::clone(index), bytes as u64);
             }
         }
-        // All readers may have gone away.
+        // All readers may have been cancelled.
         let _ = answer.send(fetched);
         Ok::<_, String>(())
     });
     fetch.shared()
 }
 
-/// Gives the index back if it has the offsets that the metadata names for `place`.
+/// Returns the index if it has the offsets that the metadata lists for `place`.
 pub fn holds(place: &RangeLocation, index: Arc<ObjectIndex>) -> Result<Arc<ObjectIndex>, ReadError> {
     check_range(place, &index).map(|()| index)
 }
@@ -149,7 +150,7 @@ impl ColdReader {
         }
         let index_end = footer.index_position + footer.index_bytes;
         let index = if footer.index_position >= from {
-            // Both lie in the tail: the footer was checked to follow the index.
+            // Both positions are within the tail, because the footer was verified to follow the index.
             tail.slice((footer.index_position - from) as usize..(index_end - from) as usize)
         } else {
             get(footer.index_position..index_end).await?

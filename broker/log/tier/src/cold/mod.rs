@@ -110,7 +110,7 @@ impl ColdReader {
 
     /// Counts and logs damage once per fetch, however many readers share it.
     pub(crate) fn count_damage(&self, error: ReadError) -> ReadError {
-        // A parked object is deleted as soon as nobody needs it.
+        // A spooled object is deleted as soon as it is unreferenced.
         let is_needed = |object| {
             matches!(self.context.metadata.image().object(object), Some(ObjectState::Committed { .. }))
         };

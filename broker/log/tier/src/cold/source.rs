@@ -1,4 +1,4 @@
-//! Where the bytes of an object come from: the store, the spool while the object is parked, or an excerpt.
+//! Selects the source of an object's bytes: the store, the spool or an excerpt.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use crate::{RangeLocation, ReadError, marker, object_key, state};
 
 /// How long brokers may take to send a part of an excerpt before the store is asked too.
 const HEAD_START: Duration = Duration::from_millis(200);
-/// Pause before they are asked again while the store does not answer. One that has the excerpt may be starting.
+/// The pause before the brokers are queried again while the store does not respond. A broker with the excerpt
+/// may be starting.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 impl ColdReader {
@@ -81,7 +82,7 @@ impl ColdReader {
                     );
                     return Err(ReadError::Store { stream: place.stream, reason });
                 }
-                // The store has it by now.
+                // The object has been uploaded meanwhile.
                 Err(_) => {}
             }
         }
@@ -112,8 +113,8 @@ impl ColdReader {
     }
 }
 
-/// Reads the excerpt of an object: its state, its index and its footer. All of it is checked: an excerpt is
-/// preferred to the store, and must not keep what was damaged on the way.
+/// Reads an object's excerpt: its state, index and footer. All of it is verified, because readers prefer an
+/// excerpt to the store, so damage in transit would persist.
 pub async fn read_excerpt(
     cold: &Arc<ColdReader>,
     image: &Image,
@@ -121,7 +122,7 @@ pub async fn read_excerpt(
 ) -> Result<Excerpt, ReadError> {
     let index = index(cold, place).await?;
     let mut excerpt = Excerpt::default();
-    // All checkpoints, also outdated ones: adjacent ones are read together.
+    // Include outdated checkpoints, because adjacent checkpoints are read together.
     let is_kept = |entry: &&IndexEntry| {
         let range = || image.range_at(StreamId(entry.stream), entry.end - 1);
         entry.kind == StreamKind::Meta || range().is_some_and(|range| state::is_state(image, &range))
