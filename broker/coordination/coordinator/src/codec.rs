@@ -1,4 +1,4 @@
-//! Kafka's primitive encodings, checked against the bytes that are there.
+//! Kafka's primitive encodings, with bounds checks.
 
 use bytes::Bytes;
 use thiserror::Error;
@@ -12,15 +12,15 @@ pub enum SchemaError {
     Truncated {
         /// The record's name.
         what: &'static str,
-        /// All its bytes.
+        /// The record's size in bytes.
         have: usize,
     },
-    /// A length is negative where the field may not be null, a text is not UTF-8, or a number stands for nothing.
+    /// A non-nullable field has a negative length, a string is not UTF-8, or a number has an undefined value.
     #[error("the {what} has an invalid value at byte {at}")]
     Invalid {
         /// The record's name.
         what: &'static str,
-        /// Where.
+        /// The byte position of the error.
         at: usize,
     },
     /// Written by a newer Kafka or Aquifer.
@@ -28,12 +28,12 @@ pub enum SchemaError {
     UnknownVersion {
         /// The record's name.
         what: &'static str,
-        /// What it begins with.
+        /// The version at the start of the record.
         version: i16,
     },
 }
 
-/// Reads fields one after another, never beyond the bytes that are there.
+/// Reads consecutive fields, with bounds checks.
 #[derive(Debug)]
 pub struct Reader<'a> {
     what: &'static str,
@@ -47,7 +47,7 @@ impl<'a> Reader<'a> {
         Self { what, bytes, at: 0 }
     }
 
-    /// The error for a value that begins with a `version` from the future.
+    /// The error for a value whose `version` is newer than this release supports.
     pub fn unknown_version(&self, version: i16) -> SchemaError {
         SchemaError::UnknownVersion { what: self.what, version }
     }
@@ -83,7 +83,7 @@ impl<'a> Reader<'a> {
         self.text(i64::from(length))
     }
 
-    /// `bytes`, copied: they do not hold the batch that they come from.
+    /// `bytes`, copied so that they do not keep their batch in memory.
     pub fn byte_array(&mut self) -> Result<Bytes, SchemaError> {
         let length = self.int32()?;
         let length = usize::try_from(length).map_err(|_| self.invalid())?;
@@ -107,20 +107,21 @@ impl<'a> Reader<'a> {
         Ok(Bytes::copy_from_slice(self.take(length as usize)?))
     }
 
-    /// The count of an array, never larger than the bytes that are left (every element has one at least).
+    /// Reads an array length. It cannot exceed the remaining bytes, because each element takes at least one
+    /// byte.
     pub fn count(&mut self) -> Result<usize, SchemaError> {
         let count = self.int32()?;
         let count = usize::try_from(count).map_err(|_| self.invalid())?;
         self.bounded(count)
     }
 
-    /// The same for an array that may be null.
+    /// The length of a nullable array.
     pub fn nullable_count(&mut self) -> Result<Option<usize>, SchemaError> {
         let count = self.int32()?;
         usize::try_from(count).ok().map(|count| self.bounded(count)).transpose()
     }
 
-    /// The same for a compact array.
+    /// The length of a compact array.
     pub fn compact_count(&mut self) -> Result<usize, SchemaError> {
         let count = self.unsigned_varint()?.checked_sub(1).ok_or_else(|| self.invalid())?;
         self.bounded(count as usize)
@@ -144,12 +145,12 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Tagged fields of which none is known.
+    /// Skips all tagged fields.
     pub fn skip_tagged_fields(&mut self) -> Result<(), SchemaError> {
         self.tagged_fields(|_, _| Ok(()))
     }
 
-    /// The same, where the array may be null.
+    /// The length of a nullable compact array.
     pub fn compact_nullable_count(&mut self) -> Result<Option<usize>, SchemaError> {
         let Some(count) = self.unsigned_varint()?.checked_sub(1) else { return Ok(None) };
         self.bounded(count as usize).map(Some)
@@ -238,7 +239,8 @@ impl Writer {
 
     /// A `string`.
     pub fn string(&mut self, text: &str) {
-        // Every text comes from a request, where its length is 16 bits too, or is a UUID longer: checked on entry.
+        // Every string comes from a request, possibly with a UUID appended, and its length was validated on
+        // arrival.
         let length = i16::try_from(text.len()).expect("texts were bounded when they were accepted");
         self.int16(length);
         self.0.extend_from_slice(text.as_bytes());
@@ -302,7 +304,7 @@ impl Writer {
         self.int32(i32::try_from(count).expect("a request is shorter than 2 GiB"));
     }
 
-    /// What was written.
+    /// The encoded bytes.
     pub fn finish(self) -> Bytes {
         Bytes::from(self.0)
     }

@@ -1,4 +1,4 @@
-//! [`Coordinator`]: the way in, which routes each request to the owner of the key's partition.
+//! [`Coordinator`] routes each request to the owner of its key's partition.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,22 +27,22 @@ use crate::{
 pub fn partition_for(key: &str, partitions: u32) -> i32 {
     let hash =
         key.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    // As Kafka's Utils.abs: the one number without an absolute value becomes 0.
+    // As in Kafka's `Utils.abs`, `i32::MIN` becomes 0.
     (hash.checked_abs().unwrap_or(0) as u32 % partitions.max(1)) as i32
 }
 
-/// What every coordinator of a node stands on.
+/// The dependencies of every coordinator on a node.
 #[derive(Debug, Clone)]
 pub struct Parts {
     /// This node.
     pub node: NodeId,
     /// The partitions that it leads.
     pub partitions: Partitions,
-    /// Who leads the others.
+    /// The metadata, which names the leaders of the other partitions.
     pub metadata: MetadataClient,
-    /// Timestamps of records.
+    /// The clock for record timestamps.
     pub clock: Clock,
-    /// New ids.
+    /// The source of new ids.
     pub random: Random,
 }
 
@@ -57,8 +57,9 @@ struct Inner<S: Shard> {
 }
 
 impl<S: Shard> Coordinator<S> {
-    /// Coordinates every partition of `topic` that the node leads, until `tasks` stops. Each begins as an `empty` shard, and its
-    /// records are written with `compression`. Who answers FindCoordinator creates the topic on first use.
+    /// Coordinates every partition of `topic` that the node leads, until `tasks` stops. Each shard starts as
+    /// `empty`, and writes its records with `compression`. The FindCoordinator handler creates the topic on
+    /// first use.
     pub fn start(
         topic: &'static str,
         compression: Compression,
@@ -84,12 +85,12 @@ impl<S: Shard> Coordinator<S> {
         Self(Arc::new(Inner { topic, node, metadata, owners }))
     }
 
-    /// Asks the owner of `key`, and waits for as long as the answer takes.
+    /// Sends a request to the owner of `key`, and waits for the response without a timeout.
     pub async fn ask(&self, key: &str, request: S::Request) -> Result<S::Response, Refusal> {
         post(self.route(key, |route| route.requests.clone())?, request).await
     }
 
-    /// Asks the owner of one partition, and waits for as long as the answer takes.
+    /// Sends a request to the owner of a partition, and waits for the response without a timeout.
     pub async fn ask_partition(&self, index: i32, request: S::Request) -> Result<S::Response, Refusal> {
         post(self.route_to(index, |route| route.requests.clone())?, request).await
     }
@@ -101,7 +102,7 @@ impl<S: Shard> Coordinator<S> {
         Some(partition_for(key, topic.partition_count.unsigned_abs()))
     }
 
-    /// Who leads the partition that keeps `key`, as far as this node has heard.
+    /// The leader of the partition that stores `key`, according to this node's image.
     pub fn leader_of(&self, key: &str) -> Option<NodeId> {
         let image = self.0.metadata.image();
         let topic = image.topic_by_name(self.0.topic)?;
@@ -118,13 +119,13 @@ impl<S: Shard> Coordinator<S> {
         self.0.metadata.image().level()
     }
 
-    /// Looks at what the owner of `key` has.
+    /// Sends a read-only query to the owner of `key`.
     pub async fn look(&self, key: &str, query: S::Query) -> Result<S::View, Refusal> {
         post(self.route(key, |route| route.queries.clone())?, query).await
     }
 
-    /// Looks at what every owner on this node has, all at the same time. Partitions that cannot be read are left out, as their
-    /// errors are in the log; while others are still being read for the first time, the whole is refused.
+    /// Queries all owners on this node concurrently. Unreadable partitions are skipped, because their errors
+    /// are already logged. The whole query fails while any other partition is loading for the first time.
     pub async fn look_everywhere(&self, query: impl Fn() -> S::Query) -> Result<Vec<S::View>, Refusal> {
         let queries: Vec<_> = {
             let owners = self.owners();
@@ -138,7 +139,7 @@ impl<S: Shard> Coordinator<S> {
             loaded.map(|route| route.queries.clone()).collect()
         };
         let views = join_all(queries.into_iter().map(|queries| post(queries, query()))).await;
-        // Those that have gone elsewhere meanwhile are told of there.
+        // A partition that has moved meanwhile is reported by its new leader.
         Ok(views.into_iter().filter_map(Result::ok).collect())
     }
 
@@ -160,19 +161,19 @@ impl<S: Shard> Coordinator<S> {
         })
     }
 
-    /// The way to the owner of `key`.
+    /// The route to the owner of `key`.
     fn route<T>(&self, key: &str, way: impl FnOnce(&Route<S>) -> T) -> Result<T, Refusal> {
         self.route_to(self.partition_of(key).ok_or(Refusal::NotCoordinator)?, way)
     }
 
-    /// The way to the owner of a partition.
+    /// The route to the owner of a partition.
     fn route_to<T>(&self, index: i32, way: impl FnOnce(&Route<S>) -> T) -> Result<T, Refusal> {
         let image = self.0.metadata.image();
         let topic = image.topic_by_name(self.0.topic).ok_or(Refusal::NotCoordinator)?;
         if image.partition(topic.id, index).and_then(|partition| partition.leader) != Some(self.0.node) {
             return Err(Refusal::NotCoordinator);
         }
-        // Ours, but perhaps the partition is still being opened, or the next owner is about to try to read it.
+        // This node leads the partition, but it may still be opening, or a new owner may be about to load it.
         let owners = self.owners();
         let route = owners.running.get(&index).filter(|route| !route.requests.is_closed());
         route.map(way).ok_or(Refusal::LoadInProgress)
@@ -202,9 +203,10 @@ async fn post<Asked, Answer>(
 ) -> Result<Answer, Refusal> {
     let (reply, answer) = oneshot::channel();
     mailbox.send(Message { asked, reply }).await.map_err(|_| Refusal::NotCoordinator)?;
-    // An owner ends with the last way to it: a caller that waits for others must not keep it from that.
+    // An owner exits when the last sender of its mailbox is dropped, so a waiting caller must not keep one.
     drop(mailbox);
-    // Without an answer the owner stopped: the partition moved away or the node is going down.
+    // A missing response means that the owner has stopped, because the partition moved or the node is
+    // shutting down.
     answer.await.unwrap_or(Err(Refusal::NotCoordinator))
 }
 

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-/// What any coordinator may answer. The server maps each to the Kafka error code of the same name.
+/// The errors common to all coordinators. The server maps each to the Kafka error code of the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Refusal {
     /// Another node leads the key's partition.
@@ -11,7 +11,7 @@ pub enum Refusal {
     /// The partition is still being read.
     #[error("the coordinator is loading")]
     LoadInProgress,
-    /// The log takes no writes now; whether this one was taken is unknown.
+    /// The log is not accepting writes. The outcome of this write is unknown.
     #[error("the coordinator is not available")]
     NotAvailable,
     /// The producer of a transaction was replaced by one with a newer epoch.

@@ -1,4 +1,4 @@
-//! [`Shard`]: what a coordinator of some kind decides, and what flows between it and its owner task.
+//! [`Shard`], the logic of a coordinator, and the types that it exchanges with its owner task.
 
 use std::sync::Arc;
 
@@ -13,21 +13,21 @@ use crate::{Refusal, SchemaError};
 /// The pure state of one partition of an internal topic: (state, event, now) -> effects. The owner task calls it for one event at a
 /// time and carries the effects out in order, before the next event.
 pub trait Shard: Sized + Send + 'static {
-    /// What callers want done, or to be told once it is durable.
+    /// An operation whose response waits until the state is durable.
     type Request: Send;
-    /// The answer in kind.
+    /// The response to a request.
     type Response: Send;
-    /// What callers only look at.
+    /// A read-only query.
     type Query: Send;
-    /// What they see.
+    /// The result of a query.
     type View: Send;
-    /// What the state wants to do once the log took its records, or refused them.
+    /// The action that the shard takes after the log has accepted or rejected its records.
     type After: Send;
 
-    /// Takes in one record of the log, in order. An error ends the load.
+    /// Replays one record, in log order. An error aborts the load.
     fn replay(&mut self, record: &LogRecord, now: Now) -> Result<Replayed, SchemaError>;
 
-    /// Takes in one record of a producer's open transaction: it counts if that is committed.
+    /// Replays a record of an open transaction. It takes effect if the transaction commits.
     fn replay_open(
         &mut self,
         _producer_id: i64,
@@ -37,81 +37,84 @@ pub trait Shard: Sized + Send + 'static {
         Ok(Replayed::Unknown)
     }
 
-    /// The log has the end of a producer's transaction. It may have none of its records any more.
+    /// Replays a transaction marker. The transaction's records may no longer be in the log.
     fn replay_end(&mut self, _producer_id: i64, _commit: bool, _now: Now) {}
 
-    /// The whole log was read: time begins to count. `topics` is the metadata from before that.
+    /// Called after the whole log has been read, to start the timers. `topics` is the image from before the
+    /// load.
     fn loaded(&mut self, topics: &Arc<Image>, now: Now) -> Effects<Self>;
 
     /// Topics, partitions, features, configs or ACLs have changed: `topics` replaces `before`.
     fn topics_changed(&mut self, before: &Arc<Image>, topics: &Arc<Image>, now: Now) -> Effects<Self>;
 
-    /// Decides on one request.
+    /// Applies one request, and returns its effects.
     fn apply(&mut self, event: Event<Self::Request>, now: Now) -> Effects<Self>;
 
-    /// Answers at once, also while the log takes nothing: nothing is written for it, and nothing waited for.
+    /// Answers a query immediately, even while the log is stalled. A query neither writes nor waits.
     fn look(&self, query: Self::Query, now: Now) -> Self::View;
 
-    /// Whether the records of this request may share a batch with those of other such requests. It is then decided before
-    /// [`written`](Self::written) was called for them.
+    /// Whether this request's records may share a batch with those of similar requests. If so, it is applied
+    /// before [`written`](Self::written) has been called for the earlier requests.
     fn shares_batch(_request: &Self::Request) -> bool {
         false
     }
 
-    /// The log took the records of an earlier [`Effect::Write`], which end at an offset, or refused them.
+    /// Reports the result of an earlier [`Effect::Write`]: the end offset of its records, or their rejection.
     fn written(&mut self, after: Self::After, taken: Result<i64, Refusal>, now: Now) -> Effects<Self>;
 
     /// When [`tick`](Self::tick) is due next, by [`Now::timer_ms`].
     fn next_ms(&self) -> Option<i64>;
 
-    /// What is due. Called again after its effects were carried out, until it returns none.
+    /// Handles expired timers. The owner executes the effects and calls it again, until it returns none.
     fn tick(&mut self, now: Now) -> Effects<Self>;
 
     /// About how many bytes the records of [`slice`](Self::slice) have in all.
     fn live_bytes(&self) -> usize;
 
-    /// The present state as records: some whole keys after `after`, until `max_bytes` are reached; one key at least.
+    /// Encodes a part of the current state as records: at least one whole key after `after`, and further keys
+    /// until `max_bytes` is reached.
     fn slice(&self, after: Option<&str>, max_bytes: usize) -> Slice;
 }
 
 /// The effects of a shard's decision.
 pub type Effects<S> = Vec<Effect<<S as Shard>::After, <S as Shard>::Response>>;
 
-/// What the owner is to do.
+/// An action for the owner task.
 #[derive(Debug, PartialEq)]
 pub enum Effect<After, Response> {
-    /// Append the records as one batch, then tell the state through `after` whether the log took them.
+    /// Append the records as one batch, and report the result to the shard with `after`.
     Write {
-        /// In this order.
+        /// The records, in order.
         records: Vec<LogRecord>,
         /// Handed back to [`Shard::written`].
         after: After,
     },
-    /// The same in a transaction, which begins if the producer has none open here.
+    /// Append the records in a transaction, which begins if the producer has none open here.
     WriteOpen {
-        /// Whose.
+        /// The transaction's producer.
         producer: TransactionalProducer,
-        /// In this order.
+        /// The records, in order.
         records: Vec<LogRecord>,
         /// Handed back to [`Shard::written`].
         after: After,
     },
-    /// Append the end of a producer's transaction, then tell the state through `after` whether the log took it.
+    /// Append a transaction marker, and report the result to the shard with `after`.
     End {
-        /// What to write.
+        /// The marker.
         marker: EndMarker,
-        /// The level of `transaction.version` that it was decided by.
+        /// The `transaction.version` under which the transaction ended.
         transaction_version: i16,
-        /// Records that count with the transaction: they go before its end, and only if the log takes that.
+        /// Records that take effect with the transaction. They are written before the marker, and only if the
+        /// marker is acceptable.
         before: Vec<LogRecord>,
         /// Handed back to [`Shard::written`].
         after: After,
     },
-    /// Answer, but not before everything written so far is durable.
+    /// Send a reply once all records written so far are durable.
     Reply {
-        /// Whom.
+        /// The waiting caller.
         to: ReplyId,
-        /// With what.
+        /// The response.
         response: Response,
     },
 }
@@ -123,16 +126,17 @@ pub struct TransactionalProducer {
     pub id: i64,
     /// Its epoch: an older one is refused.
     pub epoch: i16,
-    /// When the coordinator of the transaction was asked, which said that it is open. If it has ended since, no other one begins.
+    /// The guard under which the transaction was verified as open. If it has ended since, the write cannot
+    /// begin a new transaction.
     pub admitted: VerificationGuard,
 }
 
-/// A request with what the pure state may not make itself.
+/// A request, with the inputs that a pure state machine cannot generate itself.
 #[derive(Debug)]
 pub struct Event<Request> {
-    /// What is asked.
+    /// The request.
     pub request: Request,
-    /// Where the answer goes.
+    /// Identifies the caller for the response.
     pub reply: ReplyId,
     /// Fresh randomness, for a new id.
     pub uuid: Uuid,
@@ -142,7 +146,8 @@ pub struct Event<Request> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplyId(pub u64);
 
-/// What it is like outside of the pure state. `wall_ms` goes into records, `timer_ms` drives timeouts and never jumps.
+/// The time and the log's progress, as inputs to the pure state. `wall_ms` is stored in records; `timer_ms`
+/// drives timeouts and never jumps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
     /// Milliseconds since 1970.
@@ -151,38 +156,38 @@ pub struct Now {
     pub timer_ms: i64,
     /// All records below this offset are durable.
     pub durable: i64,
-    /// Grows when a checkpoint begins and when it ends: it is odd while old records are being written anew.
+    /// Incremented when a checkpoint begins and when it ends, so it is odd while records are being rewritten.
     pub checkpoint: u64,
 }
 
-/// A record of the internal topic; no value is a tombstone.
+/// A record of the internal topic. A record without a value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogRecord {
-    /// Its first two bytes are a version that says of what kind the record is.
+    /// The key, whose first two bytes identify the record's type.
     pub key: Bytes,
     /// Begins with the version of its own format.
     pub value: Option<Bytes>,
 }
 
 impl LogRecord {
-    /// About what it takes in a batch.
+    /// The record's approximate size in a batch.
     pub fn size(&self) -> usize {
-        /// Lengths and deltas of a record, at most.
+        /// An upper bound for a record's length and delta fields.
         const OVERHEAD: usize = 24;
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + OVERHEAD
     }
 }
 
-/// What became of a record that was read.
+/// The result of replaying a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Replayed {
-    /// It is in the state.
+    /// The record was applied to the state.
     Known,
     /// Its key is of a kind that this release does not know. The owner keeps the record as it is.
     Unknown,
 }
 
-/// A part of the state as records, and where to go on.
+/// A part of the state as records, and the position at which to continue.
 #[derive(Debug)]
 pub struct Slice {
     /// The records.

@@ -1,4 +1,5 @@
-//! Starts an owner for each partition of the topic that this node leads, and stops those it does not.
+//! Starts an owner for each partition of the topic that this node leads, and stops the owner when the
+//! leadership ends.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,22 +26,22 @@ use crate::{
     owner::{Inbox, MAILBOX, Message, Owner},
 };
 
-/// An owner that ended by itself, because it could not load or write, is started again after this time.
+/// The delay before an owner is restarted after it failed to load or write.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 
-/// What callers share with the supervisor.
+/// The state that callers share with the supervisor.
 pub(crate) struct Owners<S: Shard> {
     /// The running owners, by partition index.
     pub(crate) running: BTreeMap<i32, Route<S>>,
-    /// Partitions that could not be opened or read when that was tried last. It is tried again and again.
+    /// The partitions whose last attempt to open or load failed. They are retried indefinitely.
     pub(crate) unreadable: BTreeSet<i32>,
 }
 
-/// The way to a running owner.
+/// The handle of a running owner.
 pub(crate) struct Route<S: Shard> {
     pub(crate) requests: mpsc::Sender<Message<S::Request, S::Response>>,
     pub(crate) queries: mpsc::Sender<Message<S::Query, S::View>>,
-    /// Set once it has read its partition.
+    /// Set once the owner has loaded its partition.
     pub(crate) loaded: Arc<AtomicBool>,
 }
 
@@ -58,7 +59,7 @@ pub(crate) struct Supervisor<S: Shard> {
     pub(crate) empty: Box<dyn Fn() -> S + Send + Sync>,
     pub(crate) owners: Arc<RwLock<Owners<S>>>,
     pub(crate) tasks: TaskGroup,
-    /// What each owner writes to.
+    /// The partition of each owner.
     pub(crate) owned: BTreeMap<i32, Arc<Partition>>,
     pub(crate) ended: Arc<Notify>,
     /// The metadata for the owners, renewed only when topics, features, configs or ACLs change.
@@ -95,10 +96,11 @@ impl<S: Shard> Supervisor<S> {
         Ok(())
     }
 
-    /// Brings the owners in line with the partitions that are open here.
+    /// Starts and stops owners to match the partitions that are open on this node.
     fn follow(&mut self) {
         let image = self.parts.metadata.image();
-        // Before owners start: what they read was committed under this metadata or an earlier one.
+        // Update the image before starting owners, so that it is at least as new as any record that they
+        // load.
         self.tell_of_topics(&image);
         let count = image.topic_by_name(self.topic).map_or(0, |topic| topic.partition_count);
         let mut open = BTreeMap::new();
@@ -111,7 +113,8 @@ impl<S: Shard> Supervisor<S> {
             }
         }
         let mut owners = self.owners.write();
-        // An owner that ended before it had loaded could not read its partition; a new one has yet to show that it can.
+        // An owner that exited before it finished loading could not read its partition. The partition counts
+        // as unreadable until a new owner has loaded it.
         unreadable.extend(open.keys().filter(|index| match owners.running.get(index) {
             Some(route) if route.is_loaded() => false,
             Some(route) if route.requests.is_closed() => true,
@@ -121,7 +124,7 @@ impl<S: Shard> Supervisor<S> {
             let same = open.get(index).is_some_and(|partition| Arc::ptr_eq(partition, owned));
             same && owners.running.get(index).is_some_and(|route| !route.requests.is_closed())
         });
-        // An owner whose mailbox goes ends by itself.
+        // An owner exits when its mailbox is dropped.
         owners.running.retain(|index, _| self.owned.contains_key(index));
         owners.unreadable = unreadable;
         drop(owners);

@@ -6,8 +6,8 @@ use aquifer_group_configs::GroupOptions;
 use aquifer_options::{Kind, MILLIS, NATURAL, POSITIVE, kafka, options};
 use aquifer_record::Compression;
 
-/// A new member that waits in its first rebalance is given up after this long, whatever its session timeout (Kafka's
-/// `NewMemberJoinTimeoutMs`): clients may be slow to come back while they wait for the others.
+/// How long a new member may wait in its first rebalance, regardless of its session timeout (Kafka's
+/// `NewMemberJoinTimeoutMs`). It is long because the other members may be slow to rejoin.
 pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1000;
 
 const MS_PER_MINUTE: i64 = 60_000;

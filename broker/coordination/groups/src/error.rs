@@ -10,10 +10,10 @@ pub enum GroupError {
     /// The group id is empty where a group is needed.
     #[error("the group id is empty")]
     InvalidGroupId,
-    /// A text of the request is longer than a record of the offsets topic can hold.
+    /// A string in the request is too long for a record of the offsets topic.
     #[error("an id or name in the request is longer than 16 KiB")]
     InvalidRequest,
-    /// The session timeout lies outside `group.min.session.timeout.ms ..= group.max.session.timeout.ms`.
+    /// The session timeout is outside `group.min.session.timeout.ms ..= group.max.session.timeout.ms`.
     #[error(
         "the session timeout is not between group.min.session.timeout.ms and group.max.session.timeout.ms"
     )]
@@ -27,7 +27,7 @@ pub enum GroupError {
     /// The coordinator cannot serve now: no offsets topic yet, its queue is full, or its log refuses writes.
     #[error("the group coordinator is not available")]
     CoordinatorNotAvailable,
-    /// What the group's members say of themselves does not fit a record: trying again would not help.
+    /// The members' metadata does not fit into a record. A retry would fail again.
     #[error(
         "the group metadata exceeds max.message.bytes of __consumer_offsets; raise that limit, or use fewer members or shorter subscriptions"
     )]
@@ -44,7 +44,7 @@ pub enum GroupError {
     /// The group is rebalancing: join again.
     #[error("the group is rebalancing")]
     RebalanceInProgress,
-    /// Protocol type or protocols do not fit the group's.
+    /// The protocol type or the protocols are incompatible with those of the group.
     #[error("the member's protocol type or protocols are incompatible with those of the group")]
     InconsistentGroupProtocol,
     /// Another member now owns this `group.instance.id` (KIP-345).
@@ -59,7 +59,7 @@ pub enum GroupError {
     /// The group still has members.
     #[error("the group is not empty")]
     NonEmptyGroup,
-    /// The group is subscribed to the topic whose offsets should go.
+    /// The group is subscribed to the topic whose offsets were to be deleted.
     #[error("the group is subscribed to the topic")]
     GroupSubscribedToTopic,
     /// The commit is part of a transaction whose producer was replaced.

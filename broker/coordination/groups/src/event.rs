@@ -1,4 +1,4 @@
-//! What flows between the handle, the coordinator's owner task and the pure state.
+//! The messages between the handle, the owner task and the shard.
 
 use std::collections::BTreeMap;
 
@@ -38,10 +38,10 @@ pub(crate) enum Request {
     /// The end of a transaction that may have committed offsets here.
     EndTransaction {
         marker: EndMarker,
-        /// The level of `transaction.version` that it was decided by.
+        /// The `transaction.version` under which the transaction ended.
         transaction_version: i16,
     },
-    /// Answered when all that was committed before it is durable.
+    /// Answered once all earlier commits are durable.
     FetchOffsets(FetchOffsetsRequest),
     DeleteOffsets(DeleteOffsetsRequest),
     Delete(String),
@@ -59,7 +59,7 @@ pub(crate) enum Request {
     },
 }
 
-/// The answer in kind.
+/// The response to a request.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Response {
     /// Any request that changes a group with epochs can fail like this.
@@ -90,7 +90,7 @@ pub(crate) enum Response {
     StreamsHeartbeat(Box<StreamsHeartbeat>),
 }
 
-/// What is only looked at.
+/// A read-only query.
 #[derive(Debug)]
 pub(crate) enum Query {
     Describe(String),
@@ -98,7 +98,7 @@ pub(crate) enum Query {
     DescribeStreams(String),
     List,
     Offsets(FetchOffsetsRequest),
-    /// Of groups with at most so many offsets in all.
+    /// The progress of groups, limited to this many offsets in total.
     Progress(usize),
     Rebalances(String),
     DescribeShare(String),
@@ -106,14 +106,14 @@ pub(crate) enum Query {
     SharePartitions(Option<String>),
 }
 
-/// What is seen.
+/// The result of a query.
 #[derive(Debug, PartialEq)]
 pub(crate) enum View {
     Describe(DescribeResponse),
     DescribeConsumer(ConsumerDescription),
     DescribeStreams(Box<StreamsGroupDescription>),
     List(Vec<ListedGroup>),
-    /// `None` if stable offsets are wanted, and commits of the group are on their way to the disk.
+    /// `None` if stable offsets were requested and the group has commits that are not durable yet.
     Offsets(Option<Vec<FetchedOffset>>),
     /// The query was rejected.
     Failed(DetailedError),
@@ -123,26 +123,27 @@ pub(crate) enum View {
     SharePartitions(Vec<ShareGroupPartitions>),
 }
 
-/// What the owner is to do.
+/// An action for the owner task.
 pub(crate) type Effect = aquifer_coordinator::Effect<After, Response>;
 
-/// What the state wants to do once the log took its records, or refused them.
+/// The action that the shard takes after the log has accepted or rejected its records.
 #[derive(Debug, PartialEq)]
 pub(crate) enum After {
-    /// A generation without members. Nothing waits for it: if the log refuses it, a restart brings the members of the
-    /// generation before back, and their sessions expire.
+    /// A generation without members. No reply waits for this write. If it fails, a restart restores the
+    /// members of the previous generation, whose sessions then expire.
     Generation { group_id: String, value: Bytes },
-    /// The leader's assignment: hand it out and be stable, or rebalance anew.
+    /// The leader's assignment. On success the group distributes it and becomes stable; on failure the group
+    /// rebalances again.
     Assignment { group_id: String, generation_id: i32, assignment: BTreeMap<String, Bytes>, value: Bytes },
-    /// A static member came back under a new member id: let it in, or put the old one back.
+    /// A static member rejoined with a new member id. If the write fails, the old member is restored.
     StaticMember(Box<StaticMemberReplaced>),
-    /// Offsets to keep (`Some`) or to forget (`None`), then the answer.
+    /// Store (`Some`) or delete (`None`) these offsets, and then reply.
     Offsets {
         group_id: String,
         changes: Vec<(TopicPartition, Option<OffsetCommitValue>)>,
         reply: Option<Box<WriteReply>>,
     },
-    /// Offsets of a transaction, which count once that is committed.
+    /// Offsets of a transaction, which take effect when it commits.
     OpenOffsets {
         group_id: String,
         producer_id: i64,
@@ -154,7 +155,7 @@ pub(crate) enum After {
     TransactionEnded { producer_id: i64, commit: bool, reply: ReplyId },
     /// A change of a group with epochs: keep it, or undo it.
     Step { group_id: String, records: Vec<LogRecord>, then: AfterStep },
-    /// The group and all its offsets go.
+    /// Delete the group and all its offsets.
     Deleted { group_id: String, reply: Option<ReplyId> },
 }
 
@@ -183,7 +184,7 @@ pub(crate) struct WriteReply {
     pub(crate) refused: Response,
 }
 
-/// The way back from a static member's replacement that could not be written.
+/// The data needed to undo a static member's replacement if the write fails.
 #[derive(Debug, PartialEq)]
 pub(crate) struct StaticMemberReplaced {
     pub(crate) group_id: String,

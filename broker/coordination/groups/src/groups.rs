@@ -1,4 +1,4 @@
-//! [`Groups`]: the way in, which checks requests and hands them to the coordinator of the group's partition.
+//! [`Groups`] validates requests, and passes them to the coordinator of the group's partition.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,13 +31,14 @@ pub struct Groups {
     pub(crate) coordinator: Coordinator<GroupShard>,
     pub(crate) share_states: ShareStates,
     pub(crate) node: NodeId,
-    /// Absent where there are no others.
+    /// The connections to the other brokers. A standalone node has none.
     pub(crate) peers: Option<Peers>,
 }
 
 impl Groups {
-    /// Coordinates the groups of every partition of `__consumer_offsets` that the node leads, until `tasks` stops. Whoever
-    /// answers FindCoordinator creates that topic on first use. `port` leads to the other brokers, if there are any.
+    /// Coordinates the groups of every `__consumer_offsets` partition that the node leads, until `tasks`
+    /// stops. The FindCoordinator handler creates that topic on first use. `port` connects to the other
+    /// brokers, if there are any.
     pub fn start(
         config: GroupConfig,
         parts: Parts,
@@ -90,7 +91,8 @@ impl Groups {
         }
     }
 
-    /// Heartbeat. A coordinator that is still loading says yes: it does not know better, and the member should stay.
+    /// Handles Heartbeat. A coordinator that is still loading reports success, because it cannot check the
+    /// member, which should stay in the group.
     pub async fn heartbeat(&self, request: HeartbeatRequest) -> Result<(), GroupError> {
         let group_id = named(&request.group_id)?;
         match self.ask_soon(&group_id, Request::Heartbeat(request)).await {
@@ -123,13 +125,13 @@ impl Groups {
         self.coordinator.leader_of(group_id)
     }
 
-    /// Whether some broker coordinates the group, and every release in the cluster knows what is passed on to it.
+    /// Whether the group has a coordinator, and every release in the cluster supports forwarded requests.
     pub(crate) fn passes_on(&self, group_id: &str) -> bool {
         self.partition_of(group_id).is_some() && self.coordinator.level() >= Level::TRANSACTIONS
     }
 
-    /// OffsetFetch for one group. What it returns is durable. A log that stalls is told as a coordinator that is loading: consumers
-    /// that start with anything else do not ask again.
+    /// Handles OffsetFetch for one group, and returns only durable offsets. A stalled log is reported as a
+    /// loading coordinator, because a starting consumer does not retry after other errors.
     pub async fn fetch_offsets(&self, request: FetchOffsetsRequest) -> FetchOffsetsResponse {
         let group_id = request.group_id.clone();
         match self.look(&group_id, Query::Offsets(request.clone())).await? {
@@ -189,8 +191,8 @@ impl Groups {
         Ok(groups.collect())
     }
 
-    /// How far the groups have read that this node coordinates: of as many as have `most_offsets` together. Refused as [`list`](Self::list)
-    /// is.
+    /// The committed offsets of the groups that this node coordinates, limited to `most_offsets` in total. It
+    /// fails like [`list`](Self::list).
     pub async fn progress(&self, most_offsets: usize) -> Result<Progress, GroupError> {
         let seen = self.coordinator.look_everywhere(|| Query::Progress(most_offsets)).await?;
         let parts = seen.into_iter().map(|view| match view {
@@ -212,12 +214,11 @@ impl Groups {
         }
     }
 
-    /// How many partitions of `__consumer_offsets` this node leads whose groups it has not read yet.
+    /// The number of `__consumer_offsets` partitions that this node leads and has not loaded yet.
     pub fn still_loading(&self) -> usize {
         self.coordinator.still_loading()
     }
 
-    /// The current cluster metadata.
     pub(crate) fn image(&self) -> Arc<Image> {
         self.coordinator.image()
     }
@@ -250,7 +251,7 @@ impl Groups {
         }
     }
 
-    /// What is there at once, also while the log takes nothing.
+    /// Runs a read-only query, which is answered immediately even while the log is stalled.
     async fn look(&self, group_id: &str, query: Query) -> Result<View, GroupError> {
         if !fits(group_id) {
             return Err(GroupError::InvalidRequest);
@@ -258,13 +259,13 @@ impl Groups {
         Ok(self.coordinator.look(group_id, query).await?)
     }
 
-    /// As [`ask`](Self::ask), for what waits for nobody but the log.
+    /// Like [`ask`](Self::ask), with a timeout, for requests that wait only for the log.
     async fn ask_soon(&self, group_id: &str, request: Request) -> Result<Response, GroupError> {
         self.soon(self.ask(group_id, request)).await
     }
 
-    /// Gives up when the log has not taken what the answer tells of within `offsets.commit.timeout.ms`. As in Kafka that may happen all
-    /// the same.
+    /// Fails if the records behind the response are not durable within `offsets.commit.timeout.ms`. As in
+    /// Kafka, the write may still succeed later.
     async fn soon(
         &self,
         answer: impl Future<Output = Result<Response, GroupError>>,
@@ -297,8 +298,8 @@ impl OffsetsLog for Groups {
     }
 }
 
-/// Newer wire versions have no limit of their own, the records of the offsets topic have 32 KiB, and a member id is a
-/// name and a UUID.
+/// Whether a name fits the 32 KiB string limit of the offsets topic, even with the UUID that a member id
+/// adds. Newer wire versions do not enforce a limit themselves.
 pub(crate) fn fits(name: impl AsRef<str>) -> bool {
     name.as_ref().len() <= 16 * 1024
 }
@@ -307,7 +308,7 @@ fn named(group_id: &str) -> Result<String, GroupError> {
     if group_id.is_empty() { Err(GroupError::InvalidGroupId) } else { Ok(group_id.to_owned()) }
 }
 
-/// The refusal of a request; an answer of another kind than asked would be our own bug.
+/// Extracts the error of a rejected request. A response of the wrong kind is a bug.
 fn unexpected(response: Result<Response, GroupError>) -> GroupError {
     match response {
         Err(error) | Ok(Response::Failed(DetailedError { error, .. })) => error,

@@ -1,6 +1,7 @@
-//! LeaveGroup and leave heartbeats, which clients send once, when they close.
-//! They look for no other coordinator, and the group would wait for their sessions.
-//! So a broker that does not coordinate the group any more, or not yet, passes it on.
+//! Forwards LeaveGroup requests and leave heartbeats to the current coordinator.
+//!
+//! A closing client sends such a request only once, and does not look for another coordinator. Without
+//! forwarding, the group would wait for the client's session to expire.
 
 use std::time::Duration;
 
@@ -11,11 +12,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::{DetailedError, GroupError, Groups, LeaveHeartbeat, LeaveRequest, LeaveResponse, event::Request};
 
-/// How long a coordinator is looked for. Clients that close wait for half a minute.
+/// How long to search for the coordinator. A closing client waits for 30 s.
 const LIMIT: Duration = Duration::from_secs(5);
-/// How long one of them may take to answer.
+/// The timeout of one forwarded request.
 const CALL_LIMIT: Duration = Duration::from_secs(2);
-/// Pause before it is looked for again.
+/// The pause before the next attempt.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A request that brokers pass on to the coordinator.
@@ -72,7 +73,7 @@ impl Groups {
         self.run_anywhere(&request).await
     }
 
-    /// Answers the other brokers from now on.
+    /// Starts to serve the requests that other brokers forward.
     pub(crate) fn serve_leaving(&self, listener: &Listener) {
         self.serve::<LeaveRequest>(listener);
         self.serve::<LeaveHeartbeat>(listener);
@@ -116,7 +117,7 @@ impl Groups {
     }
 }
 
-/// Whether another broker may do it, or this one a moment later.
+/// Whether a retry may succeed, on another broker or later on this one.
 fn is_elsewhere<R: Forwarded>(left: &Outcome<R>) -> bool {
     let error: Option<GroupError> = left.as_ref().err().cloned().map(Into::into);
     matches!(error, Some(GroupError::NotCoordinator | GroupError::CoordinatorLoadInProgress))

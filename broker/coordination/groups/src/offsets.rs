@@ -11,14 +11,14 @@ use crate::{
     schema::{Key, OffsetCommitValue},
 };
 
-/// What was committed last, and what was there before until that is durable.
+/// The latest committed offsets, and the previous values of those that are not durable yet.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Offsets {
     /// By topic and partition.
     committed: BTreeMap<String, BTreeMap<i32, OffsetCommitValue>>,
     /// Oldest first.
     replaced: VecDeque<Replaced>,
-    /// Of open transactions, by producer id.
+    /// The offsets of open transactions, by producer id.
     open: BTreeMap<i64, PendingOffsets>,
 }
 
@@ -30,7 +30,7 @@ struct PendingOffsets {
     offsets: BTreeMap<TopicPartition, OffsetCommitValue>,
 }
 
-/// What a change replaced.
+/// The value that a change replaced.
 #[derive(Debug, Clone)]
 struct Replaced {
     /// Where the record of the change ends in the log.
@@ -58,14 +58,14 @@ impl Offsets {
         pending.fold(present, i64::max)
     }
 
-    /// Keeps a value, or forgets it; what was there.
+    /// Sets or removes an offset, and returns the previous value.
     pub(crate) fn set(
         &mut self,
         partition: TopicPartition,
         value: Option<OffsetCommitValue>,
     ) -> Option<OffsetCommitValue> {
         if value.is_none() {
-            // What is deleted does not come back with the end of a transaction.
+            // The end of a transaction must not restore a deleted offset.
             self.open.retain(|_, open| {
                 open.offsets.remove(&partition);
                 !open.offsets.is_empty()
@@ -83,7 +83,7 @@ impl Offsets {
         before
     }
 
-    /// The same for a change whose record ends at `end` in the log and is not durable yet.
+    /// Sets or removes an offset whose record ends at `end` in the log and is not durable yet.
     pub(crate) fn change(&mut self, partition: TopicPartition, value: Option<OffsetCommitValue>, end: i64) {
         let before = self.set(partition.clone(), value);
         self.replaced.push_back(Replaced { end, partition, before });
@@ -101,8 +101,8 @@ impl Offsets {
         self.open.entry(producer_id).or_insert_with(new).offsets.insert(partition, value);
     }
 
-    /// The offsets that count once a producer's transaction is committed: not those that somebody has committed since. The order in the
-    /// log tells nothing, as a checkpoint writes old commits anew.
+    /// The offsets that take effect when a producer's transaction commits, which excludes those superseded by
+    /// later commits. Log order cannot decide this, because a checkpoint rewrites old commits.
     fn counting(&self, producer_id: i64) -> impl Iterator<Item = (&TopicPartition, &OffsetCommitValue)> {
         let open = self.open.get(&producer_id).into_iter().flat_map(|open| &open.offsets);
         open.filter(|(partition, value)| {
@@ -110,7 +110,8 @@ impl Offsets {
         })
     }
 
-    /// Those of them that a checkpoint may have written an older offset behind. Compaction would keep that one.
+    /// The transaction's offsets after which a checkpoint may have rewritten an older offset. Compaction
+    /// would keep that older offset.
     pub(crate) fn overtaken(
         &self,
         producer_id: i64,
@@ -127,7 +128,8 @@ impl Offsets {
             self.counting(producer_id).map(|(partition, value)| (partition.clone(), value.clone()));
         let counting: Vec<_> = counting.collect();
         self.open.remove(&producer_id);
-        // These offsets may just have been written again, behind the newer ones of transactions that are still open.
+        // These offsets may just have been rewritten after the newer offsets of transactions that are still
+        // open.
         for open in self.open.values_mut() {
             if counting.iter().any(|(partition, _)| open.offsets.contains_key(partition)) {
                 open.checkpoint = None;
@@ -152,7 +154,7 @@ impl Offsets {
         self.iter().map(|(partition, _)| partition).chain(open).collect()
     }
 
-    /// Forgets what was replaced by changes that are `durable`.
+    /// Discards the previous values of the changes that are `durable`.
     pub(crate) fn settle(&mut self, durable: i64) {
         while self.replaced.pop_front_if(|replaced| replaced.end <= durable).is_some() {}
     }
@@ -174,9 +176,9 @@ impl Offsets {
         self.committed.values().map(BTreeMap::len).sum()
     }
 
-    /// About how many bytes the records take, without making them.
+    /// Estimates the size of the records without encoding them.
     pub(crate) fn size(&self, group_id: &str) -> usize {
-        /// Fields of constant size in key and value, and what a batch adds.
+        /// The fixed-size fields of the key and the value, plus the overhead in a batch.
         const FIXED: usize = 76;
         let of_topic = |(topic, partitions): (&String, &BTreeMap<i32, OffsetCommitValue>)| {
             let notes: usize = partitions.values().map(|value| value.metadata.len()).sum();
@@ -189,11 +191,11 @@ impl Offsets {
         self.committed.is_empty() && self.open.is_empty()
     }
 
-    /// What a fetch returns for some partitions, or for all: what is `durable`.
+    /// Returns the `durable` offsets of the given partitions, or of all partitions.
     pub(crate) fn fetch(&self, partitions: Option<Vec<TopicPartition>>, durable: i64) -> Vec<FetchedOffset> {
         let mut before: BTreeMap<&TopicPartition, Option<&OffsetCommitValue>> = BTreeMap::new();
         for replaced in self.replaced.iter().filter(|replaced| replaced.end > durable) {
-            // The first change that is not durable replaced the last value that is.
+            // The last durable value is the one that the first non-durable change replaced.
             before.entry(&replaced.partition).or_insert(replaced.before.as_ref());
         }
         if let Some(partitions) = partitions {
@@ -209,7 +211,7 @@ impl Offsets {
         all.into_iter().map(|(partition, value)| fetched(Some(value), partition)).collect()
     }
 
-    /// The partitions of topics for which `is_gone` says so of the name and, if it is known, the id.
+    /// The partitions whose topic satisfies `is_gone`, which receives the topic's name and, if known, its id.
     pub(crate) fn of_topics(
         &self,
         is_gone: impl Fn(&str, Option<TopicId>) -> bool,

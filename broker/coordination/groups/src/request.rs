@@ -1,4 +1,5 @@
-//! Requests and answers of the coordinator: Kafka's meaning without Kafka's wire versions.
+//! The coordinator's requests and responses, which have Kafka's semantics but are independent of wire
+//! versions.
 
 use aquifer_coordinator::TransactionalProducer;
 use aquifer_types::TopicId;
@@ -11,7 +12,7 @@ use crate::GroupError;
 pub type JoinResponse = Result<Joined, JoinRefused>;
 /// Answer to a sync.
 pub type SyncResponse = Result<Synced, GroupError>;
-/// Answer to a leave: one result per member asked for, or a refusal of the whole request.
+/// The response to LeaveGroup: one result per requested member, or an error for the whole request.
 pub type LeaveResponse = Result<Vec<MemberLeft>, GroupError>;
 /// Answer to a describe; an unknown group is `GroupIdNotFound`.
 pub type DescribeResponse = Result<GroupDescription, GroupError>;
@@ -31,12 +32,13 @@ pub struct TopicPartition {
     pub partition: i32,
 }
 
-/// One assignment protocol a member can speak, with its opaque metadata.
+/// An assignment protocol that a member supports, with its opaque metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Protocol {
     /// For example `range`.
     pub name: String,
-    /// The member's subscription in that protocol; never looked into, except for the topics of protocol type `consumer`.
+    /// The member's subscription. It is opaque, except that the coordinator reads the topics for protocol
+    /// type `consumer`.
     pub metadata: Bytes,
 }
 
@@ -57,19 +59,19 @@ pub struct JoinRequest {
     pub protocol_type: String,
     /// In the member's order of preference.
     pub protocols: Vec<Protocol>,
-    /// Silence after which the member is removed.
+    /// The time without a heartbeat after which the member is removed.
     pub session_timeout_ms: i32,
     /// How long a rebalance waits for this member (version 0 of the API: its session timeout).
     pub rebalance_timeout_ms: i32,
     /// Why the client joins (KIP-800), for the log.
     pub reason: Option<String>,
-    /// The client can be asked to come back with a member id (version 4 of the API and later).
+    /// Whether the client can be required to rejoin with a member id (version 4 of the API and later).
     pub requires_known_member_id: bool,
     /// The client understands `skip_assignment` (version 9 of the API and later, KIP-814).
     pub supports_skipping_assignment: bool,
 }
 
-/// A member's place in a generation.
+/// The result of a successful join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Joined {
     /// The member's id.
@@ -82,13 +84,13 @@ pub struct Joined {
     pub protocol_name: Option<String>,
     /// Member id of the leader; empty if there is none.
     pub leader: String,
-    /// The leader need not assign anew (KIP-814).
+    /// Whether the leader should skip computing an assignment (KIP-814).
     pub skip_assignment: bool,
-    /// All members; only the leader is told.
+    /// All members if the recipient is the leader, and otherwise empty.
     pub members: Vec<JoinedMember>,
 }
 
-/// What the leader learns of each member.
+/// A member as it is described to the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinedMember {
     /// The member's id.
@@ -99,12 +101,12 @@ pub struct JoinedMember {
     pub metadata: Bytes,
 }
 
-/// A refused join, with the member id to answer (the new one for `MemberIdRequired`).
+/// A rejected join, with the member id for the response. For `MemberIdRequired`, this is the new id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinRefused {
-    /// Why.
+    /// The reason for the rejection.
     pub error: GroupError,
-    /// Member id in the answer.
+    /// The member id for the response.
     pub member_id: String,
 }
 
@@ -156,7 +158,7 @@ pub struct HeartbeatRequest {
 pub struct LeaveRequest {
     /// The group.
     pub group_id: String,
-    /// Who leaves.
+    /// The members that leave.
     pub members: Vec<LeavingMember>,
 }
 
@@ -167,7 +169,7 @@ pub struct LeavingMember {
     pub member_id: String,
     /// `group.instance.id`.
     pub instance_id: Option<String>,
-    /// Why (KIP-800), for the log.
+    /// Why the member leaves (KIP-800), for logging.
     pub reason: Option<String>,
 }
 
@@ -178,7 +180,7 @@ pub struct MemberLeft {
     pub member_id: String,
     /// As in the request.
     pub instance_id: Option<String>,
-    /// What came of it.
+    /// The result for this member.
     pub result: Result<(), GroupError>,
 }
 
@@ -198,40 +200,41 @@ pub struct CommitRequest {
     /// The client understands `GroupIdNotFound` and `StaleMemberEpoch` here (OffsetCommit 9, TxnOffsetCommit 6); older ones get
     /// `IllegalGeneration`.
     pub understands_group_id_not_found: bool,
-    /// The transaction that the commit is part of (TxnOffsetCommit): it counts once that is committed.
+    /// The transaction that the commit belongs to (TxnOffsetCommit). The offsets take effect when it commits.
     pub transaction: Option<TransactionalProducer>,
-    /// What to commit.
+    /// The offsets to commit.
     pub offsets: Vec<(TopicPartition, OffsetToCommit)>,
 }
 
 /// One offset of a commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetToCommit {
-    /// The topic of that name which is meant.
+    /// The id of the topic, which distinguishes topics with the same name.
     pub topic_id: TopicId,
     /// Next offset to consume.
     pub offset: i64,
     /// Leader epoch of the last consumed record; -1 if unknown.
     pub leader_epoch: i32,
-    /// The client's note, returned as given (null becomes empty, as in Kafka).
+    /// The client's metadata, which is returned unchanged. Null becomes empty, as in Kafka.
     pub metadata: Option<String>,
 }
 
 /// Result for one partition of a commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitResult {
-    /// Which.
+    /// The partition.
     pub partition: TopicPartition,
-    /// What came of it.
+    /// The result for this partition.
     pub result: Result<(), GroupError>,
 }
 
 /// A committed offset, as a fetch returns it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchedOffset {
-    /// Which.
+    /// The partition.
     pub partition: TopicPartition,
-    /// The topic that it was committed for, if that is known: another one may have its name by now.
+    /// The id of the topic that the offset was committed for, if known. Another topic may have the same name
+    /// now.
     pub topic_id: Option<TopicId>,
     /// -1 if nothing is committed.
     pub offset: i64,
@@ -239,7 +242,8 @@ pub struct FetchedOffset {
     pub leader_epoch: i32,
     /// As committed; empty if nothing is committed.
     pub metadata: String,
-    /// An open transaction has a later offset, and stable ones were asked for: this one is not to be used.
+    /// Whether the offset must not be used, because stable offsets were requested and an open transaction has
+    /// a later one.
     pub unstable: bool,
 }
 
@@ -248,9 +252,10 @@ pub struct FetchedOffset {
 pub struct FetchOffsetsRequest {
     /// The group.
     pub group_id: String,
-    /// Which, or all.
+    /// The partitions to fetch, or `None` for all.
     pub partitions: Option<Vec<TopicPartition>>,
-    /// Waits for commits that are on their way to the disk, so that a new owner of a partition does not begin before them.
+    /// Wait for commits that are not durable yet, so that a partition's new owner does not start at an older
+    /// offset.
     pub require_stable: bool,
     /// The member that sends the request, if it identifies itself (version 9 and later).
     pub member: Option<FetchingMember>,
@@ -312,11 +317,11 @@ impl GroupKind {
 pub struct DeleteOffsetsRequest {
     /// The group.
     pub group_id: String,
-    /// Which.
+    /// The partitions whose offsets are deleted.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// One line of ListGroups.
+/// An entry of a ListGroups response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedGroup {
     /// The group.
@@ -329,16 +334,16 @@ pub struct ListedGroup {
     pub state: GroupPhase,
 }
 
-/// How far groups have read, as those who watch them see it.
+/// The committed offsets of groups, for monitoring.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// By name.
+    /// The groups, sorted by name.
     pub groups: Vec<GroupProgress>,
-    /// Groups that are missing, because there are more offsets than were asked for.
+    /// The number of groups omitted because of the limit on offsets.
     pub left_out: usize,
 }
 
-/// How far one group has read.
+/// The committed offsets of one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupProgress {
     /// The group.
@@ -347,16 +352,17 @@ pub struct GroupProgress {
     pub kind: GroupKind,
     /// How many members it has.
     pub members: usize,
-    /// What it has committed.
+    /// Its committed offsets.
     pub offsets: Vec<CommittedOffset>,
 }
 
-/// What a group has committed for one partition.
+/// A group's committed offset for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// Which.
+    /// The partition.
     pub partition: TopicPartition,
-    /// The topic that it was committed for, if that is known: another one may have its name by now.
+    /// The id of the topic that the offset was committed for, if known. Another topic may have the same name
+    /// now.
     pub topic_id: Option<TopicId>,
     /// Next offset to consume.
     pub offset: i64,
@@ -411,7 +417,7 @@ pub enum GroupPhase {
     NotReady,
     /// Members own their assignment.
     Stable,
-    /// Not there, or going away.
+    /// The group does not exist, or is being deleted.
     Dead,
 }
 

@@ -20,7 +20,7 @@ const REQUESTS: Rpc<Requests, Responses> = Rpc::on(&channels::SHARE_STATE);
 type Requests = PackedMap<Vec<Request>>;
 type Responses = PackedMap<Vec<Response>>;
 
-/// So many small requests fit in one call, even with the longest group ids.
+/// The number of small requests that fit in one call, even with the longest group ids.
 const REQUESTS_PER_CALL: usize = 256;
 /// Further callers wait until the queue has capacity.
 const QUEUE: usize = 4_096;

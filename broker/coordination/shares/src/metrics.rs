@@ -1,4 +1,4 @@
-//! What the share partitions of a broker count.
+//! The metrics of a broker's share partitions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -158,7 +158,7 @@ impl Owner<'_> {
         written.map(|()| Written { revision, joins }).map_err(|error| self.closed_by(error))
     }
 
-    /// Has the window confirmed whenever that is requested.
+    /// Confirms the window whenever that is requested.
     async fn confirm_on_request(&self, state_epoch: i32) -> ShareError {
         loop {
             let joins = {

@@ -1,4 +1,5 @@
-//! What brokers ask each other about transactions: over the internal port, or in the process where a broker asks itself.
+//! Transaction requests between brokers. They use the internal port, or a direct call if the target is this
+//! broker.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ const MEMBERSHIP: Rpc<Json<VerifyRequest>, Json<Result<(), TransactionError>>> =
 /// The largest response has `MAX_PRODUCERS` entries of about 200 bytes.
 const PRODUCERS: Rpc<Json<(String, i32)>, Json<Vec<ProducerView>>> = Rpc::on(&channels::PARTITION_PRODUCERS);
 
-/// How long a call may take. What was not answered is asked again, as nothing is done twice.
+/// The timeout of a call. Calls are idempotent, so an unanswered call is retried.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 
 /// A partition leader's query to the coordinator before it appends the first batch of a transaction.
@@ -35,18 +36,18 @@ pub(crate) struct VerifyRequest {
     pub(crate) join: Option<Protocol>,
 }
 
-/// The ways to the other brokers. Cheap to clone.
+/// The client for transaction requests to brokers. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Calls {
     pub(crate) node: NodeId,
-    /// Absent where there are no others.
+    /// A standalone node has none.
     pub(crate) peers: Option<Peers>,
     pub(crate) writer: MarkerWriter,
     pub(crate) owners: Owners,
 }
 
 impl Calls {
-    /// Answers the other brokers from now on.
+    /// Starts to serve the requests of other brokers.
     pub(crate) fn serve(&self, listener: &Listener) {
         MARKERS.serve(listener, self.writer.clone(), |writer, _, request| async move {
             Ok(writer.end(request).await)
@@ -83,7 +84,7 @@ impl Calls {
         })
     }
 
-    /// Asks the coordinator on `node`.
+    /// Sends a verification to the coordinator on `node`.
     pub(crate) async fn member(&self, node: NodeId, request: VerifyRequest) -> Result<(), TransactionError> {
         if node == self.node {
             return self.owners.member(request).await;

@@ -4,7 +4,7 @@ use aquifer_coordinator::Refusal;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// The kinds of refusal. The server maps each to the Kafka error code of the same name.
+/// Why a request was rejected. The server maps each variant to the Kafka error code of the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum TransactionError {
     /// The transactional id is empty, or longer than a record can hold.
@@ -13,7 +13,7 @@ pub enum TransactionError {
     /// The time-out is not positive, or longer than `transaction.max.timeout.ms`.
     #[error("the transaction timeout is not between 1 and transaction.max.timeout.ms")]
     InvalidTimeout,
-    /// The transaction before this one is still being ended: try again soon.
+    /// The previous transaction is still being completed. The client should retry.
     #[error("the previous transaction is still being committed or aborted")]
     ConcurrentTransactions,
     /// A newer producer has this transactional id, or the coordinator has aborted the producer's transaction.
@@ -24,7 +24,7 @@ pub enum TransactionError {
     /// The transactional id has another producer id, or none.
     #[error("the producer id does not belong to the transactional id")]
     InvalidProducerIdMapping,
-    /// What is asked for does not follow from the transaction's state.
+    /// The request is invalid in the transaction's current state.
     #[error("the operation is not allowed in the current state of the transaction")]
     InvalidState,
     /// The partition is not in the transaction: the producer should abort it.
@@ -59,7 +59,7 @@ impl From<Refusal> for TransactionError {
             Refusal::LoadInProgress => Self::LoadInProgress,
             Refusal::NotAvailable => Self::NotAvailable,
             Refusal::RecordTooLarge => Self::RecordTooLarge,
-            // Its own records are in no transaction.
+            // This coordinator's own records are never transactional.
             Refusal::ProducerFenced | Refusal::CoordinatorFenced => Self::NotAvailable,
         }
     }

@@ -1,4 +1,4 @@
-//! What flows between the handle, the coordinator's owner task and the pure state.
+//! The messages between the handle, the owner task and the shard.
 
 use aquifer_coordinator::ReplyId;
 
@@ -7,13 +7,13 @@ use crate::{
     transaction::{Partitions, Phase, Producer, Protocol, Transaction},
 };
 
-/// An answer that may first need a producer id, which the pure state cannot make.
+/// A result that may first require a new producer id, which the shard cannot allocate itself.
 pub(crate) type Answer<T> = Result<ProducerOutcome<T>, TransactionError>;
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum ProducerOutcome<T> {
     Done(T),
-    /// Ask again, with a new producer id.
+    /// Repeat the request with a new producer id.
     NeedsId,
 }
 
@@ -24,7 +24,7 @@ pub(crate) enum Request {
     Init { id: String, expected: Option<Producer>, timeout_ms: i32, new_id: Option<i64> },
     /// Partitions join the transaction.
     Join { id: String, producer: Producer, partitions: Partitions, protocol: Protocol },
-    /// Are the partitions in the transaction? Answered when the log has what the answer rests on.
+    /// Checks that the partitions are in the transaction. Answered once the transaction's state is durable.
     Verify { id: String, producer: Producer, partitions: Partitions },
     /// The producer commits or aborts.
     End { id: String, producer: Producer, commit: bool, protocol: Protocol, new_id: Option<i64> },
@@ -37,7 +37,7 @@ pub(crate) enum Request {
 }
 
 impl Request {
-    /// The transactional id whose transaction has to be ended before this can be done.
+    /// The transactional id whose previous transaction must complete before this request can run.
     pub(crate) fn waits_for(&self) -> Option<&str> {
         match self {
             Self::Init { id, .. } | Self::Join { id, .. } => Some(id),
@@ -50,7 +50,7 @@ impl Request {
     }
 }
 
-/// The answer in kind.
+/// The response to a request.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Response {
     Init(Answer<Producer>),
@@ -58,7 +58,7 @@ pub(crate) enum Response {
     Verify(Result<(), TransactionError>),
     End(Answer<Producer>),
     Endings(Vec<Ending>),
-    /// To [`Request::MarkersWritten`] and [`Request::RetryMarkers`].
+    /// The response to [`Request::MarkersWritten`] and [`Request::RetryMarkers`].
     Noted(Result<(), TransactionError>),
 }
 
@@ -67,14 +67,14 @@ pub(crate) enum Response {
 pub(crate) struct Ending {
     /// The transactional id.
     pub(crate) id: String,
-    /// As the markers name it.
+    /// The producer id and epoch for the markers.
     pub(crate) producer: Producer,
     pub(crate) commit: bool,
     pub(crate) protocol: Protocol,
     pub(crate) partitions: Partitions,
 }
 
-/// What is only looked at.
+/// A read-only query.
 #[derive(Debug)]
 pub(crate) enum Query {
     /// As [`Request::Verify`].
@@ -87,36 +87,36 @@ pub(crate) enum Query {
     List,
 }
 
-/// What is seen.
+/// The result of a query.
 #[derive(Debug, PartialEq)]
 pub(crate) enum View {
-    /// `None` if the answer rests on what is on its way to the disk.
+    /// `None` if the result depends on state that is not durable yet.
     Verify(Option<Result<(), TransactionError>>),
     Describe(Option<Box<Transaction>>),
     List(Vec<ListedTransaction>),
 }
 
-/// One line of ListTransactions.
+/// An entry of a ListTransactions response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedTransaction {
     /// The transactional id.
     pub id: String,
     /// Its producer id.
     pub producer_id: i64,
-    /// Where the transaction stands.
+    /// The transaction's phase.
     pub phase: Phase,
     /// When it began; -1 if there was none.
     pub started_ms: i64,
 }
 
-/// What the owner is to do.
+/// An action for the owner task.
 pub(crate) type Effect = aquifer_coordinator::Effect<After, Response>;
 
-/// What the state wants to do once the log took its records, or refused them.
+/// The action that the shard takes after the log has accepted or rejected its records.
 #[derive(Debug, PartialEq)]
 pub(crate) enum After {
-    /// The new state of a transactional id, and the answer if somebody waits for one.
+    /// The new state of a transactional id, and the response if a caller is waiting.
     Changed { id: String, next: Box<Transaction>, reply: Option<(ReplyId, Response)> },
-    /// Transactional ids that nobody uses any more.
+    /// Transactional ids that have expired.
     Expired(Vec<String>),
 }

@@ -70,7 +70,8 @@ impl MarkerSender {
     async fn follow(&self, index: i32) -> i32 {
         let mut in_progress = FuturesUnordered::new();
         while self.calls.owners.0.led().any(|led| led == index) {
-            // Read before the question: a later coordinator may have ended the transaction already.
+            // Read the epoch before querying the owner, because a later coordinator may already have ended
+            // the transaction.
             let endings = match self.partitions.get_by_name(TRANSACTIONS_TOPIC, index) {
                 Ok(partition) => {
                     let epoch = partition.leader_epoch();

@@ -14,14 +14,14 @@ use crate::{
     transaction::{Producer, Protocol},
 };
 
-/// Markers of one request that are written at once: they share the log's syncs.
+/// The number of markers of one request that are written concurrently, so that they share the WAL's syncs.
 const MARKERS_AT_ONCE: usize = 256;
 
 /// The markers of one transaction for the partitions of one leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct MarkerRequest {
     pub(crate) producer: Producer,
-    /// Epoch of the coordinator: partitions refuse one that was replaced.
+    /// The coordinator epoch. Partitions reject markers from a replaced coordinator.
     pub(crate) coordinator_epoch: i32,
     pub(crate) commit: bool,
     pub(crate) protocol: Protocol,
@@ -41,7 +41,7 @@ pub(crate) struct MarkerResults {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Known,
-    /// Not now, or not here.
+    /// The marker must be retried later, or on another broker.
     NotYet,
     Fenced,
 }
@@ -100,7 +100,7 @@ impl MarkerWriter {
                 Err(EndError::Refused(AppendError::InvalidProducerEpoch { .. })) => newer_epoch(topic, index),
                 Err(EndError::Refused(_) | EndError::Unsettled(_)) => Outcome::NotYet,
             },
-            // The coordinator finds out whether it is gone for good.
+            // The coordinator checks whether the partition has been deleted permanently.
             Err(
                 LookupError::UnknownTopic
                 | LookupError::UnknownTopicId
@@ -113,7 +113,7 @@ impl MarkerWriter {
     }
 }
 
-/// The partition has a later epoch of the producer, which is there only after the transaction has ended.
+/// The partition already has a later producer epoch, which implies that the transaction has ended.
 fn newer_epoch(topic: &str, index: i32) -> Outcome {
     warn!(topic, index, "skipping a transaction marker: the partition already has a newer producer epoch");
     Outcome::Known

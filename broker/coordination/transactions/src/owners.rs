@@ -1,4 +1,4 @@
-//! The owners of this node's partitions of `__transaction_state`, as they are asked.
+//! Requests to the owner tasks of this node's `__transaction_state` partitions.
 
 use std::time::Duration;
 
@@ -12,15 +12,16 @@ use crate::{
     shard::TransactionShard,
 };
 
-/// How long an answer may wait until what it tells of is durable.
+/// How long a response may wait for its state to become durable.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
-/// Asks owners, within a time limit. Cheap to clone.
+/// Sends requests to owners, with a timeout. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Owners(pub(crate) Coordinator<TransactionShard>);
 
 impl Owners {
-    /// Asks the owner of a transactional id. Past the time limit the outcome is unknown: clients ask again.
+    /// Sends a request to the owner of a transactional id. After a timeout, the outcome is unknown and the
+    /// client retries.
     pub(crate) async fn ask(&self, id: &str, request: Request) -> Result<Response, TransactionError> {
         let answer = timeout(ANSWER_LIMIT, self.0.ask(id, request)).await;
         Ok(answer.map_err(|_| TransactionError::NotAvailable)??)
@@ -35,7 +36,7 @@ impl Owners {
         }
     }
 
-    /// Answers the leader of partitions that has a batch of the transaction.
+    /// Handles the verification request of a partition leader that has received a transactional batch.
     pub(crate) async fn member(&self, request: VerifyRequest) -> Result<(), TransactionError> {
         let VerifyRequest { id, producer, partitions, join } = request;
         if let Some(protocol) = join {

@@ -1,4 +1,4 @@
-//! Producer ids, of which the quorum hands each broker a block at a time.
+//! Producer ids, which the quorum allocates to each broker in blocks.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -7,7 +7,7 @@ use aquifer_image::{AllocateProducerIds, Outcome};
 use aquifer_types::{NodeId, ProducerId};
 use parking_lot::Mutex;
 
-/// Ids that are asked of the quorum at once, as in Kafka.
+/// The number of ids in each block from the quorum, as in Kafka.
 const BLOCK: u32 = 1_000;
 
 /// Producer ids that the quorum handed to this broker and that are not used yet.
@@ -32,10 +32,11 @@ impl ProducerIds {
         }
     }
 
-    /// The next id, from a new block if need be. Two callers may ask for a block each; both are used.
+    /// Returns the next id, and requests a new block if necessary. If two callers each request a block, both
+    /// blocks are used.
     ///
     /// # Errors
-    /// Why the quorum gave none.
+    /// The quorum did not allocate a block.
     pub(crate) async fn next(&self, node: NodeId, metadata: &MetadataClient) -> Result<i64, String> {
         loop {
             if let Some(id) = self.take() {

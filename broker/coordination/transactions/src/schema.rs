@@ -14,7 +14,7 @@ const PREVIOUS_ID: u32 = 0;
 const NEXT_ID: u32 = 1;
 const PROTOCOL: u32 = 2;
 
-/// What stands in the log for a producer of [`Protocol::Two`]; others have 0.
+/// The stored value for a producer that uses [`Protocol::Two`]. Other producers have 0.
 const SECOND: i16 = 2;
 
 /// The transactional id of a record; `None` if the record is of a kind that this release does not know.
@@ -68,7 +68,6 @@ fn encode(transaction: &Transaction) -> Writer {
     out
 }
 
-/// Reads a value.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Transaction, SchemaError> {
     let mut reader = Reader::new("TransactionLogValue", bytes);
     let version = reader.int16()?;

@@ -8,7 +8,7 @@
 //!                              └── next transaction ───────────────────────────────────┘
 //! ```
 //!
-//! Each function says what the next state would be, and changes nothing: a state is in force once the log has it.
+//! Each function returns the next state without applying it. A state takes effect once it is in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,39 +16,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::TransactionError;
 
-/// Stands for a producer id that is not there.
+/// The value for "no producer id".
 pub(crate) const NO_ID: i64 = -1;
-/// Stands for an epoch that is not there: of a transactional id that was never written, and of a producer that was fenced.
+/// The value for "no epoch", used for a transactional id that was never written and for a fenced producer.
 pub(crate) const NO_EPOCH: i16 = -1;
 /// The last epoch that a producer is given. One more is left to fence it, and no transaction may begin in that one: a second abort could
 /// not raise the epoch again, so the producer would continue and commit the rest of an aborted transaction.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
-/// A producer, as clients name it.
+/// A producer id and its epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Producer {
     /// Its id.
     pub id: i64,
-    /// The epoch tells it from earlier ones with the same transactional id.
+    /// The epoch, which distinguishes the producer from earlier ones with the same transactional id.
     pub epoch: i16,
 }
 
 /// How producer and coordinator agree on the end of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Protocol {
-    /// An epoch lasts until the next producer comes.
+    /// An epoch lasts until the next producer initializes.
     One,
-    /// Each transaction has an epoch of its own (KIP-890), so that nothing that is late can touch the next one.
+    /// Each transaction has its own epoch (KIP-890), so a delayed request cannot affect the next transaction.
     Two,
 }
 
 impl Protocol {
-    /// What a level of the feature `transaction.version` stands for.
+    /// The protocol for a level of the feature `transaction.version`.
     pub fn of_level(level: i16) -> Self {
         if level >= 2 { Self::Two } else { Self::One }
     }
 
-    /// The level that stands for it.
+    /// The `transaction.version` of this protocol.
     pub(crate) fn level(self) -> i16 {
         match self {
             Self::One => 1,
@@ -57,25 +57,25 @@ impl Protocol {
     }
 }
 
-/// Where a transaction stands.
+/// The phase of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Phase {
     /// The producer has not begun a transaction.
     Empty,
     /// Partitions were added.
     Ongoing,
-    /// It is committed, and its partitions are being told.
+    /// The commit is decided, and its markers are being written.
     PrepareCommit,
-    /// It is aborted, and its partitions are being told.
+    /// The abort is decided, and its markers are being written.
     PrepareAbort,
-    /// All partitions know that it is committed.
+    /// All partitions have the commit marker.
     CompleteCommit,
-    /// All partitions know that it is aborted.
+    /// All partitions have the abort marker.
     CompleteAbort,
 }
 
 impl Phase {
-    /// All phases, each at the number that stands in the log.
+    /// All phases, indexed by their stored code.
     const ALL: [Self; 6] = [
         Self::Empty,
         Self::Ongoing,
@@ -85,7 +85,7 @@ impl Phase {
         Self::CompleteAbort,
     ];
 
-    /// As it stands in the log.
+    /// The code that the log stores for this phase.
     pub(crate) fn code(self) -> i8 {
         self as i8
     }
@@ -111,7 +111,7 @@ impl Phase {
         Self::ALL.into_iter().find(|phase| phase.name() == name)
     }
 
-    /// Whether its partitions are still being told how it ended.
+    /// Whether the markers are still being written.
     pub(crate) fn is_ending(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
@@ -120,7 +120,7 @@ impl Phase {
 /// The partitions of a transaction, by topic.
 pub type Partitions = BTreeMap<String, BTreeSet<i32>>;
 
-/// What is known of a transactional id.
+/// The state of a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
     /// The producer that may write.
@@ -129,35 +129,35 @@ pub struct Transaction {
     pub(crate) previous_id: i64,
     /// The producer id that the producer uses next, if this one's epochs are used up.
     pub(crate) next_id: i64,
-    /// The epoch before this one if its producer may go on with this one. Not in the log.
+    /// The previous epoch, if its producer may continue with the current one. Not stored in the log.
     pub(crate) last_epoch: i16,
     /// How long a transaction may be open.
     pub timeout_ms: i32,
-    /// Where the transaction stands.
+    /// The transaction's phase.
     pub phase: Phase,
-    /// Its partitions that have not been told of its end.
+    /// The transaction's partitions that have no marker yet.
     pub partitions: Partitions,
     /// When the transaction began; -1 if there was none.
     pub started_ms: i64,
     /// When the state changed last.
     pub(crate) updated_ms: i64,
-    /// What producer and coordinator agreed on when it changed last.
+    /// The protocol that was used for the last change.
     pub(crate) protocol: Protocol,
 }
 
-/// The next state, or what it takes to find it.
+/// The result of a state transition.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Write this.
+    /// Write this state.
     State(Transaction),
-    /// All is as it should be.
+    /// No change is needed.
     Unchanged,
-    /// The epochs of the producer id are used up: ask again with a new id.
+    /// The producer id has no epochs left. Repeat the call with a new id.
     NeedsId,
 }
 
 impl Transaction {
-    /// A transactional id that was not known. Its first producer gets `first_epoch`.
+    /// The state of a new transactional id. Its first producer gets `first_epoch`.
     pub(crate) fn new(id: i64, first_epoch: i16, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer: Producer { id, epoch: first_epoch.clamp(0, LAST_EPOCH) - 1 },
@@ -173,8 +173,9 @@ impl Transaction {
         }
     }
 
-    /// Whether a producer may begin to use the transactional id. `expected` is who it was before, if it goes on after an error (KIP-360):
-    /// then nobody else may have come since.
+    /// Checks whether a producer may initialize with this transactional id. A producer that recovers from an
+    /// error passes its previous identity as `expected` (KIP-360), and is admitted only if no other producer
+    /// has initialized since.
     pub(crate) fn admits(&self, expected: Option<Producer>) -> Result<(), TransactionError> {
         if self.phase.is_ending() {
             return Err(TransactionError::ConcurrentTransactions);
@@ -230,7 +231,8 @@ impl Transaction {
         protocol: Protocol,
         now_ms: i64,
     ) -> Result<Next, TransactionError> {
-        // First of all: the producer may have been told of an id that is not in force before all partitions know of the end.
+        // Check this first: the producer may have received an id that takes effect only after all markers are
+        // written.
         if self.phase.is_ending() {
             return Err(TransactionError::ConcurrentTransactions);
         }
@@ -296,7 +298,7 @@ impl Transaction {
                 ..self.clone()
             })),
             (Phase::PrepareCommit | Phase::PrepareAbort, _) => Err(TransactionError::ConcurrentTransactions),
-            // It did not hear the answer.
+            // A retry after a lost response.
             (Phase::CompleteCommit, true) | (Phase::CompleteAbort, false) => Ok(Next::Unchanged),
             (Phase::Empty | Phase::CompleteCommit | Phase::CompleteAbort, _) => {
                 Err(TransactionError::InvalidState)
@@ -311,7 +313,7 @@ impl Transaction {
         new_id: Option<i64>,
         now_ms: i64,
     ) -> Result<Next, TransactionError> {
-        // First of all: the producer is told of its next epoch, or id, before all partitions know of the end.
+        // Check this first: the producer receives its next epoch or id before all markers are written.
         if self.phase.is_ending() {
             return Err(TransactionError::ConcurrentTransactions);
         }
@@ -321,7 +323,7 @@ impl Transaction {
         if producer.id != current.id && !got_new_id {
             return Err(TransactionError::InvalidProducerIdMapping);
         }
-        // It did not hear the answer, which told of the epoch that is in force now.
+        // A retry after the loss of the response that contained the current epoch.
         let is_repeated = got_new_id || producer.epoch.checked_add(1) == Some(current.epoch);
         if !is_repeated && producer.epoch != current.epoch {
             return Err(TransactionError::ProducerFenced);
@@ -385,8 +387,8 @@ impl Transaction {
         }))
     }
 
-    /// The coordinator aborts the transaction, and the producer may not write any more. With the second protocol it may go on with the
-    /// new epoch if it asks for it, or with a new producer id if that epoch is beyond [`LAST_EPOCH`].
+    /// Aborts the transaction and fences its producer. With the second protocol, the producer may request to
+    /// continue with the new epoch, or with a new producer id if that epoch exceeds [`LAST_EPOCH`].
     pub(crate) fn fenced(&self, protocol: Protocol, now_ms: i64) -> Self {
         let current = self.producer;
         Self {
@@ -400,7 +402,7 @@ impl Transaction {
         }
     }
 
-    /// All partitions know how the transaction ended.
+    /// The state after all markers have been written.
     pub(crate) fn completed(&self, now_ms: i64) -> Self {
         let committed = self.phase == Phase::PrepareCommit;
         Self {
@@ -414,25 +416,25 @@ impl Transaction {
         }
     }
 
-    /// Who writes the next transaction.
+    /// The producer id and epoch for the next transaction.
     pub(crate) fn successor(&self) -> Producer {
         if self.next_id == NO_ID { self.producer } else { Producer { id: self.next_id, epoch: 0 } }
     }
 
-    /// Whether the transaction is open for longer than its producer wanted.
+    /// Whether the transaction has exceeded its timeout.
     pub(crate) fn is_overdue(&self, now_ms: i64) -> bool {
         self.phase == Phase::Ongoing && self.started_ms.saturating_add(i64::from(self.timeout_ms)) < now_ms
     }
 
-    /// Whether nobody has used the transactional id for so long.
+    /// Whether the transactional id has been unused for the given time.
     pub(crate) fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
         let rests = matches!(self.phase, Phase::Empty | Phase::CompleteCommit | Phase::CompleteAbort);
         rests && self.updated_ms <= now_ms.saturating_sub(expiration_ms)
     }
 
-    /// About how many bytes its record takes, without making it.
+    /// Estimates the size of the record without encoding it.
     pub(crate) fn size(&self, id: &str) -> usize {
-        /// Fields of constant size in key and value, and what a batch adds.
+        /// The fixed-size fields of the key and the value, plus the overhead in a batch.
         const FIXED: usize = 96;
         let topic = |(name, indexes): (&String, &BTreeSet<i32>)| name.len() + 4 + 4 * indexes.len();
         FIXED + id.len() + self.partitions.iter().map(topic).sum::<usize>()

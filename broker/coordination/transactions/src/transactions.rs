@@ -1,4 +1,4 @@
-//! [`Transactions`]: the way in, which checks requests and hands them to the coordinator of the transactional id.
+//! [`Transactions`] validates requests, and passes them to the coordinator of the transactional id.
 
 use std::{fmt, sync::Arc};
 
@@ -28,7 +28,8 @@ use crate::{
 /// Names in records have 16 bits for their length; newer wire versions have no limit of their own.
 const MAX_ID_BYTES: usize = 16 * 1024;
 
-/// The transactions that this node coordinates, and the way to those of others. Cheap to clone.
+/// The transactions that this node coordinates, and access to the coordinators on other nodes. Cheap to
+/// clone.
 #[derive(Clone)]
 pub struct Transactions(Arc<Inner>);
 
@@ -41,8 +42,9 @@ struct Inner {
 }
 
 impl Transactions {
-    /// Coordinates the transactional ids of every partition of `__transaction_state` that the node leads, until `tasks` stops. Whoever
-    /// answers FindCoordinator creates that topic on first use. `port` leads to the other brokers, if there are any.
+    /// Coordinates the transactional ids of every `__transaction_state` partition that the node leads, until
+    /// `tasks` stops. The FindCoordinator handler creates that topic on first use. `port` connects to the
+    /// other brokers, if there are any.
     pub fn start(
         config: TransactionConfig,
         parts: Parts,
@@ -68,15 +70,16 @@ impl Transactions {
         Self(Arc::new(Inner { config, node, metadata, producer_ids: ProducerIds::default(), calls }))
     }
 
-    /// A producer id that nobody else has.
+    /// Allocates a unique producer id.
     ///
     /// # Errors
-    /// Why the quorum gave none; trying again may help.
+    /// The quorum did not allocate ids. A retry may succeed.
     pub fn producer_id(&self) -> BoxFuture<'_, Result<i64, String>> {
         Box::pin(async move { self.0.producer_ids.next(self.0.node, &self.0.metadata).await })
     }
 
-    /// InitProducerId with a transactional id. `expected` is who the producer was before, if it goes on after an error.
+    /// Handles InitProducerId with a transactional id. `expected` is the previous identity of a producer that
+    /// recovers from an error.
     pub fn init<'a>(
         &'a self,
         id: &'a str,
@@ -117,7 +120,8 @@ impl Transactions {
         self.join(id, producer, self.partition_of_group(group_id)?).await
     }
 
-    /// EndTxn. Answers with who writes the next transaction once the end is durable; the partitions are told afterwards.
+    /// Handles EndTxn. Once the decision is durable, returns the producer id and epoch for the next
+    /// transaction. The markers are written afterwards.
     pub fn end<'a>(
         &'a self,
         id: &'a str,
@@ -132,8 +136,9 @@ impl Transactions {
         })
     }
 
-    /// Asks the coordinator, here or on another broker, whether partitions belong to the transaction. With `join` those that do not
-    /// join it. For leaders, before they append a batch; the answer is since when that holds, which the append has to be told.
+    /// Verifies with the local or remote coordinator that partitions belong to the transaction. With `join`,
+    /// missing partitions are added. A leader calls this before it appends a batch, and passes the result to
+    /// the append.
     pub fn admit<'a>(
         &'a self,
         id: &'a str,
@@ -155,8 +160,9 @@ impl Transactions {
                 let moment = || self.0.calls.writer.partitions.verification_guard();
                 let asked_at = moment();
                 let answer = self.0.calls.member(node, request.clone()).await;
-                // Who joins may have waited until the transaction before had its markers. Its own will have a newer epoch, which keeps out
-                // whatever comes behind them.
+                // A joining request may have waited for the previous transaction's markers. This
+                // transaction's own markers will carry a newer epoch, which rejects any batch that arrives
+                // after them.
                 let admitted = answer.map(|()| if request.join.is_some() { moment() } else { asked_at });
                 let pause = self.0.config.join_backoff;
                 if admitted != Err(TransactionError::ConcurrentTransactions) || Instant::now() + pause > until
@@ -187,7 +193,7 @@ impl Transactions {
     /// DescribeProducers for a partition that another broker leads.
     ///
     /// # Errors
-    /// Why `leader` returned none.
+    /// The request to `leader` failed.
     pub fn producers_at<'a>(
         &'a self,
         leader: NodeId,
@@ -214,11 +220,11 @@ impl Transactions {
         Protocol::of_level(self.0.metadata.image().feature(TRANSACTION_VERSION))
     }
 
-    /// How many transactions are open in partitions of this node for longer than any may be: nobody ends them, and `read_committed`
-    /// consumers wait.
+    /// The number of hanging transactions in this node's partitions. They have been open longer than the
+    /// maximum timeout, and block `read_committed` consumers.
     pub fn hanging(&self) -> usize {
         let TransactionConfig { max_timeout_ms, abort_interval_ms, .. } = *self.0.config;
-        // Its coordinator finds one that is overdue within an interval, and takes less than another to end it.
+        // The coordinator detects an overdue transaction within one interval, and ends it within another.
         let idle_ms = i64::from(max_timeout_ms).saturating_add(abort_interval_ms.saturating_mul(2));
         let partitions = self.0.calls.writer.partitions.open();
         partitions.iter().map(|partition| partition.idle_transactions(idle_ms)).sum()
@@ -235,7 +241,7 @@ impl Transactions {
         Ok(Partitions::from([(OFFSETS_TOPIC.to_owned(), [index].into())]))
     }
 
-    /// Asks the owner, and again with a new producer id if it needs one.
+    /// Sends a request to the owner, and repeats it with a new producer id if necessary.
     async fn with_new_id(
         &self,
         id: &str,

@@ -1,4 +1,5 @@
-//! Keeping the log short: the live state is written anew at the tail, then the log start moves before it.
+//! Checkpoints keep the log short: the live state is rewritten at the tail, and the log start then advances
+//! to the beginning of that copy.
 //!
 //! See `docs/design/decisions/` for why. It goes slice by slice between requests: a key is written as it is at that
 //! moment, and what changes later is in the log behind it, so replay from the first slice gives the present state.
@@ -14,12 +15,13 @@ use super::{
 };
 use crate::Shard;
 
-/// A log of so few bytes is left alone.
+/// A log below this size needs no checkpoint.
 const MIN_BYTES: usize = 1024 * 1024;
-/// Otherwise this many bytes per live one are let grow, so that each record is rewritten seldom.
+/// The log may grow to this multiple of the live state before a checkpoint, so that records are rarely
+/// rewritten.
 const BYTES_PER_LIVE: usize = 4;
 
-/// How often it is looked whether the object store has the live state.
+/// The interval between checks whether the checkpoint is offloaded.
 const LOOK_FOR_OFFLOAD_EVERY: Duration = Duration::from_secs(1);
 
 type Trim = Pin<Box<dyn Future<Output = Result<i64, DeleteError>> + Send>>;
@@ -28,17 +30,17 @@ type Trim = Pin<Box<dyn Future<Output = Result<i64, DeleteError>> + Send>>;
 enum Step {
     #[default]
     Idle,
-    /// Slices are being written; `position` is the next one's.
+    /// Slices are being written. The next slice starts at `position`.
     Writing { start: Start, position: Position },
-    /// All is written; the log start moves once the object store has it.
+    /// The whole state is written. The log start advances once the checkpoint is offloaded.
     Trimming { start: Start, trim: Trim },
 }
 
-/// Where the log will begin.
+/// The future log start.
 #[derive(Clone, Copy)]
 struct Start {
     offset: i64,
-    /// [`Log::bytes`] there.
+    /// [`Log::bytes`] at that offset.
     bytes: usize,
 }
 
@@ -49,7 +51,7 @@ pub(super) struct Checkpoint {
     turns: u64,
     /// [`Log::bytes`] at the log start.
     start_bytes: usize,
-    /// [`Log::bytes`] at which to look again.
+    /// The value of [`Log::bytes`] at which to check again.
     next_look: usize,
 }
 
@@ -62,7 +64,7 @@ impl Checkpoint {
         self.turns
     }
 
-    /// Begins if it is time. Cheap when there is nothing to do.
+    /// Starts a checkpoint if one is due. Cheap when there is nothing to do.
     pub(super) fn next<S: Shard>(&mut self, log: &Log<S::Response>, state: &State<S>) {
         if !matches!(self.step, Step::Idle) || log.bytes() < self.next_look {
             return;
@@ -71,12 +73,12 @@ impl Checkpoint {
         let live = state.live_bytes();
         let enough = live.saturating_mul(BYTES_PER_LIVE).max(MIN_BYTES);
         if bytes <= enough {
-            // Half of what is missing: the live state may become smaller meanwhile.
+            // Check again halfway to the threshold, because the live state may shrink meanwhile.
             self.next_look = log.bytes() + (enough - bytes).div_ceil(2).max(MIN_BYTES / 8);
             return;
         }
         info!(partition = %log.name(), bytes, live, "writing a checkpoint of the coordinator state");
-        // What an open transaction has written counts from its end on, which may come later than this.
+        // Keep the records of open transactions, because their markers may come after this checkpoint.
         let offset = log.partition().last_stable_offset();
         let start = Start { offset, bytes: log.bytes() };
         self.step = Step::Writing { start, position: Position::START };
@@ -108,7 +110,7 @@ impl Checkpoint {
         }
     }
 
-    /// Resolves when the log start has moved; waits forever while nothing moves it.
+    /// Resolves when the log start has advanced. Stays pending if no trim is in progress.
     pub(super) async fn trimmed(&mut self) {
         let Step::Trimming { start, trim } = &mut self.step else { return pending().await };
         match trim.await {
@@ -125,8 +127,8 @@ impl Checkpoint {
     }
 }
 
-/// Moves the log start to `start_offset` once the object store has all that is in the log now. Before that a WAL that is given up
-/// would take the live state with it, and the old objects would be gone.
+/// Advances the log start to `start_offset` once the current log is offloaded. If the old objects were
+/// deleted earlier, abandoning the WAL would lose the only copy of the live state.
 async fn trim(partition: Arc<Partition>, start_offset: i64) -> Result<i64, DeleteError> {
     let end_offset = partition.log_end_offset();
     while partition.offloaded_end_offset() < end_offset {

@@ -14,9 +14,10 @@ use tracing::info;
 use super::{Inbox, Message, log::name, state::State};
 use crate::{LogRecord, Now, Refusal, SchemaError, Shard};
 
-/// One read.
+/// The size of each read.
 const READ_BYTES: usize = 1024 * 1024;
-/// Beginnings of parts that are read at once, and of each so much: a broker may load all partitions of the topic at the same time.
+/// The number of parts whose beginnings are read concurrently, and the size of each such read. Both are
+/// limited because a broker may load all partitions of the topic together.
 const READS_AT_ONCE: usize = 16;
 const BEGINNING_BYTES: usize = 64 * 1024;
 
@@ -32,7 +33,8 @@ pub(super) enum LoadError {
     Gap { offset: i64, end: i64 },
 }
 
-/// Fills the state, and returns about how many bytes of records that took. Whoever asks meanwhile is told to come back.
+/// Loads the state, and returns the approximate size of the records read. Requests that arrive meanwhile get
+/// a retriable error.
 pub(super) async fn load<S: Shard>(
     state: &mut State<S>,
     partition: &Arc<Partition>,
@@ -67,19 +69,19 @@ pub(super) async fn load<S: Shard>(
 struct Loading<'a, S> {
     state: &'a mut State<S>,
     clock: &'a Clock,
-    /// What comes next.
+    /// The next offset to replay.
     offset: i64,
-    /// Of the records so far.
+    /// The size of the records replayed so far.
     bytes: usize,
 }
 
 impl<S: Shard> Loading<'_, S> {
-    /// Replays the partition from its log start; how many offsets that were.
+    /// Replays the partition from its log start, and returns the number of offsets read.
     async fn read_all(&mut self, partition: &Arc<Partition>) -> Result<i64, LoadError> {
-        // Only the owner writes here, so nothing comes behind this.
+        // Only the owner writes to this partition, so the end cannot move during the load.
         let (start, end) = (self.offset, partition.high_watermark());
-        // Commits trickle in, so that much of the log may lie in small parts, each of which costs the store's latency: their beginnings
-        // are read several at a time.
+        // Commits arrive slowly, so the log may consist of many small parts. Each part costs a round trip to
+        // the store, so their beginnings are read concurrently.
         let parts = std::iter::once(start).chain(partition.parts_after(start));
         let parts: Vec<i64> = parts.take_while(|part| *part < end).collect();
         let mut part_ends = parts.clone().into_iter().skip(1).chain([end]);
@@ -99,7 +101,7 @@ impl<S: Shard> Loading<'_, S> {
         Ok(end - start)
     }
 
-    /// Replays what was not replayed yet.
+    /// Replays the batches that have not been replayed yet.
     fn replay_all(&mut self, records: Vec<Bytes>) -> Result<(), LoadError> {
         for bytes in records {
             for batch in Batches::new(bytes) {
@@ -122,7 +124,7 @@ impl<S: Shard> Loading<'_, S> {
     }
 
     fn now(&self) -> Now {
-        // Where the last checkpoint was written is not known.
+        // The position of the last checkpoint is unknown.
         Now { wall_ms: self.clock.wall_ms(), timer_ms: 0, durable: self.offset, checkpoint: 1 }
     }
 

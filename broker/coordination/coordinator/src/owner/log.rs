@@ -1,4 +1,4 @@
-//! Writing to the partition, and holding replies back until what they tell of is durable.
+//! Writes records to the partition, and delays each reply until the state that it reports is durable.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -14,24 +14,23 @@ use tokio::sync::oneshot;
 
 use crate::{LogRecord, Refusal, ReplyId, TransactionalProducer};
 
-/// The way back to who asked.
+/// The channel for the response to a caller.
 pub(super) type Reply<R> = oneshot::Sender<Result<R, Refusal>>;
 
 /// Batches are closed beyond this size, or the topic's `max.message.bytes` if that is less. A single record may be larger.
 pub(super) const BATCH_BYTES: usize = 256 * 1024;
 
-/// What is appended.
+/// An entry to append.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Entry<'a> {
     Records(&'a [LogRecord]),
-    /// In a transaction.
+    /// Records that belong to a transaction.
     Open(TransactionalProducer, &'a [LogRecord]),
-    /// The end of one, by a level of `transaction.version`, with the records that go before it.
+    /// A transaction marker, its `transaction.version`, and the records that precede it.
     End(EndMarker, i16, &'a [LogRecord]),
 }
 
 impl<'a> Entry<'a> {
-    /// How many records it has.
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Records(records) | Self::Open(_, records) => records.len(),
@@ -51,9 +50,9 @@ pub(super) struct Log<R> {
     partition: Arc<Partition>,
     compression: Compression,
     in_flight: VecDeque<InFlight<R>>,
-    /// The callers whose answer the shard owes.
+    /// The callers that wait for a response from the shard.
     waiting: HashMap<ReplyId, Reply<R>>,
-    /// Of all records that were read or appended.
+    /// The size of all records that were read or appended.
     bytes: usize,
 }
 
@@ -75,13 +74,13 @@ impl<R> Log<R> {
         self.bytes
     }
 
-    /// The partition was read: so many bytes of records.
+    /// Records the size of the records that the load has read.
     pub(super) fn loaded(&mut self, bytes: usize) {
         self.bytes = bytes;
     }
 
-    /// Appends the entry, as several batches if its records are many, and returns where it ends. An error may leave the first of them in
-    /// the log: what was refused is then of unknown outcome, as an error answer says.
+    /// Appends the entry, in several batches if necessary, and returns its end offset. After an error, the
+    /// first batches may be in the log, so an error response means that the outcome is unknown.
     pub(super) fn append(&mut self, entry: Entry<'_>, now_ms: i64) -> Result<i64, AppendError> {
         match entry {
             Entry::Records(records) => {
@@ -90,7 +89,8 @@ impl<R> Log<R> {
             Entry::Open(producer, records) => self.append_records(records, now_ms, Some(producer))?,
             Entry::End(marker, transaction_version, before) => {
                 if !before.is_empty() {
-                    // A marker that comes late is refused: then what it would commit must not be there either.
+                    // A stale marker is rejected, and the records that it would commit must then not be
+                    // written either.
                     self.partition.check_end(&marker, transaction_version)?;
                     self.append_records(before, now_ms, None)?;
                 }
@@ -153,12 +153,12 @@ impl<R> Log<R> {
         self.in_flight.push_back(InFlight { end_offset, ticket: appended.ticket, replies: Vec::new() });
     }
 
-    /// Notes who waits for an answer.
+    /// Registers a caller that waits for a reply.
     pub(super) fn expect(&mut self, id: ReplyId, reply: Reply<R>) {
         self.waiting.insert(id, reply);
     }
 
-    /// Answers once everything that is in the log now is durable.
+    /// Sends the reply once all records appended so far are durable.
     pub(super) fn reply(&mut self, to: ReplyId, response: R) {
         let Some(reply) = self.waiting.remove(&to) else { return };
         match self.in_flight.back_mut() {
@@ -171,7 +171,7 @@ impl<R> Log<R> {
         self.in_flight.len()
     }
 
-    /// Waits until the oldest batch in flight is durable. May be dropped and asked again.
+    /// Waits until the oldest batch in flight is durable. Cancel-safe.
     pub(super) fn durable(&self) -> impl Future<Output = Result<(), Unsettled>> + use<R> {
         let oldest = self.in_flight.front().map(|oldest| oldest.ticket.clone());
         async move {
@@ -182,7 +182,7 @@ impl<R> Log<R> {
         }
     }
 
-    /// Answers everything that the high watermark has passed.
+    /// Sends the replies whose records are below the high watermark.
     pub(super) fn release(&mut self) {
         let high_watermark = self.partition.high_watermark();
         while let Some(oldest) = self.in_flight.pop_front_if(|oldest| oldest.end_offset <= high_watermark) {
@@ -190,7 +190,8 @@ impl<R> Log<R> {
         }
     }
 
-    /// The end: what is in flight may or may not be durable, so its replies become a refusal. Who waits for the shard is refused too.
+    /// Fails all pending replies when the owner exits: those that wait for batches in flight, which may or
+    /// may not be durable, and those that wait for the shard.
     pub(super) fn fail(&mut self, why: Refusal) {
         self.release();
         let lost = self.in_flight.drain(..).flat_map(|lost| lost.replies).map(|(reply, _)| reply);
@@ -200,12 +201,12 @@ impl<R> Log<R> {
     }
 }
 
-/// A caller that is gone does not want its answer.
+/// The caller may have been cancelled.
 fn send<R>(reply: Reply<R>, response: R) {
     let _ = reply.send(Ok(response));
 }
 
-/// For the log: `__consumer_offsets-7`.
+/// The partition's name for log messages, such as `__consumer_offsets-7`.
 pub(super) fn name(partition: &Partition) -> impl fmt::Display {
     format!("{}-{}", partition.id().topic, partition.id().index)
 }

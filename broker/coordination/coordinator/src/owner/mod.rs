@@ -1,7 +1,7 @@
 //! The owner task of one partition.
 //!
-//! It selects an event, applies it to the [`Shard`] synchronously, and performs the effects. Writes are pipelined:
-//! nothing waits for a disk but the replies, each for everything that was written before it.
+//! The owner selects an event, applies it to the [`Shard`] synchronously, and executes the effects. Writes
+//! are pipelined. Only replies wait for the disk, each until all earlier records are durable.
 
 mod checkpoint;
 mod load;
@@ -34,20 +34,22 @@ use checkpoint::Checkpoint;
 use log::{Entry, Log, Reply};
 use state::State;
 
-/// Requests that wait for an owner, and as many queries; more callers wait to get in.
+/// The capacity of an owner's request queue, and of its query queue. Further callers wait.
 pub(crate) const MAILBOX: usize = 1_024;
-/// Requests that are taken at once: their shared writes go into one batch.
+/// The maximum number of requests per turn. Their shared writes form one batch.
 const REQUESTS_PER_TURN: usize = 256;
-/// Queries that are answered after each turn of requests; without requests they come one by one.
+/// The number of queries answered after each turn of requests. Without requests, queries are answered as they
+/// arrive.
 const QUERIES_PER_TURN: usize = 256;
-/// Batches on their way to the disk; beyond it requests wait, and so come in larger batches.
+/// The maximum number of batches that are not durable yet. At the limit, requests wait and so form larger
+/// batches.
 const BATCHES_IN_FLIGHT: usize = 32;
 
-/// Timers come after what waited in the mailbox before them, which may be that many turns; under more load than that
-/// they come in between.
+/// Requests that were already queued run before timers, which can take this many turns. Under sustained load,
+/// timers run after this many turns anyway.
 const TURNS_BEFORE_TIMERS: usize = MAILBOX / REQUESTS_PER_TURN + 1;
 
-/// What somebody asks, and the way back for the answer.
+/// A request or a query, with the channel for its response.
 pub(crate) struct Message<Asked, Answer> {
     pub(crate) asked: Asked,
     pub(crate) reply: Reply<Answer>,
@@ -56,7 +58,7 @@ pub(crate) struct Message<Asked, Answer> {
 /// The incoming queues of an owner task.
 pub(crate) struct Inbox<S: Shard> {
     pub(crate) requests: mpsc::Receiver<Message<S::Request, S::Response>>,
-    /// Apart from the requests, which are not looked at while the disk stalls.
+    /// Separate from the requests, which are not processed while the disk stalls.
     pub(crate) queries: mpsc::Receiver<Message<S::Query, S::View>>,
 }
 
@@ -69,12 +71,12 @@ pub(crate) struct Owner<S: Shard> {
     checkpoint: Checkpoint,
     /// Writes that share this turn's batch.
     shared: Vec<(Vec<LogRecord>, S::After)>,
-    /// The metadata after each change of topics, and as the shard knows it.
+    /// The image after each change of topics. The next field is the last image that the shard has seen.
     topics: watch::Receiver<Arc<Image>>,
     seen: Arc<Image>,
     stopping: CancellationToken,
     next_reply: u64,
-    /// Zero of the shard's timers.
+    /// The time origin of the shard's timers.
     started: Instant,
 }
 
@@ -111,7 +113,8 @@ impl<S: Shard> Owner<S> {
         match stopping.run_until_cancelled(loading).await {
             Some(Ok(bytes)) => self.log.loaded(bytes),
             Some(Err(error)) => {
-                // The supervisor starts another owner in a while: a store may come back, and so may a newer release.
+                // The supervisor starts a new owner after a delay. The store may recover, or a newer release
+                // may be able to read the log.
                 return warn!(partition = %self.log.name(), "could not load the coordinator state, will retry: {error}");
             }
             None => return,
@@ -121,7 +124,7 @@ impl<S: Shard> Owner<S> {
         self.log.fail(why);
     }
 
-    /// Ends with what those who still wait are told.
+    /// Returns the error for the callers that are still waiting.
     async fn serve(&mut self) -> Result<Infallible, Refusal> {
         let effects = self.state.shard.loaded(&self.seen, self.now());
         self.perform(effects).await?;
@@ -159,7 +162,8 @@ impl<S: Shard> Owner<S> {
                     }
                 }
                 Some(query) = self.inbox.queries.recv() => self.answer(query),
-                // Not while the disk stalls: heartbeats wait in the mailbox then, and nobody may expire for that.
+                // Suspend timers while the disk stalls. Heartbeats wait in the mailbox then, which must not
+                // expire any member.
                 () = sleep_until(wake.unwrap_or(self.started)), if may_write && wake.is_some() => self.tick().await?,
                 () = self.checkpoint.trimmed() => {}
                 () = std::future::ready(()), if may_write && self.checkpoint.is_writing() => self.write_slice().await,
@@ -178,7 +182,7 @@ impl<S: Shard> Owner<S> {
         self.log.expect(id, reply);
         let shares = S::shares_batch(&request);
         if !shares {
-            // Whatever comes after a shared write on the same connection sees it.
+            // A later request on the same connection must see the shared write.
             self.flush().await?;
         }
         let event = Event { request, reply: id, uuid: self.random.uuid() };
@@ -190,7 +194,7 @@ impl<S: Shard> Owner<S> {
         self.perform(effects).await
     }
 
-    /// Keeps the writes for the end of the turn.
+    /// Defers the writes to the end of the turn.
     fn collect(&mut self, effects: Effects<S>) {
         for effect in effects {
             match effect {
@@ -240,8 +244,8 @@ impl<S: Shard> Owner<S> {
         Ok(())
     }
 
-    /// Whether the log took the entry, and where it ends. The outer error is the owner's end: the partition went elsewhere, and
-    /// nobody may be told of what its state has decided since.
+    /// Appends an entry, and returns its end offset or its rejection. The outer error stops the owner: the
+    /// partition has moved, and no client may see the shard's later decisions.
     async fn write(&mut self, entry: Entry<'_>) -> Result<Result<i64, Refusal>, Refusal> {
         let mut again = false;
         loop {
@@ -274,7 +278,8 @@ impl<S: Shard> Owner<S> {
         }
     }
 
-    /// Waits while the partition is being handed over; an error if it was. Answers what was decided before.
+    /// Waits during a handover, and fails if the partition has moved. Replies for earlier decisions are still
+    /// sent.
     async fn hand_over(&mut self) -> Result<(), Refusal> {
         let since = Instant::now();
         let partition = Arc::clone(self.log.partition());
@@ -288,7 +293,7 @@ impl<S: Shard> Owner<S> {
                 Some(query) = self.inbox.queries.recv() => self.answer(query),
             }
         }
-        // Heartbeats wait as well: no member's time runs out meanwhile.
+        // Heartbeats are delayed too, so no session may expire meanwhile.
         self.started += since.elapsed();
         if partition.is_closed() { Err(Refusal::NotCoordinator) } else { Ok(()) }
     }
@@ -312,7 +317,7 @@ impl<S: Shard> Owner<S> {
 
     fn answer(&self, query: Message<S::Query, S::View>) {
         let view = self.state.shard.look(query.asked, self.now());
-        // A caller that is gone does not want its answer.
+        // The caller may have been cancelled.
         let _ = query.reply.send(Ok(view));
     }
 
@@ -339,7 +344,7 @@ impl<S: Shard> Owner<S> {
         self.checkpoint.write_slice(&self.state, &mut self.log, self.clock.wall_ms());
     }
 
-    /// When the shard has something due.
+    /// The shard's next deadline.
     fn wake(&self) -> Option<Instant> {
         let at_ms = self.state.shard.next_ms()?;
         Some(self.started + Duration::from_millis(u64::try_from(at_ms).unwrap_or(0)))

@@ -1,4 +1,4 @@
-//! All that the log says.
+//! The complete state that a coordinator's log represents.
 
 use std::{collections::BTreeMap, ops::Bound};
 
@@ -6,14 +6,14 @@ use bytes::Bytes;
 
 use crate::{LogRecord, Now, Replayed, SchemaError, Shard};
 
-/// The shard, and beside it the records of kinds that it does not know: a newer release may have written them, and wants
-/// them back after this one has written a checkpoint.
+/// The shard, and the records whose types it does not know. A newer release may have written those records,
+/// so checkpoints must preserve them.
 pub(super) struct State<S> {
     pub(super) shard: S,
     unknown: BTreeMap<Bytes, Bytes>,
 }
 
-/// Where a checkpoint goes on: after this key.
+/// The key after which a checkpoint continues.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Position {
     Unknown(Option<Bytes>),
@@ -33,7 +33,7 @@ impl<S: Shard> State<S> {
         if self.shard.replay(record, now)? == Replayed::Known {
             return Ok(());
         }
-        // Copies: a slice would keep all that was read with it in memory.
+        // Copy the bytes, because a slice would keep the whole read buffer in memory.
         match &record.value {
             Some(value) => {
                 self.unknown.insert(Bytes::copy_from_slice(&record.key), Bytes::copy_from_slice(value));
@@ -45,7 +45,8 @@ impl<S: Shard> State<S> {
         Ok(())
     }
 
-    /// One of a producer's open transaction. No release writes such records of kinds that this one does not know.
+    /// Replays a record of an open transaction. No release writes transactional records of types that this
+    /// release does not know.
     pub(super) fn replay_open(
         &mut self,
         producer_id: i64,
@@ -70,7 +71,8 @@ impl<S: Shard> State<S> {
         self.shard.live_bytes() + unknown.sum::<usize>()
     }
 
-    /// The records from `position` on, until `max_bytes` are reached, and where to go on; `None` at the end.
+    /// Returns the records from `position` until `max_bytes` is reached, and the next position, which is
+    /// `None` at the end.
     pub(super) fn slice(&self, position: &Position, max_bytes: usize) -> (Vec<LogRecord>, Option<Position>) {
         match position {
             Position::Known(after) => {

@@ -18,7 +18,7 @@ fn stated(reason: Option<&str>) -> Option<&str> {
 }
 
 impl GroupState {
-    /// JoinGroup. `uuid` makes the id of a new member.
+    /// Handles JoinGroup. The id of a new member is derived from `uuid`.
     pub(crate) fn join(
         &mut self,
         request: JoinRequest,
@@ -50,8 +50,8 @@ impl GroupState {
                 None => self.add_and_rebalance(request, reply, member_id, cx),
             }
         } else if request.requires_known_member_id {
-            // KIP-394: only a client that comes back with its id becomes a member, so that one whose answer was lost
-            // does not leave a ghost behind.
+            // KIP-394: a client becomes a member only when it rejoins with its id, so a lost response leaves
+            // no phantom member.
             self.pending_join.insert(member_id.clone());
             let at_ms = cx.now.timer_ms + i64::from(request.session_timeout_ms);
             self.timers.set(Timer::Session(member_id.clone()), at_ms);
@@ -73,9 +73,10 @@ impl GroupState {
         let changed = known.is_none_or(|member| member.subscription.protocols != request.protocols);
         let rebalances = match self.phase {
             GroupPhase::PreparingRebalance => true,
-            // The answer to its join was lost: it gets the same one again.
+            // An unchanged member has missed its join response, and receives the same response again.
             GroupPhase::CompletingRebalance => changed,
-            // The leader joins again to assign anew, for example when a topic got partitions.
+            // The leader rejoins to compute a new assignment, for example after a topic has gained
+            // partitions.
             GroupPhase::Stable => changed || self.is_leader(&member_id),
             _ => {
                 return cx.reply(reply, Response::Join(refused(GroupError::UnknownMemberId, &member_id)));
@@ -86,8 +87,8 @@ impl GroupState {
             let reason = stated(request.reason.as_deref()).unwrap_or("a member rejoined");
             self.rebalance_or_complete(cx, reason);
         } else {
-            // Kafka tells the members only to the leader of a completing rebalance, which `joined` does; a stable
-            // group's leader never comes here.
+            // Like Kafka, `joined` lists the members only for the leader of a completing rebalance. The
+            // leader of a stable group never reaches this branch.
             cx.reply(reply, Response::Join(Ok(self.joined(&member_id))));
         }
     }
@@ -127,8 +128,8 @@ impl GroupState {
         self.rebalance_or_complete(cx, stated(request.reason.as_deref()).unwrap_or("a new member joined"));
     }
 
-    /// A static member came back without its member id: a restart. It takes over its assignment, and a stable group
-    /// does not rebalance if the protocol stays.
+    /// Handles a static member that restarted and rejoins without its member id. It keeps its assignment, and
+    /// a stable group does not rebalance unless the protocol changes.
     fn rejoin_static(
         &mut self,
         request: JoinRequest,
@@ -174,7 +175,7 @@ impl GroupState {
         }
     }
 
-    /// The record of a static member's replacement was taken or refused by the log.
+    /// Completes or undoes a static member's replacement after the log has accepted or rejected its record.
     pub(crate) fn static_member_written(
         &mut self,
         replaced: StaticMemberReplaced,
@@ -194,15 +195,15 @@ impl GroupState {
         if replaced.supports_skipping_assignment {
             joined.skip_assignment = self.is_leader(&new_id);
         } else {
-            // An old client that reads its own id as the leader's would assign anew: it is told the old leader's id,
-            // and no members.
+            // An old client would compute a new assignment if it saw itself as the leader. Send it the old
+            // leader's id and no members.
             joined.leader = replaced.old_leader;
             joined.members.clear();
         }
         self.reply_join(&new_id, Ok(joined), cx);
     }
 
-    /// The old member id is fenced: whoever waits under it is told so.
+    /// Fences the old member id, and fails the requests that wait under that id.
     fn replace_static_member(
         &mut self,
         instance_id: &str,
@@ -240,13 +241,15 @@ impl GroupState {
         self.members.subscribe(member_id, subscription);
         let before =
             self.members.update(member_id, |member| std::mem::replace(&mut member.awaiting_join, reply));
-        // Only one join of a member can wait. Kafka forgets the earlier one; we end it, so that its connection goes on.
+        // A member can have only one pending join. Kafka drops the earlier one; respond to it instead, so
+        // that its connection is not blocked.
         if let Some(to) = before.flatten() {
             cx.reply(to, Response::Join(refused(GroupError::RebalanceInProgress, member_id)));
         }
     }
 
-    /// `group.max.size`: a rebalancing group takes the first that come, a formed one keeps those it has.
+    /// Enforces `group.max.size`. A rebalancing group accepts members in order of arrival, and a formed group
+    /// keeps its existing members.
     fn accepts(&self, member_id: &str, max_size: usize) -> bool {
         match self.phase {
             GroupPhase::PreparingRebalance => {
@@ -260,7 +263,7 @@ impl GroupState {
         }
     }
 
-    /// A protocol that every member speaks must remain.
+    /// Whether the group would still have a protocol that every member supports.
     fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.phase == GroupPhase::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();

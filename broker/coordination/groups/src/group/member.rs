@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::{MemberDescription, Protocol};
 
-/// What a member asks for, and may change with every join.
+/// The settings that a member sends with each join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Subscription {
     pub(crate) protocols: Vec<Protocol>,
@@ -21,22 +21,23 @@ pub(crate) struct Member {
     pub(crate) client_host: String,
     pub(crate) subscription: Subscription,
     pub(crate) assignment: Bytes,
-    /// Who waits for the generation to form.
+    /// The pending JoinGroup request, which waits for the generation to form.
     pub(crate) awaiting_join: Option<ReplyId>,
-    /// Who waits for the assignment.
+    /// The pending SyncGroup request, which waits for the assignment.
     pub(crate) awaiting_sync: Option<ReplyId>,
-    /// Never been in a generation: waiting does not count as a heartbeat, so that a vanished client is found out.
+    /// Whether the member has never been in a generation. Its pending join then does not count as a
+    /// heartbeat, so a vanished client still expires.
     pub(crate) is_new: bool,
 }
 
 impl Member {
-    /// The member's metadata in a protocol; empty if it does not speak it.
+    /// The member's metadata for a protocol, or empty bytes if it does not support the protocol.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         let spoken = self.subscription.protocols.iter().find(|spoken| spoken.name == protocol);
         spoken.map(|protocol| protocol.metadata.clone()).unwrap_or_default()
     }
 
-    /// While it waits for us, its silence is our doing.
+    /// Whether the member counts as alive without a heartbeat, because it is waiting for the coordinator.
     pub(crate) fn has_satisfied_heartbeat(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }

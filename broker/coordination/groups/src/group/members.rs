@@ -1,5 +1,5 @@
-//! The members of a group, with the sums over them that every join asks for: in a large group nobody may look at all members
-//! for each member.
+//! The members of a group, with the running counts that each join needs. Without the counts, a rebalance
+//! would take quadratic time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +8,9 @@ use super::{Member, Subscription};
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     by_id: BTreeMap<String, Member>,
-    /// How many members speak each protocol.
+    /// The number of members that support each protocol.
     speakers: BTreeMap<String, usize>,
-    /// How many wait for the generation to form.
+    /// The number of members that wait for the generation to form.
     joining: usize,
 }
 
@@ -39,12 +39,12 @@ impl Members {
         self.by_id.values()
     }
 
-    /// How many wait for the generation to form.
+    /// The number of members that wait for the generation to form.
     pub(crate) fn joining(&self) -> usize {
         self.joining
     }
 
-    /// Whether every member speaks the protocol.
+    /// Whether every member supports the protocol.
     pub(crate) fn all_speak(&self, protocol: &str) -> bool {
         self.speakers.get(protocol).copied().unwrap_or(0) == self.len()
     }
@@ -63,7 +63,7 @@ impl Members {
         Some(member)
     }
 
-    /// Changes a member in anything but its subscription and its id.
+    /// Updates a member. The update must not change its subscription or its id.
     pub(crate) fn update<T>(&mut self, member_id: &str, change: impl FnOnce(&mut Member) -> T) -> Option<T> {
         let member = self.by_id.get_mut(member_id)?;
         self.joining -= usize::from(member.awaiting_join.is_some());
@@ -72,7 +72,7 @@ impl Members {
         Some(result)
     }
 
-    /// Gives a member another subscription.
+    /// Replaces a member's subscription.
     pub(crate) fn subscribe(&mut self, member_id: &str, subscription: Subscription) {
         if let Some(member) = self.by_id.get_mut(member_id) {
             let before = std::mem::replace(&mut member.subscription, subscription.clone());
@@ -81,8 +81,8 @@ impl Members {
         }
     }
 
-    /// The protocol that all speak and most prefer. Between equals, the first by name: any will do, but a rejoin must
-    /// find the same one again.
+    /// The protocol that all members support and most prefer. Ties are broken by name, so that a rejoin
+    /// selects the same protocol.
     pub(crate) fn preferred_protocol(&self) -> Option<String> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.iter() {
@@ -96,7 +96,7 @@ impl Members {
     }
 
     fn count_speaker(&mut self, subscription: &Subscription, by: isize) {
-        // Named twice, a protocol is spoken once.
+        // A protocol that a member lists twice counts once.
         let names: BTreeSet<_> = subscription.protocols.iter().map(|protocol| &protocol.name).collect();
         for name in names {
             let speakers = self.speakers.entry(name.clone()).or_default();

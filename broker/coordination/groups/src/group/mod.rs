@@ -57,7 +57,7 @@ impl StepContext<'_> {
 /// What the join timer waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum JoinWait {
-    /// The first rebalance of an empty group: more members may come, for `remaining_ms` more at most.
+    /// The first rebalance of an empty group, which waits at most another `remaining_ms` for more members.
     Initial { delay_ms: i64, remaining_ms: i64 },
     /// The known members must join again.
     Members,
@@ -69,7 +69,7 @@ pub(crate) struct GroupState {
     pub(crate) group_id: String,
     phase: GroupPhase,
     previous_phase: GroupPhase,
-    /// When it came into its phase, wall time.
+    /// The wall-clock time at which the group entered its current phase.
     pub(crate) phase_since_ms: Option<i64>,
     pub(crate) protocol_type: Option<String>,
     pub(crate) protocol_name: Option<String>,
@@ -78,9 +78,9 @@ pub(crate) struct GroupState {
     pub(crate) members: Members,
     /// Instance id to member id.
     static_members: BTreeMap<String, String>,
-    /// Given a member id (MEMBER_ID_REQUIRED) and expected back.
+    /// The member ids that were issued with MEMBER_ID_REQUIRED and have not joined yet.
     pending_join: BTreeSet<String>,
-    /// In the generation, but not synced yet.
+    /// The members of the generation that have not synced yet.
     pending_sync: BTreeSet<String>,
     new_member_added: bool,
     join_wait: JoinWait,
@@ -89,7 +89,7 @@ pub(crate) struct GroupState {
     pub(crate) timers: Timers,
     /// The group's value as last written, which a checkpoint repeats. `None` for a simple group.
     pub(crate) written: Option<Bytes>,
-    /// Members are gone that the log still has.
+    /// Whether the group's last record lists members that have since been removed.
     has_unwritten_losses: bool,
 }
 
@@ -117,7 +117,7 @@ impl GroupState {
         }
     }
 
-    /// The group as it was last written. Sessions start to count with [`Self::loaded`].
+    /// Restores the group from its last record. Session timers start in [`Self::loaded`].
     pub(crate) fn replay(group_id: String, value: GroupMetadataValue, written: Bytes, now: Now) -> Self {
         let mut group = Self::new(group_id, now);
         group.phase = if value.members.is_empty() { GroupPhase::Empty } else { GroupPhase::Stable };
@@ -161,7 +161,7 @@ impl GroupState {
         self.members.insert(member);
     }
 
-    /// The whole log is read: members have their session timeout from now to be heard of.
+    /// Starts the members' session timers after the whole log has been read.
     pub(crate) fn loaded(&mut self, cx: &mut StepContext<'_>) {
         let ids: Vec<_> = self.members.ids().cloned().collect();
         for id in &ids {
@@ -188,7 +188,7 @@ impl GroupState {
         self.phase
     }
 
-    /// Without members; members that were only given an id may still come.
+    /// Whether the group has no members. Clients that have only received a member id do not count.
     pub(crate) fn is_empty(&self) -> bool {
         self.phase == GroupPhase::Empty
     }
@@ -229,7 +229,7 @@ impl GroupState {
         }
     }
 
-    /// Fences a static member that was replaced, and refuses who is not in the group.
+    /// Rejects a static member that has been replaced, and any id that is not in the group.
     fn validate_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(), GroupError> {
         if let Some(instance_id) = instance_id {
             match self.static_members.get(instance_id) {
@@ -241,7 +241,7 @@ impl GroupState {
         if self.members.contains(member_id) { Ok(()) } else { Err(GroupError::UnknownMemberId) }
     }
 
-    /// May offsets be committed? Also proves the member alive.
+    /// Checks whether the sender may commit offsets.
     pub(crate) fn validate_commit(
         &self,
         member_id: &str,
@@ -260,7 +260,8 @@ impl GroupState {
         } else if !in_transaction && self.phase != GroupPhase::Empty {
             return Err(GroupError::UnknownMemberId);
         }
-        // Older transactional producers say nothing of members, and none of them knows this answer.
+        // Older transactional producers do not identify a member, and no transactional producer handles this
+        // error.
         if !in_transaction && self.phase == GroupPhase::CompletingRebalance {
             return Err(GroupError::RebalanceInProgress);
         }
@@ -338,7 +339,7 @@ impl GroupState {
         self.record_of(self.leader.clone(), self.members.iter(), assignment_of)
     }
 
-    /// The record of a generation that has ended: it has no leader, and only those who were in it.
+    /// The record of an ended generation. It has no leader, and lists only members of that generation.
     fn ended_record(&self) -> (LogRecord, Bytes) {
         self.record_of(None, self.members.iter().filter(|member| !member.is_new), |it| it.assignment.clone())
     }

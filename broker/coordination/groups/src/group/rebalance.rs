@@ -1,4 +1,4 @@
-//! The rebalance itself: who is waited for, who leads, which protocol, and what time decides.
+//! Rebalances: waiting for members, choosing the leader and the protocol, and handling timeouts.
 
 use bytes::Bytes;
 use tracing::info;
@@ -9,17 +9,19 @@ use crate::{
     event::{After, Effect, Response},
 };
 
-/// A group that nobody joins looks for members no more often, whatever rebalance time-out they gave.
+/// The minimum interval between checks of a group that no member rejoins, however short the rebalance
+/// timeouts are.
 const LEAST_WAIT_MS: i64 = 1_000;
 
 /// Pause before a record that the log refused is written again.
 const WRITE_AGAIN_AFTER_MS: i64 = 1_000;
 
-/// Pause between two records of who is left. Many often leave at once, and each record has all others.
+/// The minimum interval between records of the remaining members. Members often leave together, and each
+/// record lists all that remain.
 const WRITE_LEFT_EVERY_MS: i64 = 100;
 
 impl GroupState {
-    /// Everything that is due at `cx.now`.
+    /// Fires all timers that are due at `cx.now`.
     pub(crate) fn tick(&mut self, cx: &mut StepContext<'_>) {
         while let Some(timer) = self.timers.pop_due(cx.now.timer_ms) {
             match timer {
@@ -62,7 +64,7 @@ impl GroupState {
         }
     }
 
-    /// Ends the join phase if nobody is missing and the initial delay has passed.
+    /// Ends the join phase if all members have joined and the initial delay has passed.
     pub(super) fn maybe_complete_join(&mut self, cx: &mut StepContext<'_>) {
         let delayed = matches!(self.join_wait, JoinWait::Initial { .. });
         if self.phase == GroupPhase::PreparingRebalance && self.all_joined() && !delayed {
@@ -80,7 +82,7 @@ impl GroupState {
             && self.new_member_added
             && remaining_ms != 0
         {
-            // Somebody came during the last delay: wait one more, up to the rebalance timeout in all.
+            // A member joined during the last delay, so wait again, up to the rebalance timeout in total.
             self.new_member_added = false;
             let next_ms = cx.config.initial_rebalance_delay_ms.min(remaining_ms);
             let remaining_ms = (remaining_ms - delay_ms).max(0);
@@ -89,7 +91,7 @@ impl GroupState {
         self.complete_join(cx);
     }
 
-    /// Forms the next generation of those who joined; dynamic members who did not are removed, static ones stay.
+    /// Forms the next generation. Dynamic members that did not rejoin are removed, but static members stay.
     fn complete_join(&mut self, cx: &mut StepContext<'_>) {
         self.timers.cancel(&Timer::Join);
         self.join_wait = JoinWait::Members;
@@ -130,7 +132,8 @@ impl GroupState {
         self.write_ended(cx);
     }
 
-    /// Members of a generation are gone. Without a record of that, the next coordinator would wait for their sessions.
+    /// Handles the removal of members from a generation. Without a record of it, the next coordinator would
+    /// wait for their sessions to expire.
     pub(super) fn write_left(&mut self, cx: &mut StepContext<'_>) {
         // Without a protocol there was no generation yet. Without members the group is about to become empty, which is written too.
         if self.protocol_name.is_none() || self.members.is_empty() || !cx.knows_ended {
@@ -157,7 +160,7 @@ impl GroupState {
         cx.effects.push(Effect::Write { records: vec![record], after });
     }
 
-    /// The log took the record of a generation that has ended, or refused it: then it is written again in a while.
+    /// Handles the result of writing an ended generation. A rejected record is retried after a delay.
     pub(crate) fn ended_written(
         &mut self,
         value: Bytes,
@@ -195,7 +198,7 @@ impl GroupState {
         self.timers.set(Timer::Sync, cx.now.timer_ms + self.rebalance_timeout_ms());
     }
 
-    /// Members that joined but never asked for their assignment hold up nobody else.
+    /// Removes the members that joined but never synced, so that they do not block the others.
     fn sync_time_is_up(&mut self, cx: &mut StepContext<'_>) {
         let forming = matches!(self.phase, GroupPhase::CompletingRebalance | GroupPhase::Stable);
         if !forming || self.pending_sync.is_empty() {
@@ -226,7 +229,7 @@ impl GroupState {
         self.rebalance_or_complete(cx, "a member's session expired");
     }
 
-    /// Forgets a member. What it waits for, on whatever connection, is answered.
+    /// Removes a member, and answers its pending requests on all connections.
     pub(super) fn remove(&mut self, member_id: &str, cx: &mut StepContext<'_>) {
         if let Some(member) = self.members.remove(member_id) {
             if let Some(to) = member.awaiting_join {
@@ -247,7 +250,7 @@ impl GroupState {
         self.timers.cancel_session(member_id);
     }
 
-    /// The leader must be one who joined. `false` if none did.
+    /// Ensures that the leader is a member that has joined. Returns `false` if no member has joined.
     fn elect_leader(&mut self) -> bool {
         let joined =
             |member_id: &String| self.members.get(member_id).is_some_and(|m| m.awaiting_join.is_some());
@@ -264,13 +267,13 @@ impl GroupState {
         self.pending_join.is_empty() && self.members.joining() == self.members.len()
     }
 
-    /// The most patient member's.
+    /// The longest rebalance timeout of any member.
     pub(super) fn rebalance_timeout_ms(&self) -> i64 {
         let timeouts = self.members.iter().map(|member| i64::from(member.subscription.rebalance_timeout_ms));
         timeouts.max().unwrap_or(0).max(0)
     }
 
-    /// Answers every waiting sync with an error, and takes the assignments back.
+    /// Fails all pending syncs, and clears the assignments.
     pub(super) fn end_syncs(&mut self, error: GroupError, cx: &mut StepContext<'_>) {
         let ids: Vec<_> = self.members.ids().cloned().collect();
         for member_id in ids {

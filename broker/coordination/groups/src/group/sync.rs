@@ -1,4 +1,4 @@
-//! Syncing and heartbeats: the members of a generation get their assignment and show that they live.
+//! SyncGroup and Heartbeat: members receive their assignments and keep their sessions alive.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl GroupState {
-    /// SyncGroup.
+    /// Handles SyncGroup.
     pub(crate) fn sync(&mut self, request: SyncRequest, reply: ReplyId, cx: &mut StepContext<'_>) {
         if let Err(error) = self.validate_sync(&request) {
             return cx.reply(reply, Response::Sync(Err(error)));
@@ -25,7 +25,7 @@ impl GroupState {
             }
             GroupPhase::CompletingRebalance => {
                 let before = self.members.update(member_id, |member| member.awaiting_sync.replace(reply));
-                // As with joins: an earlier sync that still waits is ended, so that its connection goes on.
+                // As with joins, respond to an earlier pending sync so that its connection is not blocked.
                 if let Some(to) = before.flatten() {
                     cx.reply(to, Response::Sync(Err(GroupError::RebalanceInProgress)));
                 }
@@ -47,7 +47,7 @@ impl GroupState {
         }
     }
 
-    /// The leader's assignment was taken by the log, or refused.
+    /// Continues the sync after the log has accepted or rejected the leader's assignment.
     pub(crate) fn assignment_written(
         &mut self,
         generation_id: i32,
@@ -82,7 +82,7 @@ impl GroupState {
         info!(group = self.group_id, generation = self.generation_id, "the group is stable");
     }
 
-    /// Heartbeat: says whether the member is still in the current generation, and keeps its session.
+    /// Handles Heartbeat: checks that the member is in the current generation, and extends its session.
     pub(crate) fn heartbeat(
         &mut self,
         request: &HeartbeatRequest,
@@ -105,7 +105,7 @@ impl GroupState {
         if request.generation_id != self.generation_id {
             return Err(GroupError::IllegalGeneration);
         }
-        // Given by clients since KIP-559; what either side does not know fits.
+        // Clients send these fields since KIP-559. A value that is missing on either side matches anything.
         let fits = |given: &Option<String>, ours: &Option<String>| match (given, ours) {
             (Some(given), Some(ours)) => given == ours,
             _ => true,

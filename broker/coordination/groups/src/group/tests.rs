@@ -218,7 +218,7 @@ fn members_that_do_not_rejoin_within_the_rebalance_timeout_are_removed() {
     let (_, c) = scene.join_twice("c");
     for _ in 0..12 {
         scene.advance(5_000);
-        // They show that they live, but never come.
+        // The old members send heartbeats, but never rejoin.
         let alive = old.iter().map(|member| scene.heartbeat(member)).collect::<Vec<_>>();
         if scene.phase() == GroupPhase::PreparingRebalance {
             assert!(alive.iter().all(|it| *it == Err(GroupError::RebalanceInProgress)));
@@ -457,7 +457,7 @@ fn a_static_member_survives_a_rebalance_it_misses_but_not_its_session() {
     assert!(scene.describe().expect("there").members.iter().all(|it| it.instance_id.is_none()));
 }
 
-/// The timer of such a group was due again at once, for ever.
+/// Without a minimum wait, the timer of such a group would fire in an endless loop.
 #[test]
 fn a_static_member_without_patience_is_waited_for_without_a_storm() {
     let mut scene = scene();
@@ -532,7 +532,7 @@ fn a_member_that_is_removed_while_it_waits_for_its_assignment_is_told() {
     joined.sort_by_key(|it| it.leader != it.member_id);
     let follower = scene.ask(Request::Sync(sync(&joined[1])));
     assert_eq!(scene.synced(follower), None);
-    // By an administrator, or by itself on another connection.
+    // The member is removed by an administrator, or leaves through another connection.
     assert_eq!(scene.leave(&[(&joined[1].member_id, None)]), [Ok(())]);
     assert_eq!(scene.synced(follower), Some(Err(GroupError::UnknownMemberId)));
 }
@@ -555,7 +555,7 @@ fn that_nobody_is_left_is_written_as_soon_as_the_log_takes_it() {
 }
 
 proptest! {
-    /// Whatever happens to members, the sums are those that counting gives.
+    /// After any change to the members, the running counts equal a recount.
     #[test]
     fn the_sums_over_members_are_right(
         steps in proptest::collection::vec((0..5_u8, 0..5_u8, proptest::collection::vec(0..4_u8, 0..4)), 0..60),

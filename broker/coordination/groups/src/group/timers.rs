@@ -1,15 +1,15 @@
 //! The deadlines of a classic group.
 
-/// What a deadline is for; one of each at most.
+/// The kinds of deadline. A group has at most one deadline per value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
-    /// A member, or one that was given its id and has not joined yet, must be heard of.
+    /// The session of a member expires, or that of a client that has a member id but has not joined yet.
     Session(String),
     /// The join phase ends.
     Join,
     /// Every member must have synced.
     Sync,
-    /// The log is to be told who is left.
+    /// The record of the remaining members is due.
     Record,
 }
 

@@ -9,7 +9,7 @@ pub(crate) struct GroupMetadataValue {
     pub(crate) generation: i32,
     pub(crate) protocol: Option<String>,
     pub(crate) leader: Option<String>,
-    /// When the group came into its state; -1 if unknown.
+    /// When the group entered its current state, or -1 if unknown.
     pub(crate) current_state_timestamp_ms: i64,
     pub(crate) members: Vec<MemberMetadata>,
 }
@@ -21,7 +21,7 @@ pub(crate) struct MemberMetadata {
     pub(crate) instance_id: Option<String>,
     pub(crate) client_id: String,
     pub(crate) client_host: String,
-    /// -1 in version 0: the session timeout counts.
+    /// -1 in version 0, where the session timeout applies instead.
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) session_timeout_ms: i32,
     pub(crate) subscription: Bytes,

@@ -24,14 +24,14 @@ pub(crate) fn is_classic_key(key: &[u8]) -> bool {
     key.starts_with(&GROUP_METADATA_KEY_VERSION.to_be_bytes())
 }
 
-/// What a record is about.
+/// The key of a record, which also determines the record's type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Key {
     /// A committed offset.
     OffsetCommit { group: String, partition: TopicPartition },
     /// A classic group's generation.
     GroupMetadata { group: String },
-    /// Of a group with epochs, or of a type that this release does not know.
+    /// A record of a group with epochs, or of a type that this release does not know.
     Other { version: i16 },
 }
 

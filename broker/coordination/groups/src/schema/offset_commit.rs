@@ -7,7 +7,8 @@ const TOPIC_ID_TAG: u32 = 0;
 /// A committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OffsetCommitValue {
-    /// The topic that it was committed for; unknown if an older release or a client's own retention wrote it.
+    /// The id of the topic. It is unknown if an older release wrote the record, or if the client set its own
+    /// retention.
     pub(crate) topic_id: Option<TopicId>,
     pub(crate) offset: i64,
     /// -1 if unknown.

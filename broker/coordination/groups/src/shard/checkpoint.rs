@@ -36,7 +36,7 @@ pub(super) fn slice(groups: &BTreeMap<String, Group>, after: Option<&str>, max_b
 }
 
 impl Group {
-    /// What it needs in the log: its last written membership and its offsets.
+    /// The group's live records: its last written membership and its offsets.
     fn records<'a>(&'a self, group_id: &'a str) -> impl Iterator<Item = LogRecord> + 'a {
         let classic = self.classic().and_then(|state| state.written.as_ref());
         let state =

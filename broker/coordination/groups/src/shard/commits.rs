@@ -18,7 +18,7 @@ use crate::{
 const METADATA_LIMIT_BYTES: usize = i16::MAX as usize;
 
 impl GroupShard {
-    /// `None` if the answer follows the write.
+    /// Handles OffsetCommit. Returns `None` if the response is sent after the write.
     pub(super) fn commit(
         &mut self,
         request: CommitRequest,
@@ -80,7 +80,7 @@ impl GroupShard {
         None
     }
 
-    /// Offsets of an open transaction are in the log.
+    /// Records that offsets of an open transaction have been appended.
     pub(super) fn keep_open(
         &mut self,
         group_id: &str,
@@ -95,8 +95,8 @@ impl GroupShard {
         }
     }
 
-    /// Offsets of a transaction that are to be written again before it is committed, so that the newest record of each partition has the
-    /// newest offset.
+    /// The offsets of a transaction that must be rewritten before it commits, so that each partition's newest
+    /// record has its newest offset.
     pub(super) fn overtaken(&self, marker: &EndMarker, now: Now) -> Vec<LogRecord> {
         let groups = self.open.get(&marker.producer_id).filter(|_| marker.commit).into_iter().flatten();
         let groups = groups.filter_map(|group_id| Some((group_id, self.groups.get(group_id)?)));
@@ -148,7 +148,8 @@ impl GroupShard {
         });
         match known {
             Some(result) => result,
-            // An administrator, or a consumer that assigns partitions itself: a simple group comes into being.
+            // A commit from an administrator, or from a consumer with manual assignment, creates a simple
+            // group.
             None if request.generation_id < 0 => Ok(()),
             None if request.understands_group_id_not_found => Err(GroupError::GroupIdNotFound),
             None => Err(GroupError::IllegalGeneration),
@@ -167,7 +168,7 @@ impl GroupShard {
         group.zip(request.member.as_ref()).map_or(Ok(()), |(group, member)| group.check_fetch(member))
     }
 
-    /// An unknown group has no offsets, which is no error: that is how a consumer starts.
+    /// An unknown group has no offsets. That is not an error, because every new consumer starts this way.
     pub(super) fn fetch_offsets(&self, request: FetchOffsetsRequest, durable: i64) -> Vec<FetchedOffset> {
         match self.groups.get(&request.group_id) {
             Some(group) => {
@@ -181,7 +182,7 @@ impl GroupShard {
         }
     }
 
-    /// `None` if stable offsets are wanted, and commits of the group are on their way.
+    /// Returns `None` if stable offsets were requested and the group has commits that are not durable yet.
     pub(super) fn look_at_offsets(
         &self,
         request: FetchOffsetsRequest,
@@ -192,7 +193,7 @@ impl GroupShard {
         stable.then(|| self.fetch_offsets(request, durable))
     }
 
-    /// `None` if the answer follows the write.
+    /// Handles OffsetDelete. Returns `None` if the response is sent after the write.
     pub(super) fn delete_offsets(
         &mut self,
         request: DeleteOffsetsRequest,

@@ -1,4 +1,4 @@
-//! Offsets that nobody needs any more: `offsets.retention.minutes`, and topics that were deleted.
+//! Removal of offsets that have exceeded `offsets.retention.minutes`, or whose topics were deleted.
 
 use aquifer_coordinator::Now;
 use aquifer_image::Image;
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl GroupShard {
-    /// Forgets expired offsets, and empty groups that have none left.
+    /// Deletes expired offsets, and empty groups that have no offsets left.
     pub(crate) fn expire(&self, now: Now) -> Vec<Effect> {
         let retention_ms = self.config.offsets_retention_ms();
         let mut effects = Vec::new();
@@ -73,8 +73,9 @@ impl Group {
         })
     }
 
-    /// From when on the retention counts (KIP-211). A group with members keeps the offsets of what it may still
-    /// consume: all of them unless its subscriptions are known; a simple group's count from their commit.
+    /// The time from which an offset's retention is measured (KIP-211). A group with members keeps the
+    /// offsets of its subscribed topics, or all offsets if its subscriptions are unknown. For a simple group,
+    /// retention starts at the commit.
     fn unused_since_ms(&self, value: &OffsetCommitValue) -> Option<i64> {
         let Some(state) = self.classic() else {
             // Kafka counts from the commit, so that a consumer of an idle topic can lose its offsets during a restart.

@@ -42,9 +42,9 @@ pub(crate) struct GroupShard {
     groups: BTreeMap<String, Group>,
     /// Groups with offsets of open transactions, by producer id.
     open: BTreeMap<i64, BTreeSet<String>>,
-    /// When which group has something due, on the monotonic clock.
+    /// The next deadline of each group, on the monotonic clock.
     wakes: BTreeSet<(i64, String)>,
-    /// When offsets that nobody needs are looked for next, on the same clock.
+    /// The time of the next check for expired offsets, on the same clock.
     next_expiry_ms: i64,
     /// The cluster metadata as of the last change to topics, features, configs or ACLs.
     image: Arc<Image>,
@@ -69,7 +69,7 @@ impl Shard for GroupShard {
             }
             (Key::GroupMetadata { group }, Some(value)) => {
                 let decoded = GroupMetadataValue::decode(value)?;
-                // A copy: a slice would keep all that was read with it in memory.
+                // Copy the bytes, because a slice would keep the whole read buffer in memory.
                 let written = Bytes::copy_from_slice(value);
                 let state = GroupState::replay(group.clone(), decoded, written, now);
                 self.group_or_new(&group, now).membership = Membership::Classic(Box::new(state));
@@ -213,7 +213,7 @@ impl Shard for GroupShard {
         }
     }
 
-    /// Commits come by the thousand, and none depends on another.
+    /// Commits are frequent and independent of each other.
     fn shares_batch(request: &Request) -> bool {
         matches!(request, Request::Commit(request) if request.transaction.is_none())
     }
@@ -296,7 +296,7 @@ impl Shard for GroupShard {
             let interval_ms = self.config.offsets_retention_check_interval_ms.max(1);
             self.next_expiry_ms = now.timer_ms.saturating_add(interval_ms);
             for group in self.groups.values_mut() {
-                // Groups forget with their next commit, which may never come.
+                // A group otherwise discards replaced values only at its next commit, which may never come.
                 group.offsets.settle(now.durable);
                 group.has_lapsed = group.has_only_retained_offsets();
             }

@@ -1,10 +1,10 @@
-//! How far groups have read, for those who watch them.
+//! The committed offsets of groups, for monitoring.
 
 use super::GroupShard;
 use crate::{CommittedOffset, GroupProgress, Progress, retained::retained_id};
 
 impl GroupShard {
-    /// Whole groups by name, as many as have `most` offsets together.
+    /// Whole groups in name order, limited to `most` offsets in total.
     pub(super) fn progress(&self, most: usize) -> Progress {
         let mut progress = Progress::default();
         let mut left = most;
@@ -32,7 +32,8 @@ impl GroupShard {
 }
 
 impl Progress {
-    /// What several partitions of `__consumer_offsets` tell: again as many groups as have `most` offsets together.
+    /// Merges the results of several `__consumer_offsets` partitions, again limited to `most` offsets in
+    /// total.
     pub(crate) fn join(parts: impl IntoIterator<Item = Self>, most: usize) -> Self {
         let mut all = Self::default();
         for part in parts {

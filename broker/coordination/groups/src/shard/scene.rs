@@ -1,4 +1,4 @@
-//! A shard on simulated time, with a log that can refuse: what tests play on.
+//! A test fixture: a shard in simulated time, with a log that can reject writes.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -30,15 +30,15 @@ pub(crate) struct Scene {
     next: u64,
     answers: BTreeMap<ReplyId, Response>,
     pub(crate) log: Vec<LogRecord>,
-    /// What belongs to transactions, each with the number of records in `log` before it.
+    /// The transactional entries, each with the number of records in `log` before it.
     transactions: Vec<(usize, Logged)>,
     pub(crate) refuse_writes: bool,
     /// How many records of a rejected write reach the log. The last record never does.
     pub(crate) torn_records: usize,
     pub(crate) topics: Topics,
-    /// How many records of the log are on the disk: all, if nothing is said.
+    /// The number of durable records in the log. By default, all are durable.
     pub(crate) durable: Option<i64>,
-    /// As the owner counts its checkpoints.
+    /// The checkpoint counter, as the owner maintains it.
     pub(crate) checkpoint: u64,
 }
 
@@ -86,7 +86,7 @@ impl Scene {
         reply
     }
 
-    /// Posts a request that must be answered at once.
+    /// Posts a request that must be answered immediately.
     pub(crate) fn call(&mut self, request: Request) -> Response {
         let reply = self.ask(request);
         self.take(reply).expect("an answer at once")
@@ -143,7 +143,7 @@ impl Scene {
         self.shard.written(after, taken, now)
     }
 
-    /// Lets time pass, step by step through everything that becomes due.
+    /// Advances the time, and fires each timer that becomes due, in order.
     pub(crate) fn advance(&mut self, ms: i64) {
         let end_ms = self.now_ms + ms;
         while let Some(at_ms) = self.shard.next_ms().filter(|at_ms| *at_ms <= end_ms) {
@@ -154,7 +154,7 @@ impl Scene {
         self.now_ms = end_ms;
     }
 
-    /// Lets the shard know of a change of the cluster's topics.
+    /// Notifies the shard of a change to the cluster's topics.
     pub(crate) fn change_topics(&mut self, change: impl FnOnce(&mut Topics)) {
         let before = Arc::clone(&self.topics.image);
         change(&mut self.topics);
@@ -213,7 +213,7 @@ impl Scene {
         self.finish(joined)
     }
 
-    /// Syncs a formed generation: everybody is assigned their own id.
+    /// Syncs a formed generation. Each member receives its own id as its assignment.
     pub(crate) fn finish(&mut self, mut joined: Vec<Joined>) -> Vec<Joined> {
         joined.sort_by_key(|joined| joined.leader != joined.member_id);
         let assignments: Vec<_> =

@@ -1,4 +1,4 @@
-//! Offsets: commit, fetch, delete, expiry, and what a restart finds.
+//! Tests of offsets: commit, fetch, deletion, expiry and recovery after a restart.
 
 use proptest::prelude::*;
 
@@ -399,8 +399,8 @@ fn a_checkpoint_in_the_middle_of_a_rebalance_repeats_the_last_written_generation
 }
 
 proptest! {
-    /// Any history of commits, deletions and tombstones, cut into slices anywhere with changes in between: the
-    /// checkpoint and what follows it say the same as the whole log.
+    /// For any history, and any changes between the checkpoint's slices, replaying from the checkpoint gives
+    /// the same state as replaying the whole log.
     #[test]
     fn a_sliced_checkpoint_replaces_the_log_before_it(
         before in proptest::collection::vec((0..6_u8, 0..3_i32, 0..100_i64), 0..40),

@@ -28,7 +28,7 @@ impl Topics {
         Self::after(Bootstrap::new(ClusterId(Uuid::from_u128(1))), names)
     }
 
-    /// Of a cluster in which some node may have the first release.
+    /// The topics of a cluster in which some node may run the first release.
     pub(crate) fn of_first_release(names: &[&str]) -> Self {
         let bootstrap = Bootstrap::new(ClusterId(Uuid::from_u128(1)));
         Self::after(Bootstrap { features: Vec::new(), ..bootstrap }, names)

@@ -37,7 +37,7 @@ fn end_of(scene: &mut Scene, producer_id: i64, commit: bool) -> Result<(), Refus
     }
 }
 
-/// The offset of `t-0`, and whether it is unstable for who wants stable ones.
+/// The offset of `t-0`, and whether a fetch of stable offsets reports it as unstable.
 fn offset(scene: &Scene) -> (i64, bool) {
     let partitions = Some(vec![at("t", 0)]);
     let request =

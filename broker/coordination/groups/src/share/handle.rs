@@ -96,8 +96,8 @@ impl Groups {
         offsets.map(|(partition, progress)| ShareOffset { partition: *partition, progress }).collect()
     }
 
-    /// The start offsets and lags of the share groups that this broker coordinates: of as many groups as have `most_partitions`
-    /// together. It fails like [`list`](Self::list).
+    /// The start offsets and lags of the share groups that this broker coordinates, limited to
+    /// `most_partitions` in total. It fails like [`list`](Self::list).
     pub async fn share_progress(&self, most_partitions: usize) -> Result<ShareProgress, GroupError> {
         let views = self.coordinator.look_everywhere(|| Query::SharePartitions(None)).await?;
         let mut groups: Vec<ShareGroupPartitions> = Vec::new();

@@ -13,11 +13,12 @@ use crate::{
     groups::fits,
 };
 
-/// The most client tags of a member.
+/// The maximum number of client tags per member.
 const MAX_CLIENT_TAGS: usize = 100;
 /// The largest size of all keys and values of a member's client tags.
 const MAX_CLIENT_TAG_BYTES: usize = 16 * 1024;
-/// The most task offsets, and task end offsets, that are kept for a member. They are only hints, so further ones are ignored.
+/// The maximum number of task offsets, and of task end offsets, kept per member. They are only hints, so any
+/// excess is ignored.
 const MAX_TASK_OFFSETS: usize = 10_000;
 
 impl Groups {

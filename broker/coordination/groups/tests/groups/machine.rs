@@ -26,7 +26,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 const NODE: NodeId = NodeId(1);
-/// Few, so that opening them is quick; the tests' group falls on one of them.
+/// A small number, so that the partitions open quickly.
 pub(crate) const OFFSETS_PARTITIONS: usize = 5;
 /// The id of the topic `t`.
 pub(crate) const TOPIC_ID: TopicId = TopicId(Uuid::from_u128(7));
@@ -77,7 +77,7 @@ impl Machine {
         self.loaded(node).await
     }
 
-    /// The same, and `topic` is deleted while nothing coordinates its groups.
+    /// Starts a node, and deletes `topic` before the group coordinator runs.
     pub(crate) async fn start_without(&self, topic: &str) -> Node {
         let node = self.start_with(GroupConfig::default(), Some(topic)).await;
         self.loaded(node).await
@@ -174,7 +174,7 @@ impl Machine {
         }
     }
 
-    /// Power is cut.
+    /// Cuts the power.
     pub(crate) fn crash(&self) {
         self.disk.crash();
         self.metadata.crash();
@@ -208,7 +208,7 @@ impl Node {
         self.metadata.propose(DeleteTopic { id, now_ms: 1_700_000_000_000 }).await.expect("deleted");
     }
 
-    /// The present moment, among the markers that this node writes.
+    /// The node's current verification guard.
     pub(crate) fn verification_guard(&self) -> VerificationGuard {
         self.partitions.verification_guard()
     }
@@ -223,7 +223,7 @@ impl Node {
         self.partitions.get_by_name(SHARE_STATE_TOPIC, 0).expect("open").log_start_offset()
     }
 
-    /// Gives a group's partition to a broker that is not there, and waits until it has gone.
+    /// Moves a group's partition to a broker that is not running, and waits until it has left this node.
     pub(crate) async fn move_away(&self, group_id: &str) {
         let other = NodeId(2);
         let register = RegisterBroker::new(other, self.random.uuid(), vec![endpoint()], None);
@@ -237,7 +237,7 @@ impl Node {
         }
     }
 
-    /// Writes records behind the coordinator's back.
+    /// Writes records directly to the partition, bypassing the coordinator.
     pub(crate) fn append(&self, group_id: &str, records: &[(&[u8], Option<&[u8]>)]) {
         let mut batch = BatchBuilder::new(Compression::None);
         for (key, value) in records {
@@ -269,7 +269,7 @@ impl Node {
         self.kill().await;
     }
 
-    /// Ends without offloading.
+    /// Kills the node without offloading.
     pub(crate) async fn kill(self) {
         self.quorum.shutdown().await;
         self.tasks.shutdown(STOP_LIMIT).await.expect("every task ends");

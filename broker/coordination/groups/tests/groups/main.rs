@@ -68,7 +68,7 @@ fn sync_request(joined: &Joined, assignments: Vec<(String, Bytes)>) -> SyncReque
     }
 }
 
-/// Forms a stable generation of members that all come at once.
+/// Forms a stable generation of members that join concurrently.
 async fn generation(groups: &Groups, members: [(&str, &str); 3]) -> Vec<Joined> {
     let [a, b, c] = members.map(|(client, member_id)| member(groups, client, member_id));
     let (a, b, c) = tokio::join!(a, b, c);
@@ -128,12 +128,12 @@ async fn three_members_join_leave_and_survive_a_restart() {
     assert_eq!(leaders.len(), 1);
     node.groups.commit_offsets(commit(Some(&first[0]), 0..3, 41)).await.expect("committed");
 
-    // One leaves; the others find out by their heartbeat, and rebalance with a newcomer.
+    // One member leaves. The others notice through their heartbeats, and rebalance with a new member.
     let leaving = LeavingMember { member_id: first[2].member_id.clone(), instance_id: None, reason: None };
     let left = node.groups.leave(LeaveRequest { group_id: GROUP.into(), members: vec![leaving] }).await;
     assert!(left.expect("answered").iter().all(|member| member.result.is_ok()));
     assert_eq!(heartbeat(&node.groups, &first[0]).await, Err(GroupError::RebalanceInProgress));
-    // The newcomer is given its id first, and so is waited for.
+    // The new member receives its id first, so the rebalance waits for it.
     let again = [("d", ""), ("a", &*first[0].member_id), ("b", &*first[1].member_id)];
     let second = generation(&node.groups, again).await;
     assert!(second.iter().all(|it| it.generation_id > first[0].generation_id));
@@ -152,7 +152,7 @@ async fn three_members_join_leave_and_survive_a_restart() {
         committed(&node.groups).await,
         expected.map(|(at, offset, note)| (at, offset, note.to_owned()))
     );
-    // Members that do not come back are noticed.
+    // Members that do not return expire.
     tokio::time::sleep(Duration::from_secs(80)).await;
     assert_eq!(phase(&node.groups).await, GroupPhase::Empty);
     node.stop().await;
@@ -182,7 +182,7 @@ async fn what_was_acknowledged_survives_a_power_cut() {
         if round > 0 {
             assert!(committed(&node.groups).await.iter().all(|(_, offset, _)| *offset >= round * 10 - 1));
         }
-        // Many at once: they share batches, and the last answers prove the first.
+        // Concurrent commits share batches, and a later response proves that the earlier commits are durable.
         let commits = (0..10).map(|n| node.groups.commit_offsets(commit(None, 0..5, round * 10 + n)));
         for answer in futures::future::join_all(commits).await {
             assert!(answer.expect("answered").iter().all(|one| one.result.is_ok()));
@@ -194,7 +194,8 @@ async fn what_was_acknowledged_survives_a_power_cut() {
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_takes_nothing_is_told_and_not_waited_for() {
-    // Of this seed, no write takes less than a commit may: a latency is up to what is set.
+    // Disk latencies are random up to the configured maximum. With this seed, every write exceeds the commit
+    // timeout.
     let machine = Machine::new(6).await;
     let node = machine.start(GroupConfig::default()).await;
     let joined = generation(&node.groups, [("a", ""), ("b", ""), ("c", "")]).await;
@@ -202,7 +203,7 @@ async fn a_log_that_takes_nothing_is_told_and_not_waited_for() {
     let late = node.groups.commit_offsets(commit(Some(&joined[0]), 0..1, 7)).await;
     assert_eq!(late.map(|_| ()), Err(GroupError::CoordinatorNotAvailable));
     machine.disk.set_latency_ms(0);
-    // What a heartbeat would be told may not last; but it counts, and nobody expires.
+    // Heartbeats may fail because the state is not durable, but they still keep the sessions alive.
     let mut refused = 0;
     loop {
         let beats = joined.iter().map(|member| heartbeat(&node.groups, member));
@@ -224,7 +225,8 @@ async fn while_the_log_takes_nothing_groups_can_be_looked_at() {
     let node = machine.start(GroupConfig::default()).await;
     let joined = generation(&node.groups, [("a", ""), ("b", ""), ("c", "")]).await;
     node.groups.commit_offsets(commit(Some(&joined[0]), 0..1, 7)).await.expect("committed");
-    // Of this seed, no write takes less than a commit may: a latency is up to what is set.
+    // Disk latencies are random up to the configured maximum. With this seed, every write exceeds the commit
+    // timeout.
     machine.disk.set_latency_ms(100_000);
     let commits = (0..100).map(|_| node.groups.commit_offsets(commit(Some(&joined[0]), 0..1, 8)));
     let commits = futures::future::join_all(commits);
@@ -256,7 +258,7 @@ async fn a_partition_that_cannot_be_read_hides_only_its_own_groups() {
     let node = machine.start(GroupConfig::default()).await;
     let other = CommitRequest { group_id: "b".into(), ..commit(None, 0..1, 1) };
     node.groups.commit_offsets(other).await.expect("committed");
-    // A group in a version of the future.
+    // A group record with a version that this release does not know.
     node.append(GROUP, &[(b"\x00\x02\x00\x01g", Some(b"\x00\x63"))]);
     node.stop().await;
     let node = machine.start_without_offsets_topic().await;
@@ -325,7 +327,7 @@ async fn the_log_stays_short_and_says_the_same() {
     }
     let partition = node.partition_of(GROUP);
     while partition.log_start_offset() == 0 {
-        // Compaction goes on by itself, between requests.
+        // Compaction continues in the background, between requests.
         tokio::time::sleep(Duration::from_secs(1)).await;
         for member in &joined {
             assert_eq!(heartbeat(&node.groups, member).await, Ok(()));
@@ -386,12 +388,12 @@ async fn what_a_newer_release_keeps_here_survives_a_checkpoint() {
 async fn commits_that_trickled_into_many_objects_are_all_loaded() {
     let machine = Machine::new(9).await;
     let node = machine.start(GroupConfig::default()).await;
-    // Fewer than are merged.
+    // Too few ranges to trigger a merge.
     for offset in 0..12 {
         let partition = i32::try_from(offset % 7).expect("small");
         let commit = commit(None, partition..partition + 1, offset);
         node.groups.commit_offsets(commit).await.expect("committed");
-        // Longer than anything waits for its upload.
+        // Longer than the maximum delay of an upload.
         tokio::time::sleep(Duration::from_secs(40)).await;
     }
     let parts = node.partition_of(GROUP).parts_after(0).len();

@@ -1,4 +1,4 @@
-//! Offsets in transactions, on a real log: what comes late changes nothing.
+//! Tests of transactional offsets on a real log. Late requests must have no effect.
 
 use aquifer_coordinator::{OffsetsLog, Refusal, TransactionalProducer};
 use aquifer_groups::{CommitRequest, GroupConfig, GroupError};
@@ -35,7 +35,8 @@ async fn a_marker_that_is_refused_commits_no_offset() {
     let node = machine.start(GroupConfig::default()).await;
     commit_in_transaction(&node, 1, node.verification_guard(), 5).await.expect("taken");
     node.stop().await;
-    // Whoever has read the log does not know whether a checkpoint came behind the offset: it is written again before the marker.
+    // After a load, the coordinator cannot know whether a checkpoint followed the offset, so it rewrites the
+    // offset before the marker.
     let node = machine.start(GroupConfig::default()).await;
     assert_eq!(end(&node, 0, true).await, Err(Refusal::ProducerFenced));
     node.stop().await;
@@ -59,7 +60,7 @@ async fn offsets_that_come_behind_the_end_of_their_transaction_begin_none() {
     commit_in_transaction(&node, 0, node.verification_guard(), 6).await.expect("it belongs to the next one");
     drop(partition);
     node.stop().await;
-    // Whoever leads since cannot know what was written before.
+    // A new leader cannot know which markers were written before it opened the partition.
     let node = machine.start(GroupConfig::default()).await;
     end(&node, 0, false).await.expect("written");
     let earlier = commit_in_transaction(&node, 0, VerificationGuard::default(), 7).await;

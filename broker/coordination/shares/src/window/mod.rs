@@ -263,7 +263,6 @@ impl Window {
         expiries.min()
     }
 
-    /// Whether the member has acquired records.
     pub(crate) fn has_locks_of(&self, member: &str) -> bool {
         self.spans.iter().any(|(_, delivery)| delivery.is_held_by(member))
     }

@@ -21,9 +21,9 @@ use crate::{
 
 use waiting::WaitingRequests;
 
-/// Endings that are handed out at once.
+/// The maximum number of ended transactions per response to the marker sender.
 const ENDINGS_AT_ONCE: usize = 256;
-/// Transactional ids that are forgotten with one batch.
+/// The maximum number of transactional ids that one batch expires.
 const EXPIRED_AT_ONCE: usize = 1_000;
 
 /// All transactional ids of one partition.
@@ -33,21 +33,22 @@ pub(crate) struct TransactionShard {
     transactions: BTreeMap<String, Transaction>,
     /// The ids whose transaction is ongoing, so that the search for overdue transactions does not depend on the number of idle ids.
     ongoing: BTreeSet<String>,
-    /// Where the log ends behind the last record of a transactional id, until that is durable.
+    /// The end offset of each transactional id's last record, kept until that record is durable.
     written: VecDeque<(i64, String)>,
-    /// How the coordinator itself ends transactions: by the level of `transaction.version` in force.
+    /// The protocol with which the coordinator itself ends transactions. It follows the cluster's
+    /// `transaction.version`.
     protocol: Protocol,
     /// Lower producer ids were assigned before the last restore of the cluster.
     first_producer: i64,
-    /// Transactional ids whose partitions are to be told of an end, and were not handed out yet.
+    /// The transactional ids that need markers and have not been passed to the marker sender yet.
     endings: VecDeque<String>,
-    /// Who waits for them.
+    /// The marker sender's pending request.
     marker_sender: Option<ReplyId>,
-    /// What waits for the end of a transaction.
+    /// The requests that wait for a transaction to complete.
     waiting: WaitingRequests,
-    /// When transactions are looked for that are open for too long, on the monotonic clock.
+    /// The time of the next check for timed-out transactions, on the monotonic clock.
     next_abort_ms: i64,
-    /// When unused transactional ids are looked for.
+    /// The time of the next check for expired transactional ids.
     next_expiry_ms: i64,
 }
 
@@ -93,7 +94,7 @@ impl Shard for TransactionShard {
     fn look(&self, query: Query, now: Now) -> View {
         match query {
             Query::Verify { id, producer, partitions } => {
-                // Most are on the disk already: the others wait for it.
+                // Most states are already durable. Verifications of the others must wait for the disk.
                 let is_written =
                     !self.written.iter().any(|(end, written)| *end > now.durable && *written == id);
                 let verify =
@@ -141,7 +142,7 @@ impl Shard for TransactionShard {
                 ids.iter().for_each(|id| self.remove(id));
                 Vec::new()
             }
-            // They are found again.
+            // The next expiry check finds these ids again.
             (After::Expired(_), Err(_)) => Vec::new(),
         }
     }
@@ -207,7 +208,7 @@ impl TransactionShard {
         }
     }
 
-    /// Decides on a request. None but the first of its effects may write: each decision rests on the one before.
+    /// Handles a request. Only its first effect may write, because each decision depends on the previous one.
     fn decide(&mut self, request: Request, reply: ReplyId, now: Now) -> Vec<Effect> {
         match request {
             Request::Init { id, expected, timeout_ms, new_id } if self.needs_renewal(&id, expected) => {
@@ -248,7 +249,7 @@ impl TransactionShard {
                 })
             }
             Request::Endings => {
-                // Who asked before does not wait any more.
+                // The previous caller is no longer waiting.
                 self.marker_sender = Some(reply);
                 self.hand_out().into_iter().collect()
             }
@@ -263,13 +264,13 @@ impl TransactionShard {
         }
     }
 
-    /// Whether partitions are being told of the end of a transaction.
+    /// Whether the transaction's markers are being written.
     fn is_ending(&self, id: &str) -> bool {
         self.transactions.get(id).is_some_and(|known| known.phase.is_ending())
     }
 
-    /// Goes on with what waited for the end of a transaction, up to the first request that writes: the next one follows once that is
-    /// written.
+    /// Resumes the requests that waited for a transaction to complete. Stops after the first request that
+    /// writes; the next one resumes after that write.
     fn resume(&mut self, id: &str, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
         while !self.is_ending(id) && !effects.iter().any(|effect| matches!(effect, Effect::Write { .. })) {
@@ -303,7 +304,7 @@ impl TransactionShard {
         let initialised = |known: &Transaction| known.initialised(expected, timeout_ms, new_id, now.wall_ms);
         let next = match self.transactions.get(&id) {
             Some(known) => match known.admits(expected) {
-                // Its own producer may still write: it is fenced, and this one comes again.
+                // The previous producer may still write, so fence it first. The new producer retries.
                 Ok(()) if known.phase == Phase::Ongoing => {
                     let fenced = known.fenced(self.protocol, now.wall_ms);
                     let come_again = Response::Init(Err(TransactionError::ConcurrentTransactions));
@@ -345,7 +346,7 @@ impl TransactionShard {
         Some(Effect::Reply { to, response: Response::Endings(endings) })
     }
 
-    /// Whether the transaction still waits for its partitions to be told.
+    /// Whether the transaction still needs its markers.
     fn is_current(&self, ending: &Ending) -> bool {
         self.transactions
             .get(&ending.id)
@@ -411,7 +412,7 @@ mod scene;
 #[cfg(test)]
 mod tests;
 
-/// Writes the next state if there is one, and answers with what `respond` makes of it.
+/// Writes the next state, if there is one, and replies with the response that `respond` derives from it.
 fn change(
     id: String,
     reply: ReplyId,
@@ -430,7 +431,7 @@ fn write(id: String, next: Transaction, reply: Option<(ReplyId, Response)>) -> E
     Effect::Write { records, after: After::Changed { id, next: Box::new(next), reply } }
 }
 
-/// What to say instead because the log refused the write.
+/// The error response that replaces this one if the log rejects the write.
 fn refused(response: Response, error: TransactionError) -> Response {
     match response {
         Response::Init(_) => Response::Init(Err(error)),

@@ -1,4 +1,4 @@
-//! A shard on simulated time, with a log that can refuse: what tests play on.
+//! A test fixture: a shard in simulated time, with a log that can reject writes.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -24,7 +24,7 @@ pub(super) struct Scene {
     /// How the coordinator ends transactions by itself.
     pub(super) protocol: Protocol,
     pub(super) refuse_writes: bool,
-    /// How much of the log is on the disk: all, if nothing is said.
+    /// The number of durable records in the log. By default, all are durable.
     pub(super) durable: i64,
     image: Arc<Image>,
     log: Vec<LogRecord>,
@@ -137,7 +137,7 @@ impl Scene {
         self.shard.written(after, taken, self.now())
     }
 
-    /// Lets time pass, step by step through everything that becomes due.
+    /// Advances the time, and fires each timer that becomes due, in order.
     pub(super) fn advance(&mut self, ms: i64) {
         let end_ms = self.now_ms + ms;
         while let Some(at_ms) = self.shard.next_ms().filter(|at_ms| *at_ms <= end_ms) {
@@ -181,7 +181,7 @@ impl Scene {
         panic!("it has a new id")
     }
 
-    /// What is handed out to be told to partitions; nothing if there is nothing.
+    /// The ended transactions that the shard passes to the marker sender, if any.
     pub(super) fn endings(&mut self) -> Vec<Ending> {
         let reply = self.ask(Request::Endings);
         match self.take(reply) {
@@ -191,7 +191,7 @@ impl Scene {
         }
     }
 
-    /// Tells all partitions, as if each had answered.
+    /// Reports all markers as written.
     pub(super) fn send_markers(&mut self) -> Vec<Ending> {
         let endings = self.endings();
         for ending in &endings {

@@ -1,4 +1,4 @@
-//! Producers come and go, commit and abort, and the coordinator restarts.
+//! Tests of producer initialization, commits, aborts and coordinator restarts.
 
 use proptest::prelude::*;
 
@@ -135,7 +135,7 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
         scene.send_markers();
         assert_eq!(scene.join(producer, 0), Err(ProducerFenced));
         assert_eq!(scene.end(producer, true), Err(ProducerFenced), "an error that applications survive");
-        // Only with the second protocol the producer may go on (KIP-360).
+        // The producer may continue only with the second protocol (KIP-360).
         let goes_on = scene.init(Some(producer));
         let raised = Producer { epoch: 1, ..producer };
         assert_eq!(goes_on, if protocol == Protocol::Two { Ok(raised) } else { Err(ProducerFenced) });
@@ -273,7 +273,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Whatever happens, partitions are told once how each transaction ended, with epochs that never go back, and a restart changes nothing.
+    /// In any history, each transaction's outcome reaches its partitions once, epochs never decrease, and a
+    /// restart changes nothing.
     #[test]
     fn each_transaction_ends_once(second in any::<bool>(), steps in prop::collection::vec(step(), 1..60)) {
         let protocol = if second { Protocol::Two } else { Protocol::One };
@@ -306,7 +307,7 @@ proptest! {
                     let before = scene.describe();
                     scene.restart();
                     let after = scene.describe();
-                    // The log does not have who may go on.
+                    // The log does not store `last_epoch`.
                     let known = |it: Option<Transaction>| it.map(|it| Transaction { last_epoch: -1, ..it });
                     prop_assert_eq!(known(before), known(after));
                 }

@@ -1,6 +1,7 @@
-//! Requests that came while the transaction before was still being ended.
+//! Requests that arrive while the previous transaction is still being completed.
 //!
-//! That takes some milliseconds, and a client that is told to come again does so much later. So they wait for a moment first.
+//! Completion takes milliseconds, whereas a client's retry backoff is much longer. These requests therefore
+//! wait briefly before they are rejected.
 
 use std::collections::VecDeque;
 
@@ -8,7 +9,7 @@ use aquifer_coordinator::ReplyId;
 
 use crate::event::Request;
 
-/// How long a request waits before its client is told to come again.
+/// How long a request waits before it fails with a retriable error.
 pub(super) const LIMIT_MS: i64 = 100;
 
 #[derive(Debug)]
@@ -18,7 +19,7 @@ struct Waiting {
     reply: ReplyId,
 }
 
-/// In the order in which they came, which is also that of their limits.
+/// In order of arrival, which is also the order of the deadlines.
 #[derive(Debug, Default)]
 pub(super) struct WaitingRequests(VecDeque<Waiting>);
 
@@ -27,18 +28,18 @@ impl WaitingRequests {
         self.0.push_back(Waiting { until_ms: now_ms.saturating_add(LIMIT_MS), request, reply });
     }
 
-    /// When the next one has waited for long enough.
+    /// The earliest deadline.
     pub(super) fn next_ms(&self) -> Option<i64> {
         self.0.front().map(|first| first.until_ms)
     }
 
-    /// One that has waited for long enough.
+    /// Removes a request whose deadline has passed.
     pub(super) fn pop_late(&mut self, now_ms: i64) -> Option<(Request, ReplyId)> {
         let late = self.0.pop_front_if(|first| first.until_ms <= now_ms)?;
         Some((late.request, late.reply))
     }
 
-    /// The first for a transactional id.
+    /// Removes the oldest request for a transactional id.
     pub(super) fn pop_for(&mut self, id: &str) -> Option<(Request, ReplyId)> {
         let at = self.0.iter().position(|waiting| waiting.request.waits_for() == Some(id))?;
         let first = self.0.remove(at)?;

@@ -14,15 +14,16 @@ pub use aquifer_messages::records::streams_group_topology::{
 
 pub(super) use layout::{Layout, SubtopologyTasks};
 
-/// The most subtopologies of a topology.
+/// The maximum number of subtopologies in a topology.
 const MAX_SUBTOPOLOGIES: usize = 1_000;
-/// The most topics of a topology.
+/// The maximum number of topics in a topology.
 const MAX_TOPICS: usize = 10_000;
 /// The largest size of a topology's record. It fits into a batch with the default `max.message.bytes`.
 const MAX_TOPOLOGY_BYTES: usize = 900 * 1024;
 /// The longest id of a subtopology, which every list of tasks repeats.
 pub(super) const MAX_SUBTOPOLOGY_ID_BYTES: usize = 255;
-/// The most active tasks of a group. The record of a member that has all of them fits into a batch.
+/// The maximum number of active tasks in a group. The record of a member that has all of them fits into a
+/// batch.
 pub const MAX_TASKS: usize = 100_000;
 
 /// A topology with an index of its input topics.
