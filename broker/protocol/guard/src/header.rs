@@ -11,7 +11,7 @@ pub struct Header<'a> {
     pub api_version: i16,
     /// Echoed in the response.
     pub correlation_id: i32,
-    /// The client's id, null or not.
+    /// The client id, which may be null.
     pub client_id: Option<&'a str>,
     /// Offset of the body in the frame.
     pub body: usize,

@@ -27,8 +27,10 @@ pub use convert::{ConvertError, convert};
 pub use header::{Header, HeaderError, parse_header, parse_prefix};
 pub use shape::{Field, Kind, Shape};
 
-/// A tagged field that Aquifer adds to DescribeCluster, and only for clients that ask for it. In a request it says that the client wants to
-/// know which brokers are on their way out of service. In the answer each of these has it, with one of [`LEAVING`] as its text.
+/// A tagged field that Aquifer adds to DescribeCluster on request.
+///
+/// In a request, it asks which brokers are leaving service. In the response, each such broker has the field,
+/// with one of the values in [`LEAVING`].
 pub const LEAVING_TAG: i32 = 0x4151;
 
 /// Another tagged field of DescribeCluster. In a request it asks the broker to check its own health; in the response it holds the result.
@@ -38,12 +40,13 @@ pub const HEALTH_TAG: i32 = 0x4152;
 /// the broker's id in decimal digits.
 pub const ADMIN_TAG: i32 = 0x4160;
 
-/// How a broker is on its way out of service: its process stops; it hands over its partitions; it has; it will be forgotten.
+/// The states of a broker that is leaving service: shutting down, draining, drained, and being
+/// decommissioned.
 pub const LEAVING: [&str; 4] = ["stopping", "draining", "drained", "decommissioning"];
 
 /// Elements (list items and tagged fields) that one request may hold in total.
 ///
-/// A fetch of 100 000 partitions is the largest honest request; it has as many elements.
+/// The limit allows the largest legitimate request, a fetch of 100 000 partitions.
 pub const MAX_ELEMENTS: usize = 200_000;
 
 /// Elements that one response may hold in total: the metadata of some 400 000 partitions.
@@ -52,8 +55,8 @@ pub const MAX_RESPONSE_ELEMENTS: usize = 4_000_000;
 /// Tagged fields that one struct may hold.
 pub const MAX_TAGGED_FIELDS: u32 = 64;
 
-/// What one decoded element takes at most: the largest struct of the decoder, or a node of a tag map, which has room for
-/// eleven tags however few there are.
+/// The maximum memory of one decoded element: the decoder's largest struct, or a node of a tag map, which
+/// always reserves space for eleven tags.
 pub const DECODED_ELEMENT_BYTES: usize = 416;
 
 /// The guard's verdict on a body that may be decoded.
@@ -66,13 +69,14 @@ pub struct Passed {
 }
 
 impl Passed {
-    /// Upper bound of the memory that decoding takes beside the frame (strings and bytes stay in it).
+    /// An upper bound for the memory that decoding needs in addition to the frame. Strings and byte fields
+    /// refer to the frame.
     pub fn decoded_bytes(self) -> usize {
         self.elements * DECODED_ELEMENT_BYTES
     }
 }
 
-/// Why a body was not let through, and where.
+/// Why the guard rejected a body, and at which field.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed {api} {message} version {version}: {problem} in field {field} at byte {at} of its body")]
 pub struct GuardError {
@@ -87,10 +91,10 @@ pub struct GuardError {
 /// What is wrong with a length, a count or a tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// A length or count claims more than arrived.
+    /// A length or count exceeds the remaining bytes.
     #[error("{wanted} bytes expected, {left} remaining")]
     Beyond {
-        /// Bytes that the claim needs at least.
+        /// The minimum number of bytes that the length or count requires.
         wanted: usize,
         /// Bytes left in the frame.
         left: usize,
@@ -104,7 +108,7 @@ pub enum Problem {
     /// More elements than [`MAX_ELEMENTS`] in a request, or [`MAX_RESPONSE_ELEMENTS`] in a response.
     #[error("{elements} elements, which exceeds the limit of {most}")]
     TooManyElements {
-        /// So many were claimed.
+        /// The declared number of elements.
         elements: usize,
         /// The limit.
         most: usize,
@@ -120,7 +124,7 @@ pub enum Problem {
     TagSize(u32),
 }
 
-/// What a body belongs to.
+/// Whether a body is a request or a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Message {
     Request,

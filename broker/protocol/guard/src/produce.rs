@@ -4,7 +4,7 @@ use bytes::{Buf, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-/// A topic as the version names it.
+/// A topic's name or id, depending on the request version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicKey {
     /// Up to version 12.
@@ -18,7 +18,7 @@ pub enum TopicKey {
 pub struct TopicData {
     /// The topic.
     pub key: TopicKey,
-    /// Index and records of each partition; null records count as none.
+    /// The index and the records of each partition. Null records are treated as empty.
     pub partitions: Vec<(i32, BytesMut)>,
 }
 
@@ -36,7 +36,7 @@ pub struct ProduceRequest {
 }
 
 impl ProduceRequest {
-    /// How many batches there are, and their bytes together.
+    /// The number of batches and their total size.
     pub fn size(&self) -> (usize, usize) {
         let batches = self.topics.iter().flat_map(|topic| &topic.partitions);
         batches.fold((0, 0), |(count, bytes), (_, records)| (count + 1, bytes + records.len()))
@@ -45,19 +45,19 @@ impl ProduceRequest {
 
 /// From this version on, a request has a transactional id.
 const TRANSACTIONS_FROM: i16 = 3;
-/// From here on topics are named by id.
+/// The first version that identifies topics by id.
 const IDS_FROM: i16 = 13;
 
-/// Parses a body that passed the guard. What the guard saw to is checked again here, as an error.
+/// Parses a body that has passed the guard. The guard's checks are repeated here, and fail with an error.
 /// # Errors
-/// What does not fit, in words.
+/// A description of the malformed part.
 pub fn parse(body: BytesMut, version: i16, flexible_from: i16) -> Result<ProduceRequest, &'static str> {
     let mut parser = Parser { body, flexible: version >= flexible_from };
     let transactional_id = if version >= TRANSACTIONS_FROM { parser.text()? } else { None };
     let acks = parser.body.try_get_i16().map_err(|_| CUT)?;
     let timeout_ms = parser.body.try_get_i32().map_err(|_| CUT)?;
     let count = parser.length()?.ok_or("the topics are null")?;
-    // The guard held the counts against the bytes that arrived.
+    // The guard has checked the counts against the size of the frame.
     let mut topics = Vec::with_capacity(count);
     for _ in 0..count {
         let key = if version >= IDS_FROM {
@@ -104,7 +104,8 @@ impl Parser {
             optional(i64::from(self.body.try_get_i16().map_err(|_| CUT)?))?
         };
         let Some(length) = length else { return Ok(None) };
-        // Copied: it must not keep the frame alive, nor the frame's records from being patched.
+        // The string is copied, so that it neither keeps the frame alive nor prevents patching the records in
+        // place.
         let text = self.split(length)?;
         let text = std::str::from_utf8(&text).map_err(|_| "a string is not UTF-8")?;
         Ok(Some(StrBytes::from_string(text.to_owned())))

@@ -42,7 +42,7 @@ impl Field {
 /// The wire types, as far as lengths are concerned.
 #[derive(Debug)]
 pub enum Kind {
-    /// That many bytes.
+    /// A value of this many bytes.
     Fixed(usize),
     /// A string, perhaps null.
     Text,
@@ -56,11 +56,11 @@ pub enum Kind {
     List(&'static [Field]),
     /// A struct.
     Struct(&'static [Field]),
-    /// A struct behind a presence byte.
+    /// A struct preceded by a presence byte.
     Optional(&'static [Field]),
 }
 
-/// A field in its place.
+/// A regular, untagged field.
 pub(crate) const fn field(name: &'static str, from: i16, to: i16, kind: Kind) -> Field {
     Field { name, from, to, tag: None, kind }
 }

@@ -1,4 +1,4 @@
-//! The walk over untrusted bytes along a [`Shape`].
+//! Validates untrusted bytes against a [`Shape`].
 
 use super::shape::{Field, Kind, Shape};
 use super::{GuardError, MAX_TAGGED_FIELDS, Message, Passed, Problem};
@@ -121,7 +121,8 @@ impl Walker<'_> {
         Ok(())
     }
 
-    /// A count of elements of at least `least` bytes each, checked against what arrived.
+    /// Reads the count of elements that take at least `least` bytes each, and checks it against the remaining
+    /// bytes.
     fn count(&mut self, least: usize) -> Result<usize, Problem> {
         let count = self.length()?;
         let wanted = count.saturating_mul(least.max(1));

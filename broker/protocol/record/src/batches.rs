@@ -1,4 +1,4 @@
-//! Runs of whole batches, and looking for a time in one.
+//! Iteration over consecutive batches, and timestamp lookups within a batch.
 
 use bytes::Bytes;
 

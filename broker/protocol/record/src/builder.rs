@@ -1,4 +1,4 @@
-//! Making a batch, for the broker's own topics and for tests.
+//! Builds record batches, for internal topics and for tests.
 
 use bytes::BytesMut;
 
@@ -84,7 +84,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Adds a record behind the others.
+    /// Appends a record.
     pub fn push(&mut self, record: NewRecord<'_>) {
         if self.count == 0 {
             self.base_timestamp = record.timestamp_ms;
@@ -169,7 +169,8 @@ impl BatchBuilder {
     }
 }
 
-/// A batch without records that takes up so many offsets, as Kafka's log cleaner leaves them.
+/// Builds a batch that has no records but spans `offsets` offsets, like those that Kafka's log cleaner
+/// leaves.
 ///
 /// # Panics
 /// If `offsets` is not positive.

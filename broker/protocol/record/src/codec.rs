@@ -4,7 +4,7 @@ use std::io::{Error, Result, Write};
 
 use crate::decompress::{XERIAL_HEADER_BYTES, XERIAL_MAGIC};
 
-/// Java's block size, so that its reader never sees larger ones than its own writer makes.
+/// The Java client's block size, so that it never reads larger blocks than it writes.
 const XERIAL_BLOCK_BYTES: usize = 32 * 1024;
 const ZSTD_LEVEL: i32 = 3;
 
@@ -18,7 +18,7 @@ pub(crate) fn gzip(level: Option<i32>, plain: &[u8]) -> Result<Vec<u8>> {
 }
 
 pub(crate) fn lz4(plain: &[u8]) -> Result<Vec<u8>> {
-    // The Java client refuses linked blocks, and allocates by the block size: 64 KiB is its own.
+    // The Java client rejects linked blocks, and allocates a buffer of the block size. It uses 64 KiB itself.
     let mut info = lz4_flex::frame::FrameInfo::new();
     info.block_mode = lz4_flex::frame::BlockMode::Independent;
     info.block_size = lz4_flex::frame::BlockSize::Max64KB;
@@ -40,7 +40,7 @@ pub(crate) fn snappy(plain: &[u8]) -> Result<Vec<u8>> {
     let mut encoder = snap::raw::Encoder::new();
     for block in plain.chunks(XERIAL_BLOCK_BYTES) {
         let packed = encoder.compress_vec(block)?;
-        // A block is 32 KiB, so its packed form fits easily.
+        // A block has at most 32 KiB, so its compressed length fits into a `u32`.
         out.extend_from_slice(&(packed.len() as u32).to_be_bytes());
         out.extend_from_slice(&packed);
     }

@@ -5,7 +5,7 @@ use crate::codec;
 /// How the records of a batch are compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     None,
     /// RFC 1952.
     Gzip,
@@ -20,24 +20,24 @@ pub enum Compression {
 /// Why records cannot be compressed or decompressed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompressionError {
-    /// More comes out than the caller allows.
+    /// The output exceeds the caller's limit.
     #[error("more than {limit} bytes after decompression")]
     TooLarge {
         /// The caller's limit.
         limit: usize,
     },
-    /// The bytes are not what the codec writes.
+    /// The codec rejected the data.
     #[error("{codec}: {reason}")]
     Codec {
         /// The codec's name.
         codec: &'static str,
-        /// Its first complaint.
+        /// The codec's first error.
         reason: String,
     },
 }
 
 impl Compression {
-    /// By the three low bits of a batch's attributes; the code back when Kafka knows none such.
+    /// Decodes the three low bits of a batch's attributes. An unknown code is returned as the error.
     pub fn from_code(code: i16) -> Result<Self, i16> {
         match code {
             0 => Ok(Self::None),
@@ -165,7 +165,7 @@ mod tests {
         fn any_bytes_are_decompressed_without_panic(bytes: Vec<u8>) {
             for compression in ALL {
                 let _ = decompress(compression, &bytes, 1 << 16);
-                // A cut frame: starts well and ends anywhere.
+                // A frame that is valid but truncated at an arbitrary position.
                 let packed = compress(compression, None, &bytes).unwrap();
                 let _ = decompress(compression, &packed[..packed.len() / 2], 1 << 16);
             }

@@ -1,4 +1,4 @@
-//! Control records: transaction markers and what KRaft writes.
+//! Control records: transaction markers and KRaft's control types.
 
 use bytes::{Bytes, BytesMut};
 
@@ -15,14 +15,14 @@ pub enum ControlType {
     Abort,
     /// The transaction was committed.
     Commit,
-    /// Kinds that only Kafka's own metadata log has, and those of the future.
+    /// A type that only Kafka's metadata log uses, or an unknown type.
     Other(i16),
 }
 
 /// A control record, decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ControlRecord {
-    /// What it says.
+    /// The control type.
     pub kind: ControlType,
     /// Epoch of the transaction coordinator that wrote a marker; -1 for other kinds.
     pub coordinator_epoch: i32,
@@ -31,9 +31,9 @@ pub struct ControlRecord {
 /// The end of a transaction, as it is written to each of its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndMarker {
-    /// Whose transaction.
+    /// The transaction's producer.
     pub producer_id: i64,
-    /// The producer's epoch, or the one that it goes on with.
+    /// The producer's current epoch, or its next epoch if the marker raises it.
     pub producer_epoch: i16,
     /// Epoch of the transaction coordinator.
     pub coordinator_epoch: i32,
@@ -57,7 +57,7 @@ impl EndMarker {
     /// The marker in a batch; `None` for batches of users, for those that compaction emptied, and for control records of other kinds.
     ///
     /// # Errors
-    /// It is a control batch, and cannot be read.
+    /// The batch is a malformed control batch.
     pub fn parse(header: &BatchHeader, batch: &Bytes) -> Result<Option<Self>, BatchError> {
         if !header.is_control() || header.records_count == 0 {
             return Ok(None);

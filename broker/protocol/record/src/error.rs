@@ -2,12 +2,12 @@
 
 use crate::compression::CompressionError;
 
-/// One refused record of a batch, as Produce answers from version 8 on.
+/// A rejected record of a batch, as Produce reports it from version 8.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordError {
     /// Index of the record in its batch.
     pub index: i32,
-    /// What is wrong with it, for the producer's user.
+    /// The error message for the producer.
     pub message: String,
 }
 
@@ -17,12 +17,12 @@ pub enum BatchError {
     /// Nothing was sent for the partition. (INVALID_RECORD)
     #[error("a produce request must have exactly one record batch per partition, but this one has none")]
     Empty,
-    /// The bytes end before the batch does, so that there is no whole one. (INVALID_RECORD)
+    /// The data ends before the end of the batch. (INVALID_RECORD)
     #[error("the record batch is truncated: found {have} bytes, expected {need}")]
     Truncated {
-        /// Bytes there.
+        /// The number of bytes available.
         have: usize,
-        /// Bytes that the length field, or the header, asks for.
+        /// The number of bytes that the header or its length field requires.
         need: usize,
     },
     /// The length field is smaller than a header. (CORRUPT_MESSAGE)
@@ -33,12 +33,12 @@ pub enum BatchError {
         /// The stated length.
         length: i32,
     },
-    /// The CRC does not fit the bytes. (CORRUPT_MESSAGE)
+    /// The CRC does not match. (CORRUPT_MESSAGE)
     #[error("the record batch is corrupt: stored CRC {stated:#010x}, computed {computed:#010x}")]
     BadChecksum {
-        /// From the header.
+        /// The CRC in the header.
         stated: u32,
-        /// Of the bytes.
+        /// The computed CRC.
         computed: u32,
     },
     /// A message format before version 2 (INVALID_RECORD), or one unknown (CORRUPT_MESSAGE).
@@ -58,14 +58,14 @@ pub enum BatchError {
         /// The base offset sent.
         base_offset: i64,
     },
-    /// Record count and last offset delta do not fit each other, or the records. (INVALID_RECORD)
+    /// The record count disagrees with the last offset delta or with the actual records. (INVALID_RECORD)
     #[error("the record batch declares {count} records and a last offset delta of {last_offset_delta}{}", .found.map(|found| format!(", but contains {found} records")).unwrap_or_default())]
     Count {
         /// Stated number of records.
         count: i32,
         /// Stated last offset delta.
         last_offset_delta: i32,
-        /// Records found, where they were counted.
+        /// The actual number of records, if they were counted.
         found: Option<i32>,
     },
     /// A client sent a control batch. (INVALID_RECORD)
@@ -97,7 +97,7 @@ pub enum BatchError {
     /// The compressed records cannot be read. (INVALID_RECORD)
     #[error("could not decompress the records of the batch: {0}")]
     Decompression(#[from] CompressionError),
-    /// A record's fields do not fit its bytes. (INVALID_RECORD)
+    /// A record's fields are inconsistent with its length. (INVALID_RECORD)
     #[error("record {index} of the batch is malformed: {what}")]
     Malformed {
         /// Index of the record.
@@ -109,19 +109,19 @@ pub enum BatchError {
     /// record errors)
     #[error("one or more records have been rejected: {}", .records.first().map_or("", |first| &first.message))]
     InvalidRecords {
-        /// The first [`crate::MAX_RECORD_ERRORS`] of them.
+        /// The first [`crate::MAX_RECORD_ERRORS`] rejected records.
         records: Vec<RecordError>,
     },
     /// Timestamps out of the topic's bounds. (INVALID_TIMESTAMP, with the record errors)
     #[error("one or more records have been rejected due to invalid timestamp")]
     InvalidTimestamps {
-        /// The first [`crate::MAX_RECORD_ERRORS`] of them.
+        /// The first [`crate::MAX_RECORD_ERRORS`] rejected records.
         records: Vec<RecordError>,
     },
 }
 
 impl BatchError {
-    /// The refused records, where the batch was refused because of some of them.
+    /// The individual records that caused the rejection, if any.
     pub fn record_errors(&self) -> &[RecordError] {
         match self {
             Self::InvalidRecords { records } | Self::InvalidTimestamps { records } => records,

@@ -23,7 +23,7 @@ const TRANSACTIONAL_BIT: i16 = 1 << 4;
 const CONTROL_BIT: i16 = 1 << 5;
 const DELETE_HORIZON_BIT: i16 = 1 << 6;
 
-/// Who chose the timestamps of a batch.
+/// The source of a batch's timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampType {
     /// The producer.
@@ -37,7 +37,7 @@ pub enum TimestampType {
 pub struct BatchHeader {
     /// Offset of the first record (0 in what a producer sends).
     pub base_offset: i64,
-    /// Bytes behind this field, so the whole batch has [`BatchHeader::size`] bytes.
+    /// The number of bytes after this field. [`BatchHeader::size`] returns the size of the whole batch.
     pub batch_length: i32,
     /// Leader epoch under which the batch was appended.
     pub partition_leader_epoch: i32,
@@ -47,7 +47,8 @@ pub struct BatchHeader {
     pub attributes: i16,
     /// Offset of the last record, less the base offset. Stays when compaction removes records.
     pub last_offset_delta: i32,
-    /// Timestamp that the records' deltas count from; the delete horizon where that flag is set.
+    /// The base of the records' timestamp deltas. If the delete horizon flag is set, it is also the delete
+    /// horizon.
     pub base_timestamp: i64,
     /// Largest timestamp of the batch, or the append time.
     pub max_timestamp: i64,
@@ -62,11 +63,12 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Decodes the header at the start of `bytes`, which may go on after the batch or end within it; the length
-    /// field is checked against the smallest batch, not against `bytes`.
+    /// Decodes the header at the start of `bytes`, which may be longer or shorter than the batch. The length
+    /// field is checked against the minimum batch size, not against `bytes`.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(head) = bytes.first_chunk::<HEADER_BYTES>() else {
-            // The magic is known from byte 17 on: an old client deserves to hear about its format, not its length.
+            // The magic is the 17th byte. If it is present, report an old client's format rather than a short
+            // length.
             return match bytes.get(16) {
                 Some(&magic) if magic != 2 => Err(BatchError::UnsupportedMagic { magic: magic as i8 }),
                 _ => Err(BatchError::Truncated { have: bytes.len(), need: HEADER_BYTES }),
@@ -101,8 +103,8 @@ impl BatchHeader {
         self.batch_length as usize + LOG_OVERHEAD_BYTES
     }
 
-    /// The whole batch, which has this header and whose CRC was verified, with the checksum that follows from it. Only the bytes before
-    /// those that the CRC covers are read.
+    /// Pairs this header's batch with a checksum derived from its CRC, which must have been verified. Reads
+    /// only the bytes that precede the CRC's range.
     pub fn summed(&self, batch: Bytes) -> SummedBytes {
         let covered = Checksum::known(self.crc, batch.len() - CRC_FROM);
         let checksum = Checksum::of(&batch[..CRC_FROM]).concat(covered);
@@ -114,7 +116,7 @@ impl BatchHeader {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// Offset behind the last record.
+    /// The offset after the last record.
     pub fn end_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
@@ -124,7 +126,7 @@ impl BatchHeader {
         if self.base_sequence == NO_SEQUENCE {
             return NO_SEQUENCE;
         }
-        // Kafka's wrap: after i32::MAX comes 0, so the ring has 2^31 places.
+        // As in Kafka, sequences wrap from `i32::MAX` to 0.
         ((i64::from(self.base_sequence) + i64::from(self.last_offset_delta)) & i64::from(i32::MAX)) as i32
     }
 
@@ -133,12 +135,12 @@ impl BatchHeader {
         self.producer_id > NO_PRODUCER_ID
     }
 
-    /// How the records are compressed; the raw code when Kafka knows none such.
+    /// The compression of the records. An unknown code is returned as the error.
     pub fn compression(&self) -> Result<Compression, i16> {
         Compression::from_code(self.attributes & 0x07)
     }
 
-    /// Who chose the timestamps.
+    /// The source of the batch's timestamps.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & TIMESTAMP_TYPE_BIT != 0 {
             TimestampType::LogAppendTime
@@ -162,7 +164,7 @@ impl BatchHeader {
         (self.attributes & DELETE_HORIZON_BIT != 0).then_some(self.base_timestamp)
     }
 
-    /// Sets that time. The records' timestamps count from it then.
+    /// Sets the delete horizon, which also becomes the base of the records' timestamp deltas.
     pub(crate) fn set_delete_horizon(&mut self, horizon_ms: i64) {
         self.attributes |= DELETE_HORIZON_BIT;
         self.base_timestamp = horizon_ms;
@@ -185,8 +187,8 @@ impl BatchHeader {
         out[57..61].copy_from_slice(&self.records_count.to_be_bytes());
     }
 
-    /// Sets who chose the timestamps and the largest of them, in this view and in `batch`, and renews the CRC.
-    /// Does nothing, and costs no CRC, when both are so already.
+    /// Sets the timestamp type and the maximum timestamp in this header and in `batch`, and recomputes the
+    /// CRC. Does nothing if both values are unchanged.
     pub(crate) fn patch_timestamp(&mut self, batch: &mut [u8], kind: TimestampType, max_timestamp_ms: i64) {
         if self.timestamp_type() == kind && self.max_timestamp == max_timestamp_ms {
             return;
@@ -202,7 +204,7 @@ impl BatchHeader {
         batch[17..21].copy_from_slice(&self.crc.to_be_bytes());
     }
 
-    /// The attribute bits for a batch to be made.
+    /// The attribute bits for a new batch.
     pub(crate) fn attributes_of(
         compression: Compression,
         kind: TimestampType,
@@ -223,7 +225,7 @@ impl BatchHeader {
     }
 }
 
-/// Writes base offset and leader epoch into `batch`. Both lie outside the CRC, so nothing else changes.
+/// Writes the base offset and the leader epoch into `batch`. The CRC covers neither, so it stays valid.
 pub fn patch_offset_and_epoch(batch: &mut [u8], base_offset: i64, partition_leader_epoch: i32) {
     batch[0..8].copy_from_slice(&base_offset.to_be_bytes());
     batch[12..16].copy_from_slice(&partition_leader_epoch.to_be_bytes());

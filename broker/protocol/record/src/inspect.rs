@@ -1,4 +1,4 @@
-//! Looking at every record of a batch.
+//! Validates every record of a batch.
 
 use std::ops::RangeInclusive;
 
@@ -8,7 +8,8 @@ use crate::record::record_timestamp;
 use crate::rules::Rules;
 use crate::section::{Section, next_record};
 
-/// Record errors that one refusal names. Kafka names all of them; the rest here only count.
+/// The maximum number of record errors that a rejection lists. Further errors are only counted, whereas Kafka
+/// lists all.
 pub const MAX_RECORD_ERRORS: usize = 100;
 
 /// Values that are collected from the records of a valid batch.

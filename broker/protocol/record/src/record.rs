@@ -6,8 +6,8 @@ use crate::error::BatchError;
 use crate::header::{BatchHeader, HEADER_BYTES, TimestampType};
 use crate::{Compression, decompress, walk};
 
-/// What a batch may hold decompressed when it has to be read here. Batches of 1 MiB that shrink a hundredfold pass;
-/// a bomb does not.
+/// The maximum decompressed size of a batch that the broker reads. It admits a 1 MiB batch with a compression
+/// ratio of 100, but not a decompression bomb.
 pub const MAX_DECOMPRESSED_BYTES: usize = 128 * 1024 * 1024;
 
 /// A record header, as the user set it.
@@ -22,9 +22,9 @@ pub struct Header {
 /// One record; the bytes are shared with its batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its own offset.
+    /// The record's absolute offset.
     pub offset: i64,
-    /// Its timestamp: the append time for batches that say so.
+    /// The record's timestamp, or the append time if the batch uses LogAppendTime.
     pub timestamp_ms: i64,
     /// May be null.
     pub key: Option<Bytes>,
@@ -44,12 +44,13 @@ pub struct Records {
 }
 
 impl Records {
-    /// The records of `batch`, which starts with its header; at most [`MAX_DECOMPRESSED_BYTES`] of them.
+    /// Iterates over the records of `batch`, which includes its header. They may decompress to at most
+    /// [`MAX_DECOMPRESSED_BYTES`].
     pub fn new(batch: &Bytes) -> Result<Self, BatchError> {
         Self::with_limit(batch, MAX_DECOMPRESSED_BYTES)
     }
 
-    /// The same with the caller's own bound.
+    /// Like [`new`](Self::new), with a custom limit.
     pub fn with_limit(batch: &Bytes, limit: usize) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(batch)?;
         if batch.len() < header.size() {

@@ -1,4 +1,4 @@
-//! Leaving records out of a batch, for log compaction.
+//! Removes records from a batch, for log compaction.
 
 use bytes::{Bytes, BytesMut};
 
@@ -8,29 +8,29 @@ use crate::record::record_timestamp;
 use crate::walk::Layout;
 use crate::{Compression, TimestampType, builder, compress, decompress, walk};
 
-/// What compaction decides a record by.
+/// The fields of a record that compaction examines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyedRecord<'a> {
-    /// Its own offset.
+    /// The record's absolute offset.
     pub offset: i64,
-    /// Null in what was written before the topic was compacted.
+    /// The key, which can be null in records written before compaction was enabled.
     pub key: Option<&'a [u8]>,
     /// Whether its value is null.
     pub is_tombstone: bool,
 }
 
-/// What is left of a batch.
+/// The result of filtering a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Retained {
-    /// All of it, as it was.
+    /// The batch is unchanged.
     Whole,
     /// A batch of the same offsets with fewer records, or with a delete horizon.
     Part(Bytes),
-    /// No record.
+    /// No record remains.
     Nothing,
 }
 
-/// A batch that is opened to look at its records, and maybe to leave some out.
+/// A decompressed batch whose records can be examined and filtered.
 #[derive(Debug)]
 pub struct OpenBatch {
     header: BatchHeader,
@@ -42,7 +42,7 @@ impl OpenBatch {
     /// Opens a whole batch of at most `limit` bytes after decompression.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The batch cannot be read.
     pub fn new(batch: &Bytes, limit: usize) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(batch)?;
         if batch.len() < header.size() {
@@ -62,7 +62,7 @@ impl OpenBatch {
         &self.header
     }
 
-    /// Shows each record to `see`, until that says no.
+    /// Passes each record to `see`, until it returns false.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -78,10 +78,10 @@ impl OpenBatch {
         Ok(())
     }
 
-    /// Leaves out the records that are not to be `kept`.
+    /// Removes the records for which `kept` returns false.
     ///
-    /// Tombstones among those that stay are to go later, and so is a batch that `expires`. The first time this is seen, the batch
-    /// is told the time from which on they may: `horizon_ms` (KIP-534).
+    /// Retained tombstones are removed later, as is a batch that `expires`. The first pass over such a batch
+    /// sets its delete horizon to `horizon_ms` (KIP-534).
     ///
     /// # Errors
     /// A record cannot be read.
@@ -159,10 +159,11 @@ impl OpenBatch {
     }
 }
 
-/// The batch with all offsets up to `last_offset`, as there are no records between.
+/// Extends a batch to `last_offset`, over offsets that have no records.
 ///
-/// `None` if that is too far, or if readers would take it for more than a longer batch: one of a transaction is compared with where
-/// others begin, and offsets of another leader epoch belong to that.
+/// Returns `None` if the distance is too large, or if the extension would change the batch's meaning. Readers
+/// compare a transactional batch's offsets with the starts of other transactions, and a batch must not cover
+/// offsets of another leader epoch.
 pub fn extend_batch(batch: &[u8], last_offset: i64, leader_epoch: i32) -> Option<BytesMut> {
     let mut header = BatchHeader::parse(batch).ok()?;
     let is_plain = !header.is_transactional() && !header.is_control();

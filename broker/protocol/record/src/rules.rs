@@ -1,11 +1,11 @@
-//! What a topic asks of the batches that are sent to it.
+//! The rules that a topic sets for produced batches.
 
 use std::ops::RangeInclusive;
 
 use crate::Compression;
 use crate::header::{BatchHeader, TimestampType};
 
-/// Who appends.
+/// The source of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// A producer: every rule applies.
@@ -19,16 +19,16 @@ pub enum Origin {
 pub enum TargetCompression {
     /// As the producer sent them.
     Producer,
-    /// With this one, at this level (`None` is the codec's default).
+    /// With this codec, at this level. `None` selects the codec's default level.
     Codec(Compression, Option<i32>),
 }
 
-/// How far a record's own timestamp may lie from the broker's clock.
+/// How far a record's timestamp may differ from the broker's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CreateTimeBounds {
-    /// Into the past; `i64::MAX` is no bound.
+    /// The limit for timestamps in the past. `i64::MAX` means no limit.
     pub before_max_ms: i64,
-    /// Into the future.
+    /// The limit for timestamps in the future.
     pub after_max_ms: i64,
 }
 
@@ -41,11 +41,11 @@ pub struct Rules {
     pub compacted: bool,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
-    /// Bounds where producers choose the timestamps.
+    /// The bounds for timestamps that producers set.
     pub create_time: CreateTimeBounds,
     /// `compression.type` and its level.
     pub compression: TargetCompression,
-    /// What a batch may hold decompressed.
+    /// The maximum decompressed size of a batch.
     pub decompress_limit: usize,
 }
 
@@ -61,9 +61,11 @@ impl Rules {
         }
     }
 
-    /// Whether the header of a batch shows that its records keep to the rules, if it is right itself.
+    /// Whether the header alone, assuming that it is accurate, shows that the batch's records satisfy the
+    /// rules.
     pub(crate) fn are_met_by(&self, header: &BatchHeader, now_ms: i64) -> bool {
-        // A largest timestamp before the first one (sarama before 1.45.1 sends -1) would hide the batch from look-ups by time.
+        // A maximum timestamp below the first timestamp would hide the batch from timestamp lookups. Sarama
+        // before 1.45.1 sends -1.
         let in_time = self.create_time.before_max_ms == i64::MAX
             && header.max_timestamp >= header.base_timestamp
             && self.timestamps(now_ms).contains(&header.max_timestamp);

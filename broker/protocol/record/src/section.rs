@@ -3,7 +3,7 @@
 use crate::error::BatchError;
 use crate::{CompressionError, varint};
 
-/// More bytes than the numbers have that stand together at the start of a record.
+/// An upper bound for the size of the numeric fields at the start of a record.
 pub(crate) const AHEAD_BYTES: usize = 32;
 
 /// A records section, read from front to back.
@@ -11,10 +11,10 @@ pub(crate) trait Section {
     /// The next bytes: [`AHEAD_BYTES`] at least, or all that are left.
     fn ahead(&mut self) -> Result<&[u8], CompressionError>;
 
-    /// Goes on behind so many bytes of [`ahead`](Self::ahead).
+    /// Consumes this many bytes of [`ahead`](Self::ahead).
     fn pass(&mut self, bytes: usize);
 
-    /// Goes on behind so many bytes, seen or not; false if there are fewer.
+    /// Skips this many bytes, which need not be buffered. Returns false if fewer remain.
     fn skip(&mut self, bytes: usize) -> Result<bool, CompressionError>;
 }
 
@@ -37,7 +37,7 @@ impl Section for &[u8] {
     }
 }
 
-/// What a rule may ask of a record.
+/// The fields of a record that the rules check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Outline {
     pub(crate) timestamp_delta: i64,
@@ -55,7 +55,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// As the batch's fault.
+    /// Converts the fault to a batch error.
     pub(crate) fn in_record(self, index: i32) -> BatchError {
         match self {
             Self::Malformed(what) => BatchError::Malformed { index, what },
@@ -76,7 +76,7 @@ impl From<&'static str> for Fault {
     }
 }
 
-/// Checks the next record and goes on behind it. `None` at the end of the section.
+/// Validates and consumes the next record. Returns `None` at the end of the section.
 #[inline]
 pub(crate) fn next_record(section: &mut impl Section) -> Result<Option<Outline>, Fault> {
     let bytes = section.ahead()?;
@@ -87,7 +87,7 @@ pub(crate) fn next_record(section: &mut impl Section) -> Result<Option<Outline>,
     let length = varint::read_i32(bytes, &mut at).ok_or("the record length is truncated")?;
     let length = usize::try_from(length).map_err(|_| "the record length is negative")?;
     let start = at;
-    // One byte of attributes, of which Kafka uses none.
+    // Skip the attributes byte, which Kafka does not use.
     at += 1;
     let timestamp_delta = varint::read_i64(bytes, &mut at).ok_or("the timestamp delta is truncated")?;
     let offset_delta = varint::read_i32(bytes, &mut at).ok_or("the offset delta is truncated")?;

@@ -1,7 +1,8 @@
-//! Checking what a producer sends against a topic's rules.
+//! Validates produced batches against a topic's rules.
 //!
-//! The header comes first: its own consistency, the size, the CRC. Then every record is looked at, compressed or not, unless an
-//! operator trusts the producers: what a consumer cannot read would stop it for ever.
+//! The header is checked first: its consistency, the size and the CRC. Then every record is checked, because
+//! an unreadable record would block consumers permanently. An operator who trusts the producers can disable
+//! this for compressed batches.
 
 use bytes::BytesMut;
 
@@ -16,17 +17,17 @@ use crate::{Compression, compress, walk};
 /// Checks a batch and brings it into the form that is stored, in place where that is possible.
 #[derive(Clone, Copy, Debug)]
 pub struct Validator<'a> {
-    /// The topic's.
+    /// The topic's rules.
     pub rules: &'a Rules,
-    /// Who appends the batch.
+    /// The source of the batch.
     pub origin: Origin,
     /// Whether the request's version may carry zstd (Produce 7 and later).
     pub zstd_allowed: bool,
     /// The broker's time.
     pub now_ms: i64,
-    /// Whether compressed records are looked at where the header alone satisfies every rule of the topic.
+    /// Whether to check compressed records even if the header alone satisfies the topic's rules.
     pub check_compressed: bool,
-    /// Shared by all who validate.
+    /// The pool that all validators share.
     pub decompressors: &'a Decompressors,
 }
 
@@ -35,12 +36,12 @@ pub struct Validator<'a> {
 pub struct Validated {
     /// Its header, as stored.
     pub header: BatchHeader,
-    /// The batch, with timestamps and compression as the topic wants them.
+    /// The batch, with the topic's timestamp type and compression.
     pub batch: BytesMut,
 }
 
 impl Validator<'_> {
-    /// Checks what was sent for one partition.
+    /// Validates the records that a request contains for one partition.
     ///
     /// # Errors
     /// See [`BatchError`].
@@ -93,7 +94,7 @@ impl Validator<'_> {
         Ok(())
     }
 
-    /// The usual way: the bytes stay where they are.
+    /// The common case, which keeps the batch in its buffer.
     fn keep(
         &self,
         mut header: BatchHeader,
@@ -120,8 +121,8 @@ impl Validator<'_> {
         }
     }
 
-    /// The topic has a compression type of its own, or the offsets of uncompressed records are not in order: the records
-    /// move into another batch, unchanged but for those offsets.
+    /// Copies the records into a new batch, because the topic sets its own compression or because
+    /// uncompressed records have misnumbered offsets. Only those offsets change in the records.
     fn rebuild(
         &self,
         mut header: BatchHeader,
@@ -154,7 +155,7 @@ impl Validator<'_> {
                 &packed
             }
         };
-        // Before the length goes into 32 bits.
+        // Check the size before it is narrowed to 32 bits.
         self.check_size(HEADER_BYTES + records.len())?;
         header.batch_length = (HEADER_BYTES - LOG_OVERHEAD_BYTES + records.len()) as i32;
         header.attributes = (header.attributes & !0x07) | target.code();

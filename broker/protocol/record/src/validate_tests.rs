@@ -1,4 +1,4 @@
-//! What is refused, with which kind, and what is stored instead.
+//! Tests of which batches are rejected with which error, and of how accepted batches are stored.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -138,7 +138,7 @@ fn a_wrong_largest_timestamp_is_mended() {
     }
 }
 
-/// A batch with a right CRC around whatever `section` is.
+/// A batch with a valid CRC around an arbitrary `section`.
 fn around(compression: Compression, records_count: i32, section: &[u8]) -> BytesMut {
     let mut header = BatchHeader::parse(&builder(compression).build()).unwrap();
     header.batch_length = (HEADER_BYTES - LOG_OVERHEAD_BYTES + section.len()) as i32;
@@ -182,7 +182,7 @@ fn records_that_contradict_the_header_are_refused_however_they_are_compressed() 
     }
 }
 
-/// Kafka takes them uncompressed, and its consumers skip records then.
+/// Kafka accepts such records if they are uncompressed, and its consumers then skip records.
 #[test]
 fn compressed_records_with_wrong_offsets_are_refused() {
     let plain = builder(Compression::None).build().split_off(HEADER_BYTES);
@@ -250,7 +250,7 @@ fn size_is_checked_on_what_is_stored() {
     let tight = Rules { max_message_bytes: size - 1, ..rules() };
     let refused = check(builder(Compression::None).build(), &tight).unwrap_err();
     assert_eq!(refused, BatchError::TooLarge { size, max: size - 1 });
-    // 4 KiB of one byte pass as zstd but not as what an uncompressed topic would store.
+    // 4 KiB of identical bytes are within the limit as zstd, but not once an uncompressed topic expands them.
     let mut bulky = BatchBuilder::new(Compression::Zstd);
     bulky.push(NewRecord { timestamp_ms: NOW_MS, value: Some(&[0; 4096]), ..NewRecord::default() });
     let plain = TargetCompression::Codec(Compression::None, None);

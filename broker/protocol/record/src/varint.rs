@@ -23,14 +23,14 @@ fn unsigned(buffer: &[u8], at: &mut usize, max_bytes: usize) -> Option<u64> {
     None
 }
 
-/// Reads a 32-bit varint at `*at` and moves `*at` behind it.
+/// Reads a 32-bit varint at `*at`, and advances `*at` past it.
 #[inline]
 pub(crate) fn read_i32(buffer: &[u8], at: &mut usize) -> Option<i32> {
     let raw = unsigned(buffer, at, 5)? as u32;
     Some(((raw >> 1) as i32) ^ -((raw & 1) as i32))
 }
 
-/// Reads a 64-bit varint at `*at` and moves `*at` behind it.
+/// Reads a 64-bit varint at `*at`, and advances `*at` past it.
 #[inline]
 pub(crate) fn read_i64(buffer: &[u8], at: &mut usize) -> Option<i64> {
     let raw = unsigned(buffer, at, 10)?;

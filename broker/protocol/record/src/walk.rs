@@ -1,4 +1,4 @@
-//! Where the parts of one record lie.
+//! Locates the fields of a record without copying them.
 
 use std::ops::Range;
 
@@ -8,13 +8,13 @@ use crate::varint;
 pub(crate) struct Layout {
     pub(crate) timestamp_delta: i64,
     pub(crate) offset_delta: i32,
-    /// Position behind the offset: key, value and headers.
+    /// The position after the offset delta, where the key, value and headers follow.
     rest: usize,
     pub(crate) key: Option<Range<usize>>,
     pub(crate) value: Option<Range<usize>>,
     /// Header count and position of the first header.
     pub(crate) headers: (usize, usize),
-    /// Position behind the record.
+    /// The position after the record.
     pub(crate) end: usize,
 }
 
@@ -27,7 +27,7 @@ pub(crate) fn record(bytes: &[u8], start: usize) -> Result<Layout, &'static str>
     let length = usize::try_from(length).map_err(|_| "the record length is negative")?;
     let end = at.checked_add(length).filter(|end| *end <= bytes.len()).ok_or("the record is truncated")?;
     let bytes = &bytes[..end];
-    // One byte of attributes, of which Kafka uses none.
+    // Skip the attributes byte, which Kafka does not use.
     at += 1;
     let timestamp_delta = varint::read_i64(bytes, &mut at).ok_or("the timestamp delta is truncated")?;
     let offset_delta = varint::read_i32(bytes, &mut at).ok_or("the offset delta is truncated")?;
@@ -77,7 +77,7 @@ fn put(out: &mut Vec<u8>, rest: &[u8], timestamp_delta: i64, offset_delta: i64) 
     out.extend_from_slice(rest);
 }
 
-/// A records section that was walked, with offsets that count from 0.
+/// Copies a validated records section, and renumbers its offsets from 0.
 pub(crate) fn numbered(section: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(section.len());
     let mut at = 0;
@@ -90,7 +90,8 @@ pub(crate) fn numbered(section: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A length and as many bytes; -1 is null. The outer `None` says that it does not fit.
+/// Reads a length-prefixed field, where length -1 is null. The outer `None` means that the field is malformed
+/// or truncated.
 #[inline]
 #[expect(clippy::option_option, reason = "null and malformed are different answers")]
 fn nullable(bytes: &[u8], at: &mut usize) -> Option<Option<Range<usize>>> {

@@ -5,9 +5,9 @@
 
 use crate::{Result, SchemaError};
 
-/// The most bytes in the full names of all elements of a schema.
+/// The maximum total length of the full names of a schema's elements.
 pub(crate) const MAX_NAME_BYTES: usize = 4 << 20;
-/// The most dots in one name or option path.
+/// The maximum number of dots in a name or option path.
 const MAX_DOTS: usize = 32;
 
 /// Estimates the total length of the full names that a file defines.

@@ -1,4 +1,4 @@
-//! RFC 1952.
+//! Decompression of gzip (RFC 1952).
 
 use flate2::{Crc, Decompress, FlushDecompress, Status};
 
@@ -28,8 +28,8 @@ impl<'a> Gzip<'a> {
         Ok(Self { packed, inflate, checksum: Crc::new(), ended: false })
     }
 
-    /// Length and checksum of what came out. Behind them another stream might begin, which Java reads and librdkafka does not;
-    /// anything else there both ignore.
+    /// The trailer holds the output's length and checksum. Another stream may follow it, which Java reads but
+    /// librdkafka does not. Both ignore any other trailing bytes.
     fn check_trailer(&self) -> Result<(), DecompressError> {
         let Some((trailer, behind)) = self.packed.split_first_chunk::<8>() else { return Err(cut_off()) };
         let (sum, amount) = (self.checksum.sum().to_le_bytes(), self.checksum.amount().to_le_bytes());
@@ -52,7 +52,7 @@ impl Decoder for Gzip<'_> {
             let (read, written) = (self.inflate.total_in(), self.inflate.total_out());
             let status = self.inflate.decompress(self.packed, room, FlushDecompress::None);
             let status = status.map_err(|error| DecompressError::Corrupt(error.to_string()))?;
-            // Not more than the two slices have.
+            // The counts cannot exceed the lengths of the two slices.
             let read = (self.inflate.total_in() - read) as usize;
             let written = (self.inflate.total_out() - written) as usize;
             self.packed = &self.packed[read..];

@@ -1,12 +1,12 @@
-//! The LZ4 frame format, as far as consumers of Kafka read it.
+//! Decompression of the subset of the LZ4 frame format that Kafka's consumers read.
 //!
 //! ```text
 //!   magic (4 bytes) | flags | block size | content size (8) | header checksum | block length (4) | block | checksum (4) | …
 //!   | 0 (4) | content checksum (4)
 //! ```
 //!
-//! The Java client decompresses each block by itself, so that a block must not refer to an earlier one. That is also the
-//! fastest way: straight into the reader's buffer.
+//! The Java client decompresses each block independently, so a block must not refer to an earlier one. This
+//! also allows decompressing directly into the reader's buffer.
 
 use std::hash::Hasher;
 
@@ -23,16 +23,16 @@ const CONTENT_CHECKSUM: u8 = 1 << 2;
 const RESERVED_FLAGS: u8 = 0b11;
 const RESERVED_BLOCK_BITS: u8 = 0b1000_1111;
 const STORED_BLOCK: u32 = 1 << 31;
-/// No block grows more than this many times.
+/// The maximum expansion ratio of a block.
 const MAX_GROWTH: usize = 255;
 
 pub(super) struct Lz4<'a> {
     rest: &'a [u8],
     max_block_bytes: usize,
     block_checksums: bool,
-    /// Over everything that came out, if the frame has one.
+    /// The running checksum of the output, if the frame has a content checksum.
     content_checksum: Option<XxHash32>,
-    /// How much more should come out, if the frame says so.
+    /// The remaining output size, if the frame declares a content size.
     content_left: Option<u64>,
     ended: bool,
 }

@@ -1,11 +1,11 @@
 //! Decompressing a records section, whole or part by part.
 //!
-//! Every compressed batch that a producer sends is decompressed to look at its records, so this is the most expensive
-//! step of an append. No batch is held whole for it: a [`Window`] of some KiB moves over the section, and
-//! [`Decompressors`] keep buffers and codec contexts for the next one.
+//! Every compressed batch from a producer is decompressed for validation, which is the most expensive step of
+//! an append. The batch is never decompressed as a whole for this: a small [`Window`] moves over the section,
+//! and [`Decompressors`] reuses buffers and codec contexts.
 //!
-//! A section is accepted only if the consumers of both Java and librdkafka can read it: one stream of the codec, with
-//! nothing behind it.
+//! A section is accepted only if both Java and librdkafka consumers can read it: one stream of the codec,
+//! with no trailing data.
 
 mod gzip;
 mod lz4;
@@ -23,24 +23,24 @@ pub(crate) use self::window::Window;
 use self::zstd::Zstd;
 use crate::{Compression, CompressionError};
 
-/// What codecs put out at a time that have no blocks of their own. It fits the processor's cache.
+/// The output size per step for codecs without blocks. It fits into the CPU cache.
 const PART_BYTES: usize = 64 * 1024;
 
 /// The largest buffer, and the largest codec context, that is kept for the next section: an LZ4 block of 4 MiB fits.
 const MAX_KEPT_BYTES: usize = 5 * 1024 * 1024;
 
-/// How many buffers and contexts are kept: more than threads decompress at a time.
+/// The number of pooled buffers and contexts. It exceeds the number of threads that decompress concurrently.
 const MAX_KEPT: usize = 64;
 
-/// Buffers and codec contexts, which cost much to make and little to use again. For all threads.
+/// A pool of buffers and codec contexts, which are expensive to create. All threads share it.
 #[derive(Default)]
 pub struct Decompressors(Mutex<Vec<Contexts>>);
 
 impl Decompressors {
     /// Decompresses `section` for `read`, which gets it part by part.
     ///
-    /// More than `limit` bytes are an error. So is a codec's complaint, though only when `read` gets there: it has to
-    /// read to the end.
+    /// Output beyond `limit` bytes is an error. A codec error surfaces only when `read` reaches it, so `read`
+    /// must consume the whole section.
     pub(crate) fn read<T>(
         &self,
         codec: Compression,
@@ -76,8 +76,8 @@ impl std::fmt::Debug for Decompressors {
 
 /// Decompresses `packed`. Output beyond `limit` bytes is an error.
 ///
-/// Memory beside the output: 32 KiB for gzip, and for zstd the window that the frame asks for, at most 128 MiB (the highest
-/// level of the Java client writes such frames), touched only as far as data arrives.
+/// In addition to the output, gzip needs 32 KiB and zstd needs the frame's window. That window is at most 128
+/// MiB, as the Java client's highest level requires, and its pages are touched only as data arrives.
 pub fn decompress(
     compression: Compression,
     packed: &[u8],
@@ -93,23 +93,23 @@ pub fn decompress(
     Ok(output.bytes)
 }
 
-/// One codec at work on one section.
+/// An incremental decoder for one section.
 trait Decoder {
-    /// Puts out some more. False if there was nothing left, and the section ended as the codec wants it.
+    /// Decompresses more data. Returns false if the section has ended correctly.
     fn decode(&mut self, output: &mut Output) -> Result<bool, DecompressError>;
 }
 
-/// Where decoders put what they decompress.
+/// The output buffer of a decoder.
 struct Output {
     /// Filled up to `end`.
     bytes: Vec<u8>,
     end: usize,
-    /// How much more may come.
+    /// The number of bytes that the limit still allows.
     left: usize,
 }
 
 impl Output {
-    /// Room for the next `bytes`.
+    /// Returns space for the next `bytes` bytes.
     fn room(&mut self, bytes: usize) -> &mut [u8] {
         let end = self.end + bytes;
         if self.bytes.len() < end {
@@ -118,7 +118,7 @@ impl Output {
         &mut self.bytes[self.end..end]
     }
 
-    /// So many bytes of the room were filled.
+    /// Marks this many bytes of that space as filled.
     fn filled(&mut self, bytes: usize) -> Result<(), DecompressError> {
         self.left = self.left.checked_sub(bytes).ok_or(DecompressError::TooLarge)?;
         self.end += bytes;
@@ -128,9 +128,9 @@ impl Output {
 
 /// Why a section cannot be decompressed.
 enum DecompressError {
-    /// More comes out than is allowed.
+    /// The output exceeds the limit.
     TooLarge,
-    /// The codec's complaint.
+    /// The codec's error.
     Corrupt(String),
 }
 
@@ -147,7 +147,7 @@ impl DecompressError {
     }
 }
 
-/// What decompressing one section needs.
+/// The reusable resources for decompressing one section.
 #[derive(Default)]
 struct Contexts {
     buffer: Vec<u8>,
@@ -161,7 +161,7 @@ struct Codecs {
 }
 
 impl Contexts {
-    /// Gives back what one unusual section made large.
+    /// Frees the resources that an unusual section has enlarged.
     fn shrink(&mut self) {
         if self.buffer.capacity() > MAX_KEPT_BYTES {
             self.buffer = Vec::new();

@@ -11,7 +11,7 @@ use super::{Decoder, DecompressError, Output};
 pub(crate) const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 pub(crate) const XERIAL_HEADER_BYTES: usize = 16;
 
-/// A copy of 64 bytes takes 3: no block grows more than this many times.
+/// The maximum expansion ratio of a block: 3 bytes encode a copy of 64 bytes.
 const MAX_GROWTH: usize = 22;
 
 pub(super) enum Snappy<'a> {

@@ -1,4 +1,4 @@
-//! A few bytes of a decompressed section at a time.
+//! A sliding window over a decompressed section.
 
 use std::mem;
 
@@ -6,14 +6,14 @@ use super::{Decoder, Output};
 use crate::section::{AHEAD_BYTES, Section};
 use crate::{Compression, CompressionError};
 
-/// A decompressed section of which only the part in front is in memory.
+/// A decompressed section of which only the next part is in memory.
 pub(crate) struct Window<'a> {
     decoder: &'a mut dyn Decoder,
     output: &'a mut Output,
-    /// Where the part begins in `output` that was not passed yet.
+    /// The start of the unconsumed bytes in `output`.
     at: usize,
     ended: bool,
-    /// For errors.
+    /// Used in error messages.
     codec: Compression,
     limit: usize,
 }
@@ -28,7 +28,7 @@ impl<'a> Window<'a> {
         Self { decoder, output, at: 0, ended: false, codec, limit }
     }
 
-    /// Decompresses more behind the bytes that were not passed yet, at least [`AHEAD_BYTES`] together.
+    /// Decompresses until at least [`AHEAD_BYTES`] unconsumed bytes are available, or the section ends.
     #[cold]
     fn refill(&mut self) -> Result<(), CompressionError> {
         self.output.bytes.copy_within(self.at..self.output.end, 0);
@@ -80,7 +80,7 @@ mod tests {
     use crate::section::{Fault, Outline, next_record};
     use crate::{BatchBuilder, HEADER_BYTES, NewRecord};
 
-    /// Puts out a few bytes at a time.
+    /// A decoder that emits a few bytes at a time.
     struct Few<'a>(&'a [u8], usize);
 
     impl Decoder for Few<'_> {
@@ -105,7 +105,7 @@ mod tests {
     }
 
     proptest! {
-        /// Wherever the parts of a section end, its records are the same, and so is what is wrong with them.
+        /// However a section is split into parts, it yields the same records and the same errors.
         #[test]
         fn records_are_the_same_in_parts(
             values in prop::collection::vec(prop::option::of(prop::collection::vec(any::<u8>(), 0..90)), 0..9),

@@ -1,4 +1,4 @@
-//! RFC 8878: frames one after the other.
+//! Decompression of consecutive zstd frames (RFC 8878).
 
 use zstd::zstd_safe::{self, DCtx, DParameter, InBuffer, OutBuffer, ResetDirective};
 
