@@ -1,16 +1,16 @@
-//! The operating system's randomness, replaced by a seed's.
+//! Replaces the operating system's randomness with a seeded generator.
 //!
-//! `HashMap`'s order, tokio's choice among ready branches and raft's election time-outs are all drawn from libc's
-//! `getrandom`. A symbol of that name in the executable comes before libc's, for this process alone. What the standard
-//! library and tokio keep besides is counted per process, so that a run needs a fresh process: see `runner`.
+//! `HashMap`'s order, tokio's choice among ready branches and Raft's election timeouts all come from libc's
+//! `getrandom`. A symbol of that name in the executable overrides libc's, in this process only. The standard
+//! library and tokio also keep per-process counters, so each run needs a new process; see `runner`.
 #![allow(unsafe_code)]
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// State of a splitmix64 sequence. Read by the C interface below, which has no owner to ask.
+/// The state of a splitmix64 generator. It is global because the C function below has no context argument.
 static STATE: AtomicU64 = AtomicU64::new(0);
 
-/// Everything that is drawn from now on follows from `seed`.
+/// Derives all later random values from `seed`.
 pub(crate) fn seed(seed: u64) {
     STATE.store(seed, Ordering::Relaxed);
 }
@@ -22,7 +22,7 @@ fn next() -> u64 {
     word ^ (word >> 31)
 }
 
-/// As libc's: fills `length` bytes at `buffer`, whatever the flags say, and always succeeds.
+/// Replaces libc's function. Fills `length` bytes at `buffer`, ignores the flags, and always succeeds.
 ///
 /// # Safety
 /// The caller owns the `length` bytes at `buffer`, as getrandom(2) demands.

@@ -30,7 +30,6 @@ const STORE_WAIT: Duration = Duration::from_secs(20);
 /// `store.delete.delay.ms`
 pub(crate) const REMOVAL_DELAY_MS: i64 = 2_000;
 
-/// The host of one process.
 pub(crate) struct SimulatedHost<'a> {
     pub(crate) machine: &'a Machine,
     pub(crate) store: &'a Store,

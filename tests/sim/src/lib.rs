@@ -1,8 +1,8 @@
-//! A whole cluster in one thread, from one seed.
+//! A deterministic simulation of a whole cluster in one thread.
 //!
-//! Metadata quorum, heartbeats, brokers with their WAL, streams, partitions and group coordinators run as they are, on simulated
-//! disks, network, store and clocks. From the seed follow the cluster's shape, what clients do, what goes wrong and when: the same seed gives
-//! the same run, to the last line of its trace.
+//! The real metadata quorum, heartbeats, WALs, streams, partitions and group coordinators run on simulated
+//! disks, network, store and clocks. The seed determines the cluster's shape, the clients' actions and the
+//! faults, so the same seed always produces the same trace.
 //!
 //! ```text
 //!   seed ──> Scenario ──> World: machines ── supervisor ──> Process (quorum, WAL, spool, streams, partitions, groups)
@@ -10,16 +10,16 @@
 //!                           ├── SimulatedNetwork <──────────────>┤
 //!                           ├── SimulatedStore   <──────────────>┘
 //!                           ├── nemesis: kills, cuts, outages, moves …
-//!                           ├── outage: the store is away for most of a run, and all must go on
-//!                           ├── operator: drains, joins, replaces, takes out for good; upgrade: a new release, node by node
+//!                           ├── outage: the store is unavailable for most of a run, and the cluster must keep serving
+//!                           ├── operator: drains, joins, replaces, decommissions; upgrade: a new release, node by node
 //!                           ├── balancing: in runs of their own, the traffic changes and the load must follow
 //!                           ├── restore: in runs of their own, all disks are lost and a new cluster starts from the store
 //!                           ├── groups: in some runs, the members of a consumer, streams or share group
 //!                           └── producers, consumers, groups ──> Checkers: one file per invariant ──> Trace, its hash
 //! ```
 //!
-//! Way in: [`Scenario::new`], [`Scenario::balancing`] or [`Scenario::restore`], and [`run`]; the binary runs many seeds, each in a process
-//! of its own (`runner`).
+//! Entry points: [`Scenario::new`], [`Scenario::balancing`] or [`Scenario::restore`], and then [`run`]. The
+//! binary runs many seeds, each in its own process (`runner`).
 
 mod balancing;
 mod checkers;

@@ -1,4 +1,4 @@
-//! A machine: what outlives its processes, and what is done to both.
+//! A simulated machine: the state that survives its processes, and the orders that act on it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,9 +21,10 @@ use crate::release::Releases;
 use crate::scenario::Scenario;
 use crate::spools::SpoolDisk;
 
-/// Orders that may wait for a supervisor; more are dropped, as it is busy killing anyway.
+/// The capacity of a supervisor's mailbox. Further orders are dropped, because enough faults are already
+/// queued.
 const ORDERS: usize = 16;
-/// What is done to a machine.
+/// An action that the supervisor performs on a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     /// Its process is killed.
@@ -32,7 +33,7 @@ pub(crate) enum Order {
     CutPower { down: Duration },
     /// Its process is stopped gracefully.
     Stop { down: Duration },
-    /// Its process is killed, and disks are replaced by blank ones.
+    /// Its process is killed, and disks are replaced by empty ones.
     Lose { loss: Loss, down: Duration },
     /// It is switched off until it is started.
     Halt,
@@ -43,16 +44,16 @@ pub(crate) enum Order {
 /// Which disks are lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Loss {
-    /// Of its WAL, of the copies that it keeps for others, and of its spool.
+    /// Whether the WAL, mirror and spool disks are lost.
     pub(crate) wal: bool,
-    /// Of its part of the quorum.
+    /// Whether the disk with the quorum's data is lost.
     pub(crate) metadata: bool,
 }
 
 /// A disk, and its id.
 type Identified = (SimulatedDisk, DiskId);
 
-/// What outlives a process.
+/// The state that survives a process restart.
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) node: NodeId,
@@ -61,9 +62,9 @@ pub(crate) struct Machine {
     pub(crate) weight: u16,
     /// Whether it receives the traffic of a balancing run, which needs larger sizes.
     pub(crate) is_busy: bool,
-    /// Of its own WAL.
+    /// The disk of the machine's own WAL.
     wal_disk: Mutex<Identified>,
-    /// Where it keeps copies of others' segments.
+    /// The disk with the copies of other brokers' segments.
     mirror_disk: Mutex<Identified>,
     spool_disk: Mutex<SpoolDisk>,
     pub(crate) spool_bytes: u64,
@@ -81,24 +82,24 @@ pub(crate) struct Machine {
     pub(crate) network: SimulatedNetwork,
     pub(crate) clock: Clock,
     pub(crate) hand: SimulatedClock,
-    /// By how much of 1000 its clock goes too fast.
+    /// The clock's drift in parts per thousand. A positive value makes it run fast.
     pub(crate) drift: i64,
-    /// The process, while one serves.
+    /// The process that is serving, if any.
     running: Mutex<Option<Arc<Process>>>,
-    /// The metadata of each process that it has had, also of one that still starts.
+    /// The metadata of each of the machine's processes so far, including one that is still starting.
     images: Mutex<Vec<watch::Receiver<Arc<Image>>>>,
-    /// Nobody starts a process.
+    /// Whether the machine is switched off, so that no process is started.
     off: AtomicBool,
     /// No process can start any more.
     destroyed: AtomicBool,
     /// The first release founds the cluster.
     pub(crate) founds_first_release: bool,
-    /// Its next process is of the first release.
+    /// Whether the next process runs the first release.
     first_release: AtomicBool,
     pub(crate) releases: Releases,
-    /// Counts losses of disks that were ordered.
+    /// The number of ordered disk losses.
     losses: AtomicU64,
-    /// What a sync of the quorum's log draws its time from.
+    /// The random source for the sync latency of the quorum's log.
     log_random: Random,
     orders: mpsc::Sender<Order>,
     /// Why the last process ended or did not start.
@@ -109,7 +110,7 @@ impl Machine {
     /// The internal port on every machine.
     pub(crate) const PORT: u16 = 9093;
 
-    /// A machine with blank disks; `off`: it is there, but nobody has started it.
+    /// Creates a machine with empty disks. If `off` is set, the machine is initially switched off.
     pub(crate) fn new(
         (node, controller, off): (NodeId, bool, bool),
         random: &Random,
@@ -158,7 +159,7 @@ impl Machine {
             off: AtomicBool::new(off),
             destroyed: AtomicBool::new(false),
             founds_first_release: scenario.upgrade,
-            // Who joins later has the new one.
+            // A node that joins later runs the new release.
             first_release: AtomicBool::new(scenario.upgrade && !off),
             releases: releases.clone(),
             losses: AtomicU64::new(0),
@@ -177,7 +178,7 @@ impl Machine {
         format!("host-{}", self.node)
     }
 
-    /// Of the internal port.
+    /// The address of the internal port.
     pub(crate) fn address(&self) -> String {
         format!("{}:{}", self.host(), Self::PORT)
     }
@@ -188,7 +189,7 @@ impl Machine {
         Endpoint { listener: "CONTROLLER".to_owned(), host: self.host(), port: Self::PORT, security }
     }
 
-    /// The process, while one serves.
+    /// The process that is serving, if any.
     pub(crate) fn process(&self) -> Option<Arc<Process>> {
         self.running.lock().clone()
     }
@@ -198,23 +199,23 @@ impl Machine {
         self.wal_disk.lock().clone()
     }
 
-    /// Where it keeps copies of others' segments.
+    /// The disk with the copies of other brokers' segments.
     pub(crate) fn mirror_disk(&self) -> Identified {
         self.mirror_disk.lock().clone()
     }
 
-    /// Where it parks objects and keeps excerpts.
+    /// The disk for spooled objects and excerpts.
     pub(crate) fn spool(&self) -> MutexGuard<'_, SpoolDisk> {
         self.spool_disk.lock()
     }
 
-    /// The longest that the disks of its WAL and its spool take from now on.
+    /// Sets the maximum latency of the WAL and spool disks.
     pub(crate) fn set_disk_latency_ms(&self, latency_ms: u64) {
         self.wal_disk().0.set_latency_ms(latency_ms);
         self.spool().disk.set_latency_ms(latency_ms);
     }
 
-    /// A process has got the metadata.
+    /// Registers the metadata of a new process.
     pub(crate) fn follows(&self, images: watch::Receiver<Arc<Image>>) {
         self.images.lock().push(images);
     }
@@ -224,7 +225,7 @@ impl Machine {
         self.images.lock().iter().map(|images| images.borrow().clone()).max_by_key(|image| image.applied())
     }
 
-    /// Puts a blank disk in the place of the one with copies.
+    /// Replaces the mirror disk with an empty one.
     pub(crate) fn replace_mirror_disk(&self, random: &Random) {
         let (disk, id) = blank(random, &self.faults);
         let mut replaced = self.mirror_disk.lock();
@@ -232,14 +233,14 @@ impl Machine {
         *replaced = (disk, id);
     }
 
-    /// Puts blank disks in the place of those of its WAL, of the copies beside it and of its spool. Nobody may be using them.
+    /// Replaces the WAL, mirror and spool disks with empty ones. No process may be using them.
     pub(crate) fn replace_disks(&self, random: &Random) {
         *self.wal_disk.lock() = blank(random, &self.faults);
         self.replace_mirror_disk(random);
         self.spool().replace(blank_spool(random, &self.faults, self.planted));
     }
 
-    /// Puts blank disks in the place of those that are lost, as was ordered. Nobody may be using them.
+    /// Replaces the lost disks with empty ones. No process may be using them.
     pub(crate) fn lose(&self, loss: Loss, random: &Random) {
         self.losses.fetch_add(1, Ordering::Relaxed);
         if loss.wal {
@@ -252,13 +253,13 @@ impl Machine {
         }
     }
 
-    /// The longest that a sync of the quorum's log takes from now on.
+    /// Sets the maximum sync latency of the quorum's log.
     pub(crate) fn set_log_sync(&self, most: Duration) {
         self.storage.set_sync_time(&self.log_random, most);
     }
 
-    /// Gives an order to the supervisor; whether it will be carried out. A full mailbox means that the machine is being killed
-    /// over and over.
+    /// Sends an order to the supervisor, and returns whether it was queued. The mailbox is full only if the
+    /// machine is being killed repeatedly.
     pub(crate) fn order(&self, order: Order) -> bool {
         self.orders.try_send(order).is_ok()
     }
@@ -274,12 +275,12 @@ impl Machine {
         self.destroyed.load(Ordering::Relaxed)
     }
 
-    /// How often disks were lost by order.
+    /// The number of ordered disk losses.
     pub(crate) fn losses(&self) -> u64 {
         self.losses.load(Ordering::Relaxed)
     }
 
-    /// Whether its next process is of the first release.
+    /// Whether the next process runs the first release.
     pub(crate) fn runs_first_release(&self) -> bool {
         self.first_release.load(Ordering::Relaxed)
     }

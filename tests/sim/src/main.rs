@@ -1,4 +1,4 @@
-//! `aquifer-sim`: many seeds, or one with its trace.
+//! `aquifer-sim` runs a range of seeds, or replays one seed with its trace.
 
 mod entropy;
 mod runner;
@@ -18,7 +18,7 @@ use tracing_subscriber::fmt::time::FormatTime;
 
 use crate::runner::{Kind, Variant};
 
-/// As in a node. It takes an eighth less time than the system's.
+/// The same allocator as in a node. It is faster than the system allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -86,7 +86,8 @@ fn main() -> ExitCode {
     runtime.block_on(runner::run(arguments.seeds, jobs, variant, arguments.until_found, &arguments.known))
 }
 
-/// Runs a scenario in a thread of its own, so that nothing that this one has drawn or counted matters.
+/// Runs a scenario in a new thread, so that the caller's thread-local random state and counters cannot affect
+/// it.
 fn simulate(scenario: Scenario, shown: bool) -> Outcome {
     let began = Arc::new(OnceLock::new());
     // Each new `HashMap` changes the iteration order of its thread's later maps. If the simulation's thread created the logger's maps,
@@ -110,7 +111,7 @@ fn simulate(scenario: Scenario, shown: bool) -> Outcome {
     thread.join().expect("panics of tasks are violations, others end the process")
 }
 
-/// Time in the run.
+/// Formats log timestamps as simulated time.
 struct Simulated(Arc<OnceLock<Instant>>);
 
 impl FormatTime for Simulated {

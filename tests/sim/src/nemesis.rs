@@ -1,4 +1,4 @@
-//! What goes wrong, one thing after the other and several at once.
+//! Injects faults, which may overlap in time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,12 +20,12 @@ use crate::world::World;
 
 /// How far a wall clock jumps at most, in milliseconds.
 const JUMP_MS: u64 = 120_000;
-/// How long a rolling restart waits until a node may be stopped; then it is given up.
+/// How long a rolling restart waits until a node is safe to stop, before the restart is abandoned.
 const SAFE_LIMIT: Duration = Duration::from_secs(10);
-/// How long it waits for a node to be back; then it goes on if that is safe.
+/// How long a rolling restart waits for a node to return. It then continues if that is safe.
 const RESTART_LIMIT: Duration = Duration::from_secs(20);
 
-/// Lets faults happen until `enough`, and then mends everything.
+/// Injects faults until `enough` is set, and then ends all faults.
 pub(crate) async fn run(world: Arc<World>, enough: watch::Receiver<bool>) {
     let faults: Vec<Fault> = world.scenario.faults.iter().copied().collect();
     while !*enough.borrow() {
@@ -46,7 +46,7 @@ fn pick<T: Copy>(world: &World, choices: &[T]) -> Option<T> {
     (count > 0).then(|| choices[usize::try_from(world.random.below(count)).expect("an index")])
 }
 
-/// Ends everything that was done to network, disks and store.
+/// Ends all faults of the network, the disks and the store.
 pub(crate) fn mend(world: &World) {
     event!(world.trace, "everything is mended");
     world.mended.cancel();
@@ -55,7 +55,7 @@ pub(crate) fn mend(world: &World) {
     mend_machines(world);
 }
 
-/// Ends everything that was done to network and disks.
+/// Ends all faults of the network and the disks.
 pub(crate) fn mend_machines(world: &World) {
     world.network.heal();
     world.network.break_one_in(0);
@@ -67,7 +67,7 @@ pub(crate) fn mend_machines(world: &World) {
     }
 }
 
-/// The store as it is on a good day, or in a long outage.
+/// The store's baseline behaviour: healthy, or in a long outage.
 pub(crate) fn store_faults(world: &World) -> StoreFaults {
     let away = world.scenario.outage.filter(|_| world.outage().is_on());
     StoreFaults {
@@ -81,7 +81,7 @@ pub(crate) fn store_faults(world: &World) -> StoreFaults {
     }
 }
 
-/// Short mostly, and long sometimes.
+/// A random duration that is usually short and occasionally long.
 pub(crate) fn a_while(world: &World) -> Duration {
     let most = if world.random.below(5) == 0 { 7_000 } else { 1_500 };
     Duration::from_millis(world.random.below(most))
@@ -155,7 +155,7 @@ fn begin(world: &Arc<World>, fault: Fault) {
             let jump = i64::try_from(world.random.below(2 * JUMP_MS)).expect("minutes") - JUMP_MS as i64;
             event!(world.trace, "the clock of node {node} jumps by {jump} ms");
             machine.hand.advance(jump);
-            // An operator mends it.
+            // An operator corrects the clock later.
             later(world, long, move |world| world.machines[&node].hand.advance(-jump));
         }
         Fault::Move => ask(world, node, |world, process| async move { move_some(&world, &process).await }),
@@ -181,7 +181,7 @@ fn begin(world: &Arc<World>, fault: Fault) {
 }
 
 fn order(machine: &Machine, order: Order) {
-    // What there is no room for has happened often enough.
+    // If the mailbox is full, the machine already has enough faults queued.
     let _ = machine.order(order);
 }
 
@@ -193,7 +193,7 @@ fn later(world: &Arc<World>, after: Duration, then: impl FnOnce(&World) + Send +
     });
 }
 
-/// Does something at a node, if one serves there.
+/// Runs an action on a node, if its process is serving.
 fn ask<F: Future<Output = ()> + Send + 'static>(
     world: &Arc<World>,
     node: NodeId,
@@ -235,7 +235,8 @@ fn trouble(world: &Arc<World>, long: Duration, faults: StoreFaults) {
     later(world, long, |world| world.store.set_faults(store_faults(world)));
 }
 
-/// As an operator's script does it: the next one when the last one is back and nothing speaks against it.
+/// Restarts the nodes like an operator's script: each node after the previous one has returned, and only if
+/// stopping it is safe.
 async fn rolling_restart(world: Arc<World>) {
     for machine in world.machines.values().filter(|machine| !machine.is_off()) {
         let safe = until(SAFE_LIMIT, || operator::is_safe_to_stop(&world, machine.node)).await;
@@ -260,7 +261,8 @@ async fn move_some(world: &World, process: &Process) {
         for (index, _) in image.partitions_of(topic.id) {
             if world.random.below(2) == 0 {
                 let to = pick(world, &brokers).filter(|_| world.random.below(8) > 0);
-                // Some are a user's reassignments: they go on until one of the replicas leads, or are cancelled by a move to nowhere.
+                // Some moves are user reassignments. They last until one of the replicas leads, or until a
+                // move without a target cancels them.
                 let replicas = to.filter(|_| world.random.below(4) == 0).map(|to| vec![to]);
                 wanted.push((topic.name.clone(), index, to, replicas.is_some()));
                 moves.push(MovePartition { topic: topic.id, index, to, replicas });

@@ -1,7 +1,6 @@
-//! What an operator does to nodes, one thing after the other: drains them, takes them out for good, lets them in, replaces
-//! their disks.
+//! Operator actions, one at a time: draining, decommissioning and adding nodes, and replacing disks.
 //!
-//! While things go wrong nothing is promised but that it does no harm; in the calm afterwards it must come to its end.
+//! While faults are injected, an action only has to be safe. After the faults end, it must also complete.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,26 +22,26 @@ use crate::scenario::Fault;
 use crate::spools::{have_their_copies, sole_excerpts};
 use crate::world::World;
 
-/// How often a condition is looked at that is waited for.
+/// The interval at which an awaited condition is polled.
 const POLL: Duration = Duration::from_millis(100);
-/// How long an answer to an operator may take.
+/// The timeout of an operator's request.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// How long an operator waits for a node to be forgotten while things go wrong, before it is kept.
+/// How long the operator waits for a node's removal during faults, before deciding to keep the node.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How long anything may take in the calm.
+/// The time limit of an action after the faults have ended.
 const CALM_LIMIT: Duration = Duration::from_secs(60);
 
-/// Whether what was begun must come to its end.
+/// Whether an action is required to complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Times {
     Hard,
     Calm,
 }
 
-/// The rule that what an operator asks for is done in the end.
+/// The invariant that every operator action eventually completes.
 const STARVED: &str = "what an operator asks for is done";
 
-/// How long an operator waits: for ever while things go wrong, and [`CALM_LIMIT`] afterwards.
+/// The operator's deadline: unlimited during faults, and [`CALM_LIMIT`] afterwards.
 #[derive(Default)]
 struct Patience(Option<Instant>);
 
@@ -53,7 +52,7 @@ impl Patience {
     }
 }
 
-/// Begins something, unless something else is under way.
+/// Starts an action, unless another one is in progress.
 pub(crate) fn begin(world: &Arc<World>, fault: Fault, node: NodeId) {
     if world.operated.swap(true, Ordering::Relaxed) {
         return;
@@ -66,7 +65,7 @@ pub(crate) fn begin(world: &Arc<World>, fault: Fault, node: NodeId) {
     });
 }
 
-/// Whether the last thing came to its end.
+/// Whether the last action has completed.
 pub(crate) fn is_done(world: &World) -> bool {
     !world.operated.load(Ordering::Relaxed)
 }
@@ -85,7 +84,8 @@ async fn operate(world: &World, fault: Fault, node: NodeId) {
     }
 }
 
-/// When everything is well again: whoever did not come yet joins, and who is told to leave leaves.
+/// After the faults have ended, adds the late node, and runs a drain and a decommission if the scenario
+/// enables them. Each must complete.
 pub(crate) async fn in_calm(world: &World) {
     join(world).await;
     let (faults, node) = (&world.scenario.faults, world.any_node());
@@ -97,7 +97,7 @@ pub(crate) async fn in_calm(world: &World) {
     }
 }
 
-/// Has a broker lead nothing, and lets it lead again.
+/// Drains a broker, and then returns it to service.
 async fn drain(world: &World, node: NodeId, times: Times) {
     if !others_remain(world, node, 1) || !propose(world, DrainBroker { node, for_good: false }).await {
         return;
@@ -110,7 +110,7 @@ async fn drain(world: &World, node: NodeId, times: Times) {
     propose(world, ResumeBroker { node }).await;
 }
 
-/// Takes a node out of the cluster, and lets it in again, blank mostly.
+/// Removes a node from the cluster and adds it again, usually with empty disks.
 async fn decommission(world: &World, machine: &Machine, times: Times) {
     let node = machine.node;
     let left = world.scenario.min_copies();
@@ -118,7 +118,8 @@ async fn decommission(world: &World, machine: &Machine, times: Times) {
     if last_voter || !others_remain(world, node, left) {
         return;
     }
-    // A dead broker is forgotten once one other has each of its objects, and nobody knows of a copy that is rotten.
+    // A dead broker is removed once another broker holds each of its objects, and that copy may have
+    // undetected damage.
     match times {
         Times::Calm => {
             demand(world, "parked objects get their copies again", || parked_have_their_copies(world)).await;
@@ -141,7 +142,7 @@ async fn decommission(world: &World, machine: &Machine, times: Times) {
         }
     }
     if is_forgotten() && !until(ANSWER_LIMIT, || machine.is_off()).await {
-        // It was away when that happened, and is refused whenever it starts.
+        // The node was unavailable when it was removed, and is rejected at every start.
         switch_off(world, machine).await;
     }
     if machine.is_off() && world.random.below(3) > 0 {
@@ -152,7 +153,7 @@ async fn decommission(world: &World, machine: &Machine, times: Times) {
     start(world, machine).await;
 }
 
-/// Starts the node that was not there from the start.
+/// Starts the node that joins the cluster late.
 async fn join(world: &World) {
     let Some((node, _)) = world.scenario.all_nodes().find(|(node, _)| node.0 > world.scenario.nodes()) else {
         return;
@@ -160,7 +161,7 @@ async fn join(world: &World) {
     start(world, &world.machines[&node]).await;
 }
 
-/// Starts a machine that is off, and waits until it has its part in everything.
+/// Starts a machine that is off, and waits until it is active in all its roles.
 async fn start(world: &World, machine: &Machine) {
     eventually(world, || {
         if machine.is_off() {
@@ -183,10 +184,10 @@ pub(crate) async fn switch_off(world: &World, machine: &Machine) {
     .await;
 }
 
-/// Replaces disks of a machine by blank ones, and waits until nothing depends on those that were lost.
+/// Replaces disks of a machine with empty ones, and waits until nothing depends on the lost disks.
 async fn lose(world: &World, machine: &Machine, loss: Loss) {
     let loss = Loss {
-        // With one copy nobody may lose it.
+        // A local WAL is the only copy, so it must not be lost.
         wal: loss.wal && world.scenario.wal_mode != WalMode::Local,
         metadata: loss.metadata && machine.controller,
     };
@@ -217,7 +218,8 @@ async fn lose(world: &World, machine: &Machine, loss: Loss) {
     event!(world.trace, "node {} is replaced: {loss:?}", machine.node);
 }
 
-/// Damages files of a spool. It is the same machine's throughout a run: nobody may notice, so it counts as a loss that lasts.
+/// Damages files in a spool, always on the same machine within a run. The damage may stay undetected, so it
+/// counts as a permanent loss.
 fn rot(world: &World) {
     let node =
         NodeId(1 + u32::try_from(world.scenario.seed % u64::from(world.scenario.nodes())).expect("a few"));
@@ -227,7 +229,7 @@ fn rot(world: &World) {
     }
 }
 
-/// Whether parked objects have got over all earlier losses, so that one more disk may be lost.
+/// Whether the spooled objects have recovered from all earlier losses, so that another disk may be lost.
 pub(crate) fn parked_have_their_copies(world: &World) -> bool {
     let min_copies = world.scenario.min_copies();
     world.newest_image_ever().is_some_and(|image| have_their_copies(&image, &world.spools(), min_copies))
@@ -239,7 +241,7 @@ fn only_there(world: &World, machine: &Machine) -> bool {
     world.newest_image().is_none_or(|image| alone(&image))
 }
 
-/// Whether the machine serves on other disks, and no WAL segment that is needed was on those that it lost.
+/// Whether the machine is serving from new disks, and no live WAL segment had a copy on the lost disks.
 fn depends_on_nothing(world: &World, machine: &Machine, lost: [DiskId; 2]) -> bool {
     let Some(image) = world.newest_image() else { return false };
     let needed = image.segments().any(|segment| {
@@ -250,14 +252,14 @@ fn depends_on_nothing(world: &World, machine: &Machine, lost: [DiskId; 2]) -> bo
     machine.process().is_some() && !needed && (offers || machine.wal_mode == WalMode::Object)
 }
 
-/// Waits until the machine's member of the quorum is a voter by what is committed.
+/// Waits until the committed membership lists the machine as a voter.
 async fn votes_again(world: &World, machine: &Machine) {
     let mut patience = Patience::default();
     while !patience.is_over(world) {
         sleep(POLL).await;
         let Some(process) = machine.process() else { continue };
         let Some(member) = process.quorum.clone().filter(Quorum::is_voter) else { continue };
-        // Behind this entry of the log is all that made it a voter.
+        // This entry follows all the log entries that made the node a voter.
         let barrier = AllocateProducerIds { node: process.node, broker_epoch: process.epoch, count: 1 };
         let barrier: Command = barrier.into();
         let Ok(Ok((index, _))) = timeout(ANSWER_LIMIT, member.propose(barrier)).await else { continue };
@@ -268,7 +270,7 @@ async fn votes_again(world: &World, machine: &Machine) {
     world.trace.violation(STARVED, format_args!("node {} is no voter again", machine.node));
 }
 
-/// Whether so many other brokers are in service.
+/// Whether at least `count` other brokers are in service.
 fn others_remain(world: &World, node: NodeId, count: usize) -> bool {
     world.newest_image().is_some_and(|image| {
         let others = image.brokers().filter(|broker| broker.node != node && broker.takes_more());
@@ -284,7 +286,7 @@ pub(crate) fn is_safe_to_stop(world: &World, node: NodeId) -> bool {
         .is_some_and(|leader| stop_hazards(&leader.image(), node, &voters(&leader), needed).is_empty())
 }
 
-/// Proposes until it is answered; whether it was taken.
+/// Retries a proposal until the quorum responds. Returns whether it was accepted.
 pub(crate) async fn propose(world: &World, command: impl Into<Command>) -> bool {
     let command = command.into();
     let mut patience = Patience::default();
@@ -309,7 +311,7 @@ pub(crate) async fn propose(world: &World, command: impl Into<Command>) -> bool 
     }
 }
 
-/// Waits for what must come once nothing goes wrong any more.
+/// Waits for a condition that must hold once the faults have ended.
 async fn eventually(world: &World, mut condition: impl FnMut() -> bool) {
     let mut patience = Patience::default();
     while !condition() {
@@ -320,14 +322,14 @@ async fn eventually(world: &World, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// Waits in the calm.
+/// Waits for a condition after the faults have ended, and reports a violation of `rule` on a timeout.
 async fn demand(world: &World, rule: &str, condition: impl FnMut() -> bool) {
     if !until(CALM_LIMIT, condition).await {
         world.trace.violation(rule, format_args!("it did not happen within {CALM_LIMIT:?}"));
     }
 }
 
-/// Waits for a condition; whether it came.
+/// Waits for a condition, and returns whether it held within `limit`.
 pub(crate) async fn until(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + limit;
     while !condition() {
@@ -339,7 +341,7 @@ pub(crate) async fn until(limit: Duration, mut condition: impl FnMut() -> bool) 
     true
 }
 
-/// Waits for a condition; what spoke against it last if it does not come.
+/// Waits until `check` succeeds. On a timeout, returns its last error.
 pub(crate) async fn until_ok(
     limit: Duration,
     mut check: impl FnMut() -> Result<(), String>,

@@ -1,7 +1,7 @@
-//! Runs in which the store is away most of the time, and the cluster must go on without it.
+//! Runs in which the store is unavailable most of the time, and the cluster must keep serving.
 //!
 //! ```text
-//!   store    ──────┐ away                                      (back for a moment)                   ┌───────
+//!   store    ──────┐ unavailable                               (back for a moment)                   ┌───────
 //!   faults   ██████████████████░░░░░░░░░░░░░░░░░░░░░░░░░░░░░░░░██████████████░░░░░░░░░░░░░░░░████████░░░░░░░░
 //!                              calm: progress? one node dies: progress?      calm: the same          enough
 //! ```
@@ -27,34 +27,35 @@ use crate::world::World;
 
 /// The rule that is checked here.
 const PROGRESS: &str = "the cluster goes on without the store";
-/// Calm moments in a run.
+/// The number of calm periods in a run, during which the outage is the only fault.
 const CALM_MOMENTS: u32 = 2;
-/// The longest time for which the store is there at first, so that it has something.
+/// The maximum time before the outage begins, which lets the store receive some objects.
 const PRELUDE_MS: u64 = 6_000;
-/// How long it may take in a calm moment until every node serves, and an operator is done.
+/// How long all nodes may take to serve, and the operator to finish, in a calm period.
 const SETTLING_LIMIT: Duration = Duration::from_secs(60);
-/// How long it may take then until every client has got on. A request that is lost costs 4 s.
+/// How long every client may then take to make progress. A lost request costs 4 s.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(25);
 /// How long a partition may take to be read.
 const READING_LIMIT: Duration = Duration::from_secs(40);
-/// How long it is waited for that the cluster can spare a node.
+/// How long to wait until the cluster can tolerate the loss of a node.
 const SPARE_LIMIT: Duration = Duration::from_secs(3);
 
-/// The state of the outage, and what clients have got done in it.
+/// The state of the outage, and the clients' progress during it.
 #[derive(Debug, Default)]
 pub(crate) struct Outage {
-    /// Since when the store is away.
+    /// When the outage began.
     since: Option<Duration>,
-    /// Nothing else goes wrong for now.
+    /// Whether all other faults are suspended.
     pub(crate) is_calm: bool,
-    /// By partition: the offsets of what was first sent, and acknowledged, since the store is away.
+    /// The offsets of the records that were first sent and acknowledged during the outage, by partition.
     acknowledged: BTreeMap<i32, Range<i64>>,
     done: Done,
-    /// The objects whose only excerpt the test has destroyed since the store is away. Partitions that need one wait for the store.
+    /// The objects whose only excerpt the test has destroyed during the outage. Partitions that need such an
+    /// object wait for the store.
     pub(crate) lost_excerpts: BTreeSet<ObjectId>,
 }
 
-/// What clients have got done since a moment.
+/// The clients' progress since a point in time.
 #[derive(Debug, Default)]
 struct Done {
     since: Duration,
@@ -75,7 +76,7 @@ impl Outage {
         self.acknowledged.get(&partition).cloned()
     }
 
-    /// Notes that a batch was acknowledged that was first sent at `sent`.
+    /// Records the acknowledgement of a batch that was first sent at `sent`.
     pub(crate) fn note_batch(&mut self, partition: i32, sent: Duration, offsets: Range<i64>) {
         if self.since.is_some_and(|since| since < sent) {
             let known = self.acknowledged.entry(partition).or_insert(offsets.clone());
@@ -86,7 +87,7 @@ impl Outage {
         }
     }
 
-    /// Notes what other clients were told.
+    /// Records the progress of the other clients.
     pub(crate) fn note(&mut self, observation: &Observation<'_>) {
         let done = &mut self.done;
         match *observation {
@@ -98,7 +99,8 @@ impl Outage {
     }
 }
 
-/// Takes the store away while things go wrong, and looks at calm moments whether the cluster goes on. The store stays away at the end.
+/// Makes the store unavailable during the faults, and checks in calm periods that the cluster makes progress.
+/// The store is still unavailable when this returns.
 pub(crate) async fn run(world: &Arc<World>) {
     let act = world.scenario.chaos / (CALM_MOMENTS + 1);
     sleep(Duration::from_millis(world.random.below(PRELUDE_MS))).await;
@@ -119,7 +121,7 @@ pub(crate) async fn run(world: &Arc<World>) {
     sleep(act).await;
 }
 
-/// Takes the store away, or brings it back.
+/// Starts or ends the store outage.
 pub(crate) fn set_away(world: &World, away: bool) {
     if world.outage().is_on() == away {
         return;
@@ -149,7 +151,7 @@ async fn calm_moment(world: &Arc<World>) {
 
 async fn goes_on_with_all_and_without_one(world: &Arc<World>) -> Result<(), String> {
     goes_on(world).await?;
-    // Else a node that comes back could make up for takeovers that do not work.
+    // Otherwise a returning node could hide broken takeovers.
     let machine = &world.machines[&world.any_node()];
     let can_be_spared =
         || operator::is_safe_to_stop(world, machine.node) && operator::parked_have_their_copies(world);
@@ -163,7 +165,7 @@ async fn goes_on_with_all_and_without_one(world: &Arc<World>) -> Result<(), Stri
     Ok(())
 }
 
-/// Waits until all is served that should be.
+/// Waits until the cluster serves everything that it should.
 async fn goes_on(world: &Arc<World>) -> Result<(), String> {
     until_ok(SETTLING_LIMIT, || is_settled(world)).await?;
     let since = world.trace.elapsed();
@@ -195,7 +197,8 @@ fn is_settled(world: &World) -> Result<(), String> {
     }
 }
 
-/// Every partition of every topic is open on its leader, and those of transactions have grown beyond their `ends`, as first seen.
+/// Checks that every partition is open on its leader, and that the transactional partitions have grown beyond
+/// the `ends` first observed.
 fn partitions_are_open(world: &World, image: &Image, ends: &mut BTreeMap<i32, i64>) -> Result<(), String> {
     let mut verdict = Ok(());
     for topic in image.topics() {
@@ -221,7 +224,7 @@ fn clients_got_on(world: &World) -> Result<(), String> {
     if let Some(index) = (0..scenario.partitions).find(|index| !done.batches.contains_key(index)) {
         return Err(format!("{TOPIC}-{index} has acknowledged nothing"));
     }
-    // Each of these clients may have had an answer on its way.
+    // Each of these clients may already have had a response in flight.
     let lags = |clients: u64, done: u64| clients > 0 && done <= clients;
     let lagging = [
         (scenario.members > 0 && done.offset_commits == 0, "the group has committed no offsets"),

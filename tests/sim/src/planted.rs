@@ -1,7 +1,8 @@
 //! Bugs planted on purpose, to see that the checkers find them.
 //!
-//! They are on this side of the seams: simulated twins that break what the real thing promises, and clients or nodes that are
-//! wired wrongly. The product's code knows nothing of them, but for the setting of its quorum that [`Planted::LeadsOn`] turns.
+//! The bugs are in the test code: simulated components that break their contracts, and clients or nodes that
+//! are wired incorrectly. The product has no code for them, except for the quorum setting that
+//! [`Planted::LeadsOn`] changes.
 
 use std::str::FromStr;
 
@@ -10,9 +11,9 @@ use crate::groups::GroupType;
 /// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
-    /// The disks acknowledge what a power cut takes away.
+    /// The disks acknowledge writes that a power cut then loses.
     LyingDisk,
-    /// The quorum's log forgets in a power cut what it has synced last.
+    /// The quorum's log loses its last synced writes in a power cut.
     ForgetfulLog,
     /// The store loses objects that it has acknowledged.
     LosingStore,
@@ -20,31 +21,31 @@ pub enum Planted {
     RottingStore,
     /// A store that passes every check receives the spool, and is then discarded.
     UndetectedSubstitute,
-    /// A mirror's disk is replaced by a blank one that keeps its id.
+    /// A mirror's disk is replaced by an empty disk with the same id.
     BlankMirror,
     /// Produce is answered before the records are durable.
     EarlyAnswer,
-    /// Whatever is in the store and not committed is deleted at once.
+    /// Uncommitted objects are deleted from the store immediately.
     EagerSweeper,
-    /// Nobody collects what uploads left behind.
+    /// The objects of abandoned uploads are never deleted.
     IdleSweeper,
     /// A producer uses a sequence again for other records.
     ReusedSequence,
-    /// A producer sends again without a sequence what it had no answer for.
+    /// A producer retries an unacknowledged batch without a sequence number.
     UnmarkedRetry,
     /// Two producers are given the same id.
     SharedProducerId,
-    /// A leader of the quorum that restarts leads on in its term.
+    /// A restarted quorum leader continues to lead in its old term.
     LeadsOn,
-    /// A controller whose disk was replaced comes back as the voter that it was.
+    /// A controller whose disk was replaced returns with its old voter identity.
     BlankVoter,
     /// The active controller does nothing about brokers that leave.
     IdleController,
     /// The leader of a group gives a partition to two members.
     CarelessAssignor,
-    /// Committed offsets are deleted as other records are.
+    /// Committed offsets are subject to retention, like ordinary records.
     ExpiringOffsets,
-    /// A reader of committed records does not look at the list of aborted transactions.
+    /// A reader of committed records ignores the list of aborted transactions.
     CredulousReader,
     /// Two writers use the same keys of a compacted topic.
     SharedKeys,
@@ -52,17 +53,17 @@ pub enum Planted {
     FullMirrors,
     /// Compaction removes abort markers that the stored checkpoint still lists.
     ErasedMarkers,
-    /// Nodes of an older release say that they support what only the new one does.
+    /// Nodes of an older release claim to support the features of the new release.
     BoastfulRelease,
-    /// The disks of the spools acknowledge what a power cut takes away.
+    /// The spool disks acknowledge writes that a power cut then loses.
     LyingSpool,
-    /// Nodes park an object although only one of them has room for it.
+    /// An object is spooled although only one node has space for it.
     SingleCopy,
     /// Nodes are wired without a spool.
     NoSpool,
     /// Excerpts are erased as soon as they are written.
     ErasedExcerpts,
-    /// Parked objects are marked as stored without an upload.
+    /// Spooled objects are marked as stored without an upload.
     HastyMark,
     /// A sweeper deletes objects whose live ranges are all sealed.
     SealedObjectsDeleted,
@@ -74,7 +75,7 @@ pub enum Planted {
     WrongRangeUnsealed,
     /// A revocation is confirmed while the member still uses the partition, so the coordinator grants the partition too early.
     EarlyGrant,
-    /// The same for an active task of a streams group.
+    /// An active task of a streams group is reported as revoked while the member still uses it.
     EarlyTaskGrant,
     /// An outdated commit is checked with the member's current epoch.
     RefreshedEpoch,
@@ -97,7 +98,7 @@ pub enum Planted {
 }
 
 impl Planted {
-    /// All of them.
+    /// All planted bugs.
     pub const ALL: [Planted; 42] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
@@ -143,7 +144,7 @@ impl Planted {
         Planted::UnprotectedPoint,
     ];
 
-    /// Whether it does its harm while the store is away.
+    /// Whether the bug takes effect during a store outage.
     pub(crate) fn needs_outage(self) -> bool {
         matches!(
             self,

@@ -94,7 +94,7 @@ pub(crate) async fn start(
         tasks: tasks.clone(),
     };
     let opened = open_broker(&deps, &host).await?;
-    // The boastful release must be found by what it cannot read in the metadata.
+    // A release that overstates its features must be detected through the metadata that it cannot read.
     if first_release && machine.planted != Some(Planted::BoastfulRelease) {
         machine.releases.decline_newer_channels(node, &port.listener);
     }

@@ -7,14 +7,14 @@ use aquifer_types::NodeId;
 use crate::planted::Planted;
 use crate::scenario::Scenario;
 
-/// One in so many runs with mirrors has a large cluster. Such a run takes several times as long as the others.
+/// One in N runs with mirrors has a large cluster. Such a run takes several times as long as the others.
 const LARGE_ONE_IN: u64 = 12;
-/// One in so many of the other runs has racks.
+/// One in N of the other runs has racks.
 const RACKS_ONE_IN: u64 = 4;
 /// Brokers per rack in large clusters. In most of them the small racks have too few mirror slots for all other brokers.
 const LARGE: [&[u32]; 8] =
     [&[6, 2], &[10, 2], &[5, 5, 2], &[5, 1], &[7, 1, 1], &[4, 3], &[13, 2], &[9, 4, 3]];
-/// The most brokers in a large cluster, including one that joins later.
+/// The maximum number of brokers in a large cluster, including one that joins later.
 const MOST_BROKERS: u32 = 16;
 /// Runs whose seed leaves this remainder have 30 brokers. The remainder selects none of the other expensive phases of a run.
 const HUGE_SEEDS: (u64, u64) = (150, 200);

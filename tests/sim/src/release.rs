@@ -1,7 +1,7 @@
-//! Which release each node runs, and what nobody may send to one that runs an older one.
+//! Tracks the release of each node, and checks that older nodes receive only messages that they can read.
 //!
-//! The older release is simulated by what it does not do: it registers no features, does not say what it supports, and cannot read what
-//! its level does not have.
+//! The older release is simulated by omission: it registers no features, does not advertise its supported
+//! levels, and cannot read anything above its level.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl Releases {
         Self { first: Arc::default(), upgraded: Arc::default(), trace }
     }
 
-    /// A process starts.
+    /// Records the release of a starting process.
     pub(crate) fn started(&self, node: NodeId, first: bool) {
         let mut nodes = self.first.lock();
         match first {
@@ -67,7 +67,7 @@ impl Releases {
         self.first.lock().contains(&node)
     }
 
-    /// The way from one member of the quorum to the others.
+    /// The network between one quorum member and the others.
     pub(crate) fn watch(&self, network: Arc<PeerNetwork>) -> Arc<dyn Network> {
         Arc::new(Watched { releases: self.clone(), network })
     }

@@ -1,4 +1,5 @@
-//! A process per seed: what the standard library and tokio count per process must not make two runs differ.
+//! Runs each seed in its own process, because per-process counters in the standard library and tokio would
+//! make runs differ.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 /// How long one seed may take on a busy machine.
 const SEED_LIMIT: Duration = Duration::from_secs(900);
-/// The words that an outcome is printed after.
+/// The prefix of the output line that contains the outcome.
 const PREFIX: &str = "outcome";
 /// The word that begins the line with the tiers of a seed.
 const TIERS_PREFIX: &str = "reached";
@@ -52,7 +53,7 @@ impl Variant {
     }
 }
 
-/// What a process said of its seed.
+/// The outcome that a child process reported for its seed.
 enum SeedOutcome {
     /// No invariant was violated, and these tiers were reached.
     Fine(Vec<Tier>),
@@ -77,7 +78,7 @@ pub(crate) fn print_planted() {
     Planted::ALL.iter().for_each(|planted| println!("{}", planted.name()));
 }
 
-/// Runs all seeds, `jobs` at once, and tells which fail.
+/// Runs all seeds, `jobs` at a time, and reports those that fail.
 #[expect(clippy::print_stdout, reason = "the program's own voice")]
 pub(crate) async fn run(
     seeds: Range<u64>,
@@ -100,7 +101,7 @@ pub(crate) async fn run(
             tiers.iter().for_each(|tier| *reached.entry(*tier).or_default() += 1);
         }
         if let SeedOutcome::Failed(reason) = told {
-            // Without the outcome's numbers: what was violated begins the rest.
+            // Strip the outcome's statistics. The rest starts with the violated invariant.
             let violated = reason.split_once(" s: ").map_or("", |(_, violated)| violated);
             if known.iter().any(|name| violated.starts_with(name.as_str())) {
                 known_defects += 1;

@@ -1,4 +1,4 @@
-//! What a seed decides before the run begins.
+//! The parameters of a run, which are derived from its seed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,14 +15,15 @@ use crate::restore::Disaster;
 /// A spool that no run fills.
 pub(crate) const LARGE_SPOOL_BYTES: u64 = 1 << 30;
 
-/// Something that goes wrong from time to time.
+/// A kind of fault that is injected at random times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// A process is killed; its machine goes on.
+    /// A process is killed, but its machine keeps running.
     Kill,
-    /// A machine loses power: what its disk had in flight is torn.
+    /// A machine loses power, which tears its disk writes in flight.
     PowerCut,
-    /// The machine that leads the quorum loses power for a moment, with what only its log had.
+    /// The quorum leader's machine briefly loses power, which puts the entries that only its log contains at
+    /// risk.
     LeaderPowerCut,
     /// All machines lose power at once.
     Blackout,
@@ -30,56 +31,56 @@ pub enum Fault {
     Restart,
     /// Each node in turn is restarted, when that is safe.
     RollingRestart,
-    /// A node hears the others no more, or they do not hear it, or neither.
+    /// A node is cut off from the other nodes, in one or both directions.
     Partition,
     /// One link is cut in one direction.
     OneWayCut,
     /// Connections break now and then.
     BreakingConnections,
-    /// The network takes long.
+    /// The network has high latency.
     SlowNetwork,
     /// Clients do not reach a node.
     ClientCut,
     /// The store does not answer.
     StoreOutage,
-    /// The store refuses, or does not answer what it has done.
+    /// The store rejects requests, or executes them without responding.
     StoreTrouble,
-    /// The store takes long.
+    /// The store has high latency.
     SlowStore,
-    /// A disk takes long.
+    /// A disk has high latency.
     SlowDisk,
-    /// A disk fails a write, which ends its use by the process.
+    /// A disk write fails, after which the process stops using the disk.
     DiskFailure,
     /// A machine's wall clock jumps.
     ClockJump,
-    /// Partitions are asked to move.
+    /// Partition moves are requested.
     Move,
-    /// A broker that lives is taken for dead.
+    /// A live broker is fenced.
     FalseFence,
-    /// The lead of the quorum goes elsewhere.
+    /// The quorum's leadership is transferred.
     LeadTransfer,
     /// The oldest records of a partition are deleted.
     DeleteRecords,
-    /// The disk of a controller's metadata takes long.
+    /// A controller's metadata disk has high latency.
     SlowLog,
-    /// An operator has a broker lead nothing for a while.
+    /// An operator drains a broker temporarily.
     Drain,
-    /// An operator takes a node out of the cluster for good, and lets it in again later, blank mostly.
+    /// An operator decommissions a node and adds it again later, usually with empty disks.
     Decommission,
-    /// A node joins that was not there from the start.
+    /// A new node joins the cluster.
     Join,
-    /// The disks of a WAL, of the copies beside it and of the spool are replaced by blank ones.
+    /// A machine's WAL, mirror and spool disks are replaced by empty ones.
     LoseDisks,
-    /// The disk of a controller's metadata is replaced by a blank one.
+    /// A controller's metadata disk is replaced by an empty one.
     LoseMetadata,
-    /// A host is replaced: nothing is left of what was on it.
+    /// A host is replaced, and all its data is lost.
     LoseHost,
     /// Files of a spool are damaged, silently.
     SpoolRot,
 }
 
 impl Fault {
-    /// All of them.
+    /// All kinds of fault.
     pub const ALL: [Fault; 29] = [
         Fault::Kill,
         Fault::PowerCut,
@@ -112,7 +113,7 @@ impl Fault {
         Fault::SpoolRot,
     ];
 
-    /// Those that every run with a long outage has.
+    /// The faults that are enabled in every run with a long outage.
     const IN_OUTAGE: [Fault; 7] = [
         Fault::Kill,
         Fault::PowerCut,
@@ -128,12 +129,12 @@ impl Fault {
     }
 }
 
-/// How a store is away.
+/// How an unavailable store behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Away {
-    /// It refuses every request at once.
+    /// It rejects every request immediately.
     Refusing,
-    /// It answers none.
+    /// It never responds.
     Hanging,
     /// It answers every request with 403.
     Denying,
@@ -141,16 +142,16 @@ pub enum Away {
     Full,
 }
 
-/// A run, as far as it is known beforehand.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// What everything follows from.
+    /// The seed from which the whole run is derived.
     pub seed: u64,
     /// Nodes that are controllers and brokers.
     pub controllers: u32,
     /// Nodes that are brokers only.
     pub brokers: u32,
-    /// One more node that joins later, if it does; whether it is a controller too.
+    /// Set if an additional node joins later. The value says whether that node is also a controller.
     pub late: Option<bool>,
     /// The rack of each node that is there from the start. Empty if the nodes have no racks.
     pub racks: Vec<char>,
@@ -172,7 +173,7 @@ pub struct Scenario {
     pub pause_ms: u64,
     /// Members of the consumer group.
     pub members: u64,
-    /// Whether they have a `group.instance.id`.
+    /// Whether the members have a `group.instance.id`.
     pub static_members: bool,
     /// A consumer, streams or share group, beside that classic group.
     pub group: Option<GroupPlan>,
@@ -182,33 +183,33 @@ pub struct Scenario {
     pub first_epoch: i16,
     /// Writers to a compacted topic.
     pub upserters: u64,
-    /// How long things go wrong.
+    /// How long faults are injected.
     pub chaos: Duration,
     /// The mean time between two faults.
     pub calm: Duration,
-    /// What can go wrong in this run.
+    /// The faults that are enabled in this run.
     pub faults: BTreeSet<Fault>,
-    /// Where a machine keeps copies of others' segments. The smaller, the more often it is written round.
+    /// The size of each machine's mirror log. A smaller log wraps around more often.
     pub mirror_bytes: u64,
     /// The size of the smallest spool. Others have up to three times as much, so that they do not get full together.
     pub spool_bytes: u64,
-    /// How the store is away for most of the run, if it is.
+    /// The kind of store outage that lasts for most of the run, if any.
     pub outage: Option<Away>,
     /// `store.journal.interval.ms`
     pub journal_interval: Duration,
-    /// The longest time that the disks take.
+    /// The maximum disk latency.
     pub disk_latency_ms: u64,
-    /// The longest time that a sync of the quorum's log takes.
+    /// The maximum sync latency of the quorum's log.
     pub log_sync: Duration,
-    /// How much too early or too late the wall clocks are at first.
+    /// The maximum initial offset of the wall clocks.
     pub clock_skew_ms: u64,
-    /// How much too fast or too slow they go at most, of 1000.
+    /// The maximum drift of the wall clocks, in parts per thousand.
     pub clock_drift: u64,
-    /// The longest time that the store takes.
+    /// The maximum store latency.
     pub store_latency_ms: u64,
-    /// The longest time that the network takes.
+    /// The maximum network delay.
     pub network_delay: Duration,
-    /// Whether all machines lose power before the last look.
+    /// Whether all machines lose power before the final checks.
     pub last_blackout: bool,
     /// Whether the first release founds the cluster, and an operator upgrades it.
     pub upgrade: bool,
@@ -222,7 +223,7 @@ impl Scenario {
         if self.wal_mode.copies_and_needed().is_some() { 2 } else { 1 }
     }
 
-    /// What `seed` decides.
+    /// Derives a scenario from `seed`.
     pub fn new(seed: u64, planted: Option<Planted>) -> Self {
         let random = Random::seeded(seed.wrapping_mul(3).wrapping_add(1));
         let object = random.below(8) == 0;
@@ -239,10 +240,11 @@ impl Scenario {
             1 => Some(controllers > 1),
             _ => None,
         };
-        // Half of all faults, so that each run has a character of its own and rare pairs meet undisturbed.
+        // Enable about half of the faults, so that runs differ and rare combinations occur without
+        // interference.
         let faults = Fault::ALL.into_iter().filter(|_| random.below(2) == 0).collect();
         let upgrade = seed % 5 == 3 || planted == Some(Planted::BoastfulRelease);
-        // Drawn apart, so that the rest of a seed's scenario does not depend on it.
+        // Drawn separately, so that the rest of a seed's scenario does not depend on it.
         let transactional = Random::seeded(seed.wrapping_mul(7).wrapping_add(2)).below(3);
         let upserters = Random::seeded(seed.wrapping_mul(11).wrapping_add(5)).below(3);
         let scenario = Self {
@@ -294,7 +296,7 @@ impl Scenario {
         scenario.with_steering(&Random::seeded(seed.wrapping_mul(37).wrapping_add(29)))
     }
 
-    /// Draws the size of the spools, and whether the store is away for most of the run.
+    /// Draws the size of the spools, and whether the store is unavailable for most of the run.
     fn with_spools(mut self, random: &Random) -> Self {
         let needs_outage = self.planted.is_some_and(Planted::needs_outage);
         let is_small = random.below(6) == 0 && !needs_outage || self.planted == Some(Planted::SingleCopy);
@@ -325,12 +327,12 @@ impl Scenario {
         self.spool_bytes < LARGE_SPOOL_BYTES
     }
 
-    /// The nodes that are there from the start.
+    /// The number of initial nodes.
     pub fn nodes(&self) -> u32 {
         self.controllers + self.brokers
     }
 
-    /// All nodes that there may be, and whether each is a controller.
+    /// All nodes, including a late one, and whether each is a controller.
     pub(crate) fn all_nodes(&self) -> impl Iterator<Item = (NodeId, bool)> {
         let first = (1..=self.nodes()).map(|node| (NodeId(node), node <= self.controllers));
         first.chain(self.late.map(|controller| (NodeId(self.nodes() + 1), controller)))

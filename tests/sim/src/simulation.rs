@@ -1,4 +1,4 @@
-//! One run: everything starts, goes wrong, is mended, and is looked at.
+//! One run: start the cluster, inject faults, end the faults, and check the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,27 +38,27 @@ use crate::world::World;
 
 /// How long a cluster may take to form.
 const FORMING_LIMIT: Duration = Duration::from_secs(60);
-/// How long after everything was mended every producer may take to end.
+/// How long the producers may take to finish after the faults have ended.
 const HEALING_LIMIT: Duration = Duration::from_secs(90);
-/// How long a partition may take to be read then.
+/// How long the final read of a partition may take.
 const READING_LIMIT: Duration = Duration::from_secs(60);
-/// An upload's time limit, the delay of removals, and some rounds.
+/// Covers an upload's time limit, the deletion delay and several sweeps.
 const SWEEPING_TIME: Duration = Duration::from_secs(20);
-/// How much longer it may take until left-overs are collected.
+/// The additional time allowed until abandoned objects are deleted.
 const SWEEPING_LIMIT: Duration = Duration::from_secs(40);
-/// How often metadata and store are looked at.
+/// The interval between checks of the metadata and the store.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(700);
-/// How often it is tried to create a topic.
+/// The interval between attempts to create a topic.
 const TRY_EVERY: Duration = Duration::from_millis(100);
 
-/// What became of a run.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// Over every line of the trace.
+    /// The hash of the whole trace.
     pub hash: u64,
     /// Lines of the trace.
     pub events: u64,
-    /// How much time passed in it.
+    /// The simulated duration of the run.
     pub simulated: Duration,
     /// The stages that ranges have reached in it.
     pub tiers: BTreeSet<Tier>,
@@ -66,7 +66,7 @@ pub struct Outcome {
     pub violation: Option<String>,
 }
 
-/// Runs a scenario. The runtime must be of one thread, with its clock paused.
+/// Runs a scenario. The runtime must be single-threaded, with a paused clock.
 pub async fn run(scenario: Scenario, trace: Trace) -> Outcome {
     event!(trace, "{scenario:?}");
     let world = World::start(scenario, trace.clone());
@@ -128,7 +128,8 @@ async fn phases(world: &Arc<World>) {
         upgrade::in_calm(world).await;
     }
     liveness::check_recovery(world).await;
-    // Then all is read from what the spools have uploaded. In the other runs they are in the midst of it.
+    // In these runs, the final reads use the objects that the spools have uploaded. In the other runs, those
+    // uploads are still in progress.
     if world.scenario.outage.is_some() && world.random.below(2) == 0 {
         caught_up(world).await;
     }
@@ -238,8 +239,8 @@ pub(crate) async fn create_topic(world: &World, topic: CreateTopic) -> bool {
     false
 }
 
-/// Starts producers, consumers and the members of the group. Each but the consumers keeps a receiver of what is returned until it
-/// has ended.
+/// Starts the producers, consumers and group members. Each client except the consumers holds a receiver of
+/// the returned channel until it exits.
 pub(crate) fn start_clients(world: &Arc<World>, enough: &watch::Receiver<bool>) -> watch::Sender<()> {
     let (ends, at_work) = watch::channel(());
     let mut number = 0;
@@ -293,7 +294,7 @@ pub(crate) fn start_clients(world: &Arc<World>, enough: &watch::Receiver<bool>) 
     ends
 }
 
-/// Looks at metadata and store from time to time.
+/// Checks the metadata and the store periodically.
 pub(crate) async fn looks(world: Arc<World>, interval: Duration) {
     let mut newest = LogIndex::default();
     loop {
@@ -311,7 +312,8 @@ fn look(world: &World, newest: &mut LogIndex) {
             world.observe(&Observation::Image { node: process.node, image: &quorum.image() });
         }
     }
-    // Where those who knew more have just died, the others do not know yet what was deleted.
+    // If the nodes with newer images have just died, the remaining nodes do not know yet which objects were
+    // deleted.
     if let Some(image) = world.newest_image().filter(|image| image.applied() >= *newest) {
         *newest = image.applied();
         world.observe(&Observation::Store { image: &image, stored: &world.store.objects() });
@@ -334,7 +336,7 @@ fn agree(world: &World) -> bool {
     vote && applied.len() == world.machines.len() && indexes.all(|other| Some(other) == first)
 }
 
-/// Waits until the store has everything, and the spools have nothing that nobody needs.
+/// Waits until all objects are in the store, and the spools hold no unneeded copies.
 async fn caught_up(world: &World) {
     let check = || {
         let image = world.newest_image().ok_or("no node serves")?;
@@ -345,10 +347,11 @@ async fn caught_up(world: &World) {
     }
 }
 
-/// Waits until no object in the store, no manifest and no excerpt is left that nobody needs.
+/// Waits until no unneeded object, manifest or excerpt remains.
 async fn collected(world: &Arc<World>) {
     let mut last = Ok(());
-    // What was given up in the last moments is due by then. Idle time is not free: some runs wait for it.
+    // Recently abandoned uploads are due for deletion after this wait. Simulating idle time costs CPU, so
+    // only some runs wait.
     let waits = world.scenario.seed.is_multiple_of(4);
     if waits {
         sleep(SWEEPING_TIME).await;

@@ -1,4 +1,4 @@
-//! The disks of the spools, as the test sees them: which copies lie there, and which ones it has destroyed itself.
+//! The test's view of the spool disks: the copies that they hold, and the copies that the test has destroyed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,18 +9,19 @@ use aquifer_runtime::Random;
 use aquifer_types::{NodeId, ObjectId};
 use tokio::time::Instant;
 
-/// The ends of the names of files.
+/// File name suffixes.
 const WHOLE: &str = ".object";
 const EXCERPT: &str = ".excerpt";
-/// A parked object that is not committed within this time never is: it is of a takeover that another one has beaten.
+/// A spooled object that is not committed within this time belongs to a takeover that lost to another, and
+/// will never be committed.
 const COMMIT_LIMIT: Duration = Duration::from_secs(15);
 
-/// What lies in one machine's spool.
+/// The contents of one machine's spool.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
-    /// Whole objects, rotten ones included.
+    /// Whole objects, including corrupted ones.
     pub(crate) whole: BTreeSet<ObjectId>,
-    /// Those of them in which the test has flipped a bit.
+    /// The objects in which the test has flipped a bit.
     pub(crate) rotten: BTreeSet<ObjectId>,
     pub(crate) excerpts: BTreeSet<ObjectId>,
     /// Objects of which the test has ever destroyed a copy here, and when.
@@ -32,20 +33,20 @@ impl Copies {
         self.whole.contains(&object) && !self.rotten.contains(&object)
     }
 
-    /// Whether a copy is here, or would be but for the test.
+    /// Whether the spool has a copy, or had one that the test destroyed.
     pub(crate) fn accounts_for(&self, object: ObjectId) -> bool {
         self.whole.contains(&object) || self.destroyed.contains_key(&object)
     }
 }
 
-/// What lies in all spools.
+/// The contents of all spools.
 pub(crate) type Spools = BTreeMap<NodeId, Copies>;
 
-/// The disk of a machine's spool, and what was done to it and to those before it.
+/// A machine's spool disk, and the damage that the test has done to it and to its predecessors.
 #[derive(Debug)]
 pub(crate) struct SpoolDisk {
     pub(crate) disk: SimulatedDisk,
-    /// Position and value of the rotten byte. A copy that is written again has another value there.
+    /// The position and the value of the corrupted byte. A rewritten copy has a different value there.
     rotten: BTreeMap<ObjectId, (u64, Vec<u8>)>,
     destroyed: BTreeMap<ObjectId, Instant>,
 }
@@ -55,7 +56,6 @@ impl SpoolDisk {
         Self { disk, rotten: BTreeMap::new(), destroyed: BTreeMap::new() }
     }
 
-    /// Puts another disk in its place.
     pub(crate) fn replace(&mut self, disk: SimulatedDisk) {
         self.destroyed.extend(self.files(WHOLE).into_keys().map(|object| (object, Instant::now())));
         self.rotten.clear();
@@ -76,7 +76,8 @@ impl SpoolDisk {
         }
     }
 
-    /// Flips a bit in about half of the files, silently. A file rots once, or the bit could flip back.
+    /// Silently flips a bit in about half of the files. Each file is corrupted only once, because a second
+    /// flip could undo the first.
     pub(crate) fn rot(&mut self, random: &Random) {
         for (object, file) in self.files(WHOLE) {
             if random.below(2) == 0 && !self.rotten.contains_key(&object) {
@@ -126,21 +127,21 @@ pub(crate) fn may_be_committed(image: &Image, object: ObjectId) -> bool {
     }
 }
 
-/// Whether all earlier losses are made up for, so that the contract allows one more: each object that has lost a copy has `min_copies`
-/// intact ones again. Other objects are not looked at. That they have enough is what the product promises.
+/// Whether every object that has lost a copy has `min_copies` intact copies again, so that another loss is
+/// allowed. Other objects are not checked, because the product must guarantee their redundancy.
 pub(crate) fn have_their_copies(image: &Image, spools: &Spools, min_copies: usize) -> bool {
     let is_whole = |object: ObjectId| {
         let holders = image.parked(object).map_or(&[][..], |parked| &parked.holders);
         holders.iter().filter(|holder| spools[*holder].has_intact(object)).count() >= min_copies
     };
     let has_lost_one = |object: ObjectId, holders: &[NodeId]| {
-        // A broker that is forgotten takes its copies with it, also if it keeps its disk.
+        // The copies of a removed broker count as lost, even if its disk survives.
         let has_left =
             |node: &NodeId, copies: &Copies| copies.whole.contains(&object) && !holders.contains(node);
         spools.iter().any(|(node, copies)| copies.destroyed.contains_key(&object) || has_left(node, copies))
     };
     let committed = image.backlog().filter(|(object, parked)| has_lost_one(*object, &parked.holders));
-    // Their commit, and the command that names the lost copy, may be on their way.
+    // Their commit, and the command that lists the lost copy, may be in flight.
     let destroyed = spools.values().flat_map(|copies| &copies.destroyed);
     let prepared =
         destroyed.filter(|(object, at)| at.elapsed() < COMMIT_LIMIT && may_be_committed(image, **object));

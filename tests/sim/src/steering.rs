@@ -13,10 +13,10 @@ use crate::event;
 use crate::scenario::Scenario;
 use crate::world::World;
 
-/// One in so many runs has unequal weights.
+/// One in N runs has unequal weights.
 const WEIGHTS_ONE_IN: u64 = 4;
 const WEIGHTS: [u16; 4] = [25, DEFAULT_WEIGHT, DEFAULT_WEIGHT, 300];
-/// One in so many runs has the operator.
+/// One in N runs has the operator.
 const OPERATOR_ONE_IN: u64 = 3;
 /// The longest time between two commands, in milliseconds.
 const PAUSE_MS: u64 = 6_000;

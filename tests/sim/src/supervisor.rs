@@ -1,4 +1,4 @@
-//! Starts processes on a machine, again and again, and carries out what is ordered.
+//! The supervisor of a machine, which restarts its process and executes orders.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,38 +15,38 @@ use crate::planted::Planted;
 use crate::process::{self, Body, Process};
 use crate::trace::Trace;
 
-/// How long what is left of a dead process may take to end.
+/// How long the remaining tasks of a killed process may take to exit.
 const REAP_LIMIT: Duration = Duration::from_secs(600);
-/// How long a supervisor waits before it starts a process again that ended by itself.
+/// The delay before a process that exited by itself is restarted.
 const RESTART_PAUSE: Duration = Duration::from_millis(500);
 
-/// What comes after a process.
+/// What the supervisor does after a process has exited.
 enum Next {
-    /// Another one, after a while.
+    /// Start a new process after this delay.
     Again(Duration),
-    /// None until somebody says so.
+    /// Stay off until an order to start arrives.
     Off,
 }
 
 /// How a process ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// It alone.
+    /// Only the process is killed.
     Killed,
-    /// With its machine.
+    /// The machine loses power.
     PowerCut,
-    /// With the machine, which has other disks afterwards.
+    /// The machine goes down, and disks are replaced.
     Lost(Loss),
 }
 
-/// Starts processes on a machine for ever, and carries out what is ordered.
+/// Keeps a process running on a machine, and executes orders.
 pub(crate) struct Supervisor {
     pub(crate) machine: Arc<Machine>,
     pub(crate) orders: mpsc::Receiver<Order>,
     pub(crate) servers: Vec<String>,
     pub(crate) random: Random,
     pub(crate) trace: Trace,
-    /// Where the remains of dead processes end.
+    /// The tasks that clean up killed processes.
     pub(crate) tasks: TaskGroup,
 }
 
@@ -88,7 +88,7 @@ impl Supervisor {
         self.machine.set_off(false);
     }
 
-    /// One process from its start to its end.
+    /// Runs one process until it exits.
     async fn live(&mut self, life: u32) -> Next {
         let (machine, node) = (self.machine.clone(), self.machine.node);
         let random = Random::seeded(self.random.next_u64());
@@ -124,7 +124,7 @@ impl Supervisor {
             () = process.layers.decommissioned() => {
                 event!(self.trace, "node {node}: is forgotten, and stops for good");
                 machine.ended("it was forgotten".to_owned());
-                // Who is killed meanwhile is started again.
+                // A process that is killed during its shutdown is restarted.
                 self.stop(&body, process).await.unwrap_or(Next::Off)
             }
         }
@@ -157,7 +157,7 @@ impl Supervisor {
                 event!(self.trace, "node {node}: stops gracefully, back in {down:?}");
                 self.stop(body, process).await.unwrap_or(Next::Again(down))
             }
-            // `next` gives no order to start.
+            // `next` never returns `Order::Start`.
             Order::Halt | Order::Start => {
                 self.end(body, process, End::Killed);
                 Next::Off
@@ -165,7 +165,8 @@ impl Supervisor {
         }
     }
 
-    /// Stops a process gracefully; what comes next if it was ended before it had stopped.
+    /// Stops a process gracefully. If another order interrupts the shutdown, returns the step that follows
+    /// from that order.
     async fn stop(&mut self, body: &Body, process: Arc<Process>) -> Option<Next> {
         let node = self.machine.node;
         let stopped = tokio::select! {
@@ -182,7 +183,7 @@ impl Supervisor {
             Err(Order::CutPower { down }) => (End::PowerCut, Next::Again(down)),
             Err(Order::Lose { loss, down }) => (End::Lost(loss), Next::Again(down)),
             Err(Order::Kill { down } | Order::Stop { down }) => (End::Killed, Next::Again(down)),
-            // `next` gives no order to start.
+            // `next` never returns `Order::Start`.
             Err(Order::Halt | Order::Start) => (End::Killed, Next::Off),
         };
         event!(self.trace, "node {node}: is ended while it stops");
@@ -190,7 +191,8 @@ impl Supervisor {
         Some(next)
     }
 
-    /// Severs a process from the world at this moment. What is left of it ends by itself, and reaches nobody.
+    /// Disconnects a process from the simulated world immediately. Its remaining tasks exit by themselves,
+    /// and have no external effect.
     fn end(&self, body: &Body, process: Option<Arc<Process>>, end: End) {
         let machine = &self.machine;
         machine.set_running(None);
@@ -212,7 +214,7 @@ impl Supervisor {
             End::Lost(loss) => machine.lose(loss, &self.random),
             End::Killed | End::PowerCut => {}
         }
-        // Where an object is what is durable, disks that do not outlive the host are common.
+        // With `wal.mode=object`, ephemeral disks are common.
         if machine.wal_mode == WalMode::Object && self.random.below(2) == 0 {
             machine.replace_disks(&self.random);
         }
@@ -233,7 +235,7 @@ impl Supervisor {
     }
 }
 
-/// The next order that means something to a process.
+/// Receives the next order that applies to a running process.
 async fn next(orders: &mut mpsc::Receiver<Order>) -> Order {
     loop {
         match orders.recv().await {

@@ -1,4 +1,4 @@
-//! What happened in a run, line by line, and its hash.
+//! The event trace of a run, and its hash.
 
 use std::collections::hash_map::DefaultHasher;
 use std::fmt;
@@ -24,7 +24,7 @@ struct Shared {
 
 #[derive(Debug)]
 struct State {
-    /// Of a fixed key: equal in every process.
+    /// Uses a fixed key, so the hash is the same in every process.
     hasher: DefaultHasher,
     events: u64,
     violation: Option<String>,
@@ -55,7 +55,7 @@ impl Trace {
         }
     }
 
-    /// An invariant is broken: the run ends. The first one counts.
+    /// Records a violated invariant, and ends the run. Only the first violation is the run's result.
     pub fn violation(&self, checker: &str, text: fmt::Arguments<'_>) {
         self.event(format_args!("VIOLATION of {checker}: {text}"));
         self.state().violation.get_or_insert(format!("{checker}: {text}"));
@@ -72,7 +72,7 @@ impl Trace {
         self.state().violation.clone()
     }
 
-    /// Over every line so far.
+    /// The hash of all lines so far.
     pub fn hash(&self) -> u64 {
         self.state().hasher.finish()
     }
@@ -87,7 +87,7 @@ impl Trace {
     }
 }
 
-/// Adds a line to a trace, as `format!` takes it.
+/// Adds a line to a trace, with the arguments of `format!`.
 #[macro_export]
 macro_rules! event {
     ($trace:expr, $($text:tt)+) => { $trace.event(format_args!($($text)+)) };

@@ -1,4 +1,5 @@
-//! An operator brings a new release to a cluster: node by node, sometimes back, and raises the level in the end.
+//! A rolling upgrade: the operator upgrades one node at a time, sometimes rolls back, and finally raises the
+//! feature level.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +16,15 @@ use crate::nemesis::a_while;
 use crate::operator::{is_safe_to_stop, until};
 use crate::world::World;
 
-/// How long a node may take to be replaceable, or to be back.
+/// How long a node may take to become safe to stop, or to return.
 const REPLACE_LIMIT: Duration = Duration::from_secs(20);
-/// How long an answer may take.
+/// The timeout of a request.
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
-/// How long it may take in the calm until the level is raised.
+/// How long raising the level may take after the faults have ended.
 const CALM_LIMIT: Duration = Duration::from_secs(60);
 
-/// Begins the upgrade; what it gives is cancelled when the operator is done, or everything is mended.
+/// Starts the upgrade. The returned token is cancelled when the operator has finished or the faults have
+/// ended.
 pub(crate) fn begin(world: &Arc<World>) -> CancellationToken {
     let (held, done) = (world.clone(), CancellationToken::new());
     let end = done.clone().drop_guard();
@@ -33,7 +35,8 @@ pub(crate) fn begin(world: &Arc<World>) -> CancellationToken {
     done
 }
 
-/// While things go wrong: replaces the release of one node after the other, and goes back now and then, until it tries to raise the level.
+/// Upgrades one node at a time during the faults, with occasional rollbacks, until it tries to raise the
+/// level.
 async fn run(world: &World) {
     while !world.mended.is_cancelled() {
         sleep(a_while(world)).await;
@@ -46,7 +49,7 @@ async fn run(world: &World) {
         if !is_settled(world) || world.random.below(2) == 0 {
             continue;
         }
-        // Now and then it is tried too early.
+        // Occasionally try to raise the level too early.
         let early = world.processes().any(|process| process.first_release);
         let raised = raise(world).await;
         event!(world.trace, "the level shall be raised: {raised:?}");
@@ -56,7 +59,7 @@ async fn run(world: &World) {
                 let rule = "the level is raised only when every node supports it";
                 return world.trace.violation(rule, format_args!("a node of the first release serves"));
             }
-            // There is no way back, or there may be none.
+            // The level may have been raised, so stop rolling nodes back.
             Ok(()) | Err(_) => return,
         }
     }
@@ -70,7 +73,7 @@ fn is_settled(world: &World) -> bool {
     })
 }
 
-/// When everything is well again: the rest is upgraded, and the level can be raised.
+/// After the faults have ended, upgrades the remaining nodes and checks that the level can be raised.
 pub(crate) async fn in_calm(world: &World) {
     for machine in world.machines.values().filter(|machine| machine.runs_first_release()) {
         replace(world, machine, false).await;
@@ -121,7 +124,7 @@ async fn raise(world: &World) -> Result<(), ProposeError> {
     answer.and_then(Result::ok).unwrap_or_else(|| Err(nobody()))
 }
 
-/// A node of the new release proposes what the others may not be able to read.
+/// A node of the new release proposes a command that older nodes may be unable to read.
 async fn premature(world: &World) {
     let Some(process) = world.process(world.any_node()).filter(|process| !process.first_release) else {
         return;

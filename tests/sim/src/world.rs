@@ -1,4 +1,4 @@
-//! Everything there is in one run.
+//! The simulated world of one run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use crate::supervisor::Supervisor;
 use crate::tiers::{Tier, Tiers};
 use crate::trace::Trace;
 
-/// Where all wall clocks stand at first.
+/// The initial wall-clock time.
 pub(crate) const NOON_MS: i64 = 1_700_000_000_000;
 /// How often the wall clocks move.
 const TICK: Duration = Duration::from_millis(50);
@@ -45,16 +45,16 @@ pub(crate) struct World {
     pub(crate) network: SimulatedNetwork,
     pub(crate) store: SimulatedStore,
     pub(crate) machines: BTreeMap<NodeId, Arc<Machine>>,
-    /// Of clients and faults.
+    /// The random source for clients and faults.
     pub(crate) random: Random,
     pub(crate) tasks: TaskGroup,
     /// The store's own clock.
     store_hand: SimulatedClock,
     /// Nodes that clients do not reach.
     unreachable: Mutex<BTreeSet<NodeId>>,
-    /// An operator is at work.
+    /// Whether an operator action is in progress.
     pub(crate) operated: AtomicBool,
-    /// Cancelled when nothing goes wrong any more.
+    /// Cancelled when all faults have ended.
     pub(crate) mended: CancellationToken,
     outage: Mutex<Outage>,
     roster: Mutex<Roster>,
@@ -64,7 +64,7 @@ pub(crate) struct World {
     tiers: Mutex<Tiers>,
 }
 
-/// What exists before the machines of a world.
+/// The parts of a world that exist before its machines.
 struct Site {
     store: SimulatedStore,
     store_hand: SimulatedClock,
@@ -159,7 +159,7 @@ impl World {
         world
     }
 
-    /// Runs something until the run ends.
+    /// Spawns a task that is cancelled when the run ends.
     pub(crate) fn spawn(&self, name: &'static str, future: impl Future<Output = ()> + Send + 'static) {
         let stopping = self.tasks.stopping().clone();
         self.tasks.spawn(name, OnEnd::StopGroup, async move {
@@ -191,7 +191,7 @@ impl World {
             .max_by_key(|image| image.applied())
     }
 
-    /// What lies in the spools.
+    /// The contents of all spools.
     pub(crate) fn spools(&self) -> Spools {
         self.machines.iter().map(|(node, machine)| (*node, machine.spool().copies())).collect()
     }
@@ -205,24 +205,25 @@ impl World {
         self.machines.iter().map(state).collect::<Vec<_>>().join("; ")
     }
 
-    /// The member of the quorum that takes itself for its leader; of several the one of the latest term.
+    /// The quorum member that considers itself the leader. If several do, returns the one with the latest
+    /// term.
     pub(crate) fn leader(&self) -> Option<Quorum> {
         let members = self.processes().filter_map(|process| process.quorum.clone());
         let leaders = members.filter(|member| member.status().role == Role::Leader);
         leaders.max_by_key(|member| member.status().term)
     }
 
-    /// Any node.
+    /// A random node.
     pub(crate) fn any_node(&self) -> NodeId {
         NodeId(1 + u32::try_from(self.random.below(self.machines.len() as u64)).expect("a few"))
     }
 
-    /// Any of the nodes that are there from the start.
+    /// A random node among the initial nodes.
     pub(crate) fn first_node(&self) -> NodeId {
         NodeId(1 + u32::try_from(self.random.below(self.scenario.nodes().into())).expect("a few"))
     }
 
-    /// Shows something to the checkers.
+    /// Passes an observation to the checkers.
     pub(crate) fn observe(&self, observation: &Observation<'_>) {
         self.checkers().observe(observation, &self.trace);
         self.outage().note(observation);
@@ -231,7 +232,7 @@ impl World {
         }
     }
 
-    /// What the clients were told, in a restore scenario.
+    /// The acknowledgements that clients received, in a restore scenario.
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock()
     }
@@ -271,13 +272,12 @@ impl World {
         self.checkers.lock()
     }
 
-    /// Nodes that clients do not reach.
     pub(crate) fn unreachable(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
         self.unreachable.lock()
     }
 }
 
-/// The planted sweeper: deletes what some node has not seen committed.
+/// A planted bug: deletes the objects that some node has not yet seen as committed.
 async fn sweep_eagerly(world: Arc<World>) {
     loop {
         sleep(TICK).await;
@@ -291,7 +291,7 @@ async fn sweep_eagerly(world: Arc<World>) {
     }
 }
 
-/// The planted eraser: no excerpt lasts.
+/// A planted bug: erases every excerpt.
 async fn erase_excerpts(world: Arc<World>) {
     loop {
         sleep(TICK).await;
@@ -299,7 +299,7 @@ async fn erase_excerpts(world: Arc<World>) {
     }
 }
 
-/// The planted marker: says that the store has the oldest parked object.
+/// A planted bug: marks the oldest spooled object as stored.
 async fn mark_hastily(world: Arc<World>) {
     loop {
         sleep(TICK).await;
@@ -318,7 +318,7 @@ pub(crate) fn numbered(stored: &BTreeMap<String, u64>) -> BTreeMap<ObjectId, Str
     stored.keys().filter_map(|key| Some((number(key)?, key.clone()))).collect()
 }
 
-/// Moves all wall clocks on, each at its own pace.
+/// Advances all wall clocks, each at its own rate.
 async fn tick(world: Arc<World>) {
     let step = i64::try_from(TICK.as_millis()).expect("short");
     for ticks in 0.. {

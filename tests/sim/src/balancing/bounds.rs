@@ -1,4 +1,5 @@
-//! What the balancer must achieve after an event. Each check returns a description of the bound that was missed.
+//! The bounds that the balancer must meet after an event. Each check returns a description of the bound that
+//! was missed.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

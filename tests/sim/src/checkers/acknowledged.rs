@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 use super::{Checker, Observation};
 use crate::clients::RecordId;
 
-/// What was acknowledged is in the log where it was said to be, for ever: nobody reads anything else there, and the log does
-/// not end before it. The same holds for what was read once. At the end every log is read without a hole.
+/// A record that was acknowledged or read stays at its offset: no client reads a different record there, and
+/// the log never ends before it. At the end of a run, every log is readable without gaps.
 #[derive(Debug, Default)]
 pub(crate) struct NothingAcknowledgedIsLost {
     logs: BTreeMap<i32, Log>,
@@ -12,7 +12,7 @@ pub(crate) struct NothingAcknowledgedIsLost {
 
 #[derive(Debug, Default)]
 struct Log {
-    /// What is known to be at an offset.
+    /// The record known to be at each offset.
     known: BTreeMap<i64, RecordId>,
 }
 

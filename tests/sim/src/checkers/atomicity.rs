@@ -8,14 +8,15 @@ use crate::clients::RecordId;
 pub(crate) enum Fate {
     Committed,
     Aborted,
-    /// It had no answer that says so.
+    /// The producer received no response with the outcome.
     Unknown,
 }
 
-/// Readers of committed records see each transaction whole or not at all, over all partitions: a committed one once, an aborted one never.
+/// Transactions are atomic across partitions: readers of committed records see a committed transaction
+/// exactly once, and never see an aborted one.
 #[derive(Debug, Default)]
 pub(crate) struct TransactionsAreAtomic {
-    /// What was read, and where.
+    /// The records that were read, and their positions.
     read: BTreeMap<RecordId, (i32, i64)>,
     /// First and last record of each transaction that has ended.
     ended: BTreeMap<RecordId, (u64, Fate)>,

@@ -8,16 +8,16 @@ use crate::groups::JOBS;
 /// A topic and an index. Each group of a run has its own topic.
 type Partition = (&'static str, i32);
 
-/// A committed offset is there for whoever asks afterwards, and no smaller one is committed after it: members go on where those
-/// before them left off. A coordinator that does not know yet that it is none any more may show what it knew.
+/// A committed offset is visible to every later fetch, and no smaller offset is committed after it, so
+/// members resume where their predecessors stopped. A deposed coordinator may still return its stale offsets.
 #[derive(Debug, Default)]
 pub(crate) struct CommittedOffsetsStand {
-    /// By partition, in the order of the answers: when, in which leader epoch, and what.
+    /// The time, leader epoch and offset of each commit, by partition, in response order.
     committed: BTreeMap<Partition, Vec<(Duration, i32, i64)>>,
 }
 
 impl CommittedOffsetsStand {
-    /// The highest offset that was committed before `began`, as far as a coordinator of `epoch` must know.
+    /// The highest offset committed before `began` that a coordinator in `epoch` must know.
     fn known(&self, partition: Partition, began: Duration, epoch: i32) -> Option<i64> {
         let committed = self.committed.get(&partition)?;
         let known = committed.iter().filter(|(ended, under, _)| *ended < began && *under <= epoch);

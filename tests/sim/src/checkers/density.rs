@@ -1,6 +1,6 @@
 use super::{Checker, Observation};
 
-/// A read gives every offset from the one that was asked for: none is left out, none comes twice.
+/// A read returns consecutive offsets from the requested one, without gaps or duplicates.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetsAreDense;
 

@@ -2,7 +2,7 @@ use aquifer_image::Image;
 
 use super::{Checker, Observation};
 
-/// What the metadata promise never to take back is in every later image: ends and starts of streams, epochs, ids given out.
+/// Monotonic metadata never decreases in a later image: stream starts and ends, epochs, and assigned ids.
 #[derive(Debug, Default)]
 pub(crate) struct MetadataOnlyGrow {
     newest: Option<Image>,

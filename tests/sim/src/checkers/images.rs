@@ -7,13 +7,13 @@ use aquifer_types::{LogIndex, NodeId};
 
 use super::{Checker, Observation};
 
-/// Images kept to be compared.
+/// The number of images that are kept for comparison.
 const KEPT: usize = 2_000;
 
-/// Two nodes that have applied the same entries have the same metadata, and those are sound.
+/// Two nodes that have applied the same entries have identical, consistent images.
 #[derive(Debug, Default)]
 pub(crate) struct EqualIndexesHaveEqualImages {
-    /// The hash of the first image that was seen at an index, and whose it was.
+    /// The hash of the first image seen at each index, and the node that had it.
     seen: BTreeMap<LogIndex, (u64, NodeId)>,
 }
 

@@ -2,7 +2,8 @@ use std::collections::BTreeMap;
 
 use super::{Checker, Observation};
 
-/// Once a leader has acknowledged, no earlier one does: of the offsets of two leader epochs, those of the later one follow.
+/// Once a leader has acknowledged a record, no earlier leader does so. All offsets acknowledged in a leader
+/// epoch follow those of earlier epochs.
 #[derive(Debug, Default)]
 pub(crate) struct OneLeaderAcknowledges {
     /// By partition and leader epoch: the first and the last offset that were acknowledged.

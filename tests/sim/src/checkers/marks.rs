@@ -3,8 +3,9 @@ use std::time::Duration;
 
 use super::{Checker, Observation};
 
-/// The high watermark and the start of a log never go back: who asks after somebody was told sees no less. An earlier leader
-/// that does not know yet that it is one may show older ones, but nothing beyond what a later leader began with.
+/// The high watermark and the log start never decrease: a request sees at least the values of every earlier
+/// response. A deposed leader may return stale values, but none beyond those with which a later leader
+/// started.
 #[derive(Debug, Default)]
 pub(crate) struct MarksNeverGoBack {
     /// By partition and leader epoch.
@@ -15,12 +16,12 @@ pub(crate) struct MarksNeverGoBack {
 struct Marks {
     /// The lowest high watermark that was seen.
     lowest: i64,
-    /// What was told, and when; each time more than before.
+    /// The time and the values of each response that increased a value.
     told: Vec<(Duration, i64, i64)>,
 }
 
 impl Marks {
-    /// High watermark and log start that were told before `moment`.
+    /// The high watermark and the log start that were reported before `moment`.
     fn before(&self, moment: Duration) -> Option<(i64, i64)> {
         let count = self.told.partition_point(|(at, _, _)| *at < moment);
         let (_, high_watermark, log_start_offset) = self.told[..count].last()?;

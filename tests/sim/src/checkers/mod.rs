@@ -1,6 +1,7 @@
-//! What must hold in every run, one file per invariant.
+//! The invariants of every run, one file per invariant.
 //!
-//! A checker is shown what clients were told and what the metadata say, as it happens, and says at once when that cannot be.
+//! A checker observes the responses to clients and the metadata during the run, and reports a violation
+//! immediately.
 
 mod acknowledged;
 mod atomicity;
@@ -44,24 +45,24 @@ pub(crate) use objects::check_orphans;
 pub(crate) use parked::{check_excerpts, check_spools_are_empty};
 pub(crate) use references::check_manifests_are_needed;
 
-/// Something that was seen.
+/// An event or a state that the checkers observe.
 pub(crate) enum Observation<'a> {
-    /// A producer was told that its batch is durable.
+    /// A producer received the acknowledgement of a batch.
     Acknowledged {
         partition: i32,
         base_offset: i64,
         last_offset: i64,
         records: &'a [RecordId],
         leader_epoch: i32,
-        /// It was there already; it may have been written under an earlier leader.
+        /// Whether the batch was already in the log, possibly from an earlier leader.
         duplicate: bool,
     },
-    /// A consumer was given records, or nothing, from `offset` on.
+    /// A consumer read zero or more records from `offset`.
     Read {
         partition: i32,
-        /// When it was asked for.
+        /// When the request was sent.
         began: Duration,
-        /// When the answer came.
+        /// When the response arrived.
         ended: Duration,
         offset: i64,
         records: &'a [(i64, RecordId)],
@@ -69,30 +70,30 @@ pub(crate) enum Observation<'a> {
         log_start_offset: i64,
         leader_epoch: i32,
     },
-    /// The metadata as a node has them.
+    /// A node's current image.
     Image { node: NodeId, image: &'a Image },
-    /// A committed image beside what the store itself has.
+    /// A committed image, and the actual contents of the store.
     Store { image: &'a Image, stored: &'a BTreeMap<String, u64> },
-    /// The newest image that there has been, beside what the store and the spools have.
+    /// The newest image so far, and the actual contents of the store and the spools.
     Spools { image: &'a Image, stored: &'a BTreeMap<String, u64>, spools: &'a Spools, min_copies: usize },
-    /// The newest image that there has been, with its listed ranges and the ranges of its stored manifests.
+    /// The newest image so far, with its listed ranges and the ranges of its stored manifests.
     Inventory { image: &'a Image, inventory: &'a Inventory },
-    /// A member of the group was told which partitions it owns in a generation.
+    /// A group member received its assignment for a generation.
     Assigned { at: Duration, generation: i32, owner: &'a str, partitions: &'a [i32] },
-    /// A member of the group was told that these offsets are committed.
+    /// A group member received the acknowledgement of an offset commit.
     Committed {
         generation: i32,
-        /// When it was asked for.
+        /// When the request was sent.
         began: Duration,
-        /// When the answer came.
+        /// When the response arrived.
         ended: Duration,
         /// The leader epoch of the coordinator.
         epoch: i32,
         offsets: &'a [(i32, i64)],
     },
-    /// Somebody was told what the group has committed; -1 if nothing.
+    /// A client fetched the group's committed offsets. -1 means that no offset is committed.
     Fetched {
-        /// When it was asked for.
+        /// When the request was sent.
         began: Duration,
         /// The leader epoch of the coordinator.
         epoch: i32,
@@ -127,15 +128,15 @@ pub(crate) enum Observation<'a> {
     ShareAudited,
     /// A transactional producer is done with the records `first..=last`.
     Ended { producer: u64, first: u64, last: u64, fate: Fate },
-    /// A reader of committed records was given these.
+    /// A reader of committed records received these records.
     Accepted { partition: i32, records: &'a [(i64, RecordId)] },
-    /// Everything is well again, and all committed records were read from the start to the high watermark.
+    /// After all faults ended, all committed records were read up to the high watermark.
     Audited,
-    /// A key of a compacted topic has this value, as its writer was told.
+    /// The write of this value for a key of a compacted topic was acknowledged.
     Upserted { key: u64, record: RecordId },
-    /// Everything is well again, and the compacted topic was read: the last record of each writer and key.
+    /// After all faults ended, the compacted topic was read. Contains the last record of each writer and key.
     Newest { values: &'a BTreeMap<(u64, u64), u64> },
-    /// Everything is well again, and every partition was read from its start to this high watermark.
+    /// After all faults ended, the partition was read from its start to this high watermark.
     End { partition: i32, high_watermark: i64 },
 }
 
@@ -165,14 +166,14 @@ pub(crate) struct Delivery {
 
 /// One invariant.
 pub(crate) trait Checker: Send + fmt::Debug {
-    /// What it is called in the trace.
+    /// The invariant's name in the trace.
     fn name(&self) -> &'static str;
 
-    /// Looks at something; an error says how it breaks the invariant.
+    /// Checks an observation. An error describes how it violates the invariant.
     fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String>;
 }
 
-/// All of them.
+/// The set of all checkers.
 #[derive(Debug)]
 pub(crate) struct Checkers(Vec<Box<dyn Checker>>);
 
@@ -259,7 +260,7 @@ mod tests {
         }
     }
 
-    /// The name of the checker that objects to the last observation, and to none before.
+    /// The name of the checker that rejects the last observation. All earlier observations must pass.
     pub(super) fn objector(observations: &[Observation<'_>]) -> Option<&'static str> {
         let Checkers(mut checkers) = Checkers::new(true, true);
         let (last, before) = observations.split_last().expect("not empty");
@@ -399,12 +400,12 @@ mod tests {
             fetched(0, 1, &[(0, -1)]),
             assigned(1, 1, "a"),
             committed(2, 1, 1, &[(0, 5)]),
-            // While it was on its way the next generation was formed.
+            // The next generation formed while the commit was in flight.
             assigned(4, 2, "b"),
             committed(3, 1, 1, &[(0, 6)]),
             fetched(5, 1, &[(0, 6)]),
             committed(6, 2, 1, &[(0, 7)]),
-            // A coordinator that is none any more, and does not know it.
+            // A coordinator that has been deposed without knowing it.
             fetched(8, 0, &[(0, 3)]),
         ];
         assert_eq!(objector(&history), None);

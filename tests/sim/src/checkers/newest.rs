@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use super::{Checker, Observation};
 
-/// The newest value of each key is there, whatever compaction has removed.
+/// Compaction never removes the newest value of a key.
 #[derive(Debug, Default)]
 pub(crate) struct TheNewestValueStays {
     /// By writer and key, the number of the last record that was acknowledged.

@@ -5,7 +5,7 @@ use crate::world::numbered;
 use aquifer_image::{Image, ObjectState};
 use aquifer_types::ObjectId;
 
-/// Every object that the metadata need is in the store, as long as it was written, or else it is parked.
+/// Every object that the metadata references is in the store with its written size, or is spooled.
 #[derive(Debug, Default)]
 pub(crate) struct ObjectsExist;
 
@@ -35,10 +35,11 @@ impl Checker for ObjectsExist {
     }
 }
 
-/// How much later than it is due something may be collected.
+/// How long the deletion of an object may be overdue.
 const LATE_MS: i64 = 15_000;
 
-/// Whatever is in the store is committed, or known to the metadata and not long overdue to be removed.
+/// Checks that every stored object is either committed, or known to the metadata and not long overdue for
+/// deletion.
 pub(crate) fn check_orphans(
     image: &Image,
     stored: &BTreeMap<String, u64>,

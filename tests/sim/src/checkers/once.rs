@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use super::{Checker, Observation};
 use crate::clients::RecordId;
 
-/// A record that an idempotent producer sent, however often, is in the log at one offset.
+/// A record from an idempotent producer appears at only one offset, however often it was sent.
 #[derive(Debug, Default)]
 pub(crate) struct EachRecordIsThereOnce {
     seen: BTreeMap<(i32, RecordId), i64>,

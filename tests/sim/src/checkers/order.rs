@@ -2,10 +2,10 @@ use std::collections::BTreeMap;
 
 use super::{Checker, Observation};
 
-/// Records of one producer stand in the log in the order in which they were sent.
+/// A producer's records appear in the log in the order in which they were sent.
 #[derive(Debug, Default)]
 pub(crate) struct ProducersKeepTheirOrder {
-    /// Of each partition and producer: its records by offset.
+    /// The records by offset, for each partition and producer.
     seen: BTreeMap<(i32, u64), BTreeMap<i64, u64>>,
 }
 

@@ -3,13 +3,14 @@ use std::time::Duration;
 
 use super::{Checker, Observation};
 
-/// In a generation of a group a partition has one owner, and once somebody owns in a generation, no commit of an earlier one
-/// is taken. A member that is cut off may believe for its session that it owns still, as in Kafka: what it commits is refused.
+/// A partition has one owner in each generation of a group. Once a generation has an assignment, commits from
+/// earlier generations are rejected. As in Kafka, an isolated member may assume until its session expires
+/// that it still owns a partition, but its commits fail.
 #[derive(Debug, Default)]
 pub(crate) struct GroupOwnershipIsExclusive {
-    /// By generation and partition.
+    /// The owner, by generation and partition.
     owners: BTreeMap<(i32, i32), String>,
-    /// When somebody first owned something in a generation.
+    /// When the first assignment of each generation was received.
     formed: BTreeMap<i32, Duration>,
 }
 

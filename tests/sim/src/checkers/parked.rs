@@ -38,7 +38,7 @@ impl Checker for ParkedObjectsAreHeld {
     }
 }
 
-/// Nothing is parked, and no spool has a whole object that nobody needs.
+/// Checks that no object is spooled, and that no spool has an unneeded whole object.
 pub(crate) fn check_spools_are_empty(image: &Image, spools: &Spools) -> Result<(), String> {
     if let Some((object, parked)) = image.backlog().next() {
         return Err(format!("object {object} is still parked on {:?}", parked.holders));

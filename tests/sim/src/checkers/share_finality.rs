@@ -6,7 +6,8 @@ use aquifer_shares::AckType;
 use super::{Checker, Observation};
 use crate::groups::SHARE_STATE_TIMEOUT_MS;
 
-/// How long a replaced leader can go on delivering: its last confirmation may be on its way, and is then valid for a second.
+/// How long a replaced leader can keep delivering. Its last confirmation may be in flight, and is then valid
+/// for a second.
 const REPLACED_LEADER_LIMIT: Duration = Duration::from_millis(SHARE_STATE_TIMEOUT_MS + 1_000);
 
 /// A record is never delivered again after a broker has answered its accept or its reject. The only exception is an earlier leader

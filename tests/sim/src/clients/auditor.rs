@@ -15,12 +15,13 @@ use crate::planted::Planted;
 use crate::process::Process;
 use crate::world::World;
 
-/// Bytes of one read: few, so that transactions reach over many.
+/// The size of one read. It is small, so that transactions span many reads.
 const READ_BYTES: usize = 1 << 10;
 /// The pause when there is nothing to read.
 const IDLE: Duration = Duration::from_millis(150);
 
-/// Reads committed records of one partition, as Kafka's consumers do: it is told which transactions were aborted, and skips their records.
+/// Reads the committed records of one partition. Like Kafka's consumers, it skips the aborted transactions
+/// that each response lists.
 pub(crate) struct Auditor {
     world: Arc<World>,
     partition: i32,
@@ -33,13 +34,13 @@ enum Refusal {
     Read(ReadError),
 }
 
-/// Where a reader stands after a step.
+/// The outcome of one read.
 enum Step {
     /// Records were read.
     On,
-    /// There is nothing to read, and the partition goes on to this high watermark.
+    /// Nothing is readable, and the partition has this high watermark.
     End(i64),
-    /// No answer, or none of use.
+    /// No usable response arrived.
     Again,
 }
 
@@ -48,7 +49,7 @@ impl Auditor {
         Self { world: world.clone(), partition, leader: Guess(world.any_node()), offset: 0 }
     }
 
-    /// Reads until the run ends, now and then from the start.
+    /// Reads until the run ends, and occasionally restarts from the beginning.
     pub(crate) async fn run(mut self) {
         loop {
             match self.step().await {
@@ -113,7 +114,7 @@ impl Auditor {
     }
 }
 
-/// What a batch is to a reader of committed records.
+/// How a reader of committed records treats a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BatchKind {
     Committed,
@@ -149,8 +150,8 @@ pub(crate) fn classify(
     Ok(batches)
 }
 
-/// Reads all committed records up to the high watermark, which no transaction may hold up for ever. False if that is not possible within
-/// `limit`.
+/// Reads all committed records up to the high watermark, which requires every transaction to end. Returns
+/// false if that takes longer than `limit`.
 pub(crate) async fn audit(world: &Arc<World>, partition: i32, limit: Duration) -> bool {
     let deadline = Instant::now() + limit;
     let mut auditor = Auditor::new(world, partition);
@@ -167,7 +168,7 @@ pub(crate) async fn audit(world: &Arc<World>, partition: i32, limit: Duration) -
     false
 }
 
-/// What the handler of Fetch does for one partition.
+/// Imitates the Fetch handler for one partition.
 async fn read(process: Arc<Process>, index: i32, offset: i64) -> Result<ReadResult, Refusal> {
     let partition = process.partitions.get_by_name(TRANSFERS, index).map_err(Refusal::Lookup)?;
     let request = ReadRequest { read_committed: true, ..ReadRequest::new(offset, READ_BYTES) };

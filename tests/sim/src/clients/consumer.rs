@@ -27,7 +27,7 @@ pub(crate) struct Consumer {
     offset: i64,
 }
 
-/// What a node answered.
+/// A node's response to a read.
 struct Answer {
     high_watermark: i64,
     log_start_offset: i64,
@@ -40,13 +40,13 @@ enum Refusal {
     Read(ReadError),
 }
 
-/// Where a reader stands after a step.
+/// The outcome of one read.
 enum Step {
     /// Records were read.
     On,
-    /// There is nothing to read: the high watermark.
+    /// The reader has reached this high watermark.
     End(i64),
-    /// No answer, or none of use.
+    /// No usable response arrived.
     Again,
 }
 
@@ -61,7 +61,8 @@ impl Consumer {
             match self.step().await {
                 Step::On => {}
                 Step::Again => {
-                    // Or it would wait for the store throughout a long outage, and nobody would read from the spools.
+                    // Otherwise the consumer would wait for the store throughout a long outage, and the
+                    // spools would never be read.
                     let readable = self.world.outage().readable(self.partition);
                     self.offset = self.offset.max(readable.map_or(0, |offsets| offsets.start));
                     back_off(&self.world).await;
@@ -181,7 +182,7 @@ pub(crate) async fn read_all(world: &Arc<World>, partition: i32, limit: Duration
     None
 }
 
-/// Reads these offsets, as far as they are not deleted. Fails with the offset that it has not got past within `limit`.
+/// Reads these offsets, except deleted ones. After `limit`, fails with the offset that it has reached.
 pub(crate) async fn read_range(
     world: &Arc<World>,
     partition: i32,
@@ -200,7 +201,7 @@ pub(crate) async fn read_range(
     Ok(())
 }
 
-/// What the handler of Fetch does for one partition.
+/// Imitates the Fetch handler for one partition.
 async fn read(process: Arc<Process>, index: i32, offset: i64) -> Result<Answer, Refusal> {
     let partition = process.partitions.get_by_name(TOPIC, index).map_err(Refusal::Lookup)?;
     let leader_epoch = partition.leader_epoch();

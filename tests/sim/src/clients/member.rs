@@ -27,14 +27,14 @@ const GROUP: &str = "billing";
 const SESSION: Duration = Duration::from_millis(2_500);
 /// `max.poll.interval.ms`: how long a rebalance waits for a member.
 const REBALANCE: Duration = Duration::from_millis(3_000);
-/// How long a join may take: all of a rebalance.
+/// The timeout of a join, which covers a whole rebalance.
 const JOIN_LIMIT: Duration = Duration::from_secs(8);
-/// `heartbeat.interval.ms`, and how often what was read is committed.
+/// `heartbeat.interval.ms`, which is also the commit interval.
 const HEARTBEAT_MS: u64 = 500;
 /// A subscription to [`TOPIC`], as clients encode it.
 const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x06orders\xff\xff\xff\xff";
 
-/// A member of the group: joins, is given partitions, commits offsets in them, is thrown out, dies, and comes again.
+/// A group member that joins, receives partitions, commits offsets, is evicted or dies, and rejoins.
 pub(crate) struct Member {
     world: Arc<World>,
     number: u64,
@@ -43,7 +43,7 @@ pub(crate) struct Member {
     coordinator: CoordinatorClient,
     member_id: String,
     generation: i32,
-    /// What it owns, and the offset that it commits next.
+    /// The assigned partitions, and the next offset to commit for each.
     owned: BTreeMap<i32, i64>,
 }
 
@@ -51,9 +51,9 @@ pub(crate) struct Member {
 #[derive(Debug, PartialEq, Eq)]
 enum Then {
     On,
-    /// It knows no better than to ask again.
+    /// Retry the request.
     Again,
-    /// It must join again.
+    /// Rejoin the group.
     Join,
 }
 
@@ -70,7 +70,7 @@ impl Member {
         }
     }
 
-    /// Takes part until `enough`, and ends when the coordinator has taken its last word.
+    /// Participates until `enough` is set, and exits once the coordinator has accepted its final requests.
     pub(crate) async fn run(mut self, enough: watch::Receiver<bool>) {
         loop {
             while self.take_part().await != Then::On {
@@ -82,7 +82,7 @@ impl Member {
         }
     }
 
-    /// Joins, and finds out what it owns and where it goes on.
+    /// Joins the group, and obtains the assignment and the committed offsets.
     async fn take_part(&mut self) -> Then {
         self.owned.clear();
         let joined = match self.join().await {
@@ -154,7 +154,7 @@ impl Member {
         Then::On
     }
 
-    /// Of the group's leader: deals the partitions out, a byte each.
+    /// Computes the leader's assignment, encoded as one byte per partition.
     fn assign(&self, joined: &Joined) -> Vec<(String, Bytes)> {
         let careless = self.world.scenario.planted == Some(Planted::CarelessAssignor);
         let count = joined.members.len();
@@ -167,7 +167,7 @@ impl Member {
         members.map(|(at, member)| (member.member_id.clone(), Bytes::from(share(at)))).collect()
     }
 
-    /// Learns where those before it left off.
+    /// Fetches the offsets that the previous owners committed.
     async fn fetch(&mut self) -> Then {
         let partitions: Vec<i32> = self.owned.keys().copied().collect();
         let began = self.world.trace.elapsed();
@@ -186,11 +186,12 @@ impl Member {
         Then::On
     }
 
-    /// Heartbeats and commits until it must join again, dies or leaves; whether it was the last time.
+    /// Sends heartbeats and commits until the member must rejoin, dies or leaves. Returns whether the member
+    /// has finished.
     async fn consume(&mut self, enough: &watch::Receiver<bool>) -> bool {
         loop {
             sleep(Duration::from_millis(HEARTBEAT_MS / 2 + self.world.random.below(HEARTBEAT_MS))).await;
-            // Before the answers: they count.
+            // Read the flag first, so that the final responses are received after it was set.
             let last = *enough.borrow();
             match self.world.random.below(60) {
                 0 if !last => {
@@ -274,7 +275,7 @@ impl Member {
         Then::On
     }
 
-    /// Says that it leaves; whether that is heard does not matter.
+    /// Sends LeaveGroup, and ignores the result.
     async fn leave(&mut self) {
         event!(self.world.trace, "{self}: leaves");
         let member = LeavingMember {
@@ -292,12 +293,12 @@ impl Member {
         self.owned.clear();
     }
 
-    /// Who owns what it owns: a static member is the same whatever its member id is.
+    /// The member's identity as an owner. A static member keeps it when its member id changes.
     fn identity(&self) -> &str {
         self.instance.as_ref().unwrap_or(&self.member_id)
     }
 
-    /// What a refusal means to a client.
+    /// Decides how the client reacts to an error.
     fn refused(&mut self, what: &str, error: GroupError) -> Then {
         event!(self.world.trace, "{self}: {what}, and is refused: {error}");
         match error {
@@ -337,7 +338,7 @@ impl std::fmt::Display for Member {
     }
 }
 
-/// Reads what is committed from a coordinator that no other one follows; whether that can be done within `limit`.
+/// Reads the committed offsets from the latest coordinator. Returns whether that succeeded within `limit`.
 pub(crate) async fn read_offsets(world: &Arc<World>, limit: Duration) -> bool {
     let deadline = Instant::now() + limit;
     let mut reader = Member::new(world, u64::MAX);
@@ -353,7 +354,7 @@ pub(crate) async fn read_offsets(world: &Arc<World>, limit: Duration) -> bool {
     false
 }
 
-/// The topic that keeps groups and what they committed.
+/// The command that creates the offsets topic.
 pub(crate) fn offsets_topic(world: &World) -> CreateTopic {
     let configs: &[(&str, &str)] = match world.scenario.planted {
         Some(Planted::ExpiringOffsets) => &[("retention.ms", "2000")],

@@ -1,4 +1,5 @@
-//! What uses the cluster: producers, consumers and the members of a group, over a way that loses requests and answers.
+//! The simulated clients: producers, consumers and group members, whose transport loses requests and
+//! responses.
 
 mod archivist;
 mod auditor;
@@ -32,34 +33,34 @@ pub(crate) use upserter::{PRICES, Upserter, prices_topic, read_prices};
 use crate::process::Process;
 use crate::world::World;
 
-/// The name of the topic that everybody uses.
+/// The name of the main topic.
 pub(crate) const TOPIC: &str = "orders";
 
-/// The id of that topic.
+/// The id of the main topic.
 pub(crate) fn topic_id(world: &World) -> TopicId {
     TopicId(Uuid::from_u128(world.scenario.seed.into()))
 }
 
 /// How long a client waits for an answer.
 pub(crate) const REQUEST_LIMIT: Duration = Duration::from_secs(4);
-/// How long a connection to a node that is away takes to fail.
+/// How long a connection to an unavailable node takes to fail.
 const REFUSAL: Duration = Duration::from_millis(20);
-/// Of 1000 requests, so many are lost, and so many answers.
+/// The loss rate per 1000, for requests and for responses.
 const LOST_PER_MILLE: u64 = 4;
 /// The pause before a request is sent again.
 const BACK_OFF_MS: u64 = 150;
 
-/// One record of the run: which of its producer's.
+/// Identifies a record by its producer and its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RecordId {
     /// The producer in this run, not its Kafka id.
     pub(crate) producer: u64,
-    /// Counts its records from 0.
+    /// The record's number within its producer, from 0.
     pub(crate) number: u64,
 }
 
 impl RecordId {
-    /// The record's value: who it is, and a filling that follows from it.
+    /// Builds the record's value: its id, followed by padding that is derived from the id.
     pub(crate) fn value(self, filling: usize) -> Vec<u8> {
         let mut value = vec![self.filler(); 16 + filling];
         value[..8].copy_from_slice(&self.producer.to_be_bytes());
@@ -67,7 +68,7 @@ impl RecordId {
         value
     }
 
-    /// From a record's value; `None` if it is not what was written.
+    /// Parses the id from a record's value. Returns `None` if the value is corrupted.
     pub(crate) fn parse(value: &[u8]) -> Option<Self> {
         let (producer, rest) = value.split_first_chunk::<8>()?;
         let (number, filling) = rest.split_first_chunk::<8>()?;
@@ -88,16 +89,16 @@ impl fmt::Display for RecordId {
     }
 }
 
-/// There is no answer.
+/// Why a request received no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoAnswer {
     /// The request did not arrive.
     Undelivered,
-    /// It may have arrived.
+    /// The request may have arrived.
     Lost,
 }
 
-/// Asks a node: a request that takes its time both ways, and gets lost sometimes.
+/// Sends a request to a node, with latency and occasional loss in both directions.
 pub(crate) async fn call<T, F: Future<Output = T>>(
     world: &World,
     node: NodeId,
@@ -106,7 +107,7 @@ pub(crate) async fn call<T, F: Future<Output = T>>(
     call_within(world, REQUEST_LIMIT, node, ask).await
 }
 
-/// As [`call`], for what is answered late.
+/// Like [`call`], with a custom timeout for slow requests.
 async fn call_within<T, F: Future<Output = T>>(
     world: &World,
     limit: Duration,
@@ -156,12 +157,13 @@ pub(crate) async fn back_off(world: &World) {
     sleep(Duration::from_millis(10 + world.random.below(BACK_OFF_MS))).await;
 }
 
-/// A client's idea of who leads a partition.
+/// The node that a client assumes to lead a partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Guess(pub(crate) NodeId);
 
 impl Guess {
-    /// What a refusal or a lost connection tells: the leader's hint, or else any node may know.
+    /// Updates the guess after an error or a lost connection. Follows a leader hint, stays with a leader that
+    /// is still opening the partition, and otherwise picks a random node.
     pub(crate) fn after(&mut self, world: &World, refusal: Option<&LookupError>) {
         *self = match refusal {
             Some(LookupError::NotLeader { leader: Some(leader), .. }) => Self(*leader),

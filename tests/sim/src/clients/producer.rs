@@ -30,11 +30,12 @@ pub(crate) struct Producer {
     next_record: u64,
     next_sequence: i32,
     producer_id: i64,
-    /// The highest that acknowledged something: clients know leaders by it, and ask no earlier one again.
+    /// The highest leader epoch that has acknowledged a batch. Clients never return to a leader of an earlier
+    /// epoch.
     known_epoch: i32,
 }
 
-/// What was acknowledged.
+/// The acknowledgement of a batch.
 struct Acknowledged {
     base_offset: i64,
     last_offset: i64,
@@ -63,7 +64,7 @@ impl Producer {
         }
     }
 
-    /// Sends batches until `enough`, and ends when the last one is acknowledged.
+    /// Sends batches until `enough` is set, and exits when the last batch is acknowledged.
     pub(crate) async fn run(mut self, enough: watch::Receiver<bool>) {
         self.init().await;
         while !*enough.borrow() {
@@ -219,7 +220,7 @@ impl Producer {
     }
 }
 
-/// What the handler of Produce does with one batch and acks=all.
+/// Imitates the Produce handler for one batch with acks=all.
 async fn append(
     process: Arc<Process>,
     index: i32,

@@ -25,15 +25,15 @@ use crate::world::World;
 
 /// The topic that transactional producers write to.
 pub(crate) const TRANSFERS: &str = "transfers";
-/// Its partitions.
+/// The partition count of [`TRANSFERS`].
 pub(crate) const TRANSFERS_PARTITIONS: i32 = 3;
 /// Partitions of `__transaction_state`.
 const COORDINATORS: u32 = 2;
 /// `transaction.timeout.ms`
 const TRANSACTION_LIMIT_MS: i32 = 6_000;
-/// Of 100 transactions, so many are aborted by their producer.
+/// The percentage of transactions that their producer aborts.
 const ABORTED_PERCENT: u64 = 25;
-/// Batches of a transaction at most, and records of a batch.
+/// The maximum number of batches per transaction, and of records per batch.
 const BATCHES: u64 = 4;
 const BATCH_RECORDS: u64 = 3;
 /// How long a node lets a producer wait for a partition that is being opened or handed over.
@@ -64,7 +64,7 @@ struct OpenTransaction {
     commit: Option<bool>,
 }
 
-/// Why a batch was not taken.
+/// Why a batch was rejected.
 enum Refusal {
     Lookup(LookupError),
     Coordinator(TransactionError),
@@ -127,7 +127,7 @@ impl TransactionalProducer {
         self.identity = self.conclude(identity, open.first, is_whole, open.commit).await;
     }
 
-    /// InitProducerId: a new epoch, in which nothing that is still on its way counts any more.
+    /// Sends InitProducerId. The new epoch fences all requests that are still in flight.
     async fn begin_anew(&mut self) -> Identity {
         self.sequences.clear();
         let is_late = self.world.scenario.first_epoch > 0;
@@ -143,7 +143,7 @@ impl TransactionalProducer {
         }
     }
 
-    /// One transaction; who writes the next one, if the producer may go on.
+    /// Runs one transaction. Returns the identity for the next transaction, if the producer may continue.
     async fn transact(&mut self, identity: Identity) -> Option<Identity> {
         let first = self.next_record;
         let mut is_whole = true;
@@ -191,7 +191,7 @@ impl TransactionalProducer {
         if next != Some(identity) {
             self.sequences.clear();
         }
-        // After an error nobody knows which sequences are taken, unless the abort has brought a new epoch.
+        // After an error, the next sequences are unknown unless the abort has raised the epoch.
         next.filter(|next| is_whole || *next != identity)
     }
 
@@ -280,7 +280,8 @@ impl TransactionalProducer {
         }
     }
 
-    /// EndTxn until the outcome is known; who writes the next transaction. `None`: the coordinator was faster, or the transaction never began.
+    /// Retries EndTxn until the outcome is known, and returns the identity for the next transaction. Returns
+    /// `None` if the coordinator ended the transaction first, or if it never began.
     async fn end(&mut self, identity: Identity, commit: bool) -> Option<Identity> {
         loop {
             let (id, protocol) = (self.transactional_id.clone(), self.protocol);
@@ -303,7 +304,7 @@ impl TransactionalProducer {
         }
     }
 
-    /// Asks the coordinator, and looks for another one after a refusal.
+    /// Sends a request to the coordinator, and looks the coordinator up again after a rejection.
     async fn ask<T, F: Future<Output = Result<T, TransactionError>>>(
         &mut self,
         ask: impl FnOnce(Arc<Process>) -> F,
@@ -344,7 +345,7 @@ pub(super) fn passes(error: TransactionError) -> bool {
     )
 }
 
-/// What the handler of Produce does with one transactional batch and acks=all.
+/// Imitates the Produce handler for one transactional batch with acks=all.
 async fn append(
     process: &Process,
     index: i32,
@@ -375,7 +376,7 @@ async fn append(
     appended.ticket.wait().await.map_err(Refusal::Unsettled)
 }
 
-/// What FindCoordinator answers.
+/// The node that FindCoordinator would return.
 fn coordinator(image: &Image, id: &str) -> Option<NodeId> {
     let topic = image.topic_by_name(TRANSACTIONS_TOPIC)?;
     image.partition(topic.id, partition_for(id, COORDINATORS))?.leader

@@ -62,7 +62,7 @@ impl OffsetCommit<'_> {
         }
     }
 
-    /// What the handler of TxnOffsetCommit does.
+    /// Imitates the TxnOffsetCommit handler.
     async fn handle(self, process: &Process) -> Result<(), Refusal> {
         let (Producer { id, epoch }, offset) = (self.identity, self.offset);
         let topic_id = process.metadata.image().topic_by_name(TRANSFERS).ok_or(Refusal::Retriable)?.id;

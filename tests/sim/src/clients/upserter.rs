@@ -20,12 +20,12 @@ use crate::world::World;
 
 /// The compacted topic, of one partition.
 pub(crate) const PRICES: &str = "prices";
-/// Keys of each upserter: so many that some are written last while things go wrong.
+/// The number of keys per upserter. It is large enough that some keys receive their last write during faults.
 const KEYS: u64 = 40;
-/// Bytes of one read: few, so that many begin in a gap.
+/// The size of one read. It is small, so that many reads begin in a gap.
 const READ_BYTES: usize = 400;
 
-/// Writes newer and newer values of its keys.
+/// A producer that repeatedly overwrites its keys.
 pub(crate) struct Upserter {
     world: Arc<World>,
     number: u64,
@@ -39,7 +39,7 @@ enum Refusal {
 }
 
 impl Refusal {
-    /// Whatever the partition itself says.
+    /// An error from the partition itself.
     fn other(error: impl std::fmt::Display) -> Self {
         Self::Other(error.to_string())
     }
@@ -79,7 +79,7 @@ impl Upserter {
     }
 
     async fn send(&mut self, id: RecordId, key: u64) -> bool {
-        // Of a key that two write to, compaction keeps one value.
+        // If two writers share a key, compaction keeps only one of their values.
         let owner = if self.world.scenario.planted == Some(Planted::SharedKeys) { 0 } else { self.number };
         let key = [owner.to_be_bytes(), key.to_be_bytes()].concat();
         let mut builder = BatchBuilder::new(Compression::None);
@@ -100,7 +100,7 @@ impl Upserter {
     }
 }
 
-/// What the handler of Produce does with one batch and acks=all.
+/// Imitates the Produce handler for one batch with acks=all.
 async fn append(process: Arc<Process>, batch: BytesMut) -> Result<(), Refusal> {
     let partition = process.partitions.get_by_name(PRICES, 0).map_err(Refusal::Lookup)?;
     let request = AppendRequest {
@@ -114,7 +114,8 @@ async fn append(process: Arc<Process>, batch: BytesMut) -> Result<(), Refusal> {
     appended.ticket.wait().await.map_err(Refusal::other)
 }
 
-/// Reads the topic from its start to its high watermark, and tells what is there. False if that is not possible within `limit`.
+/// Reads the topic up to its high watermark, and reports its contents to the checkers. Returns false if that
+/// takes longer than `limit`.
 pub(crate) async fn read_prices(world: &Arc<World>, limit: Duration) -> bool {
     let deadline = Instant::now() + limit;
     let (mut leader, mut next, mut newest) = (Guess(world.any_node()), 0, BTreeMap::new());
@@ -156,7 +157,7 @@ pub(crate) async fn read_prices(world: &Arc<World>, limit: Duration) -> bool {
     false
 }
 
-/// It is compacted as soon as it is written.
+/// The topic is configured so that records are compacted immediately.
 pub(crate) fn prices_topic(world: &World) -> CreateTopic {
     let configs = [
         ("cleanup.policy", "compact"),

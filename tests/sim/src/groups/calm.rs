@@ -1,4 +1,4 @@
-//! What a group must achieve when nothing goes wrong.
+//! Liveness checks for a group while no faults are injected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -96,7 +96,7 @@ enum Stage {
     /// Members crash, stall and restart.
     #[default]
     Faulty,
-    /// Members behave.
+    /// Members run without faults.
     Calm,
     /// Members only send heartbeats, and no request of any client is lost.
     Quiet,

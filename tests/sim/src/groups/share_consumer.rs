@@ -24,7 +24,8 @@ use crate::world::World;
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// How often a consumer checks whether its member is assigned the partition.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Of so many offsets, one is always released until it reaches the delivery limit, and one is always rejected.
+/// In each group of this many offsets, one is always released until it reaches the delivery limit, and one is
+/// always rejected.
 const POISON_INTERVAL: i64 = 211;
 
 pub(super) struct ShareConsumer {
@@ -191,7 +192,7 @@ fn acknowledgements(offsets: &[i64], mut outcome: impl FnMut(i64) -> AckType) ->
     merged
 }
 
-/// What the handlers of ShareFetch and ShareAcknowledge do for one partition.
+/// Imitates the ShareFetch and ShareAcknowledge handlers for one partition.
 struct Handler<'a> {
     world: &'a World,
     process: Arc<Process>,

@@ -1,4 +1,4 @@
-//! What the clients were told, and what a restored cluster must therefore contain.
+//! The acknowledgements that clients received, which determine what a restored cluster must contain.
 
 use std::collections::BTreeMap;
 

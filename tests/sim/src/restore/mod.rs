@@ -49,7 +49,7 @@ const CONTINUES: &str = "producers continue after a restore";
 
 /// The numbers of controllers and of other brokers that a restored cluster may have.
 const LAYOUTS: [(u32, u32); 5] = [(1, 0), (1, 1), (3, 0), (3, 1), (3, 2)];
-/// The most nodes that a cluster has at first.
+/// The maximum number of initial nodes.
 const MOST_NODES: u32 = 5;
 /// The controller that the restore runs on.
 const FOUNDER: NodeId = NodeId(1);
