@@ -1,4 +1,4 @@
-//! Runs the checker and says what it found.
+//! Runs the model checker, and reports its results.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -6,31 +6,32 @@ use std::hash::Hash;
 
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
-/// What the checker found.
+/// The result of a model check.
 #[derive(Debug, Clone)]
 pub struct Verdict {
-    /// Different states that it saw.
+    /// The number of distinct states visited.
     pub states: usize,
-    /// Invariants that some history breaks, each with a shortest such history: one thread walks, breadth first.
+    /// The violated invariants, each with a counterexample. The search is breadth-first in one thread, so the
+    /// counterexample is a shortest one.
     pub broken: Vec<(&'static str, Vec<String>)>,
-    /// Interesting states that no history reaches: the model does less than it should.
+    /// States that should be reachable but are not, which means that the model is too restrictive.
     pub unreached: Vec<&'static str>,
 }
 
 impl Verdict {
-    /// Whether all invariants hold, and what should be possible is.
+    /// Whether all invariants hold and all required states are reachable.
     pub fn holds(&self) -> bool {
         self.broken.is_empty() && self.unreached.is_empty()
     }
 
-    /// The shortest history that breaks the invariant whose letter this is.
+    /// The shortest history that violates the invariant with this letter.
     pub fn history(&self, invariant: char) -> Option<&[String]> {
         let found = self.broken.iter().find(|(name, _)| name.starts_with(invariant));
         found.map(|(_, history)| history.as_slice())
     }
 }
 
-/// Walks through all states.
+/// Explores all states.
 pub fn check_all<M>(model: M) -> Verdict
 where
     M: Model + Send + Sync + 'static,
@@ -40,7 +41,7 @@ where
     check(model, HasDiscoveries::All)
 }
 
-/// Walks until the invariant with this letter is broken, or through all states.
+/// Explores states until the invariant with this letter is violated, or no states remain.
 pub fn check_for<M>(model: M, invariant: char) -> Verdict
 where
     M: Model + Send + Sync + 'static,

@@ -1,16 +1,16 @@
 //! Models of the mirrored WAL, the spool and manifests. A checker explores all of their states. Tests only.
 //!
 //! ```text
-//!   segment   one segment: an owner, its copies, crashes, lost and rotten disks, a roll, two recoveries at once
+//!   segment   one segment: an owner, its copies, crashes, lost and corrupted disks, a roll, two concurrent recoveries
 //!             P D F V E N: the end that is decided covers everything that was acknowledged
 //!                │ assumed of each segment in
 //!                v
 //!   chain     segments one after the other, objects, trims, takeovers and hand-overs of one partition
-//!             C H O T L: what was acknowledged stays readable, in order, through all leaders
+//!             C H O T L: acknowledged records stay readable, in order, through all leaders
 //!                │ assumes that a committed object survives by itself, which is shown in
 //!                v
-//!   spool     one object on brokers' disks while the store is away: lagging images, movers, repairs, brokers that leave
-//!             R M S U: what is committed is where readers look for it
+//!   spool     one object on brokers' disks during a store outage: lagging images, movers, repairs, brokers that leave
+//!             R M S U: a committed object is where readers expect it
 //!
 //!   manifest  two streams in shared objects: merges, compaction, sealing, unsealing, trims and topic deletion
 //!             A B X G W: every live record is stored, and every other object is deleted
@@ -19,8 +19,8 @@
 //! The invariants are those of `tests/model/README.md`. A model's *bug* switches one rule of the code off; for each there is a test
 //! that the checker then finds the invariant broken that the rule is for. Without a bug all invariants hold.
 //!
-//! They do not know: bytes, checksums, offsets that differ from LSNs, time. What the checker cannot tell from a longer wait
-//! (patience, retention, credits) is left out.
+//! The models omit bytes, checksums, time, and offsets that differ from LSNs. They also omit mechanisms that
+//! the checker cannot distinguish from a longer delay, such as timeouts, retention and credits.
 
 pub mod chain;
 pub mod check;

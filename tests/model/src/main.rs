@@ -1,4 +1,4 @@
-//! Walks the models' configurations, the large ones too: `cargo run -p aquifer-model -- --large`.
+//! Checks the models' configurations. To include the large ones, run `cargo run -p aquifer-model -- --large`.
 #![expect(clippy::print_stdout, reason = "a command says what it found")]
 
 use aquifer_model::check::{Verdict, check_all, check_for};

@@ -1,25 +1,25 @@
-/// A rule that is off.
+/// A planted bug, which disables one rule of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Bug {
     /// A roll closes a segment by one entry and opens the next by another.
     RollsInTwoEntries,
-    /// The next segment begins at the end of what was written, not where the one before was closed.
+    /// The next segment begins at the end of the written records, not where the previous segment was closed.
     ResumesAtLogEnd,
-    /// Consumers see what is on the owner's disk alone.
+    /// Consumers see records that are only on the owner's disk.
     ShowsUncommitted,
-    /// A process that came back serves before what the earlier one left is ended.
+    /// A restarted process serves before the segments of its predecessor are ended.
     ServesBeforeItsTail,
     /// A commit need not continue the stream.
     OffloadsUncompared,
-    /// The commit of a fenced process, or of one that another took the place of, is taken.
+    /// A commit from a fenced or replaced process is accepted.
     OffloadsUnderAnOldEpoch,
     /// The WAL is trimmed once the object is in the store.
     TrimsAfterPut,
-    /// The WAL is trimmed below the high watermark: mirrors have it.
+    /// The WAL is trimmed up to the high watermark, on the assumption that mirrors have the records.
     TrimsBelowHighWatermark,
-    /// Fencing a broker gives its partitions away.
+    /// Fencing a broker immediately reassigns its partitions.
     LeadsOnceFenced,
-    /// A takeover names the newest segment that was left, and not all.
+    /// A takeover covers only the newest abandoned segment instead of all of them.
     TakesOverNewestOnly,
     /// A hand-over is not compared with the committed end.
     HandsOverUncompared,

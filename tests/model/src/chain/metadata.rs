@@ -1,9 +1,9 @@
-//! What the quorum's state machine takes and refuses, as `aquifer_image::apply` does.
+//! The commands that the quorum's state machine accepts and rejects, modelled on `aquifer_image::apply`.
 
 use super::state::{Chain, HandOver, Leader, Meta, Object, Range, Segment, Tail};
 use super::{Action, Bug, ChainModel, RECOVERERS};
 
-/// A record of the heir: nobody else's.
+/// The record value that only the heir writes.
 const HEIRS: u8 = 99;
 
 pub(super) fn possible(model: &ChainModel, state: &Chain, actions: &mut Vec<Action>) {
@@ -50,7 +50,8 @@ pub(super) fn start_move(next: &mut Chain) {
     next.moving = next.moves;
 }
 
-/// A new process: what the earlier one left is sealed, and what it asked for is refused from now on.
+/// Registers a new process. The previous process's segments are sealed, and its proposals are rejected from
+/// now on.
 pub(super) fn register(next: &mut Chain) {
     next.restarts += 1;
     seal_segments(next);
@@ -65,7 +66,7 @@ pub(super) fn register(next: &mut Chain) {
     owner.rolling = None;
     owner.trimmed = 0;
     owner.admits = true;
-    // What the earlier process asked for may still be on its way.
+    // Proposals of the previous process may still be in flight.
 }
 
 fn seal_segments(next: &mut Chain) {
@@ -78,7 +79,7 @@ fn seal_segments(next: &mut Chain) {
     }
 }
 
-/// Whether a process with this epoch may ask for anything.
+/// Whether the quorum accepts proposals from a process with this epoch.
 fn is_current(next: &Chain, epoch: u8) -> bool {
     !next.fenced && epoch == next.epoch
 }
@@ -140,7 +141,7 @@ fn lead(next: &mut Chain) {
     next.led_from = Some(next.end());
 }
 
-/// The heir begins where the stream ends. That it may is what the other invariants are for.
+/// The heir appends at the end of the stream. The other invariants check that this is safe.
 pub(super) fn heir_appends(next: &mut Chain) {
     let first = next.end();
     commit(next, &Object { epoch: 0, first, records: vec![HEIRS] }, true, false);
@@ -167,7 +168,7 @@ pub(super) fn commit_recovered(model: &ChainModel, next: &mut Chain, by: usize) 
     }
 }
 
-/// A takeover whose entry has no room for the partition's leader.
+/// A takeover whose entry is too full to assign the partition's leader.
 pub(super) fn end_segments(model: &ChainModel, next: &mut Chain, by: usize) {
     if let Some(tail) = &mut next.found[by] {
         tail.to_heir = false;
@@ -178,7 +179,8 @@ pub(super) fn end_segments(model: &ChainModel, next: &mut Chain, by: usize) {
     take_over(model, next, by);
 }
 
-/// The seals are those of now, all that was left is named, the object continues the stream: or nothing happens.
+/// Applies a takeover only if its seals are current, it covers all abandoned segments, and its object
+/// continues the stream.
 pub(super) fn take_over(model: &ChainModel, next: &mut Chain, by: usize) {
     let Some(tail) = next.found[by].take() else { return };
     let fits = segments_fit(model, next, &tail);

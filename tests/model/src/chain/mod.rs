@@ -1,4 +1,5 @@
-//! One partition from leader to leader: segments one after the other, objects, trims, takeovers and hand-overs.
+//! A model of one partition across leader changes: consecutive segments, objects, trims, takeovers and
+//! handovers.
 //!
 //! ```text
 //!   owner ── records ──> segment 1 ── roll ──> segment 2 …      each on its own disk and on one mirror, both needed
@@ -8,9 +9,9 @@
 //!                                 ^── HandOver ── owner, to the heir
 //! ```
 //!
-//! One stream, whose offsets are the LSNs. What is asked of the metadata may take effect at any later time, or never; then the
-//! owner does not know, and asks the same again. Only processes die here; copies that are damaged or lost are in
-//! [`crate::segment`].
+//! There is one stream, whose offsets equal the LSNs. A proposal may take effect at any later time, or never,
+//! and the owner repeats it while the outcome is unknown. Only processes fail here; [`crate::segment`] models
+//! damaged and lost copies.
 //!
 //! In a large takeover, the stream's records may be committed before the entry that ends the segments, and its partition may be
 //! assigned after that entry. A recoverer that dies is one that takes no further step.
@@ -31,25 +32,25 @@ pub use self::state::{Chain, HandOver, Leader, Meta, Object, Owner, Range, Segme
 
 /// Copies of each segment; both are needed for an acknowledgement.
 pub const COPIES: usize = 2;
-/// Who recovers at the same time.
+/// The number of concurrent recoverers.
 pub const RECOVERERS: usize = 2;
 
-/// What may happen, and how often.
+/// The bounds of the model: which events can occur, and how often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChainModel {
     /// Records that producers send.
     pub records: u8,
-    /// Rolls.
+    /// How often the owner may roll its segment.
     pub rolls: u8,
-    /// Times that the owner is taken for dead, whether or not it is.
+    /// How often the owner may be fenced, whether or not it is dead.
     pub fences: u8,
-    /// Times that its process is started anew.
+    /// How often the owner's process may restart.
     pub restarts: u8,
-    /// Times that an operator asks for a move to the heir; each may be withdrawn.
+    /// How often an operator may request a move to the heir. Each request can be withdrawn.
     pub moves: u8,
     /// Whether takeovers are divided into several entries.
     pub parts: bool,
-    /// The rule that is off.
+    /// The planted bug, if any.
     pub bug: Option<Bug>,
 }
 
@@ -59,40 +60,40 @@ impl ChainModel {
     }
 }
 
-/// One step of anybody.
+/// One step of any participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// A producer sends a record; the owner takes it.
+    /// The owner accepts a record from a producer.
     Append,
-    /// This copy of the present segment holds one record more.
+    /// This copy of the current segment stores one more record.
     Write(usize),
     /// The owner moves its high watermark; producers and consumers see it.
     Commit,
-    /// The owner puts what is committed and not offloaded into the store, and asks the metadata to commit it.
+    /// The owner uploads the committed records that are not offloaded yet, and proposes the object's commit.
     Put,
-    /// The metadata takes up the owner's CommitObject.
+    /// The quorum applies the owner's CommitObject.
     Offload,
-    /// The owner hears what became of its CommitObject.
+    /// The owner learns the result of its CommitObject.
     Offloaded,
     /// The owner trims its WAL.
     Trim,
     /// The owner freezes its segment and asks for the next one.
     Roll,
-    /// The metadata takes up the RollSegment.
+    /// The quorum applies the RollSegment.
     Rolled,
-    /// The owner goes on in the next segment.
+    /// The owner continues in the next segment.
     Resume,
     /// An operator asks for a move.
     Move,
-    /// An operator withdraws it.
+    /// An operator withdraws the move.
     Withdraw,
-    /// The owner stops admitting, to hand the partition over.
+    /// The owner stops accepting records, to hand the partition over.
     Hold,
-    /// The owner asks for the HandOver.
+    /// The owner proposes the HandOver.
     AskHandOver,
-    /// The owner gives the hand-over up for now, and admits again.
+    /// The owner postpones the handover, and accepts records again.
     GiveUp,
-    /// The metadata takes up the HandOver.
+    /// The quorum applies the HandOver.
     HandOver,
     /// The heir appends, acknowledges and offloads a record.
     HeirAppends,
@@ -102,11 +103,11 @@ pub enum Action {
     Die,
     /// A new process of the owner's broker registers.
     Register,
-    /// It serves: nothing is left of the earlier one.
+    /// The new process starts to serve, once no segment of its predecessor remains.
     Serve,
-    /// This recoverer seals and reads this copy of each segment that was left.
+    /// This recoverer seals and reads this copy of each abandoned segment.
     Find(usize, usize),
-    /// The metadata takes up the TakeOver of this recoverer.
+    /// The quorum applies this recoverer's TakeOver.
     TakeOver(usize),
     /// The metadata applies the CommitRecovered of this recoverer.
     CommitRecovered(usize),

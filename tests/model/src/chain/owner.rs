@@ -1,4 +1,5 @@
-//! The serving process. It is fenced without knowing it, and asks the metadata for what it wants.
+//! The actions of the serving process, which sends proposals to the quorum and may be fenced without knowing
+//! it.
 
 use super::state::{Chain, HandOver, Leader, Object, Segment};
 use super::{Action, Bug, COPIES, ChainModel};
@@ -53,7 +54,7 @@ fn append(next: &mut Chain) {
     }
 }
 
-/// The next record of the log reaches a copy of the segment that is written. Frozen, the old one gets nothing new.
+/// Writes the log's next record to a copy of the current segment. A frozen segment receives no new records.
 fn write(next: &mut Chain, copy: usize) {
     let owner = &next.owner;
     let Some(segment) = owner.writes.map(|at| &mut next.segments[at]) else { return };
@@ -69,7 +70,7 @@ fn write(next: &mut Chain, copy: usize) {
     segment.held[copy] += 1;
 }
 
-/// Nothing is acknowledged that a copy does not hold, nor while frozen.
+/// Acknowledges the records that every copy holds, unless the segment is frozen.
 fn commit(model: &ChainModel, next: &mut Chain) {
     let owner = &mut next.owner;
     let Some(segment) = owner.writes.map(|at| &next.segments[at]) else { return };
@@ -88,7 +89,8 @@ fn commit(model: &ChainModel, next: &mut Chain) {
     }
 }
 
-/// An object of what is committed, from the committed end on; it is put before its commit is asked for.
+/// Uploads the acknowledged records after the stream's committed end. The upload precedes the proposal of its
+/// commit.
 fn put(next: &mut Chain) {
     let (end, owner) = (next.end(), &mut next.owner);
     if owner.offloading.is_none() && end < owner.high_watermark {
@@ -97,7 +99,7 @@ fn put(next: &mut Chain) {
     }
 }
 
-/// The outcome is known once the applied image has it; until then the same is asked again.
+/// The owner learns the outcome from the applied image, and repeats the proposal until then.
 fn offloaded(next: &mut Chain) {
     let end = next.end();
     let done = |object: &Object| object.first + object.records.len() as u8 <= end;
@@ -115,7 +117,7 @@ fn trim(model: &ChainModel, next: &mut Chain) {
         Some(Bug::TrimsBelowHighWatermark) => owner.high_watermark,
         _ => end,
     };
-    // The records of its own log: what others committed is not in it.
+    // The owner's log does not contain the records that others committed.
     owner.trimmed = owner.trimmed.max(below.min(owner.log.len() as u8));
 }
 
@@ -127,7 +129,8 @@ fn roll(next: &mut Chain) {
     }
 }
 
-/// The answer to a roll: the next segment, where the one before was closed. What was not committed is written again.
+/// Completes a roll. The next segment starts where the previous one was closed, and uncommitted records are
+/// written again.
 fn resume(model: &ChainModel, next: &mut Chain) {
     let (Some(end), Some(at)) = (next.owner.rolling, next.owner.writes) else { return };
     let epoch = next.owner.epoch;
@@ -141,7 +144,7 @@ fn resume(model: &ChainModel, next: &mut Chain) {
     next.owner.rolling = None;
 }
 
-/// Everything must be offloaded; the metadata compares where it ends.
+/// Proposes the handover once all records are offloaded. The quorum verifies the end offset.
 fn ask_hand_over(model: &ChainModel, next: &mut Chain) {
     let (asked, epoch, end) = (next.moving, next.owner.epoch, next.owner.log.len() as u8);
     let whole = next.end() == end || model.has(Bug::HandsOverUncompared);
@@ -150,7 +153,8 @@ fn ask_hand_over(model: &ChainModel, next: &mut Chain) {
     }
 }
 
-/// Not while the partition may be gone at any moment; once the move was withdrawn, what is on its way is refused.
+/// Abandons the handover, unless it may still take effect. After the move is withdrawn, the quorum rejects a
+/// proposal in flight.
 fn give_up(model: &ChainModel, next: &mut Chain) {
     let unsettled =
         next.handing_over.is_some_and(|asked| asked.epoch == next.owner.epoch && asked.asked == next.moving);
@@ -159,7 +163,7 @@ fn give_up(model: &ChainModel, next: &mut Chain) {
     }
 }
 
-/// A process that came back opens a segment once nothing is left of the earlier ones, and if it still leads.
+/// A restarted process opens a segment if it still leads and no segments of earlier processes remain.
 fn serve(model: &ChainModel, next: &mut Chain) {
     let left = next.left().next().is_some() && !model.has(Bug::ServesBeforeItsTail);
     if left || next.fenced || next.leader != Leader::Owner {

@@ -1,4 +1,5 @@
-//! Who ends what a dead process left. Any number at once; the metadata takes the first.
+//! Recoverers end the segments of a dead process. Several can run concurrently, and the quorum accepts the
+//! first takeover.
 
 use super::state::{Chain, Leader, Meta, Object, Tail};
 use super::{Action, Bug, COPIES, ChainModel, RECOVERERS};
@@ -8,14 +9,16 @@ pub(super) fn possible(state: &Chain, actions: &mut Vec<Action>) {
         return;
     }
     for by in (0..RECOVERERS).filter(|&by| state.found[by].is_none()) {
-        // The owner's own copy answers only when its process is dead: before, nobody can ask its disk.
+        // The owner's copy responds only after its process has died, because its disk cannot be queried
+        // earlier.
         let answering =
             (0..COPIES).filter(|&copy| copy > 0 || !state.owner.runs || state.owner.writes.is_none());
         actions.extend(answering.map(|copy| Action::Find(by, copy)));
     }
 }
 
-/// One trustworthy answer of two copies tells an end. Sealing and reading are one step here: [`crate::segment`] takes it apart.
+/// With two copies, one trustworthy response determines the end. Sealing and reading are one step here;
+/// [`crate::segment`] models them separately.
 pub(super) fn find(model: &ChainModel, next: &mut Chain, by: usize, copy: usize) {
     let mut left: Vec<_> = next.left().collect();
     if model.has(Bug::TakesOverNewestOnly) {
@@ -28,7 +31,7 @@ pub(super) fn find(model: &ChainModel, next: &mut Chain, by: usize, copy: usize)
         let base = segment.first.or(segment.continues).unwrap_or_default();
         let told = base + segment.held[copy];
         let (sealed, end) = match segment.meta {
-            // What was written beyond it is in the segment after it.
+            // Records beyond the closed end belong to the next segment.
             Meta::Closed(end) if told < end => return,
             Meta::Closed(end) => (None, end),
             Meta::Sealing(entry) => (Some(entry), told),
@@ -36,7 +39,7 @@ pub(super) fn find(model: &ChainModel, next: &mut Chain, by: usize, copy: usize)
         };
         for lsn in base..end {
             let record = segment.record(lsn, segment.held[copy]).expect("it is before its end");
-            // What is committed is dropped; what is left must continue the stream, or the takeover stops with a report.
+            // Skip committed records. The rest must continue the stream, or the takeover stops with an error.
             if lsn >= first {
                 if usize::from(lsn - first) != records.len() {
                     return;

@@ -1,4 +1,4 @@
-//! The invariants, and states that must be possible.
+//! The invariants, and the states that must be reachable.
 
 use stateright::Property;
 
@@ -62,7 +62,7 @@ fn continued(next: Option<&Segment>, end: u8) -> bool {
     next.is_some_and(|next| next.continues == Some(end) && next.first.is_none_or(|first| first == end))
 }
 
-/// Whether all copies of a segment that is not gone hold the record there.
+/// Whether all copies of some remaining segment hold `record` at `lsn`.
 fn committed_in_wal(state: &Chain, lsn: u8, record: u8) -> bool {
     let holds =
         |it: &Segment| it.record(lsn, *it.held.iter().min().expect("there are copies")) == Some(record);

@@ -1,4 +1,4 @@
-//! Configurations that are walked, small ones by the tests, and all on demand.
+//! The configurations to check. Tests check the small ones; the others run on demand.
 
 use super::{Bug, ChainModel};
 
@@ -30,7 +30,7 @@ pub fn holding(large: bool) -> Vec<(&'static str, ChainModel)> {
     runs
 }
 
-/// Each bug where it shows, and the invariant that it breaks.
+/// Each bug, the invariant that it violates, and a configuration that exposes it.
 pub fn planted() -> Vec<(Bug, char, ChainModel)> {
     let plant = |bug, invariant, model| (bug, invariant, ChainModel { bug: Some(bug), ..model });
     let still = ChainModel { rolls: 0, restarts: 0, ..ALL };

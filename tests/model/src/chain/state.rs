@@ -3,20 +3,20 @@ use super::RECOVERERS;
 /// Who leads the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Leader {
-    /// The broker whose segments these are.
+    /// The broker that owns the segments.
     Owner,
-    /// Another one.
+    /// The broker that succeeds the owner.
     Heir,
 }
 
-/// What the metadata knows of a segment.
+/// A segment's state in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Meta {
-    /// Its owner writes.
+    /// The owner is writing to the segment.
     Open,
-    /// The entry of this number fenced the owner, or registered it anew.
+    /// The entry with this number fenced the owner or registered its next process.
     Sealing(u8),
-    /// It ends here.
+    /// The segment ends at this LSN.
     Closed(u8),
     /// Ended by a takeover, and offloaded.
     Gone,
@@ -29,7 +29,7 @@ pub struct Segment {
     pub epoch: u8,
     /// Its state in the metadata.
     pub meta: Meta,
-    /// It continues the one before it, from this LSN on.
+    /// The LSN from which the segment continues its predecessor, if it does.
     pub continues: Option<u8>,
     /// History: where a roll closed it.
     pub rolled_at: Option<u8>,
@@ -37,9 +37,9 @@ pub struct Segment {
     pub first: Option<u8>,
     /// The records that its owner wrote into it.
     pub written: Vec<u8>,
-    /// How many of these each copy holds; the first one is the owner's own.
+    /// The number of written records that each copy holds. The first copy is the owner's.
     pub held: [u8; super::COPIES],
-    /// Copies that take no more.
+    /// Whether each copy is sealed against further records.
     pub sealed: [bool; super::COPIES],
 }
 
@@ -51,14 +51,14 @@ impl Segment {
         Self { epoch, meta: Meta::Open, continues, rolled_at, first, written: Vec::new(), held, sealed }
     }
 
-    /// The record at an LSN, if this many records of the segment count.
+    /// The record at `lsn`, if it is among the segment's first `records` records.
     pub fn record(&self, lsn: u8, records: u8) -> Option<u8> {
         let place = lsn.checked_sub(self.first?)?;
         self.written.get(usize::from(place)).copied().filter(|_| place < records)
     }
 }
 
-/// An object and what it takes to commit it.
+/// An object, with the data for its commit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Object {
     /// The process that uploads it.
@@ -69,7 +69,7 @@ pub struct Object {
     pub records: Vec<u8>,
 }
 
-/// A committed range: what an invariant looks at.
+/// A committed range, recorded for the invariants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Range {
     /// The first offset.
@@ -80,23 +80,23 @@ pub struct Range {
     pub current: bool,
 }
 
-/// What a recoverer found and asks for.
+/// A recovered tail, which a recoverer proposes as a takeover.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Tail {
-    /// Segments, the seals that they were found under, and their ends.
+    /// Each segment, the seal under which it was read, and its end.
     pub ends: Vec<(usize, Option<u8>, u8)>,
-    /// What continues the stream.
+    /// The object that continues the stream.
     pub object: Object,
     /// Whether the partition gets another leader.
     pub to_heir: bool,
 }
 
-/// What the owner asks for when it gives the partition away.
+/// The owner's proposal to hand the partition over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct HandOver {
-    /// The process.
+    /// The epoch of the proposing process.
     pub epoch: u8,
-    /// The move.
+    /// The number of the move.
     pub asked: u8,
     /// Where the partition ends.
     pub end: u8,
@@ -105,27 +105,27 @@ pub struct HandOver {
 /// The process that serves.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Owner {
-    /// It runs. It may be fenced and not know it.
+    /// Whether the process is running. It may be fenced without knowing it.
     pub runs: bool,
-    /// Its registration.
+    /// The epoch of its registration.
     pub epoch: u8,
     /// The segment that it writes; none before it serves.
     pub writes: Option<usize>,
-    /// The stream as it has it.
+    /// The owner's view of the stream.
     pub log: Vec<u8>,
-    /// How many of these it acknowledged.
+    /// The number of records that the owner has acknowledged.
     pub high_watermark: u8,
-    /// It asked for a roll that closes its segment here; it acknowledges nothing.
+    /// The end that a pending roll proposes for the segment. Nothing is acknowledged meanwhile.
     pub rolling: Option<u8>,
-    /// An object whose commit it asked for and knows nothing of.
+    /// An object whose commit is proposed, with an unknown outcome.
     pub offloading: Option<Object>,
-    /// Everything before is trimmed.
+    /// The LSN up to which the WAL is trimmed.
     pub trimmed: u8,
-    /// It admits producers.
+    /// Whether the owner accepts records.
     pub admits: bool,
 }
 
-/// Everything.
+/// The complete state of the model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Chain {
     /// The number of the last entry that fenced or registered; epochs and seals are such numbers.
@@ -134,7 +134,7 @@ pub struct Chain {
     pub fenced: bool,
     /// The owner's registration.
     pub epoch: u8,
-    /// All segments that ever were.
+    /// All segments ever opened.
     pub segments: Vec<Segment>,
     /// The stream's committed records.
     pub committed: Vec<u8>,
@@ -144,15 +144,15 @@ pub struct Chain {
     pub leader: Leader,
     /// History: the committed end when the leader changed.
     pub led_from: Option<u8>,
-    /// The number of the move that an operator asks for; 0: none.
+    /// The number of the requested move, or 0 if there is none.
     pub moving: u8,
-    /// A HandOver that may take effect: for which move, and where the owner says that the partition ends.
+    /// A proposed HandOver that may still take effect.
     pub handing_over: Option<HandOver>,
     /// The process of the owner.
     pub owner: Owner,
-    /// History: what the owner's producers and consumers saw.
+    /// History: the records that the owner's producers and consumers have seen.
     pub seen: Vec<u8>,
-    /// History: somebody saw another record at an offset than others before.
+    /// History: whether clients have seen different records at the same offset.
     pub contradicted: bool,
     /// Records sent so far.
     pub sent: u8,
@@ -164,12 +164,12 @@ pub struct Chain {
     pub restarts: u8,
     /// Moves asked for so far.
     pub moves: u8,
-    /// What recoverers ask for.
+    /// The pending proposal of each recoverer.
     pub found: [Option<Tail>; RECOVERERS],
 }
 
 impl Chain {
-    /// The owner has just registered.
+    /// The initial state, in which the owner has just registered.
     pub fn registered() -> Self {
         let owner = Owner {
             runs: true,
@@ -210,7 +210,7 @@ impl Chain {
         self.committed.len() as u8
     }
 
-    /// Segments that only a takeover can end: those of processes of the owner that are dead or fenced.
+    /// The segments of the owner's dead or fenced processes, which only a takeover can end.
     pub fn left(&self) -> impl Iterator<Item = usize> {
         let present = (!self.fenced).then_some(self.epoch);
         let left = move |segment: &Segment| segment.meta != Meta::Gone && Some(segment.epoch) != present;

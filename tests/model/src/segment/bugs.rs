@@ -1,9 +1,9 @@
-/// A rule that is off.
+/// A planted bug, which disables one rule of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Bug {
-    /// A mirror takes a frame that is not the next one.
+    /// A mirror accepts a frame out of order.
     TakesAnyFrame,
-    /// A mirror acknowledges what it received and has not synced.
+    /// A mirror acknowledges frames before it has synced them.
     AcknowledgesBeforeSync,
     /// The owner counts its own copy before its sync.
     CountsItselfBeforeSync,
@@ -11,17 +11,17 @@ pub enum Bug {
     ForgetsSeals,
     /// A recovery reads the end of a copy that is not sealed.
     ReadsUnsealed,
-    /// A disk that was replaced says "empty".
+    /// A replaced disk reports its copy as empty.
     BlankAnswers,
-    /// A copy with a bad frame in its middle answers with what lies before it.
+    /// A copy with a bad frame in the middle reports that it ends before that frame.
     DamageAnswers,
-    /// The end is closed without looking at who sealed last.
+    /// A segment is closed without checking that the recovery holds the latest seal.
     ClosesUncompared,
-    /// One trustworthy answer too few is enough.
+    /// A recovery decides with one trustworthy response fewer than required.
     TooFewAnswers,
-    /// The shortest answer tells the end.
+    /// The shortest reported copy determines the end.
     TakesShortest,
-    /// Acknowledgements go on while the quorum is asked to close.
+    /// Acknowledgements continue while the proposal to close the segment is pending.
     RollsUnfrozen,
     /// A roll whose outcome is unknown counts as one that did not happen.
     ThawsOnUnknown,

@@ -1,4 +1,4 @@
-//! One mirrored segment, from its first frame to its decided end.
+//! A model of one mirrored segment, from its first frame until its end is decided.
 //!
 //! ```text
 //!   owner ── frames, in order ──> copy 0 (its own disk), copies 1.. (mirrors)
@@ -20,12 +20,12 @@ pub use self::runs::{holding, limit_of_a_damaged_last_frame, planted};
 pub use self::state::{Answer, Copy, Meta, Roll, Segment, Standing};
 pub use self::step::Action;
 
-/// Most copies of a segment.
+/// The maximum number of copies of a segment.
 pub const MOST_COPIES: usize = 3;
-/// Recoveries that begin, one after the other; all of them may go on at once.
+/// The maximum number of recoveries. They start in sequence, but may run concurrently.
 pub const RECOVERIES: usize = 2;
 
-/// What may happen to one segment, and how often.
+/// The bounds of the model: which events can occur, and how often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentModel {
     /// Copies, the owner's included (W).
@@ -38,14 +38,14 @@ pub struct SegmentModel {
     pub crashes: u8,
     /// Disks that are lost or replaced.
     pub losses: u8,
-    /// Records that rot on a disk.
+    /// The number of records that may become corrupted on a disk.
     pub rots: u8,
-    /// Whether the last frame of a copy may be damaged before the empty one that follows it after a moment's idleness: then
-    /// it looks like one that was torn.
+    /// Whether a copy's last frame may be corrupted before the idle WAL appends an empty frame after it. Such
+    /// damage looks like a torn write.
     pub last_frame_rots: bool,
     /// Whether the owner may roll.
     pub rolls: bool,
-    /// The rule that is off.
+    /// The planted bug, if any.
     pub bug: Option<Bug>,
 }
 
@@ -54,7 +54,7 @@ impl SegmentModel {
         self.bug == Some(bug)
     }
 
-    /// Trustworthy answers that tell an end: as `aquifer_wal::choose` counts them.
+    /// The number of trustworthy responses that determine an end, as in `aquifer_wal::choose`.
     fn answers(&self) -> usize {
         if self.has(Bug::TooFewAnswers) {
             return (self.copies - self.needed).max(1);

@@ -1,4 +1,4 @@
-//! The invariants, and states that must be possible.
+//! The invariants, and the states that must be reachable.
 
 use stateright::Property;
 
@@ -43,7 +43,7 @@ pub(super) fn properties() -> Vec<Property<SegmentModel>> {
     ]
 }
 
-/// All answers: of which copy, what it had, what it said.
+/// For each response: the copy, the end that it had synced, and the end that it reported.
 fn answers(state: &Segment) -> impl Iterator<Item = (usize, u8, u8)> {
     let heard = state.answers.iter().flat_map(|heard| heard.iter().enumerate());
     heard.filter_map(|(copy, answer)| answer.map(|answer| (copy, answer.had, answer.said)))

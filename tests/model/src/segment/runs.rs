@@ -1,4 +1,4 @@
-//! Configurations that are walked, small ones by the tests, and all on demand.
+//! The configurations to check. Tests check the small ones; the others run on demand.
 
 use super::{Bug, SegmentModel};
 
@@ -40,7 +40,7 @@ pub fn holding(large: bool) -> Vec<(&'static str, SegmentModel)> {
     runs
 }
 
-/// Each bug where it shows, and the invariant that it breaks.
+/// Each bug, the invariant that it violates, and a configuration that exposes it.
 pub fn planted() -> Vec<(Bug, char, SegmentModel)> {
     let pair = SegmentModel { copies: 2, needed: 2, losses: 0, crashes: 2, ..ALL };
     let calm = SegmentModel { losses: 0, crashes: 2, ..TWO_OF_THREE };

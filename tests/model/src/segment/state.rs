@@ -1,24 +1,24 @@
 use super::{MOST_COPIES, RECOVERIES};
 
-/// What the quorum knows of the segment.
+/// The segment's state in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Meta {
-    /// Its owner writes.
+    /// The owner is writing to the segment.
     Open,
-    /// The owner was fenced, or registered anew, by the entry of this number.
+    /// The entry with this number fenced the owner or registered its next process.
     Sealing(u8),
-    /// It ends here.
+    /// The segment ends at this LSN.
     Closed(u8),
 }
 
-/// Whether a copy takes frames.
+/// Whether a copy accepts frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Standing {
-    /// No frame came yet: the first one opens it.
+    /// No frame has arrived yet. The first frame opens the copy.
     Absent,
-    /// It takes the next frame.
+    /// The copy accepts the next frame.
     Open,
-    /// Its process restarted: no copy goes on.
+    /// The process has restarted, and a copy is never continued after a restart.
     Shut,
 }
 
@@ -27,7 +27,7 @@ pub enum Standing {
 pub struct Copy {
     /// Its process runs.
     pub up: bool,
-    /// Whether it takes frames.
+    /// Whether the copy accepts frames.
     pub standing: Standing,
     /// Records received, a bit for each.
     pub received: u8,
@@ -37,11 +37,11 @@ pub struct Copy {
     pub sealed: u8,
     /// Its disk is gone or was replaced.
     pub lost: bool,
-    /// This record rots on the disk; seen when the process restarts and reads it.
+    /// A record that is corrupted on the disk. The process detects it when it restarts.
     pub rot: Option<u8>,
     /// The process restarted since the segment began: it answers from its disk.
     pub reread: bool,
-    /// What its owner heard: a whole prefix.
+    /// The length of the prefix that the owner has seen acknowledged.
     pub acknowledged: u8,
     /// History: the longest prefix that ever was synced.
     pub reached: u8,
@@ -59,30 +59,30 @@ pub(super) fn prefix(records: u8) -> u8 {
     records.trailing_ones() as u8
 }
 
-/// What a recovery heard from a copy.
+/// A copy's response to a recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Answer {
-    /// The end that it told.
+    /// The reported end.
     pub said: u8,
-    /// It may have been longer: its last bytes were damaged.
+    /// Whether the copy may have been longer, because its last bytes are damaged.
     pub doubtful: bool,
-    /// History: what it had synced until then.
+    /// History: the prefix that the copy had synced by then.
     pub had: u8,
 }
 
-/// How far the owner's roll is.
+/// The progress of the owner's roll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Roll {
-    /// It does not want one.
+    /// No roll is pending.
     Steady,
-    /// The quorum was asked to close here, and may take it up at any time from now on.
+    /// The owner has proposed to close the segment at this LSN. The quorum may apply that at any time.
     Asked(u8),
 }
 
-/// The segment, all of its copies, and who recovers it.
+/// The state of the segment, its copies and its recoveries.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Segment {
-    /// In the quorum.
+    /// The segment's state in the metadata.
     pub meta: Meta,
     /// History: the end that was decided first.
     pub decided: Option<u8>,
@@ -100,13 +100,13 @@ pub struct Segment {
     pub copies: [Copy; MOST_COPIES],
     /// Recoveries begun.
     pub recoveries: u8,
-    /// What each recovery heard from each copy.
+    /// The response of each copy to each recovery.
     pub answers: [[Option<Answer>; MOST_COPIES]; RECOVERIES],
-    /// Deaths so far.
+    /// Crashes so far.
     pub crashes: u8,
     /// Disks lost so far.
     pub losses: u8,
-    /// Records rotten so far.
+    /// Records corrupted so far.
     pub rots: u8,
 }
 

@@ -1,42 +1,42 @@
-//! What may happen next, and what comes of it.
+//! The enabled actions in each state, and their effects.
 
 use super::state::{Answer, Meta, Roll, Segment, Standing, prefix};
 use super::{Bug, RECOVERIES, SegmentModel};
 
-/// One step of anybody.
+/// One step of any participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     /// The owner writes the next record and sends it to all copies.
     Write,
-    /// This copy takes this record, which was sent; synced at once, where that makes no difference.
+    /// This copy receives this record. It also syncs the record, unless a separate sync step matters.
     Take(usize, u8),
     /// This copy syncs what it received.
     Sync(usize),
-    /// The owner hears how far this copy is.
+    /// The owner receives this copy's acknowledgement.
     Hear(usize),
-    /// The owner acknowledges what enough copies hold.
+    /// The owner acknowledges the records that enough copies hold.
     Commit,
     /// The owner freezes and asks the quorum to close the segment.
     Roll,
-    /// The owner does not hear what came of its roll.
+    /// The owner does not learn the outcome of its roll.
     RollUnknown,
-    /// The quorum takes the roll up.
+    /// The quorum applies the roll.
     RollApplied,
     /// The quorum fences the owner, or its next process registers: a recovery begins.
     Fence,
     /// This recovery seals this copy, which answers.
     Seal(usize, usize),
-    /// This recovery looks at this copy without sealing it.
+    /// This recovery reads this copy without sealing it.
     Peek(usize, usize),
-    /// This recovery heard enough: the quorum takes its end.
+    /// This recovery has enough responses, and the quorum accepts the end that it found.
     Close(usize),
-    /// The process of this copy dies; with copy 0, the owner.
+    /// The process with this copy dies. Copy 0 is the owner's.
     Crash(usize),
-    /// The process of this copy comes back; the owner's as a mere copy.
+    /// The process with this copy restarts. A restarted owner only serves its copy.
     Restart(usize),
-    /// The disk of this copy is lost, or replaced by a blank one.
+    /// The disk of this copy is lost, or replaced by an empty one.
     Lose(usize),
-    /// On this copy's disk this record rots.
+    /// This record becomes corrupted on this copy's disk.
     Rot(usize, u8),
 }
 
@@ -72,7 +72,7 @@ fn owners(model: &SegmentModel, state: &Segment, actions: &mut Vec<Action>) {
             actions.push(Action::RollUnknown);
         }
     }
-    // Whether or not the owner still runs: what was asked may be on its way.
+    // The proposal may be in flight even if the owner has died.
     if matches!(state.roll, Roll::Asked(_)) && state.meta == Meta::Open {
         actions.push(Action::RollApplied);
     }
@@ -104,7 +104,8 @@ fn copies(model: &SegmentModel, state: &Segment, copy: usize, actions: &mut Vec<
         actions.push(Action::Lose(copy));
     }
     if it.rot.is_none() && state.rots < model.rots {
-        // Each frame but the last is followed by one that proves it was synced; so is the last, after a moment's idleness.
+        // A later frame proves that a frame was synced. The last frame gets such a successor after a short
+        // idle time.
         let end = if model.last_frame_rots { it.prefix() } else { it.prefix().saturating_sub(1) };
         actions.extend((0..end).map(|record| Action::Rot(copy, record)));
     }
@@ -162,7 +163,7 @@ pub(super) fn after(model: &SegmentModel, state: &Segment, action: Action) -> Op
     Some(next)
 }
 
-/// Whether receiving and syncing are two steps: only then some bugs can show.
+/// Whether receiving and syncing are separate steps, which some bugs need in order to appear.
 fn syncs_apart(model: &SegmentModel) -> bool {
     model.has(Bug::AcknowledgesBeforeSync) || model.has(Bug::CountsItselfBeforeSync)
 }
@@ -173,7 +174,7 @@ fn sync(next: &mut Segment, copy: usize) {
     it.reached = it.reached.max(it.prefix());
 }
 
-/// What a copy says about itself to the owner.
+/// The prefix that a copy acknowledges to the owner.
 fn told(model: &SegmentModel, state: &Segment, copy: usize) -> u8 {
     let it = &state.copies[copy];
     let early = model.has(Bug::AcknowledgesBeforeSync) || copy == 0 && model.has(Bug::CountsItselfBeforeSync);
@@ -181,7 +182,7 @@ fn told(model: &SegmentModel, state: &Segment, copy: usize) -> u8 {
     if model.has(Bug::TakesAnyFrame) { records.count_ones() as u8 } else { prefix(records) }
 }
 
-/// What enough copies hold. The owner's own is one of them, as `Ensemble` has it.
+/// The prefix that enough copies hold. As in `Ensemble`, the owner's copy is one of them.
 fn committed(model: &SegmentModel, state: &Segment) -> Option<u8> {
     let mut mirrors: Vec<u8> = state.copies[1..model.copies].iter().map(|copy| copy.acknowledged).collect();
     mirrors.sort_unstable_by(|a, b| b.cmp(a));
@@ -195,7 +196,7 @@ fn close(next: &mut Segment, end: u8) {
     next.decided.get_or_insert(end);
 }
 
-/// The promise is durable before the answer, and a newer one stands.
+/// Seals a copy. The seal is durable before the response, and never replaces a newer seal.
 fn seal(model: &SegmentModel, next: &mut Segment, by: usize, copy: usize) -> Option<()> {
     let epoch = by as u8 + 1;
     let it = &next.copies[copy];
@@ -208,7 +209,7 @@ fn seal(model: &SegmentModel, next: &mut Segment, by: usize, copy: usize) -> Opt
     Some(())
 }
 
-/// What a copy tells a recovery; nothing if it is not to be trusted.
+/// A copy's response to a recovery, or `None` if the copy is not trustworthy.
 fn answer(model: &SegmentModel, state: &Segment, copy: usize) -> Option<Answer> {
     let it = &state.copies[copy];
     let had = it.reached;
@@ -217,7 +218,7 @@ fn answer(model: &SegmentModel, state: &Segment, copy: usize) -> Option<Answer> 
     }
     match it.rot.filter(|_| it.reread) {
         None => Some(Answer { said: it.prefix(), doubtful: false, had }),
-        // Nothing lies behind it: it cannot be told from a torn write.
+        // No frame follows the damaged one, so the damage is indistinguishable from a torn write.
         Some(record) if model.last_frame_rots && record + 1 == it.prefix() => {
             Some(Answer { said: record, doubtful: true, had })
         }
@@ -227,7 +228,8 @@ fn answer(model: &SegmentModel, state: &Segment, copy: usize) -> Option<Answer> 
     }
 }
 
-/// The end that a recovery decides on: the longest of enough answers. While one is in doubt, all others are asked.
+/// The end that a recovery chooses: the longest among enough responses. If a response is doubtful, all other
+/// copies are queried.
 fn found(model: &SegmentModel, state: &Segment, by: usize) -> Option<u8> {
     let heard: Vec<Answer> = state.answers[by].iter().flatten().copied().collect();
     if heard.len() < model.answers() {

@@ -1,19 +1,19 @@
-/// A rule that is off.
+/// A planted bug, which disables one rule of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Bug {
     /// A broker answers before its copy is synced.
     AnswersBeforeSync,
-    /// The writer commits while it does not know what became of its ParkObject.
+    /// The writer commits while the outcome of its ParkObject is unknown.
     CommitsBeforeParked,
-    /// The writer commits while its PUT is not answered.
+    /// The writer commits before its PUT has been acknowledged.
     CommitsBeforePut,
-    /// The writer parks with one answer.
+    /// The writer proposes ParkObject after only one broker has confirmed its copy.
     ParksTooFew,
     /// A holder deletes a copy whose id its image does not know.
     DeletesTheUnknown,
     /// A holder deletes a copy that its image shows as prepared, and not parked.
     DeletesThePrepared,
-    /// A mover deletes its copy once its PUT is answered, and not once it sees MarkStored applied.
+    /// A mover deletes its copy when its PUT succeeds, instead of waiting until MarkStored is applied.
     DeletesAfterPut,
     /// A mover proposes MarkStored while its PUT is not answered.
     MarksBeforePut,
@@ -23,14 +23,14 @@ pub enum Bug {
     MovesUnchecked,
     /// ParkObject has effect on a committed object that is not parked.
     ParksAgain,
-    /// ParkObject is taken although it names a broker that was forgotten.
+    /// ParkObject is accepted although it names a removed broker.
     ParksOnTheForgotten,
-    /// ParkObject has effect although the entry changed since the copy was asked for.
+    /// ParkObject takes effect although the entry has changed since the copy was requested.
     ParksUncompared,
-    /// DropCopies has effect although the entry changed since the copy was missed.
+    /// DropCopies takes effect although the entry has changed since the copy was found missing.
     DropsUncompared,
-    /// A broker is forgotten whatever it holds.
+    /// A broker is removed regardless of the copies that it holds.
     ForgetsTheLastHolder,
-    /// A live broker is forgotten with one other holder, as a dead one is.
+    /// A live broker is removed when only one other holder exists, which is allowed only for a dead broker.
     ForgetsWithOneOther,
 }

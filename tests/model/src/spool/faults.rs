@@ -1,4 +1,4 @@
-//! What happens to brokers and their disks.
+//! Faults of brokers and their disks.
 
 use super::state::{OnDisk, Spool};
 use super::{Action, MIN_COPIES, SpoolModel, metadata};
@@ -17,8 +17,8 @@ pub(super) fn possible(model: &SpoolModel, state: &Spool, actions: &mut Vec<Acti
     }
 }
 
-/// Enough holders are listed and all are sound. No proposal that was made since the entry last changed says otherwise; late ones
-/// and duplicates may.
+/// Whether enough holders are listed, all have intact copies, and no current proposal contradicts that. Late
+/// and duplicate proposals are ignored.
 fn is_restored(state: &Spool) -> bool {
     state.sound() == state.holders()
         && state.sound().count() >= MIN_COPIES
@@ -26,7 +26,7 @@ fn is_restored(state: &Spool) -> bool {
         && state.parks.current.each().all(|broker| state.disks[broker] == OnDisk::Intact)
 }
 
-/// What was not synced is gone, and the DropCopies of the earlier process is refused.
+/// Unsynced data is lost, and the previous process's DropCopies is rejected.
 pub(super) fn crash(next: &mut Spool, broker: usize) {
     if next.disks[broker] == OnDisk::Unsynced {
         next.disks[broker] = OnDisk::Nothing;

@@ -1,4 +1,4 @@
-//! A broker with a spool: it keeps, repairs, moves and deletes its copy by what its own image says.
+//! A broker with a spool, which keeps, repairs, uploads and deletes its copy according to its own image.
 
 use super::state::{Bytes, OnDisk, Spool, View};
 use super::{Action, Bug, SpoolModel};
@@ -18,7 +18,7 @@ pub(super) fn possible(model: &SpoolModel, state: &Spool, actions: &mut Vec<Acti
         if parked && has_source && matches!(disk, OnDisk::Nothing | OnDisk::Rotten) {
             actions.push(Action::Repair(broker));
         }
-        // What an older image makes it propose is outdated from the start.
+        // A proposal based on an older image is outdated from the start.
         if state.parked.is_some() && answers(model, state, broker) {
             actions.push(Action::AskAdd(broker));
         }
@@ -36,13 +36,13 @@ pub(super) fn possible(model: &SpoolModel, state: &Spool, actions: &mut Vec<Acti
     }
 }
 
-/// Whether a broker says that it has a copy.
+/// Whether a broker confirms that it has a copy.
 pub(super) fn answers(model: &SpoolModel, state: &Spool, broker: usize) -> bool {
     let disk = state.disks[broker];
     disk == OnDisk::Intact || disk == OnDisk::Unsynced && model.has(Bug::AnswersBeforeSync)
 }
 
-/// Whether a holder whose image says this keeps its copy.
+/// Whether a holder keeps its copy when its image shows this view.
 fn keeps(model: &SpoolModel, state: &Spool, view: View) -> bool {
     match view {
         View::Unknown => !model.has(Bug::DeletesTheUnknown),

@@ -1,4 +1,4 @@
-//! What the quorum's state machine takes and refuses.
+//! The commands that the quorum's state machine accepts and rejects.
 
 use super::state::{Brokers, Meta, OnDisk, Proposals, Spool};
 use super::{Action, Bug, MIN_COPIES, SpoolModel};
@@ -25,13 +25,13 @@ pub(super) fn possible(model: &SpoolModel, state: &Spool, actions: &mut Vec<Acti
     actions.extend(leaving.map(Action::Forget));
 }
 
-/// Whether a broker is no holder, or there are this many others.
+/// Whether a broker is not a holder, or the given number of other holders exist.
 pub(super) fn may_forget(model: &SpoolModel, state: &Spool, broker: usize, others: usize) -> bool {
     let needed = state.holders().has(broker) && state.holders().without(broker).count() < others;
     state.forgotten.count() < model.leaves && (!needed || model.has(Bug::ForgetsTheLastHolder))
 }
 
-/// The writer's ParkObject makes the entry. One that finds an entry is older than it.
+/// The writer's ParkObject creates the entry. If the entry already exists, the proposal is outdated.
 pub(super) fn park(model: &SpoolModel, next: &mut Spool) {
     let Some(holders) = next.writer.parks.filter(|_| !next.writer.fenced) else { return };
     let takes = match (next.parked, next.meta) {
@@ -45,7 +45,7 @@ pub(super) fn park(model: &SpoolModel, next: &mut Spool) {
     }
 }
 
-/// The ParkObject of anybody else only adds to an entry.
+/// A ParkObject from any other broker only adds to an existing entry.
 pub(super) fn add(model: &SpoolModel, next: &mut Spool, broker: usize) {
     if next.parked.is_some() {
         list(model, next, Brokers::default().with(broker));
@@ -62,7 +62,7 @@ pub(super) fn drop_copies(model: &SpoolModel, next: &mut Spool, broker: usize) {
     change(model, next, next.parked.map(|holders| holders.without(broker)));
 }
 
-/// Writes the entry, also with the holders that it had. All that is on its way is outdated by that.
+/// Writes the entry, even if its holders are unchanged. This makes all proposals in flight outdated.
 fn change(model: &SpoolModel, next: &mut Spool, parked: Option<Brokers>) {
     let outdate = |proposals: Proposals, bug| {
         let outdated = proposals.outdated.and(proposals.current);
@@ -91,7 +91,7 @@ pub(super) fn mark(model: &SpoolModel, next: &mut Spool) {
     change(model, next, None);
 }
 
-/// The broker is taken off the holders, and its disk is gone.
+/// Removes the broker from the holders, and discards its disk.
 pub(super) fn forget(next: &mut Spool, broker: usize) {
     next.forgotten = next.forgotten.with(broker);
     next.parked = next.parked.map(|holders| holders.without(broker));

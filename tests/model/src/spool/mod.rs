@@ -1,4 +1,5 @@
-//! One object that is parked on brokers' disks while the store is away, from its id until the store has it.
+//! A model of one object that is spooled (*parked*) during a store outage, from the allocation of its id
+//! until its upload.
 //!
 //! ```text
 //!   writer ── copies ──> holders ── repair ──> other brokers
@@ -7,16 +8,20 @@
 //!   ParkObject, CommitObject ──> metadata <─┘ MarkStored, ParkObject, DropCopies
 //! ```
 //!
-//! A PUT or a proposal may take effect at any later time, again, or never. A store that is away is one whose PUTs wait.
+//! A PUT or a proposal may take effect at any later time, repeatedly, or never. An outage is modelled as
+//! delayed PUTs.
 //!
-//! The entry of a parked object knows when a ParkObject or DropCopies last had effect on it, and both say which image their
-//! proposer had before it asked for the copy, or missed it. If the entry is newer than that, they change nothing.
+//! An object's entry records when a ParkObject or DropCopies last changed it. Each of these commands names
+//! the image that its proposer had before it requested the copy or found it missing. If the entry is newer
+//! than that image, the command has no effect.
 //!
-//! More may happen here than in the code, which saves states:
+//! The model allows more than the code does, which reduces the number of states:
 //!
-//! - A holder acts on any image that there ever was, in any order.
-//! - Any holder moves and repairs, however many are listed; the writer asks any number of brokers.
-//! - What movers and repairers proposed may be taken even after they were fenced, and all listed holders count as live.
+//! - A holder acts on any past image, in any order.
+//! - Any holder uploads and repairs, however many holders are listed. The writer sends copies to any number
+//!   of brokers.
+//! - Proposals of movers and repairers may be accepted even after they are fenced, and all listed holders
+//!   count as live.
 
 mod bugs;
 mod faults;
@@ -33,23 +38,25 @@ pub use self::bugs::Bug;
 pub use self::runs::{holding, limit_of_forgetting_a_dead_holder, planted};
 pub use self::state::{Brokers, Bytes, Meta, OnDisk, Proposals, Spool, View, Writer};
 
-/// The most brokers that a configuration may have.
+/// The maximum number of brokers in a configuration.
 pub const MOST_BROKERS: usize = 4;
-/// Answers that the writer needs to park an object.
+/// The number of confirmed copies that the writer needs to spool an object.
 pub const MIN_COPIES: usize = 2;
 
-/// What may happen, and how often.
+/// The bounds of the model: which events can occur, and how often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpoolModel {
     /// Brokers with a spool.
     pub brokers: usize,
-    /// Disks that are lost and copies that rot; each after the first only once redundancy is restored.
+    /// The number of lost disks and corrupted copies. Each further loss occurs only after redundancy is
+    /// restored.
     pub losses: u8,
-    /// Brokers that leave for good.
+    /// The number of brokers that are removed permanently.
     pub leaves: usize,
-    /// A dead holder is forgotten whenever the metadata allows it. Otherwise that is one of the losses: its disk goes with it.
+    /// Whether a dead holder may be removed whenever the metadata allows it. Otherwise its removal counts as
+    /// a disk loss.
     pub hasty: bool,
-    /// The rule that is off.
+    /// The planted bug, if any.
     pub bug: Option<Bug>,
 }
 
@@ -64,7 +71,7 @@ impl SpoolModel {
     }
 }
 
-/// One step of anybody.
+/// One step of any participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     /// The writer begins a PUT.
@@ -75,19 +82,19 @@ pub enum Action {
     Sync(usize),
     /// The writer gets this broker's answer.
     Answer(usize),
-    /// The writer proposes ParkObject for those that answered.
+    /// The writer proposes ParkObject for the brokers that confirmed their copies.
     AskPark,
     /// The writer proposes CommitObject.
     AskCommit,
     /// A holder's copy reaches this broker.
     Repair(usize),
-    /// ParkObject is proposed for this broker: by a holder that it answered, or by itself.
+    /// ParkObject is proposed for this broker, by the holder that sent it the copy or by the broker itself.
     AskAdd(usize),
     /// This broker finds its copy damaged, and removes it.
     Notice(usize),
     /// This broker is listed, has no copy, and proposes DropCopies.
     AskDrop(usize),
-    /// This broker deletes its copy, as its image says this.
+    /// This broker deletes its copy, because its image shows this view.
     Delete(usize, View),
     /// This broker reads its copy and begins a PUT.
     Move(usize),
@@ -95,29 +102,29 @@ pub enum Action {
     AskMarkStored,
     /// A PUT takes effect in the store, unless the key exists.
     Land(Bytes),
-    /// The metadata takes up the writer's ParkObject.
+    /// The quorum applies the writer's ParkObject.
     Park,
-    /// The metadata takes up the CommitObject.
+    /// The quorum applies the CommitObject.
     Commit,
-    /// The metadata takes up a ParkObject for this broker.
+    /// The quorum applies a ParkObject for this broker.
     Add(usize),
-    /// The metadata refuses a ParkObject for this broker: its proposer was fenced.
+    /// The quorum rejects a ParkObject for this broker, because its proposer was fenced.
     Refuse(usize),
-    /// The metadata takes up this broker's DropCopies.
+    /// The quorum applies this broker's DropCopies.
     Drop(usize),
-    /// The metadata takes up a MarkStored.
+    /// The quorum applies a MarkStored.
     MarkStored,
     /// The metadata marks the object for deletion: it expired while prepared, or has no live range.
     Mark,
     /// The metadata fences the writer, or registers another process of its broker.
     Fence,
-    /// The metadata forgets this broker, which lives.
+    /// The quorum removes this live broker.
     Forget(usize),
-    /// The metadata forgets this broker, which is dead.
+    /// The quorum removes this dead broker.
     ForgetDead(usize),
     /// This broker crashes, and starts again.
     Crash(usize),
-    /// This broker starts again with a blank disk.
+    /// This broker restarts with an empty disk.
     LoseDisk(usize),
     /// This broker's copy is damaged.
     Rot(usize),

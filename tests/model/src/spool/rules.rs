@@ -1,4 +1,4 @@
-//! The invariants, and states that must be possible.
+//! The invariants, and the states that must be reachable.
 
 use stateright::Property;
 
@@ -31,7 +31,8 @@ fn invariants() -> Vec<Property<SpoolModel>> {
 
 fn reached() -> Vec<Property<SpoolModel>> {
     vec![
-        // So a reader whose image still says "parked" must ask the store when no holder has the object.
+        // A reader whose image still shows the object as spooled must therefore try the store if no holder
+        // has it.
         Property::sometimes("parked, stored by a mover, and all copies deleted", |_, state: &Spool| {
             state.marked_stored && !state.writer.puts && has_no_copy(state) && state.losses == 0
         }),
@@ -68,7 +69,7 @@ fn has_no_copy(state: &Spool) -> bool {
     state.disks.iter().all(|&disk| disk == OnDisk::Nothing)
 }
 
-/// Committed, and nowhere but on brokers' disks.
+/// Whether the object is committed and exists only on brokers' disks.
 fn is_only_parked(state: &Spool) -> bool {
     state.is_read_from_holders() && state.store.is_none()
 }

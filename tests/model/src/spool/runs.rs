@@ -1,4 +1,4 @@
-//! Configurations that are walked, small ones by the tests, and all on demand.
+//! The configurations to check. Tests check the small ones; the others run on demand.
 
 use super::{Bug, SpoolModel};
 
@@ -16,7 +16,7 @@ pub fn holding(large: bool) -> Vec<(&'static str, SpoolModel)> {
     runs
 }
 
-/// Each bug where it shows, and the invariant that it breaks.
+/// Each bug, the invariant that it violates, and a configuration that exposes it.
 pub fn planted() -> Vec<(Bug, char, SpoolModel)> {
     let plant = |bug, invariant, model| (bug, invariant, SpoolModel { bug: Some(bug), ..model });
     let still = SpoolModel { losses: 0, leaves: 0, ..ALL };
@@ -41,7 +41,8 @@ pub fn planted() -> Vec<(Bug, char, SpoolModel)> {
     ]
 }
 
-/// No rule is off, and R is broken: a dead holder is forgotten while the other one has lost its copy and is still listed.
+/// Violates R without a planted bug: a dead holder is removed while the other holder has lost its copy but is
+/// still listed.
 pub fn limit_of_forgetting_a_dead_holder() -> SpoolModel {
     SpoolModel { losses: 1, hasty: true, ..ALL }
 }

@@ -2,37 +2,37 @@ use std::fmt;
 
 use super::MOST_BROKERS;
 
-/// Some of the brokers.
+/// A set of brokers.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Brokers(u8);
 
 impl Brokers {
-    /// Whether this broker is among them.
+    /// Whether the set contains this broker.
     pub fn has(self, broker: usize) -> bool {
         self.0 & (1 << broker) != 0
     }
 
-    /// These, and this one.
+    /// The set with this broker added.
     pub fn with(self, broker: usize) -> Self {
         Self(self.0 | (1 << broker))
     }
 
-    /// These, but for this one.
+    /// The set with this broker removed.
     pub fn without(self, broker: usize) -> Self {
         Self(self.0 & !(1 << broker))
     }
 
-    /// These and those.
+    /// The union of both sets.
     pub fn and(self, others: Self) -> Self {
         Self(self.0 | others.0)
     }
 
-    /// How many they are.
+    /// The number of brokers.
     pub fn count(self) -> usize {
         self.0.count_ones() as usize
     }
 
-    /// Each of them.
+    /// Iterates over the brokers.
     pub fn each(self) -> impl Iterator<Item = usize> {
         (0..MOST_BROKERS).filter(move |&broker| self.has(broker))
     }
@@ -50,26 +50,26 @@ impl fmt::Debug for Brokers {
     }
 }
 
-/// What a broker's disk has of the object.
+/// The state of the object's copy on a broker's disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum OnDisk {
     /// No copy.
     #[default]
     Nothing,
-    /// A copy that a crash takes away.
+    /// An unsynced copy, which a crash loses.
     Unsynced,
     /// A synced copy.
     Intact,
-    /// A damaged copy; nobody has noticed.
+    /// A copy with undetected damage.
     Rotten,
 }
 
-/// What a PUT carries, and the store then has.
+/// The content of a PUT, and of the stored object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Bytes {
-    /// The object.
+    /// The correct bytes.
     Right,
-    /// Something else.
+    /// Corrupted bytes.
     Wrong,
 }
 
@@ -85,10 +85,10 @@ pub enum Meta {
     Marked,
 }
 
-/// What an image says of the object.
+/// The object's state as an image shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum View {
-    /// The id was not given out yet.
+    /// The id has not been allocated yet.
     Unknown,
     /// Prepared by a live process, and not parked.
     Prepared,
@@ -105,7 +105,7 @@ pub enum View {
 }
 
 impl View {
-    /// All of them.
+    /// All views.
     pub const ALL: [Self; 7] = [
         Self::Unknown,
         Self::Prepared,
@@ -117,14 +117,14 @@ impl View {
     ];
 }
 
-/// The process that writes the object. What it asked for stays on its way, and may take effect more than once.
+/// The process that writes the object. Its requests stay in flight, and may take effect more than once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Writer {
-    /// It is fenced, or another process took its place. It may not know, and go on.
+    /// Whether the writer has been fenced or replaced. It may continue without knowing that.
     pub fenced: bool,
     /// It began a PUT.
     pub puts: bool,
-    /// Who answered for a copy.
+    /// The brokers that have confirmed a copy.
     pub answered: Brokers,
     /// The holders in its ParkObject.
     pub parks: Option<Brokers>,
@@ -132,25 +132,25 @@ pub struct Writer {
     pub commits: bool,
 }
 
-/// Proposals of one kind that are on their way, by the broker that they name.
+/// The proposals of one kind that are in flight, by the broker that they name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Proposals {
-    /// The entry has not changed since they were made.
+    /// The proposals made since the entry last changed.
     pub current: Brokers,
-    /// It has: they are late, or duplicates. Remembered only under a bug that takes them.
+    /// Late or duplicate proposals. They are tracked only if a planted bug accepts them.
     pub outdated: Brokers,
 }
 
-/// Everything.
+/// The complete state of the model.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Spool {
     /// The object's state in the metadata.
     pub meta: Meta,
-    /// Its holders there, while it is parked.
+    /// The holders that the metadata lists while the object is spooled.
     pub parked: Option<Brokers>,
-    /// Brokers that left for good.
+    /// The brokers that were removed permanently.
     pub forgotten: Brokers,
-    /// History: what the metadata said so far, one bit for each [`View`]. An image that lags says any of it.
+    /// History: one bit for each [`View`] that the metadata has had. A lagging image may show any of them.
     pub views: u8,
     /// Its writer.
     pub writer: Writer,
@@ -164,25 +164,25 @@ pub struct Spool {
     pub moves: [bool; 2],
     /// A mover proposed MarkStored.
     pub marks: bool,
-    /// What the store has under the object's key.
+    /// The content stored under the object's key.
     pub store: Option<Bytes>,
     /// History: MarkStored removed the entry.
     pub marked_stored: bool,
     /// History: a holder gave a copy to another broker after a loss.
     pub repaired: bool,
-    /// Disks lost and copies rotten so far.
+    /// Disks lost and copies corrupted so far.
     pub losses: u8,
 }
 
 impl Spool {
-    /// The writer has just got the id.
+    /// The initial state, in which the writer has just received the id.
     pub fn prepared() -> Self {
         let mut state = Self { views: 1 << View::Unknown as u8, ..Self::default() };
         state.publish();
         state
     }
 
-    /// Images may say from now on what the metadata says now.
+    /// Adds the current view to those that an image may show.
     pub fn publish(&mut self) {
         let view = match (self.meta, self.parked) {
             (Meta::Prepared, None) if self.writer.fenced => View::Abandoned,
@@ -195,7 +195,7 @@ impl Spool {
         self.views |= 1 << view as u8;
     }
 
-    /// Whether some image may say this.
+    /// Whether some image may show this view.
     pub fn shows(&self, view: View) -> bool {
         self.views & (1 << view as u8) != 0
     }
@@ -205,7 +205,7 @@ impl Spool {
         self.parked.unwrap_or_default()
     }
 
-    /// Those of them that have a synced, intact copy.
+    /// The listed holders that have a synced, intact copy.
     pub fn sound(&self) -> Brokers {
         self.holders().each().filter(|&broker| self.disks[broker] == OnDisk::Intact).collect()
     }

@@ -5,7 +5,7 @@ use super::{Action, Bug, MIN_COPIES, SpoolModel};
 
 pub(super) fn possible(model: &SpoolModel, state: &Spool, actions: &mut Vec<Action>) {
     let writer = &state.writer;
-    // Also after the writer gave it up.
+    // A PUT can take effect even after the writer has abandoned it.
     if writer.puts {
         actions.push(Action::Land(Bytes::Right));
     }
@@ -21,7 +21,7 @@ pub(super) fn possible(model: &SpoolModel, state: &Spool, actions: &mut Vec<Acti
             actions.push(Action::Answer(broker));
         }
     }
-    // One that names a forgotten broker is refused for good, and the writer asks with others.
+    // A proposal that names a removed broker is rejected permanently, so the writer proposes other holders.
     let refused = |holders: Brokers| holders.each().any(|holder| state.forgotten.has(holder));
     if writer.parks.is_none_or(refused) {
         actions.push(Action::AskPark);
@@ -31,7 +31,7 @@ pub(super) fn possible(model: &SpoolModel, state: &Spool, actions: &mut Vec<Acti
     }
 }
 
-/// Whether the writer can have heard that its PUT or its ParkObject took effect.
+/// Whether the writer may have learned that its PUT or its ParkObject took effect.
 fn may_commit(model: &SpoolModel, state: &Spool) -> bool {
     let put = state.store == Some(Bytes::Right) || model.has(Bug::CommitsBeforePut);
     let parked = state.shows(View::Parked) || model.has(Bug::CommitsBeforeParked);

@@ -1,4 +1,5 @@
-//! The invariants hold in all states, and each planted bug breaks the one that its rule is for.
+//! Tests that the invariants hold in all states, and that each planted bug violates the invariant that its
+//! rule protects.
 
 use aquifer_model::check::{Verdict, check_all, check_for};
 use aquifer_model::{chain, manifest, segment, spool};
@@ -88,7 +89,7 @@ fn a_damaged_last_frame_that_nobody_else_can_tell_of_is_the_known_limit() {
     assert!(history.iter().any(|step| step.starts_with("Rot")), "{history:?}");
 }
 
-/// Not a promise either: the metadata counts listed holders, and cannot know that one has just lost its copy.
+/// Another known limit: the metadata counts listed holders, and cannot know that one has just lost its copy.
 #[test]
 fn forgetting_a_dead_holder_before_a_loss_is_noticed_is_the_known_limit() {
     let verdict = check_for(spool::limit_of_forgetting_a_dead_holder(), 'R');
