@@ -16,8 +16,9 @@
 //!             A B X G W: every live record is stored, and every other object is deleted
 //! ```
 //!
-//! The invariants are those of `tests/model/README.md`. A model's *bug* switches one rule of the code off; for each there is a test
-//! that the checker then finds the invariant broken that the rule is for. Without a bug all invariants hold.
+//! The invariants are those of `tests/model/README.md`. A model's *bug* disables one rule of the code. For
+//! each bug, a test confirms that the checker finds a violation of the invariant that the rule protects.
+//! Without a bug, all invariants hold.
 //!
 //! The models omit bytes, checksums, time, and offsets that differ from LSNs. They also omit mechanisms that
 //! the checker cannot distinguish from a longer delay, such as timeouts, retention and credits.

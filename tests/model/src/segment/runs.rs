@@ -65,8 +65,8 @@ pub fn planted() -> Vec<(Bug, char, SegmentModel)> {
     ]
 }
 
-/// What is not promised: an acknowledged last frame is damaged before anything follows it, its mirror restarts, and no other
-/// copy can be asked. `docs/design/durability.md` names it.
+/// A known limit, described in `docs/design/durability.md`: an acknowledged last frame is damaged before
+/// another frame follows it, its mirror restarts, and no other copy is reachable.
 pub fn limit_of_a_damaged_last_frame() -> SegmentModel {
     SegmentModel {
         copies: 2,

@@ -81,7 +81,7 @@ fn every_invariant_has_a_bug_that_breaks_it() {
     }
 }
 
-/// Not a promise: see `docs/design/durability.md`. If this fails, the page says too little of what is guaranteed.
+/// A known limit; see `docs/design/durability.md`. If this test fails, that page understates the guarantee.
 #[test]
 fn a_damaged_last_frame_that_nobody_else_can_tell_of_is_the_known_limit() {
     let verdict = check_for(segment::limit_of_a_damaged_last_frame(), 'N');

@@ -1,8 +1,9 @@
 //! Checkpoints keep the log short: the live state is rewritten at the tail, and the log start then advances
 //! to the beginning of that copy.
 //!
-//! See `docs/design/decisions/` for why. It goes slice by slice between requests: a key is written as it is at that
-//! moment, and what changes later is in the log behind it, so replay from the first slice gives the present state.
+//! See `docs/design/decisions/` for the reasons. A checkpoint is written in slices between requests. Each key
+//! is written with its current value, and later changes follow it in the log, so a replay from the first
+//! slice restores the current state.
 
 use std::{future::pending, pin::Pin, sync::Arc, time::Duration};
 
