@@ -6,7 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_coordinator::{LogRecord, SchemaError};
-use aquifer_messages::{RecordError, RecordKey, RecordValue};
+use aquifer_messages::{
+    RecordError, RecordKey, RecordValue,
+    records::{ConsumerGroupMemberMetadataKey, ShareGroupMemberMetadataKey, StreamsGroupMemberMetadataKey},
+};
 use bytes::Bytes;
 
 /// Encodes a record, or a tombstone if `value` is `None`.
@@ -33,6 +36,37 @@ fn check<K: RecordKey, V: RecordValue>(record: &LogRecord) -> Result<(), SchemaE
         RecordError::UnknownVersion { name, version } => SchemaError::UnknownVersion { what: name, version },
         RecordError::Malformed { name, .. } => SchemaError::Invalid { what: name, at: 0 },
     })
+}
+
+/// The order of repairs. Their write can also end after any record, and no prefix may give a unit a second owner.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum RepairOrder {
+    /// Units are released before they return to their previous owner.
+    Deletion,
+    /// A member precedes its assignments, which a load would otherwise ignore and leave in the log.
+    Member,
+    Other,
+    /// The record of a classic group overrides all others while it exists.
+    Classic,
+}
+
+impl RepairOrder {
+    fn of(record: &LogRecord) -> Self {
+        const MEMBER_TYPES: [i16; 3] = [
+            ConsumerGroupMemberMetadataKey::TYPE,
+            ShareGroupMemberMetadataKey::TYPE,
+            StreamsGroupMemberMetadataKey::TYPE,
+        ];
+        if crate::schema::is_classic_key(&record.key) {
+            Self::Classic
+        } else if record.value.is_none() {
+            Self::Deletion
+        } else if MEMBER_TYPES.iter().any(|id| record.key.starts_with(&id.to_be_bytes())) {
+            Self::Member
+        } else {
+            Self::Other
+        }
+    }
 }
 
 /// The newest value of each key of one group, apart from offsets and the record of a classic group.
@@ -91,17 +125,9 @@ impl StoredRecords {
     /// The records that make the log agree with the stored values again.
     pub(crate) fn repairs(&self) -> Vec<LogRecord> {
         let repair = |key: &Bytes| LogRecord { key: key.clone(), value: self.values.get(key).cloned() };
-        // Deleting first means that no prefix gives a unit a second owner. The record of a classic group has the lowest type. It
-        // overrides all others while it exists, so it is deleted last.
-        let (classic, others): (Vec<_>, Vec<_>) = self
-            .in_doubt
-            .iter()
-            .rev()
-            .map(repair)
-            .partition(|record| crate::schema::is_classic_key(&record.key));
-        let (deleted, restored): (Vec<_>, Vec<_>) =
-            others.into_iter().partition(|record| record.value.is_none());
-        [deleted, restored, classic].concat()
+        let mut repairs: Vec<_> = self.in_doubt.iter().rev().map(repair).collect();
+        repairs.sort_by_key(RepairOrder::of);
+        repairs
     }
 
     /// The keys that have a value.

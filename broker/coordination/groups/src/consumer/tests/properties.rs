@@ -108,6 +108,54 @@ fn assert_distinct<T: Ord + std::fmt::Debug>(partitions: impl Iterator<Item = T>
     );
 }
 
+/// Checks that no partition has two owners during `actions`, and that the group converges afterwards.
+fn check_history(interval_ms: i32, actions: Vec<Action>) {
+    let scene = &mut scene_with(|options| options.assignment_interval_ms = interval_ms);
+    let mut clients = [
+        Client::new("a"),
+        Client::new("b"),
+        Client::with_instance("c", "i"),
+        Client::with_instance("d", "j"),
+    ];
+    for action in actions {
+        if matches!(action, Action::Checkpoint) {
+            assert_single_owners(&scene.log);
+        }
+        perform(scene, &mut clients, action);
+        // A client stops consuming when its session ends.
+        let members = describe(scene).map_or(Vec::new(), |group| group.members);
+        for client in clients.iter_mut().filter(|client| members.iter().all(|it| it.member_id != client.id)) {
+            client.owned.clear();
+        }
+        assert_distinct(clients.iter().flat_map(|client| &client.owned));
+    }
+    assert_single_owners(&scene.log);
+
+    for _ in 0..12 {
+        scene.advance(10_000);
+        clients.iter_mut().for_each(|client| heartbeat(scene, client));
+    }
+    let topics: BTreeSet<_> = clients.iter().flat_map(|client| &client.topics).collect();
+    assert_eq!(state(scene).0, GroupPhase::Stable);
+    assert_eq!(
+        clients.iter().flat_map(|client| &client.owned).collect::<BTreeSet<_>>().len(),
+        3 * topics.len()
+    );
+    let before = describe(scene);
+    scene.restart();
+    assert_eq!(describe(scene), before);
+}
+
+#[test]
+fn the_replacement_of_a_static_member_and_its_repair_can_end_after_any_record() {
+    use Action::{Advance, Heartbeat, Move, Restart, Subscribe, TearWrite};
+    for (replaced, repaired) in (0..10).flat_map(|kept| (0..12).map(move |next| (kept, next))) {
+        let replacement = [Heartbeat(2), Subscribe(2, 0), Restart(2), TearWrite(2, replaced)];
+        let repair = [Advance(600), TearWrite(0, repaired), Move, Heartbeat(0)];
+        check_history(0, [replacement, repair].concat());
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
@@ -116,31 +164,6 @@ proptest! {
         interval_ms in prop_oneof![Just(0), Just(1_000)],
         actions in prop::collection::vec(action(), 1..80),
     ) {
-        let scene = &mut scene_with(|options| options.assignment_interval_ms = interval_ms);
-        let mut clients = [Client::new("a"), Client::new("b"), Client::with_instance("c", "i"), Client::with_instance("d", "j")];
-        for action in actions {
-            if matches!(action, Action::Checkpoint) {
-                assert_single_owners(&scene.log);
-            }
-            perform(scene, &mut clients, action);
-            // A client stops consuming when its session ends.
-            let members = describe(scene).map_or(Vec::new(), |group| group.members);
-            for client in clients.iter_mut().filter(|client| members.iter().all(|it| it.member_id != client.id)) {
-                client.owned.clear();
-            }
-            assert_distinct(clients.iter().flat_map(|client| &client.owned));
-        }
-        assert_single_owners(&scene.log);
-
-        for _ in 0..12 {
-            scene.advance(10_000);
-            clients.iter_mut().for_each(|client| heartbeat(scene, client));
-        }
-        let topics: BTreeSet<_> = clients.iter().flat_map(|client| &client.topics).collect();
-        prop_assert_eq!(state(scene).0, GroupPhase::Stable);
-        prop_assert_eq!(clients.iter().flat_map(|client| &client.owned).collect::<BTreeSet<_>>().len(), 3 * topics.len());
-        let before = describe(scene);
-        scene.restart();
-        prop_assert_eq!(describe(scene), before);
+        check_history(interval_ms, actions);
     }
 }
