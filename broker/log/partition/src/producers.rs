@@ -121,9 +121,9 @@ impl Producer {
         if continues { Ok(Verdict::Fresh) } else { out_of_order(last.last_sequence) }
     }
 
-    /// Validates a marker. From [`EPOCH_BUMPS`], every marker raises the epoch. A marker with the current
-    /// epoch then belongs to an earlier transaction, and is accepted only if no transaction is open or the
-    /// epoch is exhausted.
+    /// Validates a marker. From transaction version [`EPOCH_BUMPS`] on, every marker raises the epoch. A
+    /// marker with the current epoch then belongs to an earlier transaction, and is accepted only if no
+    /// transaction is open or the epoch is exhausted.
     fn check_end(&self, marker: &EndMarker, transaction_version: i16) -> Result<(), AppendError> {
         let EndMarker { producer_id, producer_epoch, coordinator_epoch, .. } = *marker;
         self.check_epoch(producer_id, producer_epoch)?;

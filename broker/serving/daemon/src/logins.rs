@@ -71,7 +71,7 @@ impl Logins {
         Ok(Self { sasl, oauth })
     }
 
-    /// Returns the mechanisms, and starts refreshing their keys in `tasks`.
+    /// Returns the mechanisms, and starts refreshing the OAuth keys in `tasks`.
     pub(crate) fn serve(self, tasks: &TaskGroup) -> Arc<Sasl> {
         if let Some(oauth) = self.oauth {
             let stopping = tasks.stopping().child_token();

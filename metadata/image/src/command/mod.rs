@@ -444,8 +444,8 @@ pub struct TakeOver {
 pub struct SegmentEnd {
     /// The segment.
     pub segment: SegmentId,
-    /// The sealing entry under which the recoverer sealed the members, or `None` if the segment was already
-    /// closed.
+    /// The entry that began the sealing, which the recoverer passed to the mirrors. `None` if the segment was
+    /// already closed.
     pub sealed_at: Option<LogIndex>,
     /// The LSN after its last record.
     pub end_lsn: u64,

@@ -60,7 +60,7 @@ enum Read {
     Present,
     /// Ranges that have since been replaced.
     Past,
-    /// The same, and compaction kept a tenth.
+    /// The current ranges, of which compaction kept a tenth.
     Compacted,
 }
 

@@ -94,7 +94,7 @@ pub enum Action {
     Notice(usize),
     /// This broker is listed, has no copy, and proposes DropCopies.
     AskDrop(usize),
-    /// This broker deletes its copy, because its image shows this view.
+    /// This broker deletes its copy, because its image shows the object in this state.
     Delete(usize, View),
     /// This broker reads its copy and begins a PUT.
     Move(usize),
