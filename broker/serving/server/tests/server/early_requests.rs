@@ -9,7 +9,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
+use kafka_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -93,20 +93,52 @@ async fn early_requests_are_answered_when_the_partition_is_open() {
     node.stop().await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_early_partition_does_not_delay_the_others_and_its_error_is_not_withheld_for_long() {
-    let (node, id) = next_leader().await;
-    let mut client = node.client();
-    client.call(13, &produce(13, "t", id.0, 1, -1, batch(&["b"]))).await;
+/// A fetch of the early partition 0, and of partition 1, which has a record.
+async fn mixed_fetch(node: &Node, id: TopicId) -> FetchRequest {
+    node.client().call(13, &produce(13, "t", id.0, 1, -1, batch(&["b"]))).await;
     let mut request = early_fetch(NEXT_EPOCH).with_max_wait_ms(500);
     let other = request.topics[0].partitions[0].clone().with_partition(1).with_current_leader_epoch(-1);
     request.topics[0].partitions.push(other);
-    for expected in [0, Code::NotLeaderOrFollower.code()] {
+    request
+}
+
+/// The index, the error code and the high watermark of each partition.
+fn listed(response: &FetchResponse) -> Vec<(i32, i16, i64)> {
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.map(|it| (it.partition_index, it.error_code, it.high_watermark)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_response_has_an_error_or_the_true_offsets_for_an_early_partition() {
+    let (node, id) = next_leader().await;
+    let request = mixed_fetch(&node, id).await;
+    let (mut client, began) = (node.client(), Instant::now());
+    for _ in 0..3 {
+        let response = client.call(12, &request).await;
+        assert_eq!(listed(&response), [(0, Code::NotLeaderOrFollower.code(), -1), (1, 0, 1)]);
+    }
+    assert!(began.elapsed() < Duration::from_millis(150), "the other partition is delayed only once");
+    let shortly_before = async {
+        sleep(Duration::from_millis(280)).await;
+        node.client().call(12, &request).await
+    };
+    let (response, ()) = tokio::join!(shortly_before, hand_over_later(&node, id));
+    assert_eq!(listed(&response), [(0, 0, 1), (1, 0, 1)]);
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_incremental_response_omits_an_early_partition_for_a_limited_time() {
+    let (node, id) = next_leader().await;
+    let request = mixed_fetch(&node, id).await;
+    let (mut client, mut opening) = (node.client(), request.clone().with_session_epoch(0));
+    opening.topics[0].partitions.remove(0);
+    let request = request.with_session_id(client.call(12, &opening).await.session_id);
+    let failed = (0, Code::NotLeaderOrFollower.code(), -1);
+    for (epoch, expected) in [(1, vec![(1, 0, 1)]), (2, vec![failed, (1, 0, 1)])] {
         let began = Instant::now();
-        let partitions = client.call(12, &request).await.responses.remove(0).partitions;
+        assert_eq!(listed(&client.call(12, &request.clone().with_session_epoch(epoch)).await), expected);
         assert!(began.elapsed() < Duration::from_millis(100));
-        assert_eq!((partitions[0].error_code, partitions[0].high_watermark), (expected, -1));
-        assert_eq!((partitions[1].error_code, partitions[1].high_watermark), (0, 1));
         sleep(Duration::from_secs(2)).await;
     }
     node.stop().await;

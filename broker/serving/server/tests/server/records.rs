@@ -325,7 +325,8 @@ async fn fetches_out_of_range_and_with_wrong_epochs_are_refused() {
     client.produce("t", batch(&["x"])).await;
     for offset in [-1, 2] {
         let partition = client.fetch("t", offset).await;
-        assert_eq!((partition.error_code, partition.high_watermark), (Code::OffsetOutOfRange.code(), 1));
+        let offsets = [partition.high_watermark, partition.last_stable_offset, partition.log_start_offset];
+        assert_eq!((partition.error_code, offsets), (Code::OffsetOutOfRange.code(), [-1; 3]));
     }
     let mut request = fetch(13, "t", id, 0);
     request.topics[0].partitions[0].current_leader_epoch = 7;

@@ -72,7 +72,7 @@ async fn answer(
     if let Err(pause) = call.context.quotas.spend(Quota::Fetched, call.client(), 0.0) {
         return nothing_before(pause, call, fetching);
     }
-    let mut wait = Wait::new(wait);
+    let mut wait = Wait::new(fetching, wait);
     loop {
         let pass = ReadPass::read(call, &fetching.wanted, limits).await;
         match wait.until(&pass, limits) {

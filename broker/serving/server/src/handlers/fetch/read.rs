@@ -44,16 +44,13 @@ impl Limits {
 pub(super) struct PartitionFailure {
     pub(super) failure: ApiError,
     pub(super) leader: Option<(NodeId, i32)>,
-    /// The high watermark, which is reported with OFFSET_OUT_OF_RANGE.
-    pub(super) high_watermark: i64,
-    pub(super) log_start_offset: i64,
     /// The client has probably learned of a move before this broker completed it.
     is_early: bool,
 }
 
 impl From<ApiError> for PartitionFailure {
     fn from(failure: ApiError) -> Self {
-        Self { failure, leader: None, high_watermark: -1, log_start_offset: -1, is_early: false }
+        Self { failure, leader: None, is_early: false }
     }
 }
 
@@ -67,7 +64,12 @@ impl PartitionFailure {
 /// The result of reading one partition.
 pub(super) type Outcome = Result<ReadResult, PartitionFailure>;
 
-/// The errors of early partitions are withheld, so that their client stays with this broker.
+/// Whether a partition has failed only because its move to this broker is not complete.
+pub(super) fn is_early(outcome: &Outcome) -> bool {
+    outcome.as_ref().is_err_and(|failure| failure.is_early)
+}
+
+/// The fetch waits for its early partitions or omits them, so that their client stays with this broker.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hold {
     pub(super) until: Instant,
@@ -135,17 +137,19 @@ impl ReadPass {
             }
             reading.limit_cold(cold.bytes());
         }
-        let (mut outcomes, unread) = reading.finish(until).await;
-        let hold = hold_early(call, &mut outcomes, &mut partitions);
+        let (outcomes, unread) = reading.finish(until).await;
+        let held_until = call.peer.hold_fetch(outcomes.iter().any(is_early));
+        let hold = held_until.map(|until| Hold { until, is_complete: outcomes.iter().all(is_early) });
         late |= unread;
         let bytes = bytes_of(outcomes.iter());
         // If a limit has truncated the response, the consumer is behind and must not wait for new records.
         let behind = bytes > 0 && outcomes.iter().flatten().any(|result| result.more);
         let settled = behind
             || late
-            || outcomes.iter().all(Result::is_err)
+            || (hold.is_none() && outcomes.iter().all(Result::is_err))
             || outcomes.iter().any(|outcome| match outcome {
                 Ok(result) => result.diverging_epoch.is_some(),
+                Err(refused) if refused.is_early => hold.is_none(),
                 Err(refused) => !refused.is_unknown(),
             });
         let unknown =
@@ -177,28 +181,6 @@ impl ReadPass {
         }
         poll
     }
-}
-
-/// Replaces the errors of early partitions with empty results, unless the connection's hold has expired.
-fn hold_early(
-    call: &Call,
-    outcomes: &mut [Outcome],
-    partitions: &mut [Option<Arc<Partition>>],
-) -> Option<Hold> {
-    let is_early = |outcome: &Outcome| outcome.as_ref().is_err_and(|failure| failure.is_early);
-    let until = call.peer.hold_fetch(outcomes.iter().any(is_early))?;
-    let is_complete = outcomes.iter().all(is_early);
-    for (outcome, partition) in outcomes.iter_mut().zip(partitions).filter(|(outcome, _)| is_early(outcome)) {
-        // Clients treat -1 as an unknown offset.
-        let unknown = ReadResult {
-            high_watermark: -1,
-            last_stable_offset: -1,
-            log_start_offset: -1,
-            ..ReadResult::default()
-        };
-        (*outcome, *partition) = (Ok(unknown), None);
-    }
-    Some(Hold { until, is_complete })
 }
 
 fn bytes_of<'a>(outcomes: impl Iterator<Item = &'a Outcome>) -> usize {
@@ -318,10 +300,11 @@ impl Reading {
 
 /// The empty result of a partition whose records do not fit into the response, or have not arrived from the store yet.
 fn nothing(partition: &Partition, read_committed: bool) -> ReadResult {
+    // The offsets only rise, so reading the lowest first keeps them in order.
     ReadResult {
-        high_watermark: partition.high_watermark(),
-        last_stable_offset: partition.last_stable_offset(),
         log_start_offset: partition.log_start_offset(),
+        last_stable_offset: partition.last_stable_offset(),
+        high_watermark: partition.high_watermark(),
         aborted: read_committed.then(Vec::new),
         more: true,
         ..ReadResult::default()
@@ -375,15 +358,9 @@ fn is_moving_here(call: &Call, wanted: &RequestedPartition) -> bool {
 }
 
 fn refused(partition: &Partition, error: &ReadError) -> PartitionFailure {
-    let (high_watermark, log_start_offset) = match error {
-        ReadError::OutOfRange { high_watermark, log_start_offset, .. } => {
-            (*high_watermark, *log_start_offset)
-        }
-        _ => (-1, -1),
-    };
     // A client with a stale leader epoch receives the current leader.
     let fenced = matches!(error, ReadError::Epoch(EpochError::Fenced { .. }));
     let leader = fenced.then(|| partition.leader());
     let is_early = matches!(error, ReadError::Epoch(EpochError::Unknown { .. }));
-    PartitionFailure { failure: error.into(), leader, high_watermark, log_start_offset, is_early }
+    PartitionFailure { failure: error.into(), leader, is_early }
 }

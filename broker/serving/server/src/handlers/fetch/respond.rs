@@ -9,7 +9,7 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::ResponseError as Code;
 
 use super::legacy::BATCHES_FROM;
-use super::read::{Outcome, PartitionFailure, ReadPass};
+use super::read::{Outcome, PartitionFailure, ReadPass, is_early};
 use crate::call::Call;
 use crate::errors::{FatalRequestError, NONE, without_storage_error};
 use crate::reply::{Reply, ReplyBuilder};
@@ -48,19 +48,20 @@ fn empty(call: &Call, code: i16, session: i32) -> Result<Reply, FatalRequestErro
 /// The answer with the outcomes of a pass, in the order of `fetching`.
 pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, FatalRequestError> {
     pass.count_sent();
-    let ReadPass { outcomes, bytes, claims, .. } = pass;
+    let ReadPass { outcomes, bytes, claims, hold, .. } = pass;
     let tellings: Vec<_> = fetching.wanted.iter().zip(&outcomes).map(telling).collect();
     let news = if fetching.session == 0 {
         vec![true; tellings.len()]
     } else {
         call.context.sessions.record_response(fetching.session, &tellings)
     };
+    let is_held = |outcome: &Outcome| hold.is_some() && is_early(outcome);
     let told: Vec<(&TopicKey, i32, &Outcome)> = fetching
         .wanted
         .iter()
         .zip(&outcomes)
         .zip(news)
-        .filter(|(_, new)| *new || !fetching.incremental)
+        .filter(|((_, outcome), new)| !fetching.incremental || (*new && !is_held(outcome)))
         .map(|((wanted, outcome), _)| (&wanted.topic, wanted.index, outcome))
         .collect();
     call.context.metrics.fetched_bytes.add(bytes);
@@ -153,6 +154,10 @@ impl<'a> Writer<'a> {
 
     fn records(&mut self, index: i32, result: &ReadResult) {
         let offsets = [result.high_watermark, result.last_stable_offset, result.log_start_offset];
+        debug_assert!(
+            (0..=result.high_watermark).contains(&result.last_stable_offset),
+            "clients trust the offsets of a partition without an error: {offsets:?}"
+        );
         self.fixed(index, NONE, offsets, result.aborted.as_deref());
         self.length(result.bytes);
         for records in &result.records {
@@ -173,12 +178,9 @@ impl<'a> Writer<'a> {
     }
 
     fn refused(&mut self, index: i32, refused: &PartitionFailure, leaders: &mut BTreeSet<NodeId>) {
-        // Kafka reports no high watermark with an error to the clients of the old message formats.
-        let high_watermark = if self.call.version >= BATCHES_FROM { refused.high_watermark } else { -1 };
-        let offsets = [high_watermark, -1, refused.log_start_offset];
         let code = refused.failure.code;
         let code = if self.call.version >= STORAGE_ERROR_FROM { code } else { without_storage_error(code) };
-        self.fixed(index, code, offsets, None);
+        self.fixed(index, code, [-1; 3], None);
         self.length(0);
         if self.flexible {
             let hint = refused.leader.filter(|_| self.call.version >= ENDPOINTS_FROM);

@@ -9,18 +9,25 @@ use super::read::{Hold, Limits, ReadPass};
 use crate::call::Call;
 use crate::errors::FatalRequestError;
 use crate::login::check_not_revoked;
+use crate::moves::hold::HOLD_LIMIT;
+use crate::sessions::FetchPlan;
+
+/// How long early partitions may delay a full response that is due. It must list every partition, either with its true offsets or with
+/// an error, after which clients pause for up to seconds.
+const EARLY_DELAY: Duration = Duration::from_millis(100);
 
 /// The state of a long poll.
 pub(super) struct Wait {
     deadline: Instant,
+    is_incremental: bool,
     woken: bool,
     openings: Option<watch::Receiver<u64>>,
 }
 
 impl Wait {
     /// A long poll that ends after `limit`.
-    pub(super) fn new(limit: Duration) -> Self {
-        Self { deadline: Instant::now() + limit, woken: false, openings: None }
+    pub(super) fn new(plan: &FetchPlan, limit: Duration) -> Self {
+        Self { deadline: Instant::now() + limit, is_incremental: plan.incremental, woken: false, openings: None }
     }
 
     /// The end of the wait after `pass`, or `None` if the response is due.
@@ -28,10 +35,15 @@ impl Wait {
         // A partition that was deleted during the wait is reported immediately.
         let settled = pass.settled || (self.woken && pass.unknown);
         let enough = pass.bytes >= limits.min_bytes || settled || pass.outcomes.is_empty();
+        let now = Instant::now();
+        let is_due = enough || now >= self.deadline;
         match pass.hold {
             // There is nothing to report until one of the partitions opens or the hold ends.
             Some(Hold { until, is_complete: true }) => Some(until),
-            _ if enough || Instant::now() >= self.deadline => None,
+            Some(Hold { until, .. }) if is_due && !self.is_incremental => {
+                Some(until - HOLD_LIMIT + EARLY_DELAY).filter(|until| now < *until)
+            }
+            _ if is_due => None,
             Some(Hold { until, .. }) => Some(until.min(self.deadline)),
             None => Some(self.deadline),
         }

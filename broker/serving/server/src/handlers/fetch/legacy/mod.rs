@@ -114,7 +114,7 @@ impl<'a> Fetch<'a> {
 
     async fn answer(mut self, wait: Duration) -> Result<Reply, FatalRequestError> {
         let call = self.call;
-        let mut wait = Wait::new(wait);
+        let mut wait = Wait::new(self.plan, wait);
         let read_limits =
             Limits { max_bytes: self.limits.max_bytes.max(MIN_READ_BYTES as usize), ..self.limits };
         loop {
