@@ -64,6 +64,9 @@ pub struct Delivered {
     pub ranges: Vec<AcquiredRange>,
     /// The batches that contain them. A batch can also contain records that the member has not acquired.
     pub batches: Vec<Bytes>,
+    /// The partition's next records have failed so often that they need a response of their own. Either they are in `ranges`, or the
+    /// partition must come first in the next response. In both cases, no further partition may add records.
+    pub ends_response: bool,
 }
 
 impl Delivered {
@@ -186,7 +189,7 @@ impl SharePartition {
         drop(state);
         let acquired = acquired.unwrap_or_default();
         let batches = acquired.batches.iter().map(|batch| read.records[*batch].clone()).collect();
-        let delivered = Delivered { ranges: acquired.ranges, batches };
+        let delivered = Delivered { ranges: acquired.ranges, batches, ends_response: acquired.ends_response };
         for AcquiredRange { offsets, delivery_count } in &delivered.ranges {
             let counters = &self.counters;
             let counter =

@@ -26,7 +26,7 @@ use crate::{DeliveryRules, ShareError, SharePartition, ShareStats, dead_letters,
 const DEAD_LETTERS_FROM: i16 = 2;
 /// How long a handover waits for the acknowledgements of acquired records.
 const HANDOVER_ACK_WAIT: Duration = Duration::from_millis(200);
-/// How long it then waits until the delivery counts of the remaining records are stored.
+/// How long it then waits until these acknowledgements are stored.
 const HANDOVER_STORE_WAIT: Duration = Duration::from_millis(100);
 /// How long acquisitions stop for a handover that does not go on to hold the partition.
 const HANDOVER_PAUSE: Duration = Duration::from_millis(500);
@@ -238,14 +238,9 @@ impl HandoverListener for Inner {
         Box::pin(async move {
             let until = Instant::now() + HANDOVER_PAUSE;
             moving.iter().for_each(|share| share.pause(&mut share.state.lock(), until));
-            // After a timeout, the next leader delivers the remaining records again.
+            // After a timeout, the next leader delivers the remaining records again, and the interrupted delivery is not counted.
             let _ = timeout(HANDOVER_ACK_WAIT, join_all(moving.iter().map(|share| share.unlocked()))).await;
-            for share in &moving {
-                let rules = self.rules(&share.group_id);
-                // A share partition that is not open has nothing to store.
-                let _ = share.change(&rules, |window| window.count_deliveries_in_progress(&rules));
-            }
-            // After a timeout, the next leader counts one delivery less.
+            // After a timeout, the next leader may fence the writes, which fails their acknowledgements.
             let _ = timeout(HANDOVER_STORE_WAIT, join_all(moving.iter().map(|share| share.stored()))).await;
         })
     }

@@ -29,6 +29,8 @@ pub struct AcquireLimits {
     pub batch_size: i64,
     /// Whether batches may be split.
     pub mode: AcquireMode,
+    /// Whether the response already has records of other partitions.
+    pub follows_records: bool,
 }
 
 /// Consecutive records that a member has acquired.
@@ -62,6 +64,15 @@ pub(crate) struct Acquisition {
     pub(crate) ranges: Vec<AcquiredRange>,
     /// The positions of the batches that contain the ranges.
     pub(crate) batches: Vec<usize>,
+    /// See [`Delivered::ends_response`](crate::Delivered::ends_response).
+    pub(crate) ends_response: bool,
+}
+
+/// How a range of records that have failed equally often is divided.
+#[derive(Debug)]
+pub(super) struct Portions {
+    offsets: Range<i64>,
+    records: i64,
 }
 
 impl Acquisition {
@@ -106,6 +117,10 @@ impl Window {
             while let Some((offsets, count)) = self.first_available(position..run.offsets.end) {
                 if isolated.is_none() && count >= isolation_threshold(rules) && acquisition.ranges.is_empty()
                 {
+                    acquisition.ends_response = true;
+                    if limits.follows_records {
+                        return acquisition;
+                    }
                     isolated = Some(count);
                     wanted = self.isolated_records(offsets.start, count, wanted, rules);
                 }
@@ -149,13 +164,22 @@ impl Window {
 
     /// How many records are delivered together after `count` failed deliveries. The number halves with each failure, and the last
     /// attempt is made alone, so that a record that crashes its consumer does not use up the attempts of its neighbors.
-    fn isolated_records(&self, first: i64, count: i16, wanted: i64, rules: &DeliveryRules) -> i64 {
+    fn isolated_records(&mut self, first: i64, count: i16, wanted: i64, rules: &DeliveryRules) -> i64 {
         if count >= rules.delivery_limit - 1 {
             return wanted.min(1);
         }
-        let alike = self.spans.within(first..i64::MAX).next().map_or(1, |(offsets, _)| offsets.end - first);
-        let halvings = (count - isolation_threshold(rules) + 1).min(32);
-        (alike.min(wanted) >> halvings).max(1).min(wanted)
+        let portion = |count: i16| {
+            self.portions.get(&count).filter(|it| it.offsets.contains(&first)).map(|it| it.records)
+        };
+        if let Some(records) = portion(count) {
+            return records.min(wanted);
+        }
+        let end = self.spans.within(first..i64::MAX).next().map_or(first, |(offsets, _)| offsets.end);
+        // Adjacent portions that have all failed are one range again.
+        let previous = (end - first).min(portion(count - 1).unwrap_or(wanted));
+        let records = (previous / 2).max(1);
+        self.portions.insert(count, Portions { offsets: first..end, records });
+        records.min(wanted)
     }
 
     /// Archives offsets that have nothing to deliver.
@@ -170,5 +194,5 @@ impl Window {
 }
 
 fn isolation_threshold(rules: &DeliveryRules) -> i16 {
-    (rules.delivery_limit - rules.delivery_limit / 2).max(2)
+    (rules.delivery_limit - rules.delivery_limit / 2).max(1)
 }

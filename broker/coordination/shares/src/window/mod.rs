@@ -15,6 +15,7 @@ mod spans;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use aquifer_share_state::{DeliveryState, StateBatch};
 use tokio::time::Instant;
 
+use self::acquire::Portions;
 pub use self::acquire::{AcquireLimits, AcquireMode, AcquiredRange};
 pub(crate) use self::acquire::{LogSlice, RecordRun};
 use self::spans::Spans;
@@ -139,8 +141,8 @@ pub(crate) struct Window {
     revision: u64,
     /// Covers all offsets that changed since the last [`Window::take_changes`].
     changed: Option<Range<i64>>,
-    /// The highest delivery count that is stored for acquired records while the partition is about to move.
-    moving_count_limit: Option<i16>,
+    /// The range that was divided last, for each delivery count.
+    portions: BTreeMap<i16, Portions>,
 }
 
 impl Window {
@@ -164,7 +166,7 @@ impl Window {
             spans.update(batch.first_offset..end, |_, old| *old = Delivery { state: state.clone(), count });
         }
         spans.drop_leading(Delivery::is_complete);
-        Self { spans, revision: 0, changed: None, moving_count_limit: None }
+        Self { spans, revision: 0, changed: None, portions: BTreeMap::new() }
     }
 
     /// Rises with each change that must be stored.
@@ -302,26 +304,14 @@ impl Window {
         })
     }
 
-    /// Makes the next changes count the deliveries in progress, for the next leader. The locks stay valid, because the move may be
-    /// withdrawn. A move never uses up the last attempt of a record.
-    pub(crate) fn count_deliveries_in_progress(&mut self, rules: &DeliveryRules) {
-        if self.next_expiry().is_some() {
-            self.moving_count_limit = Some(rules.delivery_limit - 1);
-            self.revision += 1;
-            self.changed = Some(0..i64::MAX);
-        }
-    }
-
     /// The changes since the previous call. A revision is durable when its changes and all earlier ones are stored.
     pub(crate) fn take_changes(&mut self) -> Option<Changes> {
-        let (changed, moving_count_limit) = (self.changed.take()?, self.moving_count_limit.take());
+        let changed = self.changed.take()?;
         let mut batches: Vec<StateBatch> = Vec::new();
         for (offsets, Delivery { state, count }) in self.spans.within(changed) {
             let (state, delivery_count) = match state {
                 State::Available => (DeliveryState::Available, *count),
-                State::Acquired { .. } => {
-                    (DeliveryState::Available, (*count).min(moving_count_limit.unwrap_or(0).max(count - 1)))
-                }
+                State::Acquired { .. } => (DeliveryState::Available, count - 1),
                 State::Acknowledged => (DeliveryState::Acknowledged, *count),
                 State::Archiving(_) => (DeliveryState::Archiving, *count),
                 State::Archived => (DeliveryState::Archived, *count),

@@ -30,7 +30,7 @@ fn log(from: i64, end: i64, has_record: impl Fn(i64) -> bool) -> LogSlice {
 }
 
 fn limits(max_records: i64, mode: AcquireMode) -> AcquireLimits {
-    AcquireLimits { max_records, batch_size: 20, mode }
+    AcquireLimits { max_records, batch_size: 20, mode, follows_records: false }
 }
 
 /// Acquires from a log without gaps, and returns the start, end and delivery count of each range.
@@ -93,14 +93,21 @@ fn a_gap_of_billions_of_offsets_is_one_range() {
 }
 
 #[test]
-fn a_move_stores_the_deliveries_in_progress() {
-    let mut window = Window::restore(0, &[], &RULES);
-    take(&mut window, "a", 5, AcquireMode::RecordLimit);
-    window.count_deliveries_in_progress(&RULES);
-    let changes = window.take_changes().expect("the counts have changed");
-    let mut next = Window::restore(changes.start_offset, &changes.batches, &RULES);
-    assert_eq!(take(&mut next, "b", 7, AcquireMode::RecordLimit), [(0, 5, 2), (5, 7, 1)]);
-    ack(&mut window, "a", 0..5, AckType::Accept).expect("the locks stay valid");
+fn each_failure_halves_the_portions_of_all_records_once() {
+    let rules = DeliveryRules { delivery_limit: 10, max_locks: 200, ..RULES };
+    for members in [&MEMBERS[..1], &MEMBERS[..2]] {
+        let (mut window, limits) = (Window::restore(0, &[], &rules), limits(500, AcquireMode::RecordLimit));
+        while window.spans.start() < 128 {
+            for member in members {
+                let log = log(window.spans.start(), 128, |_| true);
+                for range in window.acquire(&(*member).into(), &log, &limits, &rules, Instant::now()).ranges {
+                    let expected = [128, 128, 128, 128, 128, 64, 32, 16, 8, 1][range.delivery_count as usize - 1];
+                    assert_eq!(range.offsets.end - range.offsets.start, expected, "{range:?}");
+                }
+            }
+            members.iter().for_each(|member| window.release(member, &rules));
+        }
+    }
 }
 
 #[test]

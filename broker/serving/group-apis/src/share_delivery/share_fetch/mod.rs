@@ -89,6 +89,7 @@ fn limits(request: &ShareFetchRequest, server_max_bytes: usize) -> Result<Limits
             max_records: request.max_records.into(),
             batch_size: request.batch_size.into(),
             mode,
+            follows_records: false,
         },
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes,

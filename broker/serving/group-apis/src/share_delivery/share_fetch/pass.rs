@@ -293,6 +293,10 @@ impl Fetch<'_> {
                 slot.delivered = share.acquire(&self.member.id, offer, &limits, &self.rules);
                 limits.max_records -= slot.delivered.records();
                 bytes += slot.delivered.bytes();
+                limits.follows_records = bytes > 0;
+                if slot.delivered.ends_response {
+                    break;
+                }
             }
         }
         self.call.charge_fetched(bytes);

@@ -105,12 +105,6 @@ impl Consumer {
 
     /// The next request of the session: for up to `max_records` of partition 0, without a wait.
     pub(super) fn request(&mut self, max_records: i32, acks: &[(i64, i64, i8)]) -> ShareFetchRequest {
-        let batches = acks.iter().map(|&(first_offset, last_offset, kind)| AcknowledgementBatch {
-            first_offset,
-            last_offset,
-            acknowledge_types: vec![kind],
-        });
-        let partition = FetchPartition { acknowledgement_batches: batches.collect(), ..Default::default() };
         self.epoch += 1;
         ShareFetchRequest {
             group_id: Some(text("g")),
@@ -120,9 +114,16 @@ impl Consumer {
             max_records,
             batch_size: max_records,
             share_acquire_mode: 1,
-            topics: vec![FetchTopic { topic_id: self.topic, partitions: vec![partition] }],
+            topics: vec![FetchTopic { topic_id: self.topic, partitions: vec![fetched(0, acks)] }],
             ..Default::default()
         }
+    }
+
+    /// The same for as many partitions as there are lists of acknowledgements.
+    pub(super) fn request_for_all(&mut self, acks: &[Vec<(i64, i64, i8)>]) -> ShareFetchRequest {
+        let mut request = self.request(500, &[]);
+        request.topics[0].partitions = (0..).zip(acks).map(|(index, acks)| fetched(index, acks)).collect();
+        request
     }
 
     pub(super) async fn fetch(&mut self, max_records: i32) -> Vec<Acquired> {
@@ -155,6 +156,15 @@ impl Consumer {
         let response = self.client.call(2, &request).await;
         response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code)
     }
+}
+
+fn fetched(partition_index: i32, acks: &[(i64, i64, i8)]) -> FetchPartition {
+    let batches = acks.iter().map(|&(first_offset, last_offset, kind)| AcknowledgementBatch {
+        first_offset,
+        last_offset,
+        acknowledge_types: vec![kind],
+    });
+    FetchPartition { partition_index, acknowledgement_batches: batches.collect() }
 }
 
 /// The acquired records of a response without errors.

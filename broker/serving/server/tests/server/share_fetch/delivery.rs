@@ -258,3 +258,33 @@ async fn an_idle_share_partition_is_closed_and_loaded_again() {
     assert_eq!(a.fetch(9).await, [(0, 0, 2), (2, 2, 2)]);
     queue.node.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_last_attempt_is_alone_in_its_response_and_is_not_starved_by_busy_partitions() {
+    for limit in [2, 5] {
+        let mut queue = Queue::start_as(Setup::default(), 3).await;
+        queue.configure_group("share.delivery.count.limit", &limit.to_string()).await;
+        let (mut a, mut last_attempts) = (queue.consumer("a"), Vec::new());
+        let mut acks = vec![Vec::new(); 3];
+        for round in 0..20 {
+            // Only the records of partition 1 fail. Its neighbors always have new records.
+            for index in (0..3).filter(|index| round == 0 || *index != 1) {
+                queue.admin.call(9, &produce(9, "t", queue.topic, index, -1, batch(&["x", "y"]))).await;
+            }
+            let request = a.request_for_all(&acks);
+            let response = a.client.call(2, &request).await;
+            let ranges = acquired(&response);
+            if ranges.iter().any(|range| range.2 == limit) {
+                last_attempts.push(ranges);
+            }
+            acks.fill(Vec::new());
+            for partition in &response.responses[0].partitions {
+                let kind = if partition.partition_index == 1 { RELEASE } else { ACCEPT };
+                let ranges = partition.acquired_records.iter().map(|it| (it.first_offset, it.last_offset, kind));
+                acks[partition.partition_index as usize].extend(ranges);
+            }
+        }
+        assert_eq!(last_attempts, [[(0, 0, limit)], [(1, 1, limit)]]);
+        queue.node.stop().await;
+    }
+}

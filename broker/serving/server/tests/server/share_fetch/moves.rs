@@ -22,7 +22,7 @@ use super::dead_letters::letters;
 use crate::node::{Node, Setup, open_store};
 
 #[tokio::test(start_paused = true)]
-async fn a_move_waits_briefly_for_acknowledgements_and_keeps_delivery_counts() {
+async fn a_move_waits_briefly_for_acknowledgements_and_costs_no_delivery_attempt() {
     let store = open_store("memory://").await;
     let mut queue = Queue::start_as(Setup { store: Some(store.clone()), ..Setup::default() }, 1).await;
     let (metadata, to) = (queue.node.metadata.clone(), Some(NodeId(2)));
@@ -50,7 +50,7 @@ async fn a_move_waits_briefly_for_acknowledgements_and_keeps_delivery_counts() {
         (Code::NotLeaderOrFollower.code(), 0)
     );
     assert_eq!((partition.current_leader.leader_id, response.node_endpoints[0].node_id), (2, 2));
-    assert_eq!(acquired(&early.end_waiting(arriving).await), [(0, 1, 2), (4, 5, 1)]);
+    assert_eq!(acquired(&early.end_waiting(arriving).await), [(0, 1, 1), (4, 5, 1)]);
     assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
     assert_eq!(slow.acknowledge(0, 1, ACCEPT).await, Code::NotLeaderOrFollower.code());
     next.stop().await;
