@@ -60,14 +60,21 @@ struct Owner<'a> {
 /// A write that has become durable.
 struct Written {
     revision: u64,
-    /// The number of joins before the write was sent.
+    sent: Sent,
+}
+
+/// The moment before a request was sent. Its response confirms the window only as of then, because it may have been delayed.
+#[derive(Clone, Copy)]
+struct Sent {
+    at: Instant,
+    /// The number of joins until then.
     joins: u64,
 }
 
 impl Owner<'_> {
     /// Opens the window, and returns its state epoch.
     async fn load(&self) -> Result<i32, ShareError> {
-        let joins = self.share.state.lock().joins;
+        let sent = self.sending();
         let read = self.call(|| self.shares.states.read(&self.key, self.leader_epoch)).await;
         let state = read.map_err(|error| match error {
             ShareStateError::Uninitialized => {
@@ -82,12 +89,12 @@ impl Owner<'_> {
         if start_offset < 0 {
             start_offset = self.reset_offset().await?;
             // Otherwise the next leader would apply `latest` again, and skip the records in between.
-            self.write(state.state_epoch, Changes { start_offset, ..Changes::default() }, joins).await?;
+            self.write(state.state_epoch, Changes { start_offset, ..Changes::default() }).await?;
         }
         let window = Window::restore(start_offset, &state.batches, &self.shares.rules(&self.key.group_id));
         self.share.state.lock().phase = Phase::Open(window);
         if self.is_known_to_lead().await {
-            self.confirm(joins);
+            self.confirm(sent);
         }
         Ok(state.state_epoch)
     }
@@ -113,19 +120,15 @@ impl Owner<'_> {
         let share = self.share;
         let mut writes = FuturesOrdered::new();
         loop {
-            let (changes, joins) = {
-                let mut state = share.state.lock();
-                let changes = match &mut state.phase {
-                    Phase::Open(window) if writes.len() < MAX_WRITES => window.take_changes(),
-                    _ => None,
-                };
-                (changes, state.joins)
+            let changes = match &mut share.state.lock().phase {
+                Phase::Open(window) if writes.len() < MAX_WRITES => window.take_changes(),
+                _ => None,
             };
             if let Some(changes) = changes {
                 if changes.batches.iter().any(|batch| batch.state == DeliveryState::Archiving) {
                     share.archiving.notify_one();
                 }
-                writes.push_back(self.write(state_epoch, changes, joins));
+                writes.push_back(self.write(state_epoch, changes));
             }
             // The last acknowledgements are still stored after a handover, unless the next leader has read the state first.
             if writes.is_empty() && share.partition.is_closed() {
@@ -134,9 +137,9 @@ impl Owner<'_> {
             tokio::select! {
                 biased;
                 Some(written) = writes.next() => match written {
-                    Ok(Written { revision, joins }) => {
+                    Ok(Written { revision, sent }) => {
                         share.progress.send_modify(|progress| progress.revision = revision);
-                        self.confirm(joins);
+                        self.confirm(sent);
                     }
                     Err(reason) => return reason,
                 },
@@ -145,7 +148,7 @@ impl Owner<'_> {
         }
     }
 
-    async fn write(&self, state_epoch: i32, changes: Changes, joins: u64) -> Result<Written, ShareError> {
+    async fn write(&self, state_epoch: i32, changes: Changes) -> Result<Written, ShareError> {
         let Changes { revision, start_offset, complete_count, batches } = changes;
         let write = StateWrite {
             state_epoch,
@@ -154,39 +157,38 @@ impl Owner<'_> {
             delivery_complete_count: complete_count,
             batches,
         };
+        let sent = self.sending();
         let written = self.call(|| self.shares.states.write(&self.key, write.clone())).await;
-        written.map(|()| Written { revision, joins }).map_err(|error| self.closed_by(error))
+        written.map(|()| Written { revision, sent }).map_err(|error| self.closed_by(error))
     }
 
     /// Confirms the window whenever that is requested.
     async fn confirm_on_request(&self, state_epoch: i32) -> ShareError {
         loop {
-            let joins = {
-                let state = self.share.state.lock();
-                state.awaited_since.map(|_| state.joins)
-            };
-            match joins {
-                Some(joins) => match self.check(state_epoch, joins).await {
-                    Ok(()) => self.confirm(joins),
-                    Err(reason) => return reason,
-                },
-                None => self.share.confirming.notified().await,
+            if self.share.state.lock().awaited_since.is_none() {
+                self.share.confirming.notified().await;
+                continue;
+            }
+            match self.check(state_epoch).await {
+                Ok(sent) => self.confirm(sent),
+                Err(reason) => return reason,
             }
         }
     }
 
     /// Checks that neither another leader nor an administrator has replaced the stored state.
-    async fn check(&self, state_epoch: i32, joins: u64) -> Result<(), ShareError> {
+    async fn check(&self, state_epoch: i32) -> Result<Sent, ShareError> {
+        let sent = self.sending();
         if !self.is_known_to_lead().await {
             // The share coordinator may have been cut off and replaced together with this broker. It then still answers queries,
             // but cannot complete a write.
-            return self.write(state_epoch, Changes::default(), joins).await.map(drop);
+            return self.write(state_epoch, Changes::default()).await.map(|written| written.sent);
         }
         let summary = self.call(|| self.shares.states.summary(&self.key)).await;
         match summary.map_err(|error| self.closed_by(error))? {
             Some(now) if now.leader_epoch > self.leader_epoch => Err(ShareError::NotLeader),
             // A group that was deleted and created again can have the same state epoch, but no leader has read its state.
-            Some(now) if (now.state_epoch, now.leader_epoch) == (state_epoch, self.leader_epoch) => Ok(()),
+            Some(now) if (now.state_epoch, now.leader_epoch) == (state_epoch, self.leader_epoch) => Ok(sent),
             Some(_) | None => Err(ShareError::Outdated),
         }
     }
@@ -204,12 +206,16 @@ impl Owner<'_> {
         leads
     }
 
-    /// Notes a confirmation that was requested after `joins` joins. It does not count for a member that has joined since.
-    fn confirm(&self, joins: u64) {
+    fn sending(&self) -> Sent {
+        Sent { at: Instant::now(), joins: self.share.state.lock().joins }
+    }
+
+    /// Notes a confirmation. It does not count for a member that has joined since its request was sent.
+    fn confirm(&self, Sent { at, joins }: Sent) {
         let mut state = self.share.state.lock();
         let was_awaited = state.awaited_since.is_some();
         if state.joins == joins {
-            (state.confirmed_at, state.awaited_since) = (Some(Instant::now()), None);
+            (state.confirmed_at, state.awaited_since) = (state.confirmed_at.max(Some(at)), None);
         }
         if was_awaited {
             self.share.fetches.send_replace(());

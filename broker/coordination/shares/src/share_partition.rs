@@ -35,7 +35,7 @@ pub struct SharePartition {
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) phase: Phase,
-    /// When the share coordinator last confirmed that the window is current. `None` if a member has joined since.
+    /// When the latest request was sent whose response confirmed the window. `None` if a member has joined since.
     pub(crate) confirmed_at: Option<Instant>,
     /// Counts the joins, so that a confirmation that was requested before a join does not count for it.
     pub(crate) joins: u64,

@@ -188,3 +188,32 @@ async fn no_record_returns_after_an_answered_acknowledgement_while_the_partition
     second.stop().await;
     queue.node.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_confirmation_does_not_let_a_replaced_leader_deliver() {
+    const DELAY: Duration = Duration::from_millis(700);
+    let (store, network) = (open_store("memory://").await, SimulatedNetwork::new(Random::seeded(1)));
+    let setup = || Setup { store: Some(store.clone()), network: Some(network.clone()), ..Setup::default() };
+    let mut queue = Queue::start_as(setup(), 1).await;
+    queue.produce(4).await;
+    let (config, cluster) = (ServerConfig::new(NodeId(2)), Some(queue.node.metadata.clone()));
+    let leader = Node::start_as(Setup { config, cluster, ..setup() }).await;
+    let moves = vec![MovePartition { topic: TopicId(queue.topic), index: 0, to: Some(NodeId(2)), replicas: None }];
+    queue.node.metadata.propose(MovePartitions { moves }).await.expect("the move is valid");
+    sleep(Duration::from_secs(1)).await;
+    let mut a = Consumer::new(&leader, queue.topic, "a");
+    assert_eq!(a.fetch(2).await, [(0, 1, 1)]);
+
+    network.set_delay(DELAY, DELAY);
+    let replacing = async {
+        while queue.stored_start().await < 2 {
+            sleep(Duration::from_millis(10)).await;
+        }
+        queue.node.share_states.read(&queue.key(), 99).await.expect("a newer leader may read");
+    };
+    assert_eq!(join(a.acknowledge(0, 1, ACCEPT), replacing).await.0, 0);
+    sleep(DELAY).await;
+    assert_eq!(a.fetch(2).await, []);
+    leader.stop().await;
+    queue.node.stop().await;
+}
