@@ -16,6 +16,7 @@ use aquifer_share_state::ShareStates;
 use aquifer_types::TopicId;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::metrics::Counters;
@@ -46,6 +47,8 @@ pub struct SharesConfig {
     pub max_partitions: usize,
     /// The time without a fetch after which a share partition is closed.
     pub idle_limit: Duration,
+    /// The memory for all batches of dead letters that are being written.
+    pub dead_letter_bytes: u32,
 }
 
 impl Default for SharesConfig {
@@ -57,6 +60,7 @@ impl Default for SharesConfig {
             default_replication_factor: 1,
             max_partitions: 100_000,
             idle_limit: Duration::from_secs(300),
+            dead_letter_bytes: 64 << 20,
         }
     }
 }
@@ -75,6 +79,8 @@ pub(crate) struct Inner {
     pub(crate) counters: Arc<Counters>,
     /// When the metadata quorum last confirmed that this broker leads a partition.
     pub(crate) leadership_checked_at: Mutex<Option<Instant>>,
+    /// The unclaimed part of [`SharesConfig::dead_letter_bytes`].
+    pub(crate) dead_letter_memory: Semaphore,
     tasks: TaskGroup,
     open: Mutex<BTreeMap<Key, Arc<SharePartition>>>,
     pub(crate) missing_state: MissingStateWarning,
@@ -96,6 +102,7 @@ impl Shares {
             dead_letters::serve(listener, parts.partitions.clone());
         }
         let inner = Arc::new(Inner {
+            dead_letter_memory: Semaphore::new(config.dead_letter_bytes as usize),
             config,
             parts,
             states,

@@ -21,6 +21,10 @@ use crate::window::Window;
 
 /// The highest number of dead letters in one batch.
 const MAX_LETTERS: usize = 1_000;
+/// A batch is copied once, when it is compressed or sent to another broker.
+const BATCH_COPIES: usize = 2;
+const NO_KEY: &str = "the dead-letter topic is compacted, and the records have no key or were not copied; \
+                      set cleanup.policy=delete on that topic";
 const FIRST_RETRY: Duration = Duration::from_millis(100);
 const LONGEST_RETRY: Duration = Duration::from_secs(5);
 
@@ -31,6 +35,14 @@ enum WriteError {
     Transient(String),
     /// The configuration does not allow the write. As in Kafka, the records are archived without a dead letter.
     Permanent(String),
+}
+
+/// What became of the first pending letters.
+struct Outcome {
+    written: usize,
+    dropped: usize,
+    /// Why letters were dropped.
+    reason: String,
 }
 
 /// Writes the dead letters of a share partition as they arise.
@@ -44,13 +56,9 @@ pub(crate) async fn run(shares: &Inner, share: &SharePartition) -> Infallible {
             continue;
         }
         share.stored().await;
-        let (done, counter) = match write(shares, share, &letters).await {
-            Ok(written) => (&letters[..written], &shares.counters.dead_letters),
-            Err(WriteError::Permanent(reason)) => {
-                let (topic, partition, records) = (&*id.topic, id.index, letters.len());
-                warn!(group, topic, partition, records, reason, "archiving records without a dead letter");
-                (&letters[..], &shares.counters.dropped_dead_letters)
-            }
+        let Outcome { written, dropped, reason } = match write(shares, share, &letters).await {
+            Ok(outcome) => outcome,
+            Err(WriteError::Permanent(reason)) => Outcome { written: 0, dropped: letters.len(), reason },
             Err(WriteError::Transient(reason)) => {
                 warn!(
                     group,
@@ -66,9 +74,18 @@ pub(crate) async fn run(shares: &Inner, share: &SharePartition) -> Infallible {
             }
         };
         backoff.reset();
-        let archive =
-            |window: &mut Window| done.iter().map(|it| window.archive(it.offset..it.offset + 1)).sum();
-        counter.add(share.change(&shares.rules(group), archive).unwrap_or(0));
+        if dropped > 0 {
+            let (topic, partition, records) = (&*id.topic, id.index, dropped);
+            warn!(group, topic, partition, records, reason, "archiving records without a dead letter");
+        }
+        shares.counters.dead_letters.add(written as u64);
+        shares.counters.dropped_dead_letters.add(dropped as u64);
+        // If the share partition has closed, its next owner repeats the letters.
+        let _ = share.change(&shares.rules(group), |window| {
+            for letter in &letters[..written + dropped] {
+                window.archive(letter.offset..letter.offset + 1);
+            }
+        });
     }
 }
 
@@ -80,15 +97,29 @@ fn pending(window: &Window) -> Vec<Letter> {
     letters.take(MAX_LETTERS).collect()
 }
 
-/// Writes as many of the first letters as fit in one batch, and returns their number.
-async fn write(shares: &Inner, share: &SharePartition, letters: &[Letter]) -> Result<usize, WriteError> {
+/// Writes as many of the first letters as fit in one batch.
+async fn write(shares: &Inner, share: &SharePartition, mut letters: &[Letter]) -> Result<Outcome, WriteError> {
     let Some(settings) = shares.settings(&share.group_id).dead_letter else {
         return Err(WriteError::Permanent("the group no longer has a dead-letter topic".to_owned()));
     };
     let target = topic::resolve(shares, &settings, share.partition.id().index).await?;
-    let now_ms = shares.parts.clock.wall_ms();
-    let builder =
-        batch::build(share, letters, settings.copy_record_enable, target.max_batch_bytes, now_ms).await?;
-    let written = builder.len();
-    topic::append(shares, &target, builder.build()).await.map(|()| written)
+    let copies = settings.copy_record_enable;
+    let read_bytes = if copies { share.partition.config().rules.max_message_bytes } else { 0 };
+    let most_bytes = u32::try_from(read_bytes + BATCH_COPIES * target.max_batch_bytes).unwrap_or(u32::MAX);
+    loop {
+        let claim = shares.dead_letter_memory.acquire_many(most_bytes.min(shares.config.dead_letter_bytes));
+        let mut claim = claim.await.expect("the semaphore is never closed");
+        let now_ms = shares.parts.clock.wall_ms();
+        let (builder, covered) = batch::build(share, letters, copies, &target, now_ms).await?;
+        drop(claim.split(claim.num_permits().saturating_sub(BATCH_COPIES * builder.plain_size())));
+        let written = builder.len();
+        let appended = if written == 0 { Ok(()) } else { topic::append(shares, &target, builder.build()).await };
+        match appended {
+            Ok(()) => return Ok(Outcome { written, dropped: covered - written, reason: NO_KEY.to_owned() }),
+            // The topic may accept some of the letters, for example if its compression has made the batch too large.
+            Err(WriteError::Permanent(_)) if written > 1 => letters = &letters[..covered / 2],
+            Err(WriteError::Permanent(reason)) => return Ok(Outcome { written: 0, dropped: covered, reason }),
+            Err(error) => return Err(error),
+        }
+    }
 }

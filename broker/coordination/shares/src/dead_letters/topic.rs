@@ -37,6 +37,8 @@ pub(super) struct Target {
     index: i32,
     leader: NodeId,
     pub(super) max_batch_bytes: usize,
+    /// A compacted topic rejects records without a key.
+    pub(super) needs_keys: bool,
 }
 
 /// Checks the dead-letter topic, creates it if that is allowed, and chooses the partition for `source_index`.
@@ -74,8 +76,9 @@ pub(super) async fn resolve(
         leader.ok_or_else(|| Transient(format!("partition {index} of topic `{name}` has no leader")))?;
     let sources =
         ConfigSources::new(&image, shares.parts.node, &shares.config.topic_defaults, Some(&topic.configs));
-    let max_message_bytes = TopicConfig::new(&sources).rules.max_message_bytes;
-    Ok(Target { topic: topic.id, index, leader, max_batch_bytes: max_message_bytes.min(MAX_BATCH_BYTES) })
+    let rules = TopicConfig::new(&sources).rules;
+    let max_batch_bytes = rules.max_message_bytes.min(MAX_BATCH_BYTES);
+    Ok(Target { topic: topic.id, index, leader, max_batch_bytes, needs_keys: rules.compacted })
 }
 
 async fn create(shares: &Inner, name: &str) -> Result<(), WriteError> {

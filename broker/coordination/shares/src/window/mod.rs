@@ -297,11 +297,11 @@ impl Window {
         })
     }
 
-    /// Completes the records in `offsets` that waited for the dead-letter topic, and returns their number.
-    pub(crate) fn archive(&mut self, offsets: Range<i64>) -> u64 {
+    /// Completes the records in `offsets` that waited for the dead-letter topic.
+    pub(crate) fn archive(&mut self, offsets: Range<i64>) {
         self.transition(offsets, |delivery| {
             matches!(delivery.state, State::Archiving(_)).then_some(State::Archived)
-        })
+        });
     }
 
     /// The changes since the previous call. A revision is durable when its changes and all earlier ones are stored.

@@ -56,6 +56,7 @@ pub(crate) struct Setup {
     pub(crate) store: Option<Store>,
     pub(crate) config: ServerConfig,
     pub(crate) streams: StreamsConfig,
+    pub(crate) shares: SharesConfig,
     pub(crate) authorizer: Arc<dyn Authorizer>,
     pub(crate) audit: AuditOptions,
     /// The metadata of the cluster that it joins.
@@ -72,6 +73,7 @@ impl Default for Setup {
             store: None,
             config: ServerConfig::new(NODE),
             streams: StreamsConfig::default(),
+            shares: SharesConfig::default(),
             authorizer: Arc::new(AllowAll),
             audit: AuditOptions::default(),
             cluster: None,
@@ -100,9 +102,8 @@ impl Node {
         Self::start_as(Setup { store, config, streams, ..Setup::default() }).await
     }
 
-    pub(crate) async fn start_as(
-        Setup { features, store, config, streams, authorizer, audit, cluster, forwarder, network }: Setup,
-    ) -> Self {
+    pub(crate) async fn start_as(setup: Setup) -> Self {
+        let Setup { features, store, config, streams, shares, authorizer, audit, cluster, forwarder, network } = setup;
         let store = match store {
             Some(store) => store,
             None => open_store("memory://").await,
@@ -150,7 +151,7 @@ impl Node {
         let share_states = ShareStates::start(config.groups.share_state.clone(), parts.clone(), port, &tasks);
         let group_config = GroupConfig { options: Arc::clone(&config.groups), ..GroupConfig::default() };
         let groups = Groups::start(group_config, parts.clone(), share_states.clone(), None, &tasks);
-        let shares = SharesConfig { options: config.groups.clone(), ..SharesConfig::default() };
+        let shares = SharesConfig { options: config.groups.clone(), ..shares };
         let share_sessions =
             ShareSessions::new(Shares::start(shares, parts.clone(), share_states.clone(), port, &tasks));
         let transactions =

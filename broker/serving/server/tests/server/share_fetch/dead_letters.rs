@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use aquifer_image::ConfigResource;
-use aquifer_record::{Batches, Record, Records};
+use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord, Record, Records};
 use aquifer_share_state::{DeliveryState, StateBatch, StateWrite};
 use tokio::time::sleep;
 
-use super::consumer::{Queue, REJECT, RELEASE};
+use super::consumer::{Queue, REJECT, RELEASE, acquired};
+use crate::client::{batch, produce};
+use crate::node::{NOW_MS, Setup};
 
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
 const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
 
 pub(super) async fn letters(queue: &mut Queue) -> Vec<Record> {
@@ -62,7 +65,6 @@ async fn rejected_and_exhausted_records_are_written_with_kafkas_headers() {
 
 #[tokio::test(start_paused = true)]
 async fn the_next_leader_resumes_dead_letters_and_only_an_enabled_topic_receives_them() {
-    const ENABLE: &str = "errors.deadletterqueue.group.enable";
     let mut queue = Queue::start().await;
     queue.admin.create("dlq.t", 1).await;
     queue.configure(ConfigResource::Topic("dlq.t".to_owned()), ENABLE, "true").await;
@@ -116,5 +118,61 @@ async fn a_reset_or_a_deletion_ends_a_window_that_is_full_of_failing_dead_letter
     queue.node.share_states.delete(&queue.key()).await.expect("the coordinator is available");
     sleep(Duration::from_secs(10)).await;
     assert_eq!(queue.node.share_sessions.shares().stats().partitions, 0);
+    queue.node.stop().await;
+}
+
+/// Makes the group copy its rejected records to a topic with these configs.
+async fn copy_to_topic(queue: &mut Queue, configs: &[(&str, &str)]) {
+    queue.admin.create("dlq.t", 1).await;
+    for (name, value) in configs.iter().chain(&[(ENABLE, "true")]) {
+        queue.configure(ConfigResource::Topic("dlq.t".to_owned()), name, value).await;
+    }
+    queue.configure_group(TOPIC_NAME, "dlq.t").await;
+    queue.configure_group("errors.deadletterqueue.copy.record.enable", "true").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_letter_that_the_topic_rejects_does_not_drop_the_others() {
+    let mut queue = Queue::start().await;
+    copy_to_topic(&mut queue, &[("cleanup.policy", "compact"), ("max.message.bytes", "5000")]).await;
+    let mut builder = BatchBuilder::new(Compression::None);
+    for (key, bytes) in [(Some("a"), 1), (None, 1), (Some("b"), 1), (Some("large"), 6_000), (Some("c"), 1)] {
+        let (key, value) = (key.map(str::as_bytes), vec![0; bytes]);
+        builder.push(NewRecord { timestamp_ms: NOW_MS, key, value: Some(&value), ..NewRecord::default() });
+    }
+    queue.admin.produce("t", builder.build().freeze()).await;
+    let mut a = queue.consumer("a");
+    a.fetch(9).await;
+    assert_eq!(a.acknowledge(0, 4, REJECT).await, 0);
+    let keys: Vec<_> = letters(&mut queue).await.into_iter().filter_map(|letter| letter.key).collect();
+    assert_eq!(keys, ["a", "b", "c"]);
+    let stats = queue.node.share_sessions.shares().stats();
+    assert_eq!((stats.dead_letters, stats.dropped_dead_letters, queue.stored_start().await), (3, 2, 5));
+    queue.node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn share_partitions_wait_for_the_memory_of_their_dead_letters() {
+    const PARTITIONS: usize = 8;
+    let mut setup = Setup::default();
+    setup.shares.dead_letter_bytes = 1;
+    let mut queue = Queue::start_as(setup, PARTITIONS as i32).await;
+    copy_to_topic(&mut queue, &[]).await;
+    for index in 0..PARTITIONS as i32 {
+        queue.admin.call(9, &produce(9, "t", queue.topic, index, -1, batch(&["x"]))).await;
+    }
+    let (mut a, mut held) = (queue.consumer("a"), 0);
+    while held < PARTITIONS {
+        let request = a.request_for_all(&vec![Vec::new(); PARTITIONS]);
+        held += acquired(&a.client.call(2, &request).await).len();
+    }
+    queue.node.disk.set_latency_ms(50);
+    let request = a.request_for_all(&vec![vec![(0, 0, REJECT)]; PARTITIONS]);
+    a.client.send(2, &request).await;
+    let target = queue.node.partitions.get_by_name("dlq.t", 0).expect("it is open");
+    while target.high_watermark() < PARTITIONS as i64 {
+        assert!(target.log_end_offset() - target.high_watermark() <= 1, "one batch takes all the memory");
+        sleep(Duration::from_millis(1)).await;
+    }
     queue.node.stop().await;
 }
