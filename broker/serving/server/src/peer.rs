@@ -45,6 +45,7 @@ pub(crate) struct Activity {
     negotiated_versions: AtomicBool,
     fetch_hold: Mutex<FetchHold>,
     forward_queue: ForwardQueue,
+    is_starved: AtomicBool,
     handler_state: OnceLock<Arc<dyn Any + Send + Sync>>,
     hung_up: CancellationToken,
 }
@@ -133,6 +134,15 @@ impl Peer {
     /// See [`FetchHold::update`].
     pub(crate) fn hold_fetch(&self, has_early: bool) -> Option<Instant> {
         self.activity.fetch_hold.lock().update(has_early)
+    }
+
+    /// Whether the connection's latest Produce request has waited in vain for space in the WAL.
+    pub(crate) fn is_starved(&self) -> bool {
+        self.activity.is_starved.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_starved(&self, is_starved: bool) {
+        self.activity.is_starved.store(is_starved, Ordering::Relaxed);
     }
 
     /// See [`Call::connection_state`](crate::handler::Call::connection_state).

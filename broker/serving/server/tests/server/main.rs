@@ -25,6 +25,7 @@ mod newest_versions;
 mod node;
 mod old_formats;
 mod openings;
+mod ordering;
 mod quotas;
 mod racks;
 mod reassignments;

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse, ProduceRequest
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::client::{Client, fetch, produce};
+use crate::client::{Client, batch, fetch, produce};
 use crate::node::{NODE, NOW_MS, Node, Setup};
 use crate::reassignments::{reassign, registration, second};
 
@@ -97,6 +97,20 @@ async fn produce_waits_for_a_partition_that_is_being_opened_and_keeps_its_order(
         assert_eq!((partition.error_code, partition.base_offset), (0, offset));
     }
     assert!(began.elapsed() > Duration::from_millis(10), "the store was not asked: nothing is shown");
+    returning.node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_without_a_sequence_number_waits_for_a_slow_opening() {
+    let mut returning = Returning::new().await;
+    returning.store.set_faults(StoreFaults { refused_per_mille: 1_000, ..StoreFaults::default() });
+    returning.take_over().await;
+    let recovering = async {
+        sleep(Duration::from_millis(1_500)).await;
+        returning.store.set_faults(StoreFaults::default());
+    };
+    let (response, ()) = tokio::join!(returning.client.produce("t", batch(&["x"])), recovering);
+    assert_eq!((response.error_code, response.base_offset), (0, 1));
     returning.node.stop().await;
 }
 

@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
-    HOLD_LIMIT, IDS_FROM, append_request, durability_limit, durable, hold_limit, position, time_limit,
+    HOLD_LIMIT, IDS_FROM, append_request, durability_limit, durable, hold_limit, is_idempotent, position,
     transaction,
 };
 use crate::arrival;
@@ -97,7 +97,8 @@ async fn append_one(
     })?;
     let admitted = verify(context, &partition, batch).await;
     let admitted = admitted.inspect_err(|_| partition.note_refusal(&batch.records))?;
-    let (bytes, until) = (batch.records.len(), began + hold_limit(time_limit(batch.timeout_ms)));
+    let bytes = batch.records.len();
+    let until = began + hold_limit(batch.timeout_ms, is_idempotent(&batch.records), false);
     let _room = timeout_at(until, partitions.room(1, bytes)).await;
     let request = AppendRequest { admitted, ..append_request(batch.version, batch.acks, 0) };
     // The append changes the batch in place, and the original may have to be sent again.

@@ -128,21 +128,30 @@ fn admit(call: Call, mut request: ProduceRequest, targets: Vec<Target>, mut dive
         && !partitions.holds_any()
         && let Some(_room) = partitions.take_room(batches, bytes)
     {
+        call.peer.set_starved(false);
         return append(call, request, targets, diverted, None);
     }
     call.context.metrics.held_requests.add(usize::from(is_early));
     Answer::Held(Box::pin(async move {
-        let until = Instant::now() + hold_limit(time_limit(request.timeout_ms));
+        let has_sequences = has_sequences(&request);
+        let until = Instant::now() + hold_limit(request.timeout_ms, has_sequences, call.peer.is_starved());
         let soon = until.min(Instant::now() + HOLD_LIMIT);
         // If one of these waits times out, the append reports the cause.
         let _ = timeout_at(soon, settled(&call, &request, &targets)).await;
+        if !has_sequences {
+            let _ = timeout_at(until, opened(&call, &request, &targets)).await;
+        }
         let verified = match unverified {
             Some(unverified) => Some(unverified.verify(&call).await),
             None => None,
         };
         let partitions = &call.context.services.partitions;
         let _room = match leads_any(&call, &request, &targets) {
-            true => timeout_at(until, partitions.room(batches, bytes)).await.ok(),
+            true => {
+                let room = timeout_at(until, partitions.room(batches, bytes)).await.ok();
+                call.peer.set_starved(room.is_none());
+                room
+            }
             false => None,
         };
         let _guard = match needs_guard {
@@ -172,10 +181,24 @@ fn writable<'a>(
     request.topics.iter().zip(targets).filter_map(|(data, target)| Some((data, target.as_ref().ok()?)))
 }
 
-/// An eighth of the request's timeout, and at least [`HOLD_LIMIT`] if the timeout allows it. Five pipelined requests are then all
-/// answered before the first one times out. After a timeout, the client would resend its records and duplicate them.
-fn hold_limit(limit: Duration) -> Duration {
-    HOLD_LIMIT.min(limit).max(limit / 8)
+/// How long a request waits for space in the WAL. Five requests in flight must be answered before their client gives up the first one,
+/// or the client sends them again.
+///
+/// Without sequence numbers, the batches behind a rejected batch overtake its retry. The first request of such a producer therefore gets
+/// most of that time, and the following ones get little.
+fn hold_limit(timeout_ms: i32, has_sequences: bool, is_starved: bool) -> Duration {
+    let limit = time_limit(timeout_ms);
+    let share = match (has_sequences, is_starved) {
+        (true, _) => limit / 8,
+        (false, false) => limit * 3 / 4,
+        (false, true) => Duration::ZERO,
+    };
+    HOLD_LIMIT.min(limit).max(share)
+}
+
+/// Whether all batches of the request are idempotent.
+fn has_sequences(request: &ProduceRequest) -> bool {
+    request.topics.iter().flat_map(|topic| &topic.partitions).all(|(_, records)| is_idempotent(records))
 }
 
 /// Whether this node leads a partition of the request. If not, every batch fails and needs no WAL space.
@@ -205,6 +228,19 @@ async fn settled(call: &Call, request: &ProduceRequest, targets: &[Target]) {
                 arrival::wait(&call.context, (topic.id, *index), NO_EPOCH).await;
             }
             partitions.appendable(topic.id, *index).await;
+        }
+    }
+}
+
+/// Waits for the partitions of the request that have recently begun to open.
+async fn opened(call: &Call, request: &ProduceRequest, targets: &[Target]) {
+    let partitions = &call.context.services.partitions;
+    for (data, target) in request.topics.iter().zip(targets) {
+        let Ok(topic) = target else { continue };
+        for (index, _) in &data.partitions {
+            if matches!(partitions.get(topic.id, *index), Err(LookupError::Opening)) {
+                partitions.appendable(topic.id, *index).await;
+            }
         }
     }
 }
