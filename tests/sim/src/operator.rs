@@ -19,7 +19,7 @@ use crate::event;
 use crate::machine::{Loss, Machine, Order};
 use crate::nemesis::a_while;
 use crate::scenario::Fault;
-use crate::spools::{have_their_copies, sole_excerpts};
+use crate::spools::{has_sole_excerpt, have_their_copies};
 use crate::world::World;
 
 /// The interval at which an awaited condition is polled.
@@ -199,14 +199,19 @@ async fn lose(world: &World, machine: &Machine, loss: Loss) {
     if loss.wal && !parked_have_their_copies(world) {
         return event!(world.trace, "node {} keeps its disks: parked objects lack copies", machine.node);
     }
+    // Once another broker serves, that broker must have fetched the excerpts.
+    let is_alone = world.processes().all(|process| process.node == machine.node);
+    if loss.wal
+        && is_alone
+        && world.scenario.outage.is_some()
+        && has_sole_excerpt(&world.spools(), machine.node)
+    {
+        return event!(world.trace, "node {} keeps its disks: no broker can copy its excerpts", machine.node);
+    }
     let lost = [machine.wal_disk().1, machine.mirror_disk().1];
     let losses = machine.losses();
     if !machine.order(Order::Lose { loss, down: Duration::from_millis(world.random.below(1_000)) }) {
         return;
-    }
-    if loss.wal {
-        let sole = sole_excerpts(&world.spools(), machine.node);
-        world.outage().lost_excerpts.extend(sole);
     }
     eventually(world, || machine.losses() > losses).await;
     if loss.wal {

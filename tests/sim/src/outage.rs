@@ -6,13 +6,12 @@
 //!                              calm: progress? one node dies: progress?      calm: the same          enough
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::Image;
-use aquifer_types::ObjectId;
 use tokio::time::sleep;
 
 use crate::checkers::{Fate, Observation};
@@ -50,9 +49,6 @@ pub(crate) struct Outage {
     /// The offsets of the records that were first sent and acknowledged during the outage, by partition.
     acknowledged: BTreeMap<i32, Range<i64>>,
     done: Done,
-    /// The objects whose only excerpt the test has destroyed during the outage. Partitions that need such an
-    /// object wait for the store.
-    pub(crate) lost_excerpts: BTreeSet<ObjectId>,
 }
 
 /// The clients' progress since a point in time.
@@ -137,13 +133,7 @@ async fn calm_moment(world: &Arc<World>) {
     world.outage().is_calm = true;
     nemesis::mend_machines(world);
     if let Err(text) = goes_on_with_all_and_without_one(world).await {
-        let names = |object: &ObjectId| text.contains(&format!("/{:020}'", object.0));
-        let is_unavoidable = world.outage().lost_excerpts.iter().any(names);
-        if is_unavoidable {
-            event!(world.trace, "the only excerpt of an object was on a lost disk: {text}");
-        } else {
-            world.trace.violation(PROGRESS, format_args!("{text}; {}", world.states()));
-        }
+        world.trace.violation(PROGRESS, format_args!("{text}; {}", world.states()));
     }
     event!(world.trace, "the calm moment ends");
     world.outage().is_calm = false;

@@ -107,13 +107,13 @@ impl SpoolDisk {
     }
 }
 
-/// The objects of which `node` has an excerpt, and no other spool has anything.
-pub(crate) fn sole_excerpts(spools: &Spools, node: NodeId) -> Vec<ObjectId> {
+/// Whether `node` has an excerpt of an object of which no other spool has anything.
+pub(crate) fn has_sole_excerpt(spools: &Spools, node: NodeId) -> bool {
     let is_elsewhere = |object: &ObjectId| {
         let mut others = spools.iter().filter(|(other, _)| **other != node);
         others.any(|(_, copies)| copies.excerpts.contains(object) || copies.has_intact(*object))
     };
-    spools[&node].excerpts.iter().copied().filter(|object| !is_elsewhere(object)).collect()
+    !spools[&node].excerpts.iter().all(is_elsewhere)
 }
 
 /// Whether an object is prepared by a process that can still commit it, or is younger than the image.

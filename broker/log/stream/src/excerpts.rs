@@ -16,7 +16,7 @@ use aquifer_tier::RangeLocation;
 use aquifer_tier::cold::{ColdReader, read_excerpt};
 use aquifer_tier::state::state_from;
 use futures::{StreamExt as _, stream};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use crate::state_index::StateIndex;
@@ -26,25 +26,37 @@ const FETCHES_IN_FLIGHT: usize = 4;
 /// The timeout for fetching an excerpt. An excerpt that only an unavailable store has must not block the
 /// others.
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
-/// Interval between two rounds while a broker is being decommissioned, which waits for the others to fetch its excerpts.
-const HANDOVER_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval between two rounds after the brokers have changed, and during a decommission. An excerpt may then have a single copy.
+const URGENT_INTERVAL: Duration = Duration::from_millis(200);
+/// How long that interval applies after a change. Uploads that have not sent this broker their excerpts may still be committed, and
+/// the brokers that have the excerpts may still be starting.
+const URGENT_PERIOD: Duration = Duration::from_secs(10);
 
 /// Maintains this broker's excerpts until the streams stop.
 pub(crate) async fn run(cold: Arc<ColdReader>, spool: Spool) -> Result<(), Infallible> {
     let keeping = async {
         let mut state = StateIndex::new(state_from);
+        let mut images = cold.context.metadata.changes();
+        let (mut brokers, mut changed_at) = (images.borrow().changed().brokers, Instant::now());
         loop {
+            let current = images.borrow().changed().brokers;
+            if current != brokers {
+                (brokers, changed_at) = (current, Instant::now());
+            }
+            let is_recent = changed_at.elapsed() < URGENT_PERIOD;
             if spool.is_known() {
                 round(&cold, &spool, &mut state).await;
             }
-            let mut images = cold.context.metadata.changes();
-            let decommission = async {
-                sleep(HANDOVER_INTERVAL).await;
-                if images.wait_for(|image| is_decommissioning(image)).await.is_err() {
+            let urgent = async {
+                sleep(URGENT_INTERVAL).await;
+                let is_urgent = |image: &Arc<Image>| {
+                    is_recent || image.changed().brokers != brokers || is_decommissioning(image)
+                };
+                if images.wait_for(is_urgent).await.is_err() {
                     std::future::pending::<()>().await;
                 }
             };
-            let _ = timeout(cold.context.config.sweep_interval, decommission).await;
+            let _ = timeout(cold.context.config.sweep_interval, urgent).await;
         }
     };
     cold.context.stop.run_until_cancelled(keeping).await;

@@ -149,7 +149,11 @@ async fn an_excerpt_that_is_missing_is_fetched_and_one_that_is_not_needed_goes()
     world.stop(node).await;
     world.replace_spool_disk();
     let node = world.start().await;
+    store.set_faults(StoreFaults { denied: true, ..StoreFaults::default() });
     sleep(SOON).await;
+    assert!(world.spool_disk.files().is_empty(), "the first attempts fail");
+    store.set_faults(StoreFaults::default());
+    sleep(Duration::from_millis(500)).await;
     world.kill(node).await;
 
     store.set_faults(SILENT());
