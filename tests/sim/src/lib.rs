@@ -14,6 +14,7 @@
 //!                           ├── operator: drains, joins, replaces, decommissions; upgrade: a new release, node by node
 //!                           ├── balancing: in runs of their own, the traffic changes and the load must follow
 //!                           ├── restore: in runs of their own, all disks are lost and a new cluster starts from the store
+//!                           ├── forwarding: in some runs, Kafka servers and producers that stay with former leaders
 //!                           ├── groups: in some runs, the members of a consumer, streams or share group
 //!                           └── producers, consumers, groups ──> Checkers: one file per invariant ──> Trace, its hash
 //! ```
@@ -24,6 +25,7 @@
 mod balancing;
 mod checkers;
 mod clients;
+mod forwarding;
 mod groups;
 mod host;
 mod idle_compaction;

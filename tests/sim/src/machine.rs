@@ -62,6 +62,8 @@ pub(crate) struct Machine {
     pub(crate) weight: u16,
     /// Whether it receives the traffic of a balancing run, which needs larger sizes.
     pub(crate) is_busy: bool,
+    /// Whether its process has a Kafka server.
+    pub(crate) has_server: bool,
     /// The disk of the machine's own WAL.
     wal_disk: Mutex<Identified>,
     /// The disk with the copies of other brokers' segments.
@@ -135,6 +137,7 @@ impl Machine {
             rack: scenario.rack(node),
             weight: scenario.weight(node),
             is_busy: scenario.pattern.is_some(),
+            has_server: scenario.has_forwarding(),
             wal_disk: Mutex::new(blank(random, &faults)),
             mirror_disk: Mutex::new(blank(random, &faults)),
             spool_disk: Mutex::new(SpoolDisk::new(blank_spool(random, &faults, scenario.planted))),

@@ -33,6 +33,8 @@ pub enum Planted {
     ReusedSequence,
     /// A producer retries an unacknowledged batch without a sequence number.
     UnmarkedRetry,
+    /// A former leader sends a forwarded request twice.
+    RepeatedForward,
     /// Two producers are given the same id.
     SharedProducerId,
     /// A restarted quorum leader continues to lead in its old term.
@@ -99,7 +101,7 @@ pub enum Planted {
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 42] = [
+    pub const ALL: [Planted; 43] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -111,6 +113,7 @@ impl Planted {
         Planted::IdleSweeper,
         Planted::ReusedSequence,
         Planted::UnmarkedRetry,
+        Planted::RepeatedForward,
         Planted::SharedProducerId,
         Planted::LeadsOn,
         Planted::BlankVoter,
@@ -188,6 +191,7 @@ impl Planted {
             Self::IdleSweeper => "idle-sweeper",
             Self::ReusedSequence => "reused-sequence",
             Self::UnmarkedRetry => "unmarked-retry",
+            Self::RepeatedForward => "repeated-forward",
             Self::SharedProducerId => "shared-producer-id",
             Self::LeadsOn => "leads-on",
             Self::BlankVoter => "blank-voter",

@@ -18,6 +18,7 @@ use aquifer_stream::Streams;
 use aquifer_transactions::Transactions;
 use aquifer_types::{BrokerEpoch, NodeId};
 
+use crate::forwarding::KafkaServer;
 use crate::host::SimulatedHost;
 use crate::machine::Machine;
 use crate::planted::Planted;
@@ -51,6 +52,7 @@ pub(crate) struct Process {
     pub(crate) metadata: MetadataClient,
     pub(crate) quorum: Option<Quorum>,
     pub(crate) streams: Streams,
+    pub(crate) server: Option<KafkaServer>,
     pub(crate) body: Body,
     pub(crate) layers: Layers,
 }
@@ -111,6 +113,7 @@ pub(crate) async fn start(
         metadata: broker.metadata.clone(),
         quorum: quorum.clone(),
         streams: broker.streams.clone(),
+        server: machine.has_server.then(|| KafkaServer::start(&deps, &broker, &port, machine.planted)),
         body,
         layers: Layers { tasks, quorum, broker: Some(broker) },
     })

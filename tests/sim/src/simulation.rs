@@ -20,6 +20,7 @@ use crate::clients::{
     read_offsets, read_prices, topic_id, transaction_topics,
 };
 use crate::event;
+use crate::forwarding;
 use crate::groups;
 use crate::idle_compaction;
 use crate::journal;
@@ -271,6 +272,14 @@ pub(crate) fn start_clients(world: &Arc<World>, enough: &watch::Receiver<bool>) 
         number += 1;
         world.spawn("upserter", async move {
             upserter.run(enough).await;
+            drop(at_work);
+        });
+    }
+    for partition in (0..world.scenario.partitions).filter(|_| world.scenario.has_forwarding()) {
+        let (producing, at_work) =
+            (forwarding::produce(world.clone(), partition, enough.clone()), at_work.clone());
+        world.spawn("forwarded producer", async move {
+            producing.await;
             drop(at_work);
         });
     }

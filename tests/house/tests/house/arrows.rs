@@ -389,6 +389,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "group-configs",
             "groups",
             "shares",
+            "access",
+            "server",
         ],
     ),
 ];

@@ -20,7 +20,7 @@ impl Checker for OneLeaderAcknowledges {
             partition,
             base_offset,
             last_offset,
-            leader_epoch,
+            leader_epoch: leader_epoch @ 0..,
             duplicate: false,
             ..
         } = *observation

@@ -4,11 +4,10 @@ use std::time::Duration;
 use aquifer_shares::AckType;
 
 use super::{Checker, Observation};
-use crate::groups::SHARE_STATE_TIMEOUT_MS;
 
-/// How long a replaced leader can keep delivering. Its last confirmation may be in flight, and is then valid
-/// for a second.
-const REPLACED_LEADER_LIMIT: Duration = Duration::from_millis(SHARE_STATE_TIMEOUT_MS + 1_000);
+/// How long a replaced leader can continue to deliver: a confirmation is valid for a second from its request, and relies on a response
+/// of the metadata quorum that is up to 250 ms old.
+const REPLACED_LEADER_LIMIT: Duration = Duration::from_millis(1_250);
 
 /// A record is never delivered again after a broker has answered its accept or its reject. The only exception is an earlier leader
 /// that has not learned of its successor yet.

@@ -46,7 +46,7 @@ pub(crate) const LOCK_DURATION: Duration = Duration::from_millis(LOCK_MS as u64)
 /// `share.delivery.count.limit`
 pub(crate) const DELIVERY_LIMIT: i16 = 4;
 /// `share.coordinator.write.timeout.ms`
-pub(crate) const SHARE_STATE_TIMEOUT_MS: u64 = 2_000;
+const SHARE_STATE_TIMEOUT_MS: u64 = 2_000;
 
 /// The kind of a run's group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -79,7 +79,7 @@ impl ShareConsumer {
         let random = &self.world.random;
         let max_records = if self.is_faulty() { 1 + random.below(80).cast_signed() } else { 500 };
         let mode = if random.below(2) == 0 { AcquireMode::BatchOptimized } else { AcquireMode::RecordLimit };
-        let limits = AcquireLimits { max_records, batch_size: max_records, mode };
+        let limits = AcquireLimits { max_records, batch_size: max_records, mode, follows_records: false };
         let (world, partition, has_session) = (&*self.world, self.partition, self.has_session);
         let send = |process| async move {
             Handler { world, process, partition }.fetch(member_id, limits, has_session).await
