@@ -96,7 +96,8 @@ impl Originals<'_> {
             // A decompressed batch is not in the memory budget, so it must not be kept during a wait.
             self.batch = None;
             let request = ReadRequest::new(offset, 1);
-            let limit = if self.partition.waits_for_store(&request) { OUTAGE_READ_LIMIT } else { Duration::MAX };
+            let limit =
+                if self.partition.waits_for_store(&request) { OUTAGE_READ_LIMIT } else { Duration::MAX };
             let unavailable = |_| WriteError::Transient("the object store is unavailable".to_owned());
             let read = match timeout(limit, self.partition.read(&request)).await.map_err(unavailable)? {
                 Ok(read) => read,

@@ -98,7 +98,11 @@ fn pending(window: &Window) -> Vec<Letter> {
 }
 
 /// Writes as many of the first letters as fit in one batch.
-async fn write(shares: &Inner, share: &SharePartition, mut letters: &[Letter]) -> Result<Outcome, WriteError> {
+async fn write(
+    shares: &Inner,
+    share: &SharePartition,
+    mut letters: &[Letter],
+) -> Result<Outcome, WriteError> {
     let Some(settings) = shares.settings(&share.group_id).dead_letter else {
         return Err(WriteError::Permanent("the group no longer has a dead-letter topic".to_owned()));
     };
@@ -113,12 +117,15 @@ async fn write(shares: &Inner, share: &SharePartition, mut letters: &[Letter]) -
         let (builder, covered) = batch::build(share, letters, copies, &target, now_ms).await?;
         drop(claim.split(claim.num_permits().saturating_sub(BATCH_COPIES * builder.plain_size())));
         let written = builder.len();
-        let appended = if written == 0 { Ok(()) } else { topic::append(shares, &target, builder.build()).await };
+        let appended =
+            if written == 0 { Ok(()) } else { topic::append(shares, &target, builder.build()).await };
         match appended {
             Ok(()) => return Ok(Outcome { written, dropped: covered - written, reason: NO_KEY.to_owned() }),
             // The topic may accept some of the letters, for example if its compression has made the batch too large.
             Err(WriteError::Permanent(_)) if written > 1 => letters = &letters[..covered / 2],
-            Err(WriteError::Permanent(reason)) => return Ok(Outcome { written: 0, dropped: covered, reason }),
+            Err(WriteError::Permanent(reason)) => {
+                return Ok(Outcome { written: 0, dropped: covered, reason });
+            }
             Err(error) => return Err(error),
         }
     }

@@ -101,7 +101,8 @@ fn each_failure_halves_the_portions_of_all_records_once() {
             for member in members {
                 let log = log(window.spans.start(), 128, |_| true);
                 for range in window.acquire(&(*member).into(), &log, &limits, &rules, Instant::now()).ranges {
-                    let expected = [128, 128, 128, 128, 128, 64, 32, 16, 8, 1][range.delivery_count as usize - 1];
+                    let expected =
+                        [128, 128, 128, 128, 128, 64, 32, 16, 8, 1][range.delivery_count as usize - 1];
                     assert_eq!(range.offsets.end - range.offsets.start, expected, "{range:?}");
                 }
             }

@@ -103,7 +103,18 @@ impl Node {
     }
 
     pub(crate) async fn start_as(setup: Setup) -> Self {
-        let Setup { features, store, config, streams, shares, authorizer, audit, cluster, forwarder, network } = setup;
+        let Setup {
+            features,
+            store,
+            config,
+            streams,
+            shares,
+            authorizer,
+            audit,
+            cluster,
+            forwarder,
+            network,
+        } = setup;
         let store = match store {
             Some(store) => store,
             None => open_store("memory://").await,

@@ -96,7 +96,7 @@ fn write_partition(
     writer.out().put_i32(epoch);
     writer.end_struct();
     let nothing = Delivered::default();
-    let Delivered { ranges, batches } = entry.delivered.unwrap_or(&nothing);
+    let Delivered { ranges, batches, .. } = entry.delivered.unwrap_or(&nothing);
     writer.records(batches);
     writer.length(ranges.len());
     for AcquiredRange { offsets, delivery_count } in ranges {

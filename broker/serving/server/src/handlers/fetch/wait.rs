@@ -27,7 +27,12 @@ pub(super) struct Wait {
 impl Wait {
     /// A long poll that ends after `limit`.
     pub(super) fn new(plan: &FetchPlan, limit: Duration) -> Self {
-        Self { deadline: Instant::now() + limit, is_incremental: plan.incremental, woken: false, openings: None }
+        Self {
+            deadline: Instant::now() + limit,
+            is_incremental: plan.incremental,
+            woken: false,
+            openings: None,
+        }
     }
 
     /// The end of the wait after `pass`, or `None` if the response is due.

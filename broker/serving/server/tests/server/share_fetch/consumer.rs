@@ -164,7 +164,7 @@ fn fetched(partition_index: i32, acks: &[(i64, i64, i8)]) -> FetchPartition {
         last_offset,
         acknowledge_types: vec![kind],
     });
-    FetchPartition { partition_index, acknowledgement_batches: batches.collect() }
+    FetchPartition { partition_index, acknowledgement_batches: batches.collect(), ..Default::default() }
 }
 
 /// The acquired records of a response without errors.

@@ -83,7 +83,9 @@ async fn the_group_configs_limit_locks_renewals_and_deliveries() {
     assert_eq!(a.fetch(500).await, [(0, 99, 1)]);
     assert_eq!(a.acknowledge(0, 99, RENEW).await, Code::InvalidRecordState.code());
     assert_eq!(a.acknowledge(0, 99, RELEASE).await, 0);
-    assert_eq!(a.fetch(500).await, [(0, 99, 2)]);
+    for offset in 0..100 {
+        assert_eq!(a.fetch(500).await, [(offset, offset, 2)]);
+    }
     let (waiting, began) = (b.begin_waiting(&[]).await, Instant::now());
     sleep(SECOND).await;
     assert_eq!(a.acknowledge(0, 99, RELEASE).await, 0);
@@ -280,7 +282,8 @@ async fn a_last_attempt_is_alone_in_its_response_and_is_not_starved_by_busy_part
             acks.fill(Vec::new());
             for partition in &response.responses[0].partitions {
                 let kind = if partition.partition_index == 1 { RELEASE } else { ACCEPT };
-                let ranges = partition.acquired_records.iter().map(|it| (it.first_offset, it.last_offset, kind));
+                let ranges =
+                    partition.acquired_records.iter().map(|it| (it.first_offset, it.last_offset, kind));
                 acks[partition.partition_index as usize].extend(ranges);
             }
         }

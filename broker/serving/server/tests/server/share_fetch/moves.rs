@@ -198,7 +198,8 @@ async fn a_delayed_confirmation_does_not_let_a_replaced_leader_deliver() {
     queue.produce(4).await;
     let (config, cluster) = (ServerConfig::new(NodeId(2)), Some(queue.node.metadata.clone()));
     let leader = Node::start_as(Setup { config, cluster, ..setup() }).await;
-    let moves = vec![MovePartition { topic: TopicId(queue.topic), index: 0, to: Some(NodeId(2)), replicas: None }];
+    let moves =
+        vec![MovePartition { topic: TopicId(queue.topic), index: 0, to: Some(NodeId(2)), replicas: None }];
     queue.node.metadata.propose(MovePartitions { moves }).await.expect("the move is valid");
     sleep(Duration::from_secs(1)).await;
     let mut a = Consumer::new(&leader, queue.topic, "a");
