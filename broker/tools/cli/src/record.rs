@@ -105,7 +105,8 @@ impl JsonRecord {
     /// The record to be written; `now_ms` is its time unless it has one.
     pub(crate) fn into_record(self, now_ms: i64) -> Result<ProducedRecord, String> {
         let bytes = |field: Option<Field>| field.map(Bytes::try_from).transpose();
-        let time = self.time.map(|text| text.parse::<When>()).transpose()?;
+        // A record can have any timestamp, such as -1 for none.
+        let time = self.time.map(|text| text.parse().map(When).or_else(|_| text.parse())).transpose()?;
         let headers = self.headers.into_iter().map(|header| Ok((header.name, bytes(header.value)?)));
         Ok(ProducedRecord {
             timestamp_ms: time.map_or(now_ms, |When(ms)| ms),
