@@ -191,7 +191,19 @@ fn check(raw: &RawConfig, problems: &mut Problems) -> Option<Settings> {
     };
     let unused = effect::check(raw, &settings, &options.internal_listeners, problems);
     settings.warnings.extend(unused.into_iter().chain(group_warnings).chain(raw.encoding_warnings()));
+    if !is_broker {
+        settings.warnings.extend(unused_topic_defaults(raw));
+    }
     Some(settings)
+}
+
+/// The warning for a dedicated controller. Brokers apply all topic defaults, whereas Apache Kafka's controller applies some.
+fn unused_topic_defaults(raw: &RawConfig) -> Option<String> {
+    let defaults = raw.specs().filter(|(name, spec)| {
+        spec.default_of.is_some() || ["num.partitions", "default.replication.factor"].contains(name)
+    });
+    let names = defaults.map(|(name, _)| name).collect::<Vec<_>>().join(", ");
+    (!names.is_empty()).then(|| format!("topic defaults have no effect on a dedicated controller; make sure that the brokers set them: {names}"))
 }
 
 /// The settings of one layer.

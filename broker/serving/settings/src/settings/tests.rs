@@ -155,6 +155,15 @@ fn a_node_of_a_cluster_needs_an_internal_port_and_its_certificates() {
 }
 
 #[test]
+fn topic_defaults_of_a_dedicated_controller_are_reported() {
+    let controller = ["process.roles=controller", "listeners=CONTROLLER://127.0.0.1:1"];
+    let defaults = ["num.partitions=6", "log.retention.hours=1"];
+    let warnings = |options: &[&str]| settings(options).expect("valid").warnings.concat();
+    assert!(warnings(&[controller, defaults].concat()).contains("log.retention.hours, num.partitions"));
+    assert!(!(warnings(&controller) + &warnings(&defaults)).contains("topic defaults"));
+}
+
+#[test]
 fn a_controller_alone_needs_no_store_and_a_broker_alone_needs_controllers() {
     let controller = ["process.roles=controller", "listeners=CONTROLLER://127.0.0.1:1"];
     let settings = of(&[&LEAST[..2], &controller].concat()).expect("valid");
