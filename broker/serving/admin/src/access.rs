@@ -134,7 +134,17 @@ impl AccessSpec {
                     ));
                 }
             }
+        }
+        for user in &self.users {
+            let reported = plan.changes.changes.len();
             user.plan(present, &mut salt, &mut plan)?;
+            let unlisted = ScramMechanism::ALL.into_iter().find(|mechanism| {
+                !users.contains_key(&(&user.name, *mechanism as i8))
+                    && present.scram.contains_key(&(user.name.clone(), *mechanism as i8))
+            });
+            if let (Some(mechanism), Some(change)) = (unlisted, plan.changes.changes.get_mut(reported)) {
+                change.push_str(&format!("; the previous password remains valid for {}", mechanism.name()));
+            }
         }
         for entry in &self.acls {
             for acl in entry.rules()? {
@@ -150,7 +160,10 @@ impl AccessSpec {
                 }
                 if present.acls.contains(&acl) == entry.absent {
                     let done = if entry.absent { "removed" } else { "added" };
-                    plan.changes.changes.push(format!("ACL {done}: {}", described(&acl)));
+                    let is_effective = entry.absent || acl.principal.starts_with("User:");
+                    let caveat =
+                        if is_effective { "" } else { " (no effect: clients have only User: principals)" };
+                    plan.changes.changes.push(format!("ACL {done}: {}{caveat}", described(&acl)));
                     plan.audited.push(Change::of_acl(&acl, entry.absent));
                     match entry.absent {
                         true => plan.acls.remove.push(AclFilter::from(acl)),
@@ -227,7 +240,7 @@ impl UserSpec {
 impl AclSpec {
     fn rules(&self) -> Result<Vec<Acl>, String> {
         let wrong = |what: &str| Err(format!("an ACL for '{}' {what}", self.principal));
-        if self.principal.strip_prefix("User:").is_none_or(str::is_empty) {
+        if self.principal.split_once(':').is_none_or(|(kind, name)| kind.is_empty() || name.is_empty()) {
             return wrong("must have a principal like User:alice");
         }
         let mut named = [
@@ -353,6 +366,8 @@ async fn apply(
     if preview {
         return Ok(changes);
     }
+    let partial =
+        if scram.is_empty() { "" } else { "; the users were changed, so apply the file again for the ACLs" };
     if !scram.is_empty() {
         let audited = scram.iter().map(Change::of_credential).collect();
         let revoked =
@@ -364,7 +379,7 @@ async fn apply(
     if !acls.add.is_empty() || !acls.remove.is_empty() {
         let done = metadata.propose(acls).await.map_err(|error| error.to_string());
         record(audit, actor, audited, done.as_ref().err());
-        done?;
+        done.map_err(|error| error + partial)?;
     }
     Ok(changes)
 }
@@ -490,5 +505,23 @@ mod tests {
             assert!(error.contains(reason), "{error}");
             assert!(!error.contains("hush") && !error.contains("1234"), "{error}");
         }
+    }
+
+    #[test]
+    fn a_principal_of_another_type_is_stored_and_reported_as_ineffective() {
+        let file = r#"{"acls": [{"principal": "Group:ops", "operations": ["Read"], "topic": "t"}]}"#;
+        let plan = plan(file, &Security::default()).expect("CreateAcls accepts it too");
+        assert_eq!(plan.acls.add[0].principal, "Group:ops");
+        assert!(plan.changes.changes[0].contains("no effect"), "{plan:?}");
+    }
+
+    #[test]
+    fn a_password_that_remains_valid_is_reported() {
+        let mut present = Security::default();
+        carried_out(plan(FILE, &present).expect("it is valid"), &mut present);
+        let file = r#"{"users": [{"name": "ann", "password": "new", "mechanisms": ["SCRAM-SHA-256"]}]}"#;
+        let changes = carried_out(plan(file, &present).expect("it is valid"), &mut present);
+        assert!(changes[0].ends_with("remains valid for SCRAM-SHA-512"), "{changes:?}");
+        assert_eq!(plan(file, &present).expect("it is valid").changes, Changes::default());
     }
 }
