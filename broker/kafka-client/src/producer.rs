@@ -3,9 +3,11 @@ use std::collections::BTreeMap;
 use aquifer_record::{BatchBuilder, Compression, NewRecord};
 use aquifer_runtime::boxed;
 use bytes::Bytes;
+use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use parking_lot::Mutex;
 
 use crate::client::{Client, topic_name};
 use crate::error::{ClientError, accepted};
@@ -14,6 +16,8 @@ use crate::partitioner::partition_of;
 
 /// How long a broker may wait until a batch is durable, in milliseconds.
 const DURABLE_LIMIT_MS: i32 = 20_000;
+/// The approximate size of an encoded record without its payload.
+const RECORD_OVERHEAD_BYTES: usize = 10;
 
 /// A record to be written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +31,24 @@ pub struct ProducedRecord {
     /// The headers, in order.
     pub headers: Vec<(String, Option<Bytes>)>,
 }
+
+impl ProducedRecord {
+    /// The bytes of the key, the value and the headers.
+    pub fn payload_bytes(&self) -> usize {
+        let size = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
+        let headers: usize = self.headers.iter().map(|(name, value)| name.len() + size(value)).sum();
+        size(&self.key) + size(&self.value) + headers
+    }
+}
+
+/// An encoded batch.
+struct Batch {
+    bytes: Bytes,
+    records: usize,
+}
+
+/// The base offset of each partition's batch, or `None` if the batch must be split.
+type Acknowledged = BTreeMap<i32, Option<i64>>;
 
 /// The partition and offsets of produced records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +73,8 @@ pub struct Producer<'a> {
     sequences: BTreeMap<i32, i32>,
     /// The partition of the next records without a key.
     turn: usize,
+    /// The approximate size at which a batch is split before compression; `None` if batches are never split.
+    split_bytes: Option<usize>,
 }
 
 impl<'a> Producer<'a> {
@@ -78,7 +102,39 @@ impl<'a> Producer<'a> {
             })
             .await?;
         let sequences = BTreeMap::new();
-        Ok(Self { client, topic: topic.to_owned(), compression, partitions, identity, sequences, turn: 0 })
+        Ok(Self {
+            client,
+            topic: topic.to_owned(),
+            compression,
+            partitions,
+            identity,
+            sequences,
+            turn: 0,
+            split_bytes: None,
+        })
+    }
+
+    /// Splits a batch that exceeds the topic's `max.message.bytes`, instead of failing. The producer learns the limit from the
+    /// broker's rejections, because the user may not have permission to describe the topic's configs.
+    #[must_use]
+    pub fn splitting_batches(self) -> Self {
+        Self { split_bytes: Some(usize::MAX), ..self }
+    }
+
+    /// The partition count of the topic.
+    pub fn partitions(&self) -> usize {
+        self.partitions
+    }
+
+    /// The default partition of a record in the next write.
+    pub fn partition_for(&self, record: &ProducedRecord) -> i32 {
+        let key = record.key.as_ref().filter(|_| self.partitions > 1);
+        key.map_or(self.turn, |key| partition_of(key, self.partitions)) as i32
+    }
+
+    /// The size of a batch that holds only this record.
+    pub fn encoded_bytes(&self, record: &ProducedRecord) -> usize {
+        self.encode(0, &[record]).len()
     }
 
     /// Writes records to `partition`, or else to the partitions of their keys, and waits until they are durable. Records without a
@@ -92,57 +148,123 @@ impl<'a> Producer<'a> {
         partition: Option<i32>,
         records: &[ProducedRecord],
     ) -> Result<Vec<Written>, ClientError> {
-        let mut sorted = BTreeMap::<i32, Vec<&ProducedRecord>>::new();
-        for record in records {
-            let place = partition.unwrap_or_else(|| {
-                let key = record.key.as_ref().filter(|_| self.partitions > 1);
-                key.map_or(self.turn, |key| partition_of(key, self.partitions)) as i32
-            });
-            sorted.entry(place).or_default().push(record);
+        let partitions: Vec<i32> =
+            records.iter().map(|record| partition.unwrap_or_else(|| self.partition_for(record))).collect();
+        self.send_partitioned(&partitions, records).await
+    }
+
+    /// Writes each record to the partition at the same index, and waits until all are durable. Returns one entry for each batch.
+    ///
+    /// # Errors
+    /// Some records were not written. Records that were written before the error remain.
+    #[boxed]
+    pub async fn send_partitioned(
+        &mut self,
+        partitions: &[i32],
+        records: &[ProducedRecord],
+    ) -> Result<Vec<Written>, ClientError> {
+        assert_eq!(partitions.len(), records.len(), "each record has a partition");
+        let mut unsent = BTreeMap::<i32, Vec<&ProducedRecord>>::new();
+        for (partition, record) in partitions.iter().zip(records) {
+            unsent.entry(*partition).or_default().push(record);
         }
         self.turn = (self.turn + 1) % self.partitions;
         let mut written = Vec::new();
-        for (partition, records) in sorted {
-            written.push(self.send_batch(partition, &records).await?);
+        loop {
+            unsent.retain(|_, records| !records.is_empty());
+            if unsent.is_empty() {
+                return Ok(written);
+            }
+            let batches: BTreeMap<i32, Batch> = unsent
+                .iter()
+                .map(|(partition, records)| (*partition, self.next_batch(*partition, records)))
+                .collect();
+            let acknowledged = self.send_batches(&batches).await?;
+            for (&partition, queue) in &mut unsent {
+                let records = batches[&partition].records;
+                let Some(offset) = acknowledged[&partition] else {
+                    let rejected: usize = queue[..records].iter().copied().map(estimated_bytes).sum();
+                    self.split_bytes = self.split_bytes.min(Some(rejected / 2));
+                    continue;
+                };
+                queue.drain(..records);
+                // Sequence numbers wrap around to 0.
+                let sequence = self.sequences.entry(partition).or_default();
+                *sequence = sequence.wrapping_add(records as i32) & i32::MAX;
+                written.push(Written { partition, offset, records });
+            }
         }
-        Ok(written)
     }
 
-    async fn send_batch(
-        &mut self,
-        partition: i32,
-        records: &[&ProducedRecord],
-    ) -> Result<Written, ClientError> {
+    fn next_batch(&self, partition: i32, queue: &[&ProducedRecord]) -> Batch {
+        let mut size = 0;
+        let fitting = queue.iter().take_while(|record| {
+            size += estimated_bytes(record);
+            self.split_bytes.is_none_or(|limit| size <= limit)
+        });
+        let records = fitting.count().max(1);
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
-        let data = PartitionProduceData::default()
-            .with_index(partition)
-            .with_records(Some(self.batch(sequence, records)));
-        let data =
-            TopicProduceData::default().with_name(topic_name(&self.topic)).with_partition_data(vec![data]);
+        Batch { bytes: self.encode(sequence, &queue[..records]), records }
+    }
+
+    /// Sends one request to each leader concurrently. A retry repeats only the batches that have failed.
+    async fn send_batches(&self, batches: &BTreeMap<i32, Batch>) -> Result<Acknowledged, ClientError> {
+        let acknowledged = Mutex::new(Acknowledged::new());
+        let attempt = || async {
+            let pending: Vec<_> = batches
+                .keys()
+                .filter(|partition| !acknowledged.lock().contains_key(*partition))
+                .map(|partition| TopicPartition::new(&self.topic, *partition))
+                .collect();
+            let leaders = self.client.by_leader(&pending).await?;
+            let requests =
+                leaders.iter().map(|(leader, led)| self.send_to(*leader, led, batches, &acknowledged));
+            join_all(requests).await.into_iter().collect::<Result<(), _>>()
+        };
+        self.client.with_retries(attempt).await?;
+        Ok(acknowledged.into_inner())
+    }
+
+    async fn send_to(
+        &self,
+        leader: i32,
+        partitions: &[TopicPartition],
+        batches: &BTreeMap<i32, Batch>,
+        acknowledged: &Mutex<Acknowledged>,
+    ) -> Result<(), ClientError> {
+        let mut topic = TopicProduceData::default().with_name(topic_name(&self.topic));
+        for TopicPartition { partition, .. } in partitions {
+            let records = Some(batches[partition].bytes.clone());
+            topic
+                .partition_data
+                .push(PartitionProduceData::default().with_index(*partition).with_records(records));
+        }
         let request = ProduceRequest::default()
             .with_acks(-1)
             .with_timeout_ms(DURABLE_LIMIT_MS)
-            .with_topic_data(vec![data]);
-        let place = [TopicPartition::new(&self.topic, partition)];
-        let client = self.client;
-        let offset = client
-            .with_retries(|| async {
-                let leaders = client.by_leader(&place).await?;
-                let leader = leaders.keys().next().copied().unwrap_or_default();
-                let answer = client.at(leader, &request).await?;
-                let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-                let result = result.ok_or_else(|| ClientError::Missing(place[0].to_string()))?;
-                accepted(&place[0], result.error_code, result.error_message.as_deref())?;
-                Ok(result.base_offset)
-            })
-            .await?;
-        // Sequence numbers wrap around to 0.
-        let next = (i64::from(sequence) + records.len() as i64) % (i64::from(i32::MAX) + 1);
-        self.sequences.insert(partition, next as i32);
-        Ok(Written { partition, offset, records: records.len() })
+            .with_topic_data(vec![topic]);
+        let response = self.client.at(leader, &request).await?;
+        let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let results: BTreeMap<i32, _> = results.map(|result| (result.index, result)).collect();
+        let mut failure = None;
+        for place in partitions {
+            let result =
+                results.get(&place.partition).ok_or_else(|| ClientError::Missing(place.to_string()))?;
+            let can_split = self.split_bytes.is_some() && batches[&place.partition].records > 1;
+            let offset = match accepted(place, result.error_code, result.error_message.as_deref()) {
+                Ok(()) => Some(result.base_offset),
+                Err(error) if can_split && error.code() == Some(ResponseError::MessageTooLarge) => None,
+                Err(error) => {
+                    failure.get_or_insert(error);
+                    continue;
+                }
+            };
+            acknowledged.lock().insert(place.partition, offset);
+        }
+        failure.map_or(Ok(()), Err)
     }
 
-    fn batch(&self, sequence: i32, records: &[&ProducedRecord]) -> Bytes {
+    fn encode(&self, sequence: i32, records: &[&ProducedRecord]) -> Bytes {
         let (id, epoch) = self.identity;
         let mut builder = BatchBuilder::new(self.compression).producer(id, epoch, sequence);
         for record in records {
@@ -157,4 +279,8 @@ impl<'a> Producer<'a> {
         }
         builder.build().freeze()
     }
+}
+
+fn estimated_bytes(record: &ProducedRecord) -> usize {
+    record.payload_bytes() + RECORD_OVERHEAD_BYTES
 }

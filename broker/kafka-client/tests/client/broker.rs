@@ -33,6 +33,10 @@ pub(crate) fn answered(response: &impl Encodable, version: i16) -> Answer {
 
 /// One broker at `port`, which leads the only partition of topic `t`.
 pub(crate) fn metadata(port: u16, version: i16) -> Answer {
+    metadata_with_partitions(port, version, 1)
+}
+
+pub(crate) fn metadata_with_partitions(port: u16, version: i16, partitions: i32) -> Answer {
     let broker = MetadataResponseBroker::default()
         .with_node_id(BrokerId(1))
         .with_host(StrBytes::from_static_str("127.0.0.1"))
@@ -40,7 +44,9 @@ pub(crate) fn metadata(port: u16, version: i16) -> Answer {
     let partition = MetadataResponsePartition::default().with_leader_id(BrokerId(1));
     let topic = MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_static_str("t"))))
-        .with_partitions(vec![partition]);
+        .with_partitions(
+            (0..partitions).map(|index| partition.clone().with_partition_index(index)).collect(),
+        );
     answered(&MetadataResponse::default().with_brokers(vec![broker]).with_topics(vec![topic]), version)
 }
 

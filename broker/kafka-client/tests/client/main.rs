@@ -3,6 +3,7 @@
 mod broker;
 mod features;
 mod groups;
+mod producer;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
