@@ -104,6 +104,32 @@ pub struct Acl {
     pub permission: AclPermission,
 }
 
+impl Acl {
+    /// Whether the ACL applies to the resource with this name: exactly, as a prefix, or as the wildcard.
+    pub fn covers_name(&self, name: &str) -> bool {
+        match self.pattern {
+            AclPattern::Literal => self.name == name || self.name == "*",
+            AclPattern::Prefixed => name.starts_with(&self.name),
+        }
+    }
+
+    /// Whether the ACL applies to this principal.
+    pub fn covers_principal(&self, principal: &str) -> bool {
+        self.principal == principal || self.principal == "User:*"
+    }
+
+    /// Whether the ACL applies to this operation. Only an allow ACL implies other operations.
+    pub fn covers_operation(&self, operation: AclOperation) -> bool {
+        use AclOperation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+        match (self.operation, operation) {
+            (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs) => {
+                self.permission == AclPermission::Allow
+            }
+            (own, _) => own == All || own == operation,
+        }
+    }
+}
+
 /// Selects ACLs. A field that is `None` matches any value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclFilter {
@@ -121,6 +147,21 @@ pub struct AclFilter {
     pub operation: Option<AclOperation>,
     /// Whether the ACL allows or denies the operation.
     pub permission: Option<AclPermission>,
+}
+
+impl From<&Acl> for AclFilter {
+    /// The filter that matches only this ACL.
+    fn from(acl: &Acl) -> Self {
+        Self {
+            resource: Some(acl.resource),
+            name: Some(acl.name.clone()),
+            pattern: Some(acl.pattern),
+            principal: Some(acl.principal.clone()),
+            host: Some(acl.host.clone()),
+            operation: Some(acl.operation),
+            permission: Some(acl.permission),
+        }
+    }
 }
 
 impl Client {
@@ -163,6 +204,15 @@ impl Client {
     /// An ACL is rejected. The others may have been created.
     #[boxed]
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<(), ClientError> {
+        self.create_each_acl(acls).await?.into_iter().collect()
+    }
+
+    /// Creates ACLs in one request, and returns the result of each.
+    ///
+    /// # Errors
+    /// No broker responds.
+    #[boxed]
+    pub async fn create_each_acl(&self, acls: &[Acl]) -> Result<Vec<Result<(), ClientError>>, ClientError> {
         let text = |text: &String| StrBytes::from_string(text.clone());
         let creations = acls.iter().map(|acl| {
             AclCreation::default()
@@ -177,31 +227,38 @@ impl Client {
         let request = CreateAclsRequest::default().with_creations(creations.collect());
         self.with_retries(|| async {
             let answer = self.any(&request).await?;
-            for (acl, result) in acls.iter().zip(&answer.results) {
-                let what = format_args!("ACL for {} on {} '{}'", acl.principal, acl.resource, acl.name);
-                accepted(what, result.error_code, result.error_message.as_deref())?;
+            let mut results = Vec::new();
+            for (index, acl) in acls.iter().enumerate() {
+                let what = format!("ACL for {} on {} '{}'", acl.principal, acl.resource, acl.name);
+                let result = answer.results.get(index).ok_or_else(|| ClientError::Missing(what.clone()))?;
+                match accepted(what, result.error_code, result.error_message.as_deref()) {
+                    Err(error) if error.is_retriable() => return Err(error),
+                    result => results.push(result),
+                }
             }
-            Ok(())
+            Ok(results)
         })
         .await
     }
 
-    /// Deletes the ACLs that match a filter, and returns them.
+    /// Deletes the ACLs that match any of the filters, and returns them.
     ///
     /// # Errors
     /// The broker refuses.
     #[boxed]
-    pub async fn delete_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
+    pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Vec<Acl>, ClientError> {
         let text = |text: &Option<String>| text.clone().map(StrBytes::from_string);
-        let filter = DeleteAclsFilter::default()
-            .with_resource_type_filter(filter.resource.map_or(ANY, AclResource::code))
-            .with_resource_name_filter(text(&filter.name))
-            .with_pattern_type_filter(filter.pattern.map_or(ANY, AclPattern::code))
-            .with_principal_filter(text(&filter.principal))
-            .with_host_filter(text(&filter.host))
-            .with_operation(filter.operation.map_or(ANY, AclOperation::code))
-            .with_permission_type(filter.permission.map_or(ANY, AclPermission::code));
-        let request = DeleteAclsRequest::default().with_filters(vec![filter]);
+        let filters = filters.iter().map(|filter| {
+            DeleteAclsFilter::default()
+                .with_resource_type_filter(filter.resource.map_or(ANY, AclResource::code))
+                .with_resource_name_filter(text(&filter.name))
+                .with_pattern_type_filter(filter.pattern.map_or(ANY, AclPattern::code))
+                .with_principal_filter(text(&filter.principal))
+                .with_host_filter(text(&filter.host))
+                .with_operation(filter.operation.map_or(ANY, AclOperation::code))
+                .with_permission_type(filter.permission.map_or(ANY, AclPermission::code))
+        });
+        let request = DeleteAclsRequest::default().with_filters(filters.collect());
         self.with_retries(|| async {
             let answer = self.any(&request).await?;
             let mut acls = Vec::new();
@@ -216,6 +273,7 @@ impl Client {
                 }
             }
             acls.sort();
+            acls.dedup();
             Ok(acls)
         })
         .await

@@ -1,12 +1,11 @@
 //! Selects the node that a command of the admin API is sent to, and provides the output helpers that these commands share.
 
 use std::error::Error;
-use std::io::{Write as _, stderr};
 use std::time::{Duration, UNIX_EPOCH};
 
 use aquifer_admin::AdminClient;
+pub(crate) use aquifer_cli::note;
 use aquifer_cli::{ConnectionArgs, OutputFormat};
-use aquifer_types::printable;
 use clap::Args;
 use serde::Serialize;
 
@@ -102,11 +101,6 @@ impl BrokerArgs {
     pub(crate) fn print(&self, result: &impl Serialize, text: &str) {
         say(if self.json { OutputFormat::Json } else { self.admin.connect.format }, result, text);
     }
-}
-
-/// Prints a line to standard error, so that it does not disturb a script that reads standard output.
-pub(crate) fn note(text: &str) {
-    let _ = writeln!(stderr(), "{}", printable(text));
 }
 
 /// A Unix time in milliseconds, in UTC.

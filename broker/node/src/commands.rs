@@ -54,7 +54,7 @@ pub(crate) enum Command {
     Group(group::GroupArguments),
     /// Describe and alter the dynamic configuration of topics, brokers and groups.
     Config(config::ConfigArguments),
-    /// List, create and delete ACLs.
+    /// List, create, delete, export and import ACLs, and show who can access a resource.
     Acl(acl::AclArguments),
     /// List, create and delete SCRAM users.
     User(user::UserArguments),

@@ -87,6 +87,9 @@ pub(crate) struct Purge {
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
+    /// Show the topic that would be purged, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -135,9 +138,14 @@ async fn undelete(Undelete { selection, new_name, retention_ms, broker }: &Undel
     Ok(())
 }
 
-async fn purge(Purge { selection, yes, broker }: &Purge) -> Outcome {
+async fn purge(Purge { selection, yes, dry_run, broker }: &Purge) -> Outcome {
     let client = broker.client()?;
-    let DeletedTopicReport { topic, id, bytes, deleted_ms, .. } = selection.find(list(&client).await?)?;
+    let found = selection.find(list(&client).await?)?;
+    if *dry_run {
+        broker.print(&found, &format!("would purge topic '{}' with id {} (dry run)", found.topic, found.id));
+        return Ok(());
+    }
+    let DeletedTopicReport { topic, id, bytes, deleted_ms, .. } = found;
     let size = BinaryBytes(bytes);
     let deleted = timestamp(deleted_ms);
     confirm(*yes, &format!("purging erases topic '{topic}' ({size}, deleted at {deleted}) permanently"))?;

@@ -33,7 +33,16 @@ use clap::Parser;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() {
-    let code = commands::run(commands::Cli::parse().command).unwrap_or_else(|error| {
+    let outcome = match commands::Cli::try_parse() {
+        Ok(cli) => commands::run(cli.command),
+        Err(usage) if usage.use_stderr() => usage.exit(),
+        // clap would ignore a failure to write the help or the version.
+        Err(help) => {
+            aquifer_cli::show(&help.to_string());
+            Ok(ExitCode::SUCCESS)
+        }
+    };
+    let code = outcome.unwrap_or_else(|error| {
         aquifer_cli::report(&*error);
         ExitCode::FAILURE
     });

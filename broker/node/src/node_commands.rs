@@ -10,7 +10,7 @@ use aquifer_admin::{
     Verdict,
 };
 use aquifer_cli::OutputFormat;
-use aquifer_cli::show;
+use aquifer_cli::{note, show};
 use aquifer_daemon::runtime;
 use aquifer_settings::metadata_dir;
 use aquifer_types::Counted;
@@ -159,7 +159,7 @@ async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
     while report.state != wanted {
         let status = trouble.take().unwrap_or_else(|| status(&report, wanted));
         if status != shown {
-            progress(&format!("node {}: {status}", target.id));
+            note(&format!("node {}: {status}", target.id));
             shown = status;
         }
         if Instant::now() >= deadline {
@@ -277,11 +277,6 @@ pub(crate) fn say(format: OutputFormat, answer: &impl Serialize, text: &str) {
         OutputFormat::Text => show(text),
         OutputFormat::Json => show(&serde_json::to_string(answer).expect("texts and numbers always encode")),
     }
-}
-
-#[expect(clippy::print_stderr, reason = "the command line's own voice")]
-fn progress(text: &str) {
-    eprintln!("{}", aquifer_types::printable(text));
 }
 
 #[cfg(test)]

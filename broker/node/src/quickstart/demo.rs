@@ -128,15 +128,20 @@ fn progress(what: &'static str) -> ProgressBar {
     ProgressBar::new(RECORDS).with_style(style).with_message(what)
 }
 
-#[expect(clippy::print_stdout, clippy::cast_precision_loss, reason = "a summary for a person")]
+#[expect(clippy::cast_precision_loss, reason = "a summary for a person")]
 fn summary(topic: &str, written: Duration, read: Duration) {
     let megabytes = (RECORDS * RECORD_BYTES as u64) as f64 / 1e6;
     let line = |what: &str, time: Duration| {
         let seconds = time.as_secs_f64();
         format!("    {what:8}  {megabytes:.0} MB in {seconds:.2} s, {:.0} MB/s", megabytes / seconds)
     };
-    println!("\n  Verified: all {} records were read back in order, byte for byte.\n", HumanCount(RECORDS));
-    println!("{}; each batch was durable before it was acknowledged", line("written", written));
-    println!("{}", line("read", read));
-    println!("    topic     {topic}, {PARTITIONS} partitions, one request at a time\n");
+    aquifer_cli::show(&format!(
+        "\n  Verified: all {} records were read back in order, byte for byte.\n\n\
+         {}; each batch was durable before it was acknowledged\n\
+         {}\n    topic     {topic}, {PARTITIONS} partitions, one request at a time",
+        HumanCount(RECORDS),
+        line("written", written),
+        line("read", read)
+    ));
+    aquifer_cli::show("");
 }

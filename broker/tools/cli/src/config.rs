@@ -1,19 +1,30 @@
 //! `aquifer config …`
 
 use std::error::Error;
+use std::time::Duration;
 
-use aquifer_kafka_client::{Client, ConfigEntry, Resource, ResourceKind};
+use aquifer_kafka_client::{Client, ConfigEntry, ConfigSource, Resource, ResourceKind};
 use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
+use futures::future::join_all;
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
+use tokio::time::{sleep, timeout};
 
 use crate::assignment::Assignment;
+use crate::confirmation::Safeguards;
 use crate::connect::{Change, ConnectionArgs};
-use crate::output::warn;
+use crate::output::{report, warn, warn_about};
 use crate::suggestion::{hint, with_hints};
 use crate::table::{Table, cell};
-use crate::{dead_letters, units};
+use crate::{Outcome, dead_letters, topic_pattern, units};
+
+/// How long the command tries to read the state that results from a change, and how often it polls meanwhile.
+const READ_BACK_LIMIT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// An option with its new value, or with `None` if its override is deleted.
+type Alteration = (String, Option<String>);
 
 /// The arguments of `aquifer config`.
 #[derive(Debug, Args)]
@@ -44,9 +55,8 @@ enum ConfigCommand {
         /// Delete an override, so that the option returns to its default. May be repeated.
         #[arg(long = "delete", value_name = "NAME")]
         deletions: Vec<String>,
-        /// Validate the request without changing anything.
-        #[arg(long)]
-        dry_run: bool,
+        #[command(flatten)]
+        safeguards: Safeguards,
     },
 }
 
@@ -54,7 +64,7 @@ enum ConfigCommand {
 struct Target {
     /// Resource type: `topic`, `broker`, `broker-logger` (a broker's log levels), `group` or `client-metrics`.
     kind: ResourceKind,
-    /// Resource name, or broker id.
+    /// Resource name, or broker id. `config alter` also accepts a topic pattern such as `'orders-*'`.
     #[arg(required_unless_present_any = ["all_brokers"])]
     name: Option<String>,
     /// Select the cluster-wide default for brokers instead of one broker.
@@ -83,17 +93,28 @@ async fn execute(client: &Client, arguments: &ConfigArguments) -> Result<(), Box
         ConfigCommand::Describe { target, all } => {
             let resource = target.resource()?;
             let entries = client.configs(&resource).await?.into_iter();
-            let entries = entries.filter(|entry| *all || resource.sets(entry)).map(Entry::from);
+            let is_inherited = |entry: &ConfigEntry| {
+                resource.kind == ResourceKind::Broker && entry.source == Some(ConfigSource::AllBrokers)
+            };
+            let entries =
+                entries.filter(|entry| *all || resource.sets(entry) || is_inherited(entry)).map(Entry::from);
             let entries: Vec<_> = entries.collect();
             connect.say(&entries, described(&entries));
         }
-        ConfigCommand::Alter { target, values, deletions, dry_run } => {
+        ConfigCommand::Alter { target, values, deletions, safeguards } => {
             let values: Vec<_> = values.iter().map(units::converted).collect::<Result<_, _>>()?;
             let values = values.into_iter().map(|(name, value)| (name, Some(value)));
             let deletions = deletions.iter().map(|name| (name.clone(), None));
             let wanted: Vec<_> = values.chain(deletions).collect();
-            let changes = alter(client, &target.resource()?, &wanted, *dry_run).await?;
+            let resource = target.resource()?;
+            if resource.kind == ResourceKind::Topic && topic_pattern::is_pattern(&resource.name) {
+                return alter_topics(client, connect, resource.name, &wanted, *safeguards).await;
+            }
+            let changes = alter(client, &resource, &wanted, safeguards.dry_run).await?;
             connect.say_changes(changes.into_iter().map(Ok))?;
+            if target.all_brokers {
+                warn_about("these brokers keep their own override", &broker_overrides(client, &wanted).await);
+            }
             if let Some((_, Some(topic))) = wanted.iter().find(|(name, _)| name == dead_letters::TOPIC_NAME)
                 && !topic.trim().is_empty()
                 && let Some(warning) = dead_letters::warning(client, topic.trim()).await
@@ -105,10 +126,72 @@ async fn execute(client: &Client, arguments: &ConfigArguments) -> Result<(), Box
     Ok(())
 }
 
+/// Alters all topics that match a pattern. Each change is named after its topic.
+async fn alter_topics(
+    client: &Client,
+    connect: &ConnectionArgs,
+    pattern: String,
+    wanted: &[Alteration],
+    safeguards: Safeguards,
+) -> Outcome {
+    let names = topic_pattern::expand(client, &[pattern], false).await?;
+    safeguards.require("change the configuration of", "topic", &names)?;
+    let (mut changes, mut failures) = (Vec::new(), 0);
+    for name in &names {
+        let topic = Resource { kind: ResourceKind::Topic, name: name.clone() };
+        match alter(client, &topic, wanted, safeguards.dry_run).await {
+            Ok(made) => changes.extend(
+                made.iter()
+                    .map(|it| Change::new(name, it.changed, format!("topic '{name}': {}", it.message))),
+            ),
+            Err(error) => {
+                report(&*error);
+                failures += 1;
+            }
+        }
+    }
+    connect.say_changes(changes.into_iter().map(Ok))?;
+    match failures {
+        0 => Ok(()),
+        _ => Err(format!("the change failed for {failures} of {} topics", names.len()).into()),
+    }
+}
+
+/// The overrides of individual brokers that take precedence over a cluster-wide change.
+async fn broker_overrides(client: &Client, wanted: &[Alteration]) -> Vec<String> {
+    let nodes = client.metadata(Some(&[])).await.map(|metadata| metadata.nodes).unwrap_or_default();
+    let queries = nodes.iter().map(async |node| {
+        let broker = Resource { kind: ResourceKind::Broker, name: node.id.to_string() };
+        let Ok(Ok(mut entries)) = timeout(READ_BACK_LIMIT, client.configs(&broker)).await else {
+            warn(&format!("could not check whether broker {} has its own override", node.id));
+            return Vec::new();
+        };
+        entries.retain(|entry| broker.sets(entry) && wanted.iter().any(|(name, _)| *name == entry.name));
+        entries.into_iter().map(|it| format!("broker {}: {}={}", node.id, it.name, cell(it.value))).collect()
+    });
+    join_all(queries).await.concat()
+}
+
+/// Describes the value that applies after the deletion of an override. It need not be the built-in default.
+async fn inherited_value(client: &Client, resource: &Resource, name: &str) -> Option<String> {
+    loop {
+        let entry = client.configs(resource).await.ok()?.into_iter().find(|entry| entry.name == name)?;
+        // A broker may apply the deletion after acknowledging it. All log levels have the same source.
+        if !resource.sets(&entry) || resource.kind == ResourceKind::BrokerLogger {
+            return value_in_force(&entry);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn value_in_force(entry: &ConfigEntry) -> Option<String> {
+    Some(format!("; its value is {} (source: {})", entry.value.as_ref()?, entry.source?))
+}
+
 async fn alter(
     client: &Client,
     resource: &Resource,
-    wanted: &[(String, Option<String>)],
+    wanted: &[Alteration],
     dry_run: bool,
 ) -> Result<Vec<Change>, Box<dyn Error>> {
     let present = client.configs(resource).await?;
@@ -130,8 +213,10 @@ async fn alter(
             warn(&format!("the broker does not list the option {name}{similar}"));
         }
     }
-    let changes = wanted.iter().map(|(name, value)| {
-        let own = present.iter().find(|entry| entry.name == *name && resource.sets(entry));
+    let mut changes = Vec::new();
+    for (name, value) in wanted {
+        let entry = present.iter().find(|entry| entry.name == *name);
+        let own = entry.filter(|entry| resource.sets(entry));
         let same = match (own, value) {
             (None, None) => true,
             // A secret has no value to compare.
@@ -140,14 +225,19 @@ async fn alter(
         };
         let message = match (value, same) {
             (Some(value), true) => format!("{name} is already set to {value}"),
-            (None, true) => format!("{name} already has its default value"),
+            (None, true) => {
+                format!("{name} has no override{}", entry.and_then(value_in_force).unwrap_or_default())
+            }
             (_, false) if dry_run => format!("{name} would be changed (dry run)"),
             (Some(_), false) => format!("set {name}"),
-            (None, false) => format!("reset {name} to its default"),
+            (None, false) => {
+                let inherited = timeout(READ_BACK_LIMIT, inherited_value(client, resource, name)).await;
+                format!("deleted the override of {name}{}", inherited.ok().flatten().unwrap_or_default())
+            }
         };
-        Change::new(name, !same && !dry_run, message)
-    });
-    Ok(changes.collect())
+        changes.push(Change::new(name, !same && !dry_run, message));
+    }
+    Ok(changes)
 }
 
 /// The options that the resource has. The default for all brokers lists only those that are set, so any broker stands in for it.

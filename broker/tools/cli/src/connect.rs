@@ -1,15 +1,13 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
-use std::io::Write as _;
 use std::path::PathBuf;
 
 use aquifer_kafka_client::{Client, ClientConfig, ClientError, ClientFile, ConfigError};
-use aquifer_types::printable;
 use clap::Args;
 use serde::Serialize;
 
-use crate::output::warn;
+use crate::output::{note, report, warn};
 use crate::profile::{ProfileStore, Selection, Sources, select};
 use crate::{OutputFormat, show};
 
@@ -75,9 +73,7 @@ impl ConnectionArgs {
         let servers = selection.servers(&config.options.bootstrap_servers).map_err(ConfigError::Selection)?;
         selection.warnings.iter().chain(&warnings).for_each(|warning| warn(warning));
         if let (Some(name), None) = (&selection.profile, &self.profile) {
-            // A closed standard error is no reason to fail the command.
-            let note = printable(&format!("using profile '{name}' ({})", servers.join(",")));
-            let _ = writeln!(std::io::stderr(), "aquifer: {note}");
+            note(&format!("aquifer: using profile '{name}' ({})", servers.join(",")));
         }
         config.options.bootstrap_servers = servers;
         Client::new(&config)
@@ -93,7 +89,7 @@ impl ConnectionArgs {
         }
     }
 
-    /// Prints the outcome of each change. The first failure becomes the command's error.
+    /// Prints the outcome of each change. The last failure becomes the command's error.
     pub(crate) fn say_changes(
         &self,
         results: impl IntoIterator<Item = Result<Change, ClientError>>,
@@ -103,7 +99,11 @@ impl ConnectionArgs {
         for result in results {
             match result {
                 Ok(change) => changes.push(change),
-                Err(error) => failed = failed.or(Some(error)),
+                Err(error) => {
+                    if let Some(earlier) = failed.replace(error) {
+                        report(&earlier);
+                    }
+                }
             }
         }
         if !changes.is_empty() {
@@ -142,6 +142,11 @@ pub(crate) struct Change {
 impl Change {
     pub(crate) fn new(name: &str, changed: bool, message: String) -> Self {
         Self { name: name.to_owned(), changed, message }
+    }
+
+    /// The outcome of a dry run.
+    pub(crate) fn planned(name: &str, action: &str) -> Self {
+        Self::new(name, false, format!("would {action} (dry run)"))
     }
 }
 

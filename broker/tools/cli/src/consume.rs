@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 
 use aquifer_kafka_client::{At, Client, ClientError, ConsumedRecord, Consumer, TopicPartition};
 use aquifer_kafka_client::{ShareConsumer, When, time_text};
@@ -12,6 +12,7 @@ use clap::{Args, ValueEnum};
 
 use crate::OutputFormat;
 use crate::connect::ConnectionArgs;
+use crate::output::{Printed, warn, write_output};
 use crate::progress::Progress;
 use crate::reading::OffsetTracker;
 use crate::record::JsonRecord;
@@ -110,7 +111,7 @@ async fn read_shared(client: &Client, consume: &Consume, group: &str) -> Result<
     let consumer = ShareConsumer::new(client, group, &consume.topic).await?;
     let (limit, verdict) =
         (consume.max_messages.unwrap_or(u64::MAX), consume.acknowledge.unwrap_or(Verdict::Accept));
-    Ok(share_reading::read(consumer, limit, verdict, |records| consume.print(records)).await?)
+    share_reading::read(consumer, limit, verdict, |records| consume.print(records)).await
 }
 
 async fn read(client: &Client, consume: &Consume) -> Result<(), Box<dyn Error>> {
@@ -129,6 +130,11 @@ async fn read(client: &Client, consume: &Consume) -> Result<(), Box<dyn Error>> 
         }
         let mut committed = client.committed(group).await?;
         committed.retain(|place, _| starts.contains_key(place));
+        if !committed.is_empty() && (consume.start.offset.is_some() || consume.start.from_time.is_some()) {
+            warn(&format!(
+                "--offset and --from-time do not apply where group '{group}' has committed offsets; use `aquifer group reset`"
+            ));
+        }
         starts.extend(committed.into_iter().map(|(place, at)| (place, at.offset)));
     }
     let mut tracker = OffsetTracker::begin(client, group, &starts).await?;
@@ -144,7 +150,7 @@ async fn read(client: &Client, consume: &Consume) -> Result<(), Box<dyn Error>> 
     if committed_only {
         consumer = consumer.committed_only();
     }
-    let mut left = most;
+    let (mut left, mut printed) = (most, Ok(true));
     while left > 0 {
         if consume.until_end {
             leave_finished(&mut consumer, &ends);
@@ -162,8 +168,8 @@ async fn read(client: &Client, consume: &Consume) -> Result<(), Box<dyn Error>> 
         let is_cut = records.len() as u64 > left;
         records.truncate(usize::try_from(left).unwrap_or(usize::MAX));
         left -= records.len() as u64;
-        if consume.print(&records).is_err() {
-            // The reader may close the pipe early, as `head` does.
+        printed = consume.print(&records);
+        if !matches!(printed, Ok(true)) {
             break;
         }
         progress.advance(records.len() as u64);
@@ -177,7 +183,7 @@ async fn read(client: &Client, consume: &Consume) -> Result<(), Box<dyn Error>> 
     }
     tracker.keep().await?;
     progress.end();
-    Ok(())
+    printed.map(drop)
 }
 
 /// Stops reading the partitions that have reached their end offset as of the command's start.
@@ -225,28 +231,26 @@ impl Consume {
         }
     }
 
-    fn print(&self, records: &[ConsumedRecord]) -> std::io::Result<()> {
+    fn print(&self, records: &[ConsumedRecord]) -> Printed {
         let mut out = Vec::new();
         for record in records {
             match self.connect.format {
                 OutputFormat::Json => serde_json::to_writer(&mut out, &JsonRecord::new(&self.topic, record))?,
                 OutputFormat::Text => {
                     for part in &self.show {
-                        out.write_all(&part.of(record))?;
-                        out.write_all(b"\t")?;
+                        out.extend_from_slice(&part.of(record));
+                        out.push(b'\t');
                     }
-                    out.write_all(record.value.as_deref().unwrap_or_default())?;
+                    out.extend_from_slice(record.value.as_deref().unwrap_or_default());
                 }
             }
-            out.write_all(b"\n")?;
+            out.push(b'\n');
         }
         // A file or a pipe gets the records byte for byte.
-        let mut stdout = std::io::stdout().lock();
-        if stdout.is_terminal() {
+        if std::io::stdout().is_terminal() {
             out = aquifer_types::printable(&String::from_utf8_lossy(&out)).into_bytes();
         }
-        stdout.write_all(&out)?;
-        stdout.flush()
+        write_output(&out)
     }
 }
 

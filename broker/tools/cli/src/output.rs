@@ -1,7 +1,8 @@
 //! Standard output and standard error of a command. Control characters are escaped in both.
 
 use std::error::Error;
-use std::io::Write as _;
+use std::fmt::Display;
+use std::io::{self, ErrorKind, Write as _};
 
 use aquifer_types::printable;
 use clap::ValueEnum;
@@ -19,28 +20,69 @@ pub enum OutputFormat {
 }
 
 /// Prints an error and its causes to standard error.
-#[expect(clippy::print_stderr, reason = "commands report errors on standard error")]
 pub fn report(error: &dyn Error) {
-    eprintln!("aquifer: {}", printable(&error.to_string()));
+    note(&format!("aquifer: {error}"));
     let mut shown = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
         let text = error.to_string();
         if !shown.contains(&text) {
-            eprintln!("  caused by: {}", printable(&text));
+            note(&format!("  caused by: {text}"));
         }
         shown = text;
         cause = error.source();
     }
 }
 
-/// Prints a warning to standard error, so that it does not disturb a script that reads standard output.
-pub(crate) fn warn(text: &str) {
-    let _ = writeln!(std::io::stderr(), "aquifer: warning: {}", printable(text));
+/// Prints a line to standard error, so that it does not disturb a script that reads standard output.
+pub fn note(text: &str) {
+    // A failure of standard error cannot be reported anywhere.
+    let _ = writeln!(io::stderr(), "{}", printable(text));
 }
 
-/// Prints a line to standard output.
+/// Prints a warning to standard error.
+pub(crate) fn warn(text: &str) {
+    note(&format!("aquifer: warning: {text}"));
+}
+
+/// One indented line for each of the first items, for a warning or a prompt.
+pub(crate) fn itemized<T: Display>(items: &[T], limit: usize) -> String {
+    let mut lines: Vec<_> = items.iter().take(limit).map(|item| format!("\n  {item}")).collect();
+    if items.len() > limit {
+        lines.push(format!("\n  and {} more", items.len() - limit));
+    }
+    lines.concat()
+}
+
+/// Prints a warning that lists `items`, unless there are none.
+pub(crate) fn warn_about<T: Display>(heading: &str, items: &[T]) {
+    const MAX_ITEMS: usize = 10;
+    if !items.is_empty() {
+        warn(&format!("{heading}:{}", itemized(items, MAX_ITEMS)));
+    }
+}
+
+/// Prints a line to standard output. If the output is lost, reports the error and exits with 1.
 pub fn show(text: &str) {
-    // The reader may close the pipe early, as `head` does.
-    let _ = writeln!(std::io::stdout(), "{}", printable(text.trim_end()));
+    if let Err(error) = write_output((printable(text.trim_end()) + "\n").as_bytes()) {
+        report(&*error);
+        // The destructor of the Kerberos library must not run while another thread uses the library.
+        signal_hook::low_level::exit(1);
+    }
+}
+
+/// Whether output was written. It is false if the reader has closed the pipe, as `head` does, which is not an error.
+pub(crate) type Printed = Result<bool, Box<dyn Error>>;
+
+/// Writes bytes to standard output unchanged.
+pub(crate) fn write_output(bytes: &[u8]) -> Printed {
+    let mut stdout = io::stdout().lock();
+    match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(format!(
+            "cannot write to standard output: {error}; the output is incomplete, but any changes that the command made remain"
+        )
+        .into()),
+    }
 }

@@ -90,6 +90,9 @@ pub async fn run(arguments: &QuotaArguments) -> Result<(), Box<dyn Error>> {
                 changes.insert(assignment.name.clone(), Some(number(assignment)?));
             }
             changes.extend(deletions.iter().map(|name| (name.clone(), None)));
+            if changes.len() < values.len() + deletions.len() {
+                warn("a quota is named more than once; --delete, or else the last --set, takes effect");
+            }
             let hints: String = changes.keys().map(|name| hint(name, QUOTAS)).collect();
             let changes =
                 alter(&client, &who.entity(), &changes).await.map_err(|error| format!("{error}{hints}"))?;

@@ -7,10 +7,12 @@ use std::str::FromStr;
 use aquifer_kafka_client::{Client, Partition, TopicPartition};
 use aquifer_types::Counted;
 
+use crate::topic_pattern;
+
 /// The partitions that arguments select, with their leaders and replicas.
 pub(crate) type Selected = BTreeMap<TopicPartition, Partition>;
 
-/// A topic, or some of its partitions: `orders` or `orders:0,2`.
+/// A topic, or some of its partitions: `orders` or `orders:0,2`. The topic can be a [pattern](crate::topic_pattern).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Selection {
     pub(crate) topic: String,
@@ -19,7 +21,7 @@ pub(crate) struct Selection {
 
 impl Selection {
     pub(crate) fn contains(&self, partition: &TopicPartition) -> bool {
-        self.topic == partition.topic
+        topic_pattern::matches(&self.topic, &partition.topic)
             && self.partitions.as_ref().is_none_or(|indexes| indexes.contains(&partition.partition))
     }
 }
@@ -45,11 +47,16 @@ impl FromStr for Selection {
 
 /// The selected partitions. A topic or partition that does not exist is an error.
 pub(crate) async fn resolve(client: &Client, selections: &[Selection]) -> Result<Selected, Box<dyn Error>> {
-    let names: BTreeSet<&str> = selections.iter().map(|selection| selection.topic.as_str()).collect();
+    let mut expanded = Vec::new();
+    for Selection { topic, partitions } in selections {
+        let names = topic_pattern::expand(client, std::slice::from_ref(topic), false).await?;
+        expanded.extend(names.into_iter().map(|topic| Selection { topic, partitions: partitions.clone() }));
+    }
+    let names: BTreeSet<&str> = expanded.iter().map(|selection| selection.topic.as_str()).collect();
     let topics = client.metadata(Some(&Vec::from_iter(names))).await?.topics;
     let topics: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
     let mut selected = Selected::new();
-    for Selection { topic: name, partitions } in selections {
+    for Selection { topic: name, partitions } in &expanded {
         let topic = topics.get(name.as_str()).ok_or_else(|| format!("topic '{name}' does not exist"))?;
         let all = || topic.partitions.iter().map(|partition| partition.index).collect();
         for index in partitions.clone().unwrap_or_else(all) {

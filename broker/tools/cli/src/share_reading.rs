@@ -1,7 +1,9 @@
 //! `aquifer consume --share-group`
 
-use aquifer_kafka_client::{Acknowledgement, ClientError, ConsumedRecord, ShareConsumer};
+use aquifer_kafka_client::{Acknowledgement, ConsumedRecord, ShareConsumer};
 use clap::ValueEnum;
+
+use crate::output::{Outcome, Printed};
 
 /// The values of `--acknowledge`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -19,8 +21,8 @@ pub(crate) async fn read(
     mut consumer: ShareConsumer<'_>,
     limit: u64,
     verdict: Verdict,
-    print: impl Fn(&[ConsumedRecord]) -> std::io::Result<()>,
-) -> Result<(), ClientError> {
+    print: impl Fn(&[ConsumedRecord]) -> Printed,
+) -> Outcome {
     let acknowledgement = match verdict {
         Verdict::Accept => Acknowledgement::Accept,
         Verdict::Release => Acknowledgement::Release,
@@ -35,8 +37,10 @@ pub(crate) async fn read(
                 records = consumer.poll(left) => records?,
                 _ = &mut interrupted => break,
             };
-            if print(&records).is_err() {
-                return consumer.acknowledge(Acknowledgement::Release).await;
+            let printed = print(&records);
+            if !matches!(printed, Ok(true)) {
+                consumer.acknowledge(Acknowledgement::Release).await?;
+                return printed.map(drop);
             }
             consumer.acknowledge(acknowledgement).await?;
             left = left.saturating_sub(records.len() as u64);

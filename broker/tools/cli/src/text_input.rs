@@ -1,5 +1,10 @@
 //! Text files as editors and shells on Windows save them.
 
+use std::fmt::Display;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
 const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 /// Little-endian and big-endian.
 const UTF16_BOMS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
@@ -12,6 +17,19 @@ pub fn without_bom(start: &[u8]) -> Result<&[u8], &'static str> {
         );
     }
     Ok(start.strip_prefix(UTF8_BOM).unwrap_or(start))
+}
+
+/// Reads a UTF-8 file, or standard input for `-`.
+pub(crate) fn read_text(path: &Path) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    let read = match path.to_str() {
+        Some("-") => std::io::stdin().read_to_end(&mut bytes),
+        _ => File::open(path).and_then(|mut file| file.read_to_end(&mut bytes)),
+    };
+    let failed = |reason: &dyn Display| format!("{}: {reason}", path.display());
+    read.map_err(|error| failed(&error))?;
+    let text = without_bom(&bytes).map_err(|reason| failed(&reason))?;
+    std::str::from_utf8(text).map(str::to_owned).map_err(|_| failed(&"the text is not UTF-8"))
 }
 
 #[cfg(test)]

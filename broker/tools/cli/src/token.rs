@@ -10,6 +10,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use crate::Outcome;
+use crate::confirmation::Safeguards;
 use crate::connect::{Change, ConnectionArgs};
 use crate::table::{Table, cell};
 use crate::units;
@@ -64,6 +65,8 @@ enum TokenCommand {
         /// Let the tokens expire after this time, such as 10m. Default: immediately.
         #[arg(long, value_name = "TIME", value_parser = period)]
         after: Option<i64>,
+        #[command(flatten)]
+        safeguards: Safeguards,
     },
 }
 
@@ -111,9 +114,15 @@ pub async fn run(arguments: &TokenArguments) -> Outcome {
             }
             connect.say_changes(changes)?;
         }
-        TokenCommand::Expire { ids, after } => {
+        TokenCommand::Expire { ids, after, safeguards } => {
+            let tokens = find(&client, ids).await?;
+            safeguards.ask("revoke", "token", ids)?;
             let mut changes = Vec::new();
-            for token in find(&client, ids).await? {
+            for token in tokens {
+                if safeguards.dry_run {
+                    changes.push(Ok(Change::planned(&token.id, &format!("revoke token '{}'", token.id))));
+                    continue;
+                }
                 changes.push(client.expire_token(&token, *after).await.map(|ms| match after {
                     Some(_) => new_expiry(&token, ms),
                     None => Change::new(&token.id, true, format!("revoked token '{}'", token.id)),

@@ -15,11 +15,13 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use crate::assignment::Assignment;
+use crate::confirmation::Safeguards;
 use crate::connect::{Change, ConnectionArgs};
 use crate::output::warn;
 use crate::suggestion::with_hints;
 use crate::table::{Table, cell};
-use crate::{config, units};
+use crate::topic_pattern::{self, is_pattern};
+use crate::{Outcome, config, units};
 
 /// The number of polls, and the pause between them, while a change propagates to all brokers.
 const LOOKS: usize = 10;
@@ -39,13 +41,16 @@ enum TopicCommand {
     /// List topics.
     #[command(alias = "ls")]
     List {
+        /// List only the topics that match these patterns, such as `'orders-*'`.
+        #[arg(value_name = "PATTERN")]
+        patterns: Vec<String>,
         /// Include internal topics.
         #[arg(long)]
         internal: bool,
     },
     /// Show the leader and replicas of each partition of a topic.
     Describe {
-        /// Topic names.
+        /// Topic names, or patterns such as `'orders-*'`.
         #[arg(required = true, value_name = "TOPIC")]
         names: Vec<String>,
     },
@@ -72,24 +77,28 @@ enum TopicCommand {
     },
     /// Increase the partition count of a topic.
     Alter {
-        /// Topic name.
+        /// Topic name, or a pattern such as `'orders-*'`.
         #[arg(value_name = "TOPIC")]
         name: String,
         /// New total number of partitions. The count cannot be reduced.
         #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: i32,
+        #[command(flatten)]
+        safeguards: Safeguards,
     },
     /// Delete topics and all their records.
     ///
     /// Until its grace period ends (`delete.topic.grace.ms`), a topic can be brought back with `aquifer topic undelete`. Internal
     /// topics have no grace period, and neither has any topic on Apache Kafka or below `aquifer.version` 10.
     Delete {
-        /// Topic names.
+        /// Topic names, or patterns such as `'orders-*'`.
         #[arg(required = true, value_name = "TOPIC")]
         names: Vec<String>,
         /// Do not fail if a topic does not exist.
         #[arg(long)]
         if_exists: bool,
+        #[command(flatten)]
+        safeguards: Safeguards,
     },
     /// Show the earliest and the latest offset of each partition, and optionally the offset at a time.
     Offsets(offsets::Offsets),
@@ -126,13 +135,17 @@ pub async fn run(arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
 async fn execute(client: &Client, arguments: &TopicArguments) -> Result<(), Box<dyn Error>> {
     let connect = &arguments.connect;
     match &arguments.command {
-        TopicCommand::List { internal } => {
+        TopicCommand::List { patterns, internal } => {
             let mut topics = client.metadata(None).await?.topics;
             topics.retain(|topic| *internal || !topic.is_internal);
+            topics.retain(|topic| {
+                patterns.is_empty() || patterns.iter().any(|it| topic_pattern::matches(it, &topic.name))
+            });
             let topics: Vec<_> = topics.into_iter().map(DescribedTopic::from).collect();
             connect.say(&topics, listed(&topics));
         }
         TopicCommand::Describe { names } => {
+            let names = topic_pattern::expand(client, names, false).await?;
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
             let topics = client.metadata(Some(&names)).await?.topics;
             let topics: Vec<_> = topics.into_iter().map(DescribedTopic::from).collect();
@@ -150,28 +163,58 @@ async fn execute(client: &Client, arguments: &TopicArguments) -> Result<(), Box<
         TopicCommand::Offsets(arguments) => offsets::show(client, arguments, connect).await?,
         TopicCommand::Sizes(arguments) => sizes::show(client, arguments, connect).await?,
         TopicCommand::DeleteRecords(arguments) => offsets::delete_records(client, arguments, connect).await?,
-        TopicCommand::Alter { name, partitions } => {
-            connect.say_changes([grow(client, name, *partitions).await])?;
-        }
-        TopicCommand::Delete { names, if_exists } => {
+        TopicCommand::Alter { name, partitions, safeguards } => {
+            let names = topic_pattern::expand(client, std::slice::from_ref(name), false).await?;
+            if is_pattern(name) {
+                safeguards.require("permanently add partitions to", "topic", &names)?;
+            }
             let mut changes = Vec::new();
-            for name in names {
-                let deleted = client.delete_topic(name).await;
-                if let (Ok(()), Some(consequence)) = (&deleted, consequence_of_deleting(name)) {
-                    warn(&format!("'{name}' is an internal topic: {consequence}"));
-                }
-                let change = match deleted {
-                    Err(error) if *if_exists && is(&error, ResponseError::UnknownTopicOrPartition) => {
-                        Ok(Change::new(name, false, format!("topic '{name}' does not exist")))
-                    }
-                    deleted => deleted.map(|()| Change::new(name, true, format!("deleted topic '{name}'"))),
-                };
-                changes.push(change);
+            for name in &names {
+                changes.push(grow(client, name, *partitions, safeguards.dry_run).await);
             }
             connect.say_changes(changes)?;
         }
+        TopicCommand::Delete { names, if_exists, safeguards } => {
+            delete(client, connect, names, *if_exists, *safeguards).await?;
+        }
     }
     Ok(())
+}
+
+async fn delete(
+    client: &Client,
+    connect: &ConnectionArgs,
+    patterns: &[String],
+    if_exists: bool,
+    safeguards: Safeguards,
+) -> Outcome {
+    let names = topic_pattern::expand(client, patterns, if_exists).await?;
+    if names.is_empty() {
+        return Ok(connect.say_changes([Ok(Change::new("", false, "no matching topics".to_owned()))])?);
+    }
+    for name in &names {
+        if let Some(consequence) = consequence_of_deleting(name) {
+            warn(&format!("'{name}' is an internal topic: after its deletion, {consequence}"));
+        }
+    }
+    match patterns.iter().any(|pattern| is_pattern(pattern)) {
+        true => safeguards.require("delete", "topic", &names)?,
+        false => safeguards.ask("delete", "topic", &names)?,
+    }
+    let mut changes = Vec::new();
+    for name in &names {
+        let deleted = match safeguards.dry_run {
+            true => client.metadata(Some(&[name])).await.map(drop),
+            false => client.delete_topic(name).await,
+        };
+        changes.push(match deleted {
+            Err(error) if if_exists && is(&error, ResponseError::UnknownTopicOrPartition) => {
+                Ok(Change::new(name, false, format!("topic '{name}' does not exist")))
+            }
+            deleted => deleted.map(|()| safeguards.deleted(name, &format!("topic '{name}'"))),
+        });
+    }
+    Ok(connect.say_changes(changes)?)
 }
 
 /// Creates a topic like `topic` for each name.
@@ -232,7 +275,7 @@ fn create_change(
     }
 }
 
-async fn grow(client: &Client, name: &str, partitions: i32) -> Result<Change, ClientError> {
+async fn grow(client: &Client, name: &str, partitions: i32, dry_run: bool) -> Result<Change, ClientError> {
     let topics = client.metadata(Some(&[name])).await?.topics;
     let present = topics.first().map_or(0, |topic| topic.partitions.len());
     if i32::try_from(present) == Ok(partitions) {
@@ -240,6 +283,17 @@ async fn grow(client: &Client, name: &str, partitions: i32) -> Result<Change, Cl
             name,
             false,
             format!("topic '{name}' already has {}", Counted(present, "partition")),
+        ));
+    }
+    if dry_run {
+        let what = format!("topic '{name}'");
+        if present > partitions.unsigned_abs() as usize {
+            let message = Some(format!("the partition count cannot be reduced from {present}"));
+            return Err(ClientError::Refused { what, code: ResponseError::InvalidPartitions, message });
+        }
+        return Ok(Change::planned(
+            name,
+            &format!("increase the partition count of {what} from {present} to {partitions}"),
         ));
     }
     match client.grow_topic(name, partitions).await {

@@ -12,7 +12,7 @@ use aquifer_types::Counted;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use crate::confirmation::confirm;
+use crate::confirmation::{Safeguards, confirm};
 use crate::connect::{Change, ConnectionArgs};
 use crate::output::warn;
 use crate::selection::{self, Selection};
@@ -62,9 +62,8 @@ enum TransactionCommand {
     Terminate {
         /// Transactional id.
         id: String,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
+        #[command(flatten)]
+        safeguards: Safeguards,
     },
 }
 
@@ -108,9 +107,8 @@ struct Abort {
     /// Do not check that the transaction is hanging. Its coordinator may then commit it in the other partitions.
     #[arg(long)]
     force: bool,
-    /// Do not ask for confirmation.
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    safeguards: Safeguards,
 }
 
 #[derive(Debug, Serialize)]
@@ -187,8 +185,8 @@ async fn execute(client: &Client, arguments: &TransactionArguments) -> Result<Ex
         }
         TransactionCommand::FindHanging(find) => return find_hanging(client, find, connect).await,
         TransactionCommand::Abort(arguments) => connect.say_changes([Ok(abort(client, arguments).await?)])?,
-        TransactionCommand::Terminate { id, yes } => {
-            connect.say_changes([Ok(terminate(client, id, *yes).await?)])?;
+        TransactionCommand::Terminate { id, safeguards } => {
+            connect.say_changes([Ok(terminate(client, id, *safeguards).await?)])?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -232,7 +230,7 @@ async fn find_hanging(
 }
 
 async fn abort(client: &Client, arguments: &Abort) -> Result<Change, Box<dyn Error>> {
-    let Abort { partition: selection, start_offset, force, yes } = arguments;
+    let Abort { partition: selection, start_offset, force, safeguards } = arguments;
     let partitions =
         selection::partitions(selection::resolve(client, std::slice::from_ref(selection)).await?);
     let [partition] = &partitions[..] else {
@@ -263,20 +261,26 @@ async fn abort(client: &Client, arguments: &Abort) -> Result<Change, Box<dyn Err
         warn(HIDDEN_IDS);
     }
     let what = format!("the transaction of producer {} in {partition}", producer.producer_id);
-    confirm(*yes, &format!("read_committed consumers will skip the records of {what}"))?;
+    if safeguards.dry_run {
+        return Ok(Change::planned(&partition.to_string(), &format!("abort {what}")));
+    }
+    confirm(safeguards.yes, &format!("read_committed consumers will skip the records of {what}"))?;
     // The transaction may have ended during the checks or the prompt, and a marker would then abort the producer's next one.
     client.abort_transaction(&open().await?).await?;
     Ok(Change::new(&partition.to_string(), true, format!("aborted {what}")))
 }
 
-async fn terminate(client: &Client, id: &str, yes: bool) -> Result<Change, Box<dyn Error>> {
+async fn terminate(client: &Client, id: &str, safeguards: Safeguards) -> Result<Change, Box<dyn Error>> {
     let transaction = client.describe_transaction(id).await?;
     if transaction.state != ONGOING {
         let message = format!("'{id}' has no transaction to terminate; its state is {}", transaction.state);
         return Ok(Change::new(id, false, message));
     }
+    if safeguards.dry_run {
+        return Ok(Change::planned(id, &format!("abort the transaction of '{id}' and fence its producer")));
+    }
     confirm(
-        yes,
+        safeguards.yes,
         &format!("the open transaction of '{id}' will be aborted, and its producer will fail as fenced"),
     )?;
     client.terminate_transaction(&transaction).await?;

@@ -1,9 +1,6 @@
 //! `aquifer user …`
 
 use std::error::Error;
-use std::fmt::Display;
-use std::fs::File;
-use std::io::Read as _;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
@@ -11,12 +8,15 @@ use aquifer_kafka_client::{Client, ClientError, DEFAULT_ITERATIONS};
 use aquifer_runtime::boxed;
 use aquifer_sasl::ScramMechanism;
 use clap::{Args, Subcommand};
+use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 
+use crate::confirmation::Safeguards;
 use crate::connect::{Change, ConnectionArgs};
+use crate::output::warn;
 use crate::suggestion::with_hints;
 use crate::table::Table;
-use crate::text_input::without_bom;
+use crate::text_input::read_text;
 
 /// The arguments of `aquifer user`.
 #[derive(Debug, Args)]
@@ -58,6 +58,8 @@ enum UserCommand {
         /// Do not fail if a user does not exist.
         #[arg(long)]
         if_exists: bool,
+        #[command(flatten)]
+        safeguards: Safeguards,
     },
 }
 
@@ -86,7 +88,8 @@ async fn execute(client: &Client, arguments: &UserArguments) -> Result<(), Box<d
             connect.say(&users, listed(&users));
         }
         UserCommand::Create { name, password_file, mechanism, iterations, if_not_exists } => {
-            let known = client.users().await?.iter().any(|user| user.name == *name);
+            let existing = mechanisms_of(client, name).await?;
+            let known = !existing.is_empty();
             if known && *if_not_exists {
                 let there = Change::new(name, false, format!("user '{name}' already exists"));
                 return Ok(connect.say_changes([Ok(there)])?);
@@ -96,18 +99,25 @@ async fn execute(client: &Client, arguments: &UserArguments) -> Result<(), Box<d
                 None => ask_password(name)?,
             };
             let mechanisms = if mechanism.is_empty() { &ScramMechanism::ALL[..] } else { mechanism };
-            client.set_password(name, &password, mechanisms, *iterations).await?;
-            let message = if known {
-                format!("changed the password of user '{name}'")
-            } else {
-                format!("created user '{name}'")
+            let set = async |mechanism| client.set_password(name, &password, &[mechanism], *iterations).await;
+            change_credentials(client, name, mechanisms, set).await?;
+            let unchanged: Vec<_> = existing.into_iter().filter(|it| !mechanisms.contains(it)).collect();
+            let message = match (known, unchanged.is_empty()) {
+                (false, _) => format!("created user '{name}'"),
+                (true, true) => format!("changed the password of user '{name}'"),
+                (true, false) => format!(
+                    "changed the password of user '{name}' only for {}; the previous password remains valid for {}",
+                    joined(mechanisms),
+                    joined(&unchanged)
+                ),
             };
             connect.say_changes([Ok(Change::new(name, true, message))])?;
         }
-        UserCommand::Delete { names, if_exists } => {
+        UserCommand::Delete { names, if_exists, safeguards } => {
+            safeguards.ask("delete", "user", names)?;
             let mut changes = Vec::new();
             for name in names {
-                changes.push(delete(client, name, *if_exists).await);
+                changes.push(delete(client, name, *if_exists, *safeguards).await);
             }
             connect.say_changes(changes)?;
         }
@@ -115,16 +125,62 @@ async fn execute(client: &Client, arguments: &UserArguments) -> Result<(), Box<d
     Ok(())
 }
 
-async fn delete(client: &Client, name: &str, if_exists: bool) -> Result<Change, ClientError> {
-    let users = client.users().await?;
-    let mechanisms: Vec<_> = match users.iter().find(|user| user.name == name) {
-        Some(user) => user.mechanisms.iter().map(|(mechanism, _)| *mechanism).collect(),
-        None if if_exists => return Ok(Change::new(name, false, format!("user '{name}' does not exist"))),
+/// The mechanisms that a user has credentials for.
+async fn mechanisms_of(client: &Client, name: &str) -> Result<Vec<ScramMechanism>, ClientError> {
+    let user = client.users().await?.into_iter().filter(|user| user.name == name);
+    Ok(user.flat_map(|user| user.mechanisms).map(|(mechanism, _)| mechanism).collect())
+}
+
+/// Applies `change` to each of `mechanisms`. Each change is a separate request, so a failure can leave some of them applied.
+async fn change_credentials(
+    client: &Client,
+    name: &str,
+    mechanisms: &[ScramMechanism],
+    change: impl AsyncFn(ScramMechanism) -> Result<(), ClientError>,
+) -> Result<(), ClientError> {
+    // Users who change their own credential lose their session, so the session's mechanism is changed last.
+    let mut ordered = mechanisms.to_vec();
+    ordered.sort_by_key(|mechanism| mechanism.name() == client.sasl_mechanism());
+    for (done, mechanism) in ordered.iter().enumerate() {
+        let changed = change(*mechanism).await;
+        if changed.is_err() && done > 0 {
+            warn(&format!(
+                "user '{name}' was changed only for {}; a previous password may remain valid for {}, so repeat the command",
+                joined(&ordered[..done]),
+                joined(&ordered[done..])
+            ));
+        }
+        changed?;
+    }
+    Ok(())
+}
+
+async fn delete(
+    client: &Client,
+    name: &str,
+    if_exists: bool,
+    safeguards: Safeguards,
+) -> Result<Change, ClientError> {
+    let (mut mechanisms, what) = (mechanisms_of(client, name).await?, format!("user '{name}'"));
+    if mechanisms.is_empty() {
+        if if_exists {
+            return Ok(Change::new(name, false, format!("{what} does not exist")));
+        }
+        if safeguards.dry_run {
+            return Err(ClientError::Refused { what, code: ResponseError::ResourceNotFound, message: None });
+        }
         // Lets the broker report that the user does not exist.
-        None => ScramMechanism::ALL.to_vec(),
-    };
-    client.delete_password(name, &mechanisms).await?;
-    Ok(Change::new(name, true, format!("deleted user '{name}'")))
+        mechanisms = ScramMechanism::ALL.to_vec();
+    }
+    if !safeguards.dry_run {
+        let delete = async |mechanism| client.delete_password(name, &[mechanism]).await;
+        change_credentials(client, name, &mechanisms, delete).await?;
+    }
+    Ok(safeguards.deleted(name, &what))
+}
+
+fn joined(mechanisms: &[ScramMechanism]) -> String {
+    mechanisms.iter().map(|mechanism| mechanism.name()).collect::<Vec<_>>().join(", ")
 }
 
 fn mechanism(name: &str) -> Result<ScramMechanism, &'static str> {
@@ -133,16 +189,7 @@ fn mechanism(name: &str) -> Result<ScramMechanism, &'static str> {
 
 /// The first line of a file, or of standard input.
 pub(super) fn read_password(path: &Path) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let read = match path.to_str() {
-        Some("-") => std::io::stdin().read_to_end(&mut bytes),
-        _ => File::open(path).and_then(|mut file| file.read_to_end(&mut bytes)),
-    };
-    let failed = |reason: &dyn Display| format!("{}: {reason}", path.display());
-    read.map_err(|error| failed(&error))?;
-    let text = without_bom(&bytes).map_err(|reason| failed(&reason))?;
-    let text = std::str::from_utf8(text).map_err(|_| failed(&"the password is not UTF-8"))?;
-    match text.lines().next() {
+    match read_text(path)?.lines().next() {
         Some(line) if !line.is_empty() => Ok(line.to_owned()),
         _ => Err(format!("{} has no password in its first line", path.display())),
     }

@@ -1,5 +1,7 @@
 //! `aquifer topic`, `group`, `produce` and the others: the same commands have the same effect on Aquifer and on Apache Kafka.
 
+mod daily_jobs;
+
 use std::path::Path;
 use std::process::Stdio;
 use std::time::UNIX_EPOCH;
@@ -100,6 +102,7 @@ async fn all_commands(target: Target) {
     groups(&line).await;
     configs(&line).await;
     rights(&line).await;
+    daily_jobs::all(&line).await;
     if !target.is_kafka() {
         let log = node.log();
         assert!(log.lines().any(|line| line.contains("deleted a topic") && line.contains("gone")), "{log}");
@@ -303,6 +306,16 @@ async fn a_new_user_logs_in_by_a_file_for_kafkas_tools() {
         refused.contains("authentication failed for user 'ann'") && !refused.contains("guessed"),
         "{refused}"
     );
+
+    // The change of the session's own mechanism ends the session, so it must be the last one.
+    assert!(
+        open.changes(&["acl", "create", "--principal", "User:ann", "--operation", "alter", "--cluster"])
+            .await
+    );
+    let change =
+        ["user", "create", "ann", "--password-file", "-", "--mechanism", "SCRAM-SHA-512,SCRAM-SHA-256"];
+    let said = ann("ann-secret").run(&change, "new-secret").await;
+    assert_eq!(said.out, "changed the password of user 'ann'\n", "{}", said.err);
     node.stop().await;
 }
 

@@ -1,19 +1,20 @@
 //! `aquifer group …`
 
 mod describe;
+mod list;
 mod offsets;
+mod offsets_file;
 
 use std::error::Error;
 
-use aquifer_kafka_client::{Client, GroupKind, ListedGroup};
+use aquifer_kafka_client::{Client, ClientError, GroupKind};
 use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
-use serde::Serialize;
 
+use crate::confirmation::Safeguards;
 use crate::connect::{Change, ConnectionArgs};
 use crate::suggestion::with_hints;
-use crate::table::{NONE, Table, cell};
 
 /// The arguments of `aquifer group`.
 #[derive(Debug, Args)]
@@ -32,6 +33,9 @@ enum GroupCommand {
         /// List only groups of this kind: `classic`, `consumer`, `share` or `streams`. May be repeated.
         #[arg(long = "kind", value_name = "KIND", value_delimiter = ',')]
         kinds: Vec<GroupKind>,
+        /// Also show the total lag of each group.
+        #[arg(long)]
+        lag: bool,
     },
     /// Show the state of a group, and the offset, lag and consumer of each of its partitions.
     Describe {
@@ -54,22 +58,9 @@ enum GroupCommand {
         /// Do not fail if a group does not exist.
         #[arg(long)]
         if_exists: bool,
+        #[command(flatten)]
+        safeguards: Safeguards,
     },
-}
-
-#[derive(Debug, Serialize)]
-struct Listed {
-    group: String,
-    protocol: String,
-    state: Option<String>,
-    kind: Option<&'static str>,
-}
-
-impl From<ListedGroup> for Listed {
-    fn from(group: ListedGroup) -> Self {
-        let ListedGroup { id, kind, protocol_type, state } = group;
-        Self { group: id, protocol: protocol_type, state, kind: kind.map(GroupKind::name) }
-    }
 }
 
 /// Runs a subcommand of `aquifer group`.
@@ -82,12 +73,7 @@ pub async fn run(arguments: &GroupArguments) -> Result<(), Box<dyn Error>> {
 async fn execute(client: &Client, arguments: &GroupArguments) -> Result<(), Box<dyn Error>> {
     let connect = &arguments.connect;
     match &arguments.command {
-        GroupCommand::List { kinds } => {
-            let mut groups = client.groups().await?;
-            groups.retain(|group| kinds.is_empty() || group.kind.is_some_and(|kind| kinds.contains(&kind)));
-            let groups: Vec<_> = groups.into_iter().map(Listed::from).collect();
-            connect.say(&groups, listed(&groups));
-        }
+        GroupCommand::List { kinds, lag } => list::show(client, connect, kinds, *lag).await?,
         GroupCommand::Describe { names, members } => {
             let mut groups = Vec::new();
             for name in names {
@@ -104,14 +90,15 @@ async fn execute(client: &Client, arguments: &GroupArguments) -> Result<(), Box<
         GroupCommand::DeleteOffsets(delete) => {
             connect.say_changes(offsets::delete(client, delete).await?)?;
         }
-        GroupCommand::Delete { names, if_exists } => {
+        GroupCommand::Delete { names, if_exists, safeguards } => {
+            safeguards.ask("delete", "group", names)?;
             let mut changes = Vec::new();
             for name in names {
-                let change = match client.delete_group(name).await {
+                let change = match delete(client, name, safeguards.dry_run).await {
                     Err(error) if *if_exists && error.code() == Some(ResponseError::GroupIdNotFound) => {
                         Ok(Change::new(name, false, format!("group '{name}' does not exist")))
                     }
-                    deleted => deleted.map(|()| Change::new(name, true, format!("deleted group '{name}'"))),
+                    deleted => deleted.map(|()| safeguards.deleted(name, &format!("group '{name}'"))),
                 };
                 changes.push(change);
             }
@@ -121,11 +108,16 @@ async fn execute(client: &Client, arguments: &GroupArguments) -> Result<(), Box<
     Ok(())
 }
 
-fn listed(groups: &[Listed]) -> String {
-    let mut table = Table::new(["GROUP", "PROTOCOL", "STATE", "KIND"]);
-    for group in groups {
-        let protocol = if group.protocol.is_empty() { NONE.to_owned() } else { group.protocol.clone() };
-        table.row([group.group.clone(), protocol, cell(group.state.as_ref()), cell(group.kind)]);
+async fn delete(client: &Client, name: &str, dry_run: bool) -> Result<(), ClientError> {
+    if !dry_run {
+        return client.delete_group(name).await;
     }
-    if table.is_empty() { "no groups found".to_owned() } else { table.to_string() }
+    if client.group(name).await?.members.is_empty() {
+        return Ok(());
+    }
+    Err(ClientError::Refused {
+        what: format!("group '{name}'"),
+        code: ResponseError::NonEmptyGroup,
+        message: None,
+    })
 }

@@ -105,6 +105,14 @@ impl Move {
             return Ok((selected, targets));
         };
         let targets = plan::read(path)?;
+        if let Some(partition) = targets.keys().find(|it| crate::topic_pattern::is_pattern(&it.topic)) {
+            return Err(format!(
+                "{}: '{}' is a pattern; the file must name each topic",
+                path.display(),
+                partition.topic
+            )
+            .into());
+        }
         Ok((current(client, &targets).await?, targets))
     }
 }

@@ -141,7 +141,7 @@ pub(super) async fn delete_records(
         Boundary { before_time: Some(When(ms)), .. } if ms > Clock::system().wall_ms() => {
             let time = time_text(ms);
             return Err(format!(
-                "--before-time {time} is in the future (times are in UTC); to delete all records, use --all"
+                "--before-time {time} is in the future (the default zone is UTC); to delete all records, use --all"
             )
             .into());
         }

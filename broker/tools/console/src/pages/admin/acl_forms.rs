@@ -190,7 +190,7 @@ pub(super) async fn delete(context: &PageContext<'_>) -> Result<Outcome, PageErr
         operation: Some(acl.operation),
         permission: Some(acl.permission),
     };
-    let result = match context.client.delete_acls(&filter).await {
+    let result = match context.client.delete_acls(&[filter]).await {
         Ok(deleted) if deleted.is_empty() => Err("Nothing was deleted: the ACL does not exist.".to_owned()),
         other => other.map(drop).map_err(|error| error.to_string()),
     };

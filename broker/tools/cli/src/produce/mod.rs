@@ -1,0 +1,214 @@
+//! `aquifer produce`
+
+mod lines;
+mod parser;
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::fs::Metadata;
+use std::io::IsTerminal as _;
+use std::os::fd::AsFd as _;
+use std::path::PathBuf;
+
+use aquifer_kafka_client::Producer;
+use aquifer_record::Compression;
+use aquifer_runtime::boxed;
+use aquifer_types::Counted;
+use clap::{Args, ValueEnum};
+use kafka_protocol::error::ResponseError;
+use serde::Serialize;
+use tokio::fs::File;
+use tokio::io::{AsyncBufRead, BufReader};
+
+use self::lines::Lines;
+use self::parser::Parser;
+use crate::assignment::Assignment;
+use crate::connect::ConnectionArgs;
+use crate::progress::Progress;
+use crate::suggestion::hint_for;
+
+const READ_BUFFER_BYTES: usize = 1 << 20;
+
+/// The arguments of `aquifer produce`.
+#[derive(Debug, Args)]
+pub struct Produce {
+    /// Topic to produce to.
+    topic: String,
+    /// Input file with one record per line. Default: standard input.
+    file: Option<PathBuf>,
+    /// Partition to produce to. Default: chosen by key, as the Java producer does.
+    #[arg(long, short, value_parser = clap::value_parser!(i32).range(0..))]
+    partition: Option<i32>,
+    /// Key for all records.
+    #[arg(long, short)]
+    key: Option<String>,
+    /// Separator between the key and the value in each line.
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["key", "json"])]
+    key_separator: Option<String>,
+    /// Header to add to all records. May be repeated.
+    #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", conflicts_with = "json")]
+    headers: Vec<Assignment>,
+    /// Read each line as JSON in the format of `aquifer consume --format json`: `value` (null for a tombstone), and
+    /// optionally `key`, `headers` and `time`.
+    #[arg(long, conflicts_with = "key")]
+    json: bool,
+    /// Write each JSON record to the partition in its `partition` field, as a copy of a topic requires.
+    #[arg(long, requires = "json", conflicts_with_all = ["partition", "key", "key_separator", "headers"])]
+    keep_partitions: bool,
+    /// Compression codec.
+    #[arg(long, value_enum, default_value = "none")]
+    compression: Codec,
+    #[command(flatten)]
+    connect: ConnectionArgs,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Codec {
+    None,
+    Gzip,
+    Snappy,
+    Lz4,
+    Zstd,
+}
+
+impl From<Codec> for Compression {
+    fn from(codec: Codec) -> Self {
+        match codec {
+            Codec::None => Self::None,
+            Codec::Gzip => Self::Gzip,
+            Codec::Snappy => Self::Snappy,
+            Codec::Lz4 => Self::Lz4,
+            Codec::Zstd => Self::Zstd,
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct ProduceSummary {
+    topic: String,
+    records: usize,
+    partitions: Vec<PartitionSummary>,
+}
+
+/// The records that were written to one partition.
+#[derive(Debug, Serialize)]
+struct PartitionSummary {
+    partition: i32,
+    records: usize,
+    /// Offset of the first record.
+    offset: i64,
+}
+
+/// Why the input was not written to its end.
+#[derive(Debug)]
+enum ProduceError {
+    /// This line cannot be read. All lines before it are written.
+    BadLine { line: usize, reason: String },
+    /// The cluster did not acknowledge all records of these lines. All lines before them are written.
+    Unacknowledged { first: usize, last: usize, reason: String },
+}
+
+impl ProduceError {
+    /// The error, with what the user needs to continue without writing a record twice.
+    fn message(&self, topic: &str, written: usize) -> String {
+        let wrote = format!("wrote {} to topic '{topic}'", Counted(written, "record"));
+        match self {
+            Self::BadLine { line, reason } => {
+                format!("line {line}: {reason}\n{wrote}; nothing from line {line} on was written")
+            }
+            Self::Unacknowledged { first, last, reason } => format!(
+                "{reason}\n{wrote} before line {first}; lines {first} to {last} may be partly written, later lines are not"
+            ),
+        }
+    }
+}
+
+/// Runs `aquifer produce`.
+#[boxed(?Send)]
+pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
+    let client = produce.connect.client()?;
+    let producer = Producer::new(&client, &produce.topic, produce.compression.into()).await;
+    let mut producer = match producer {
+        Err(error) if error.code() == Some(ResponseError::UnknownTopicOrPartition) => {
+            let similar = hint_for(&client, &error).await;
+            return Err(format!(
+                "{error}; create the topic with `aquifer topic create {}`{similar}",
+                produce.topic
+            )
+            .into());
+        }
+        producer => producer?.splitting_batches(),
+    };
+    let input = produce.input()?;
+    let size = input.metadata().ok().filter(Metadata::is_file).map(|file| file.len());
+    let input = BufReader::with_capacity(READ_BUFFER_BYTES, File::from_std(input));
+    // Interactive input needs no progress bar.
+    let typed = produce.file.is_none() && std::io::stdin().is_terminal();
+    let progress = if typed { Progress::none() } else { Progress::bytes("writing", size) };
+    let mut parts = BTreeMap::<i32, PartitionSummary>::new();
+    let written =
+        write(Lines::new(input), Parser::new(produce, &client), &mut producer, &progress, &mut parts).await;
+    progress.end();
+    let parts: Vec<PartitionSummary> = parts.into_values().collect();
+    let records = parts.iter().map(|part| part.records).sum();
+    written.map_err(|stop| stop.message(&produce.topic, records))?;
+    let answer = ProduceSummary { topic: produce.topic.clone(), records, partitions: parts };
+    produce
+        .connect
+        .say(&answer, format!("wrote {} to topic '{}'", Counted(records, "record"), produce.topic));
+    Ok(())
+}
+
+/// Writes the lines up to the first one that is bad, and counts in `parts` what was acknowledged.
+async fn write(
+    mut lines: Lines<impl AsyncBufRead + Unpin>,
+    mut parser: Parser<'_>,
+    producer: &mut Producer<'_>,
+    progress: &Progress,
+    parts: &mut BTreeMap<i32, PartitionSummary>,
+) -> Result<(), ProduceError> {
+    loop {
+        let first = lines.number + 1;
+        let batch = lines.next_batch().await;
+        let batch =
+            batch.map_err(|error| ProduceError::BadLine { line: first, reason: error.to_string() })?;
+        if batch.is_empty() {
+            return Ok(());
+        }
+        let bytes: usize = batch.iter().map(|(_, line)| line.len() + 1).sum();
+        let (mut records, mut last, mut bad) = (Vec::with_capacity(batch.len()), first, None);
+        for (line, text) in batch {
+            match parser.parse(line, text, producer).await {
+                Ok(record) => records.extend(record),
+                Err(reason) => {
+                    bad = Some(ProduceError::BadLine { line, reason });
+                    break;
+                }
+            }
+            last = line;
+        }
+        let (partitions, records): (Vec<_>, Vec<_>) = records.into_iter().unzip();
+        let sent = producer.send_partitioned(&partitions, &records).await;
+        for written in
+            sent.map_err(|error| ProduceError::Unacknowledged { first, last, reason: error.to_string() })?
+        {
+            let new = PartitionSummary { partition: written.partition, records: 0, offset: written.offset };
+            parts.entry(written.partition).or_insert(new).records += written.records;
+        }
+        bad.map_or(Ok(()), Err)?;
+        progress.advance(bytes as u64);
+    }
+}
+
+impl Produce {
+    /// The file, or standard input.
+    fn input(&self) -> Result<std::fs::File, String> {
+        match &self.file {
+            Some(path) => std::fs::File::open(path).map_err(|error| format!("{}: {error}", path.display())),
+            None => {
+                let input = std::io::stdin().as_fd().try_clone_to_owned();
+                input.map(Into::into).map_err(|error| format!("standard input: {error}"))
+            }
+        }
+    }
+}
