@@ -133,6 +133,12 @@ impl Copy {
         places
     }
 
+    /// Removes all frames, and returns their places.
+    pub(crate) fn discard(&mut self) -> Vec<Lsn> {
+        self.released_bytes += std::mem::take(&mut self.kept_bytes);
+        self.frames.drain(..).map(|stored| stored.place).collect()
+    }
+
     /// The places of all entries in the store's log that the copy needs.
     pub(crate) fn places(&self) -> impl Iterator<Item = Lsn> {
         self.frames.iter().map(|stored| stored.place).chain(self.seal.map(|seal| seal.place))

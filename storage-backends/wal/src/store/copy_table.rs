@@ -8,6 +8,11 @@ use super::entry::{Entry, Frame};
 use super::{MirrorError, MirrorStoreConfig, Progress};
 use crate::{Absence, Lsn, Recovered, Verdict};
 
+/// The epoch and the owner of the seal that marks a copy as discarded. A release that takes it for an ordinary seal also rejects every
+/// recovery from the copy, and fences no real owner.
+const DISCARDED_EPOCH: u64 = u64::MAX;
+const NO_OWNER: u32 = u32::MAX;
+
 /// All copies of a mirror, and the entries of its log that they need. Pure: the log is passed to its methods.
 #[derive(Debug)]
 pub(crate) struct CopyTable {
@@ -54,6 +59,11 @@ impl CopyTable {
         for (segment, found) in found {
             let mut copy = found.copy(doubtful, lost);
             copy.trim();
+            if copy.seal.is_some_and(|seal| seal.epoch == DISCARDED_EPOCH) {
+                let damage = "a frame could not be read from the mirror log".to_owned();
+                (copy.damage, copy.unreadable, copy.owner) = (Some(damage), true, NO_OWNER);
+                copy.discard();
+            }
             if let Some(damage) = &copy.damage {
                 log_damage(segment, damage);
             }
@@ -119,7 +129,7 @@ impl CopyTable {
     ) -> Result<(), MirrorError> {
         let limit = self.config.window_bytes();
         let Some(copy) = self.copies.get_mut(&segment) else { return Err(MirrorError::NotOpen { segment }) };
-        if let Some(Seal { epoch, .. }) = copy.seal {
+        if let Some(Seal { epoch, .. }) = copy.seal.filter(|_| !copy.unreadable) {
             return Err(MirrorError::Sealed { segment, epoch });
         }
         if !copy.open {
@@ -162,6 +172,10 @@ impl CopyTable {
         append: impl FnOnce(Entry) -> Result<Lsn, MirrorError>,
     ) -> Result<Lsn, MirrorError> {
         let copy = self.copies.entry(segment).or_insert_with(|| Copy::new(owner, false, self.doubtful));
+        if let Some(discarded) = copy.seal.filter(|seal| seal.epoch == DISCARDED_EPOCH) {
+            self.fence(owner, epoch);
+            return Ok(discarded.place);
+        }
         if let Some(Seal { epoch: promised, .. }) = copy.seal.filter(|seal| seal.epoch > epoch) {
             return Err(MirrorError::OldEpoch { segment, promised, asked: epoch });
         }
@@ -199,9 +213,14 @@ impl CopyTable {
     /// Marks the copy with the frame at `place` as damaged, because the frame cannot be read back. Does nothing if the frame was rewritten,
     /// trimmed or released meanwhile: its file may then have been reused.
     ///
-    /// The copy's entries stay needed until the segment is released. If the log were trimmed beyond the damage, a restarted mirror would
-    /// take the remaining frames for a complete copy.
-    pub(crate) fn mark_unreadable(&mut self, place: Lsn, cause: &str) {
+    /// The copy's entries stay needed until the mark that `append` writes is durable. If the log were trimmed beyond the damage
+    /// without that mark, a restarted mirror would take the remaining frames for a complete copy.
+    pub(crate) fn mark_unreadable(
+        &mut self,
+        place: Lsn,
+        cause: &str,
+        append: impl FnOnce(u64, Entry) -> Result<Lsn, MirrorError>,
+    ) {
         let Some(&LogEntry::Frame(segment, sequence)) = self.needed.get(&place) else { return };
         let copy = self.copies.get_mut(&segment).expect("what is needed belongs to a copy");
         if copy.unreadable {
@@ -214,6 +233,21 @@ impl CopyTable {
         (copy.damage, copy.unreadable, copy.open) = (Some(damage), true, false);
         // Closing the channel ends the link, so that even an idle owner rolls to a new segment.
         copy.progress = watch::Sender::new(Progress::default());
+        // If the log rejects the mark, the frames stay until the segment is released.
+        if let Ok(place) = append(segment, Entry::Seal { segment, owner: NO_OWNER, epoch: DISCARDED_EPOCH }) {
+            copy.owner = NO_OWNER;
+            if let Some(old) = copy.seal.replace(Seal { epoch: DISCARDED_EPOCH, place }) {
+                self.needed.remove(&old.place);
+            }
+            self.needed.insert(place, LogEntry::Seal(segment));
+        }
+    }
+
+    /// Frees the frames of an unreadable copy, whose mark is now durable.
+    pub(crate) fn discard(&mut self, segment: u64) {
+        for place in self.copies.get_mut(&segment).map(Copy::discard).unwrap_or_default() {
+            self.needed.remove(&place);
+        }
     }
 
     /// Takes no more frames of a segment.

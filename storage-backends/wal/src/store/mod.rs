@@ -120,6 +120,8 @@ enum Tag {
     Frame { progress: watch::Sender<Progress>, frames: u64 },
     /// Nothing, as the caller waits for it.
     Seal,
+    /// The frames of an unreadable copy are no longer needed.
+    Discarded { segment: u64 },
     /// The old place of the entry is no longer needed.
     Moved { from: Lsn, to: Arc<OnceLock<Lsn>> },
 }
@@ -231,7 +233,8 @@ impl MirrorStore {
             Ok(frames) => Ok(Some(frames)),
             Err(ReadError::Ended(dead)) => Err(dead),
             Err(ReadError::Unreadable { place, cause }) => {
-                self.copy_table().mark_unreadable(place, &cause);
+                let append = |segment, entry| self.log(&entry, Tag::Discarded { segment });
+                self.copy_table().mark_unreadable(place, &cause, append);
                 Ok(None)
             }
         }
@@ -297,6 +300,8 @@ impl MirrorStore {
             self.0.nearly_full.notify_one();
         }
         if full {
+            // A discarded copy may have freed space since the last frame.
+            self.trim();
             return Err(MirrorError::Full { used: usage.used_bytes, capacity: usage.capacity_bytes });
         }
         self.copy_table().accept(segment, &frame, |entry, copy| {
@@ -422,6 +427,7 @@ fn durable(copies: &Mutex<CopyTable>, tags: &mut Vec<Tag>) {
                 progress.send_modify(|progress| progress.frames = progress.frames.max(frames));
             }
             Tag::Seal => {}
+            Tag::Discarded { segment } => copies.lock().discard(segment),
             Tag::Moved { from, to } => {
                 let mut copies = copies.lock();
                 let to = *to.get().expect("its place was noted under the lock that is held now");

@@ -248,19 +248,20 @@ async fn damaged_bytes_and_read_errors_make_only_the_affected_copy_abstain() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damage_that_a_rewrite_finds_ends_the_copy_and_stays_in_the_log_until_the_release() {
+async fn damage_that_a_rewrite_finds_ends_the_copy_permanently_and_does_not_block_trimming() {
     let (host, frames) = (Host::new(small()).await, frames_of(1, 5, 5_000).await);
     let (last, stored) = frames.split_last().expect("there are frames");
     let copy = host.store(1, stored).await;
     let progress = copy.progress();
     let (file, position) = host.find(&frames[2]);
     host.disk.rot(&file, position + 1_000, 1);
-    assert!(!host.churn(10..40).await, "a restart must find the damage, so the log is not trimmed beyond it");
+    assert!(host.churn(10..40).await, "the log is trimmed beyond the damage");
     assert!(progress.has_changed().is_err(), "the link to the owner ends");
     assert!(matches!(copy.damage(), Some(MirrorError::Abstains { .. })));
     assert!(matches!(copy.append(last.clone()), Err(MirrorError::Abstains { .. })));
-    host.store.retain(|_| false);
-    sleep(Duration::from_millis(50)).await;
+    host.disk.crash();
+    let host = Host::on(host.disk.clone(), small()).await;
+    assert!(matches!(host.store.seal(copy_of(1), EPOCH).await, Err(MirrorError::Abstains { .. })));
     assert!(host.churn(40..60).await);
 }
 
