@@ -3,6 +3,7 @@
 //! ```text
 //!   lock                    held while the process lives
 //!   identity.json           format, node, cluster
+//!   meta.properties         the same for Kafka's tools; Aquifer does not read it
 //!   log/                    sled
 //!   snapshot-INDEX.aqfsnap  the current snapshot
 //! ```
@@ -11,7 +12,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use aquifer_types::{ClusterId, NodeId};
+use aquifer_types::{ClusterId, DiskId, NodeId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -154,6 +155,16 @@ impl Directory {
     pub(crate) fn set_identity(&self, identity: &Identity) -> Result<(), StartError> {
         let path = self.dir.join("identity.json");
         self.replace(&path, identity).map_err(io_error("write", &path))
+    }
+
+    /// Writes the file from which `kafka-metadata-quorum.sh add-controller` reads the directory id.
+    pub(crate) fn write_meta_properties(&self, node: NodeId, cluster: ClusterId, directory: u32) {
+        let path = self.dir.join("meta.properties");
+        let id = DiskId(u128::from(directory).to_be_bytes().to_vec().try_into().unwrap_or_default());
+        let content = format!("version=1\ncluster.id={cluster}\nnode.id={node}\ndirectory.id={id}\n");
+        if let Err(error) = fs::write(&path, content) {
+            tracing::warn!(path = %path.display(), %error, "could not write a file that only Kafka's tools need");
+        }
     }
 
     fn replace(&self, path: &Path, identity: &Identity) -> io::Result<()> {

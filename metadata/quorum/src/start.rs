@@ -354,14 +354,13 @@ async fn bootstrap(quorum: Quorum, mine: Bootstrap) -> Result<(), String> {
         }
     };
     let Some(directory) = &inner.directory else { return Ok(()) };
-    match directory.identity(inner.node, Some(cluster)) {
-        Ok(Some(identity)) if identity.cluster.is_some() => Ok(()),
-        Ok(_) => {
-            let identity = Identity::new(inner.node, Some(cluster), quorum.directory());
-            directory.set_identity(&identity).map_err(|error| error.to_string())
-        }
-        Err(error) => Err(error.to_string()),
+    let known = directory.identity(inner.node, Some(cluster)).map_err(|error| error.to_string())?;
+    if known.is_none_or(|identity| identity.cluster.is_none()) {
+        let identity = Identity::new(inner.node, Some(cluster), quorum.directory());
+        directory.set_identity(&identity).map_err(|error| error.to_string())?;
     }
+    directory.write_meta_properties(inner.node, cluster, quorum.directory());
+    Ok(())
 }
 
 /// Shuts raft down with the node, and fails when raft stops by itself.

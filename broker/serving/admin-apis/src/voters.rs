@@ -90,12 +90,9 @@ async fn allow_joining(call: &Call, request: &AddRaftVoterRequest) -> Result<Nod
             "Node {node} is being decommissioned. To cancel the decommissioning, run `aquifer node resume {node}`."
         )));
     }
-    match voter(&quorum, node) {
-        // The removal of this voter is still pending, and is cancelled.
-        Some(voter) if image.is_decommissioned(node) && directory_id(voter) == request.voter_directory_id => {
-        }
-        Some(_) => return Err(duplicate_voter(node)),
-        None => {}
+    // A new controller has usually joined by itself before an operator adds it, so the same directory is not a duplicate.
+    if voter(&quorum, node).is_some_and(|voter| directory_id(voter) != request.voter_directory_id) {
+        return Err(duplicate_voter(node));
     }
     if image.is_decommissioned(node) {
         call.services().metadata.propose(ResumeBroker { node }).await?;

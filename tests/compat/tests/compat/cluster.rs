@@ -65,6 +65,7 @@ async fn partitions_move_by_kafkas_tools_and_no_client_notices() {
     assert!(said.contains("Successfully completed leader election (PREFERRED)"), "{said}");
 
     the_cluster_is_shown(&mut tools, &bootstrap).await;
+    a_running_controller_is_added(&mut tools, &cluster).await;
     a_cancelled_reassignment_leaves_no_trace(&cluster, &mut tools, &file).await;
     control.assert_unnoticed(&mut script).await;
     script.tell("enough").await;
@@ -112,6 +113,19 @@ async fn a_cancelled_reassignment_leaves_no_trace(
     fs::write(file, before).expect("written");
     until_reassigned(tools, &bootstrap, name).await;
     assert!(reassign(tools, &["--list"]).await.contains("No partition reassignments found."));
+}
+
+async fn a_running_controller_is_added(tools: &mut JavaTools, cluster: &QuickstartCluster) {
+    let (bootstrap, dir) = (cluster.bootstrap(), cluster.directory(2));
+    let (file, dir) = (format!("{}/controller.properties", dir.display()), dir.display());
+    let options = format!(
+        "node.id=2\nprocess.roles=controller\nmetadata.log.dir={dir}/metadata\ncontroller.listener.names=CONTROLLER\n\
+         listeners=CONTROLLER://127.0.0.1:9093\n"
+    );
+    fs::write(&file, options).expect("written");
+    let all = ["--bootstrap-server", &bootstrap, "--command-config", &file, "add-controller"];
+    let output = tools.run(QUORUM, &all).await.ok();
+    assert!(output.contains("Added controller 2"), "{output}");
 }
 
 /// Runs the tools that describe the cluster.

@@ -145,7 +145,8 @@ async fn invalid_requests_change_nothing() {
     assert_eq!(cluster.unregister(1).await, Code::InvalidRequest.code());
     assert_eq!(cluster.unregister(9).await, CONTROLLER_ID_NOT_REGISTERED);
     assert_eq!(cluster.add(Some("another"), directory).await, Some(Code::InconsistentClusterId));
-    assert_eq!(cluster.add(None, directory).await, Some(Code::DuplicateVoter));
+    assert_eq!(cluster.add(None, directory ^ 1).await, Some(Code::DuplicateVoter));
+    assert_eq!(cluster.add(None, directory).await, None, "it has joined by itself");
     assert!(!cluster.is_decommissioned());
     assert_eq!(cluster.leader.status().voters, [NODE, CONTROLLER]);
     cluster.stop().await;
