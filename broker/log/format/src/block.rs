@@ -13,6 +13,9 @@ const MAGIC: u32 = u32::from_le_bytes(*b"AQBK");
 /// The CRC covers the header before this position, the directory and the batches.
 const CRC_POSITION: usize = 64;
 
+/// The position in a block of the size of its batches, a little-endian `u64`. The index of an object does not have this size.
+pub const PAYLOAD_SIZE_POSITION: u64 = CRC_POSITION as u64 - 8;
+
 /// A decoded block. Its batches are slices of the bytes that it was decoded from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {

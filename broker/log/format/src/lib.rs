@@ -29,7 +29,7 @@ mod writer;
 mod tests;
 
 pub use batch::Batch;
-pub use block::{Block, BlockDamage, encode_block};
+pub use block::{Block, BlockDamage, PAYLOAD_SIZE_POSITION, encode_block};
 pub use index::{FOOTER_BYTES, Footer, IndexDamage, IndexEntry, ObjectIndex};
 pub use writer::{Finished, ObjectWriter, Origin, WrittenRange};
 

@@ -1,12 +1,15 @@
 //! Releases sealed ranges that were trimmed or deleted, so that their objects can be deleted.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use aquifer_image::{CommittedRange, Image, Manifest};
+use aquifer_image::{CommittedRange, Image, Manifest, ManifestBlock};
 use aquifer_tier::cold::ColdReader;
-use aquifer_tier::manifest::{RANGES_PER_BATCH, unseal_where};
-use aquifer_tier::{Context, MergeQueue, StoreAccess, is_responsible};
+use aquifer_tier::manifest::{
+    RANGES_PER_BATCH, UnsealError, load_all, propose_splits, rebuild, splits, unseal_where,
+};
+use aquifer_tier::{Context, MergeQueue, ReadError, StoreAccess, is_responsible, object_key};
 use aquifer_types::StreamId;
 use tokio::time::sleep;
 use tracing::warn;
@@ -22,6 +25,7 @@ pub(crate) struct Releaser {
 /// Releases sealed ranges until the streams stop.
 pub(crate) async fn run(releaser: Releaser) -> Result<(), Infallible> {
     let releasing = async {
+        let mut irreparable = BTreeSet::new();
         loop {
             sleep(releaser.context.config.sweep_interval).await;
             let mut next = (StreamId(0), 0);
@@ -35,15 +39,58 @@ pub(crate) async fn run(releaser: Releaser) -> Result<(), Infallible> {
                 let is_unneeded = |range: &CommittedRange| {
                     range.end <= start_of(&releaser.context.metadata.image(), range.stream)
                 };
-                if let Err(error) =
-                    unseal_where(&releaser.cold, &releaser.merging, &manifests, is_unneeded).await
-                {
+                let released =
+                    match unseal_where(&releaser.cold, &releaser.merging, &manifests, is_unneeded).await {
+                        Err(UnsealError::Read(error)) if is_lost(&error) => {
+                            Box::pin(unseal_lost(&releaser, &manifests, &mut irreparable)).await
+                        }
+                        result => result.map_err(|error| error.to_string()),
+                    };
+                if let Err(error) = released {
                     warn!(%error, "could not release the objects of deleted records; retrying later");
                 }
             }
         }
     };
     releaser.context.stop.run_until_cancelled(releasing).await;
+    Ok(())
+}
+
+fn is_lost(error: &ReadError) -> bool {
+    matches!(error, ReadError::Missing { .. } | ReadError::Damaged(_))
+}
+
+/// Reconstructs the lost ones among the manifests, and unseals all their ranges. The search is expensive, so a process does not repeat
+/// it for a manifest that is `irreparable`.
+async fn unseal_lost(
+    releaser: &Releaser,
+    manifests: &[Manifest],
+    irreparable: &mut BTreeSet<ManifestBlock>,
+) -> Result<(), String> {
+    let loaded = load_all(&releaser.cold, manifests).await;
+    let (image, all) = (releaser.context.metadata.image(), &releaser.access.stores);
+    let mut lost = Vec::new();
+    for (&manifest, loaded) in manifests.iter().zip(loaded) {
+        let is_current = image.manifest_at(manifest.stream, manifest.summary.first) == Some(manifest);
+        if is_current && loaded.as_ref().is_err_and(is_lost) && !irreparable.contains(&manifest.block) {
+            lost.push(manifest);
+        }
+    }
+    let stores: Vec<_> = std::iter::once(all.current(&image)).chain(all.previous(&image)).collect();
+    let rebuilt = rebuild(&stores, &image, &lost).await.map_err(|error| error.to_string())?;
+    let mut unsealed = Vec::new();
+    for (Manifest { stream, block, .. }, ranges) in lost.iter().zip(rebuilt) {
+        let key = object_key(block.object);
+        if let Some(ranges) = ranges {
+            warn!(key, %stream, "reconstructed a lost manifest from the indexes of its objects");
+            unsealed.extend(splits(&ranges, |_| true));
+        } else {
+            warn!(key, %stream, "could not reconstruct a lost manifest, so its objects are not deleted; copy it back from a replica of the store");
+            irreparable.insert(*block);
+        }
+    }
+    propose_splits(&releaser.context, unsealed).await.map_err(|error| error.to_string())?;
+    releaser.merging.note(lost.iter().map(|manifest| manifest.stream));
     Ok(())
 }
 

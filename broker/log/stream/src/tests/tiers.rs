@@ -247,7 +247,7 @@ async fn ranges_are_merged_in_the_spool_during_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_manifest_is_reported_and_does_not_stop_sealing() {
+async fn a_lost_manifest_is_reported_and_stops_neither_sealing_nor_deletions() {
     let mut site = Site::new(308, Level::NEWEST).await;
     site.passes(2).await;
     let stream = site.owners[0].stream.clone();
@@ -260,6 +260,11 @@ async fn a_lost_manifest_is_reported_and_does_not_stop_sealing() {
     assert!(matches!(&read, Err(ReadError::Missing { key, .. }) if *key == object_key(lost)), "{read:?}");
     assert!(site.image().manifest_at(stream.id(), 8).is_some());
     assert_eq!(site.owners[0].read_from(8, 30_000).await.expect("later records are readable").len(), 24);
+
+    site.node.delete_topic(site.topics[0], site.world.clock.wall_ms()).await;
+    site.owners[7].stream.trim(4).await.expect("trimmed");
+    site.settle().await;
+    assert_eq!(site.owners[7].read_from(4, 30_000).await.expect("the manifest was rebuilt").len(), 28);
 }
 
 #[tokio::test(start_paused = true)]

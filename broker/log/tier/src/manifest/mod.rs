@@ -11,6 +11,7 @@
 
 pub mod codec;
 mod load;
+mod rebuild;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use aquifer_types::StreamId;
 use self::codec::SealedRange;
 pub use self::load::{RANGES_PER_BATCH, batches, load_all};
 use self::load::{load, page};
+pub use self::rebuild::{read_from_any, rebuild};
 use crate::cold::ColdReader;
 use crate::{Context, MergeQueue, RangeLocation, ReadError};
 
