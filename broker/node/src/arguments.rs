@@ -243,6 +243,9 @@ pub(crate) struct Recover {
     /// the failed disks are permanently lost.
     #[arg(long)]
     pub(crate) accept_loss: bool,
+    /// Do not ask for confirmation if a restore from the store would lose less.
+    #[arg(long, requires = "accept_loss")]
+    pub(crate) yes: bool,
 }
 
 #[derive(Debug, Args)]

@@ -1,6 +1,7 @@
 //! `aquifer node …` and `aquifer recover`: node administration through the admin API of any running node.
 
 use std::error::Error;
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -76,13 +77,18 @@ pub(crate) fn run(command: &NodeCommand) -> Outcome {
 pub(crate) fn recover(command: &Recover) -> Outcome {
     let target = &command.target;
     block_on(&runtime()?, async {
+        let described: Result<Recovery, _> =
+            ask(&target.admin.client()?, target, Method::GET, "/recovery").await;
+        if let Ok(recovery) = &described {
+            warn_of_newer_points(command, recovery)?;
+        }
         if command.accept_loss {
             let given_up: LossReport =
                 ask(&target.admin.client()?, target, Method::POST, "/accept-loss").await?;
             target.admin.print(&given_up, &loss_text(&given_up));
             return Ok(ExitCode::SUCCESS);
         }
-        let recovery: Recovery = ask(&target.admin.client()?, target, Method::GET, "/recovery").await?;
+        let recovery = described?;
         let text = recovery
             .blocked
             .clone()
@@ -90,6 +96,25 @@ pub(crate) fn recover(command: &Recover) -> Outcome {
         target.admin.print(&recovery, &text);
         Ok(if recovery.blocked.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
     })
+}
+
+/// Prints the records that a restore would keep. On a terminal, their loss needs a confirmation.
+fn warn_of_newer_points(command: &Recover, recovery: &Recovery) -> Result<(), Box<dyn Error>> {
+    if let Some(error) = &recovery.comparison_error {
+        writeln!(
+            io::stderr(),
+            "Warning: could not check whether a restore from the store would lose less: {error}"
+        )?;
+    }
+    let Some(best) = recovery.newer_points.first() else { return Ok(()) };
+    let (point, ranges) = (best.point, crate::restore::Ranges(&best.ahead));
+    writeln!(
+        io::stderr(),
+        "Warning: restore point {point} in the store has records that this cluster lacks:\n{ranges}Recommended: stop all nodes, and \
+         run `aquifer restore --point {point}`. That loses the writes since `aquifer quorum force` instead."
+    )?;
+    let asks = command.accept_loss && !command.yes && io::stdin().is_terminal();
+    aquifer_cli::confirm(!asks, "with --accept-loss, the cluster continues without these records")
 }
 
 fn loss_text(given_up: &LossReport) -> String {

@@ -41,6 +41,7 @@ mod points;
 mod recovery;
 mod rejection;
 pub mod retention;
+mod salvage;
 mod security;
 mod snapshot;
 mod store_change;
@@ -69,6 +70,7 @@ pub use names::{
 pub use points::{Boundary, OpenPoint, Point, Stage};
 pub use recovery::{Restore, Restored};
 pub use rejection::Rejection;
+pub use salvage::Salvage;
 pub use security::{Acl, AclFilter, DelegationToken, Named, QuotaEntity, ScramKeys, Security};
 pub use store_change::{COPY_LANES, StoreChange, StoreCopy};
 pub use supported::Supported;

@@ -74,6 +74,33 @@ impl Image {
         self.applied.get() / SKIPPED_ENTRIES
     }
 
+    /// Whether the newest restore point is from before the cluster was given a new quorum.
+    pub fn lacks_point_since_recovery(&self) -> bool {
+        self.restore_point().is_some_and(|point| point.id.get() / SKIPPED_ENTRIES < self.recoveries())
+    }
+
+    /// Whether a restore or a new quorum separates two entries of the metadata log.
+    pub fn is_recovery_between(one: LogIndex, other: LogIndex) -> bool {
+        one.get() / SKIPPED_ENTRIES != other.get() / SKIPPED_ENTRIES
+    }
+
+    /// Raises all ids and epochs to those of another history of the cluster, after a number of further `recoveries` of that history.
+    /// Precedes [`restore`](Self::restore) or [`survive`](Self::survive).
+    pub fn continue_after(&mut self, other: &Image, recoveries: u16) {
+        let times = u64::from(recoveries);
+        self.applied = self.applied.max(LogIndex(other.applied.get() + times * SKIPPED_ENTRIES));
+        self.next_stream = self.next_stream.max(other.next_stream + times * SKIPPED_STREAMS);
+        self.next_object = self.next_object.max(other.next_object + times * SKIPPED_OBJECTS);
+        self.next_producer =
+            self.next_producer.max(other.next_producer + i64::from(recoveries) * SKIPPED_PRODUCERS);
+        let epoch =
+            other.highest_leader_epoch().get().saturating_add(i32::from(recoveries) * SKIPPED_LEADER_EPOCHS);
+        for key in self.partitions.keys().copied().collect::<Vec<_>>() {
+            let partition = self.partitions.get_mut(&key).expect("just listed");
+            partition.leader_epoch = partition.leader_epoch.max(LeaderEpoch(epoch));
+        }
+    }
+
     /// Whether a producer id was assigned before the last restore.
     pub fn is_producer_from_before_restore(&self, producer_id: i64) -> bool {
         self.restored().is_some_and(|restored| (0..restored.first_producer.get()).contains(&producer_id))

@@ -12,6 +12,8 @@ Each command is answered with "done" and its result:
   commit GROUP TOPIC OFFSET      commits an offset for partition 0
   transact GROUP TOPIC OFFSET    the same in a transaction without records; returns the number of aborts
   committed GROUP TOPIC          returns that offset, or "none"
+  begin TOPIC [GROUP]            opens a transaction with a record, and with an offset of the group
+  abort                          aborts that transaction
 """
 
 from __future__ import annotations
@@ -149,6 +151,23 @@ def transact(group: str, topic: str, offset: str) -> str:
             producer.abort_transaction(TIMEOUT_S)
 
 
+def begin(topic: str, group: str | None = None) -> str:
+    producer = transactional_producer()
+    producer.begin_transaction()
+    producer.produce(topic, "<aborted:0>", partition=0)
+    check(producer.flush(TIMEOUT_S) == 0, "the record of the transaction is not acknowledged")
+    if group is not None:
+        consumer, offsets = consumer_of(group), [TopicPartition(topic, 0, 0)]
+        producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), TIMEOUT_S)
+        consumer.close()
+    return ""
+
+
+def abort() -> str:
+    transactional_producer().abort_transaction(TIMEOUT_S)
+    return ""
+
+
 def committed(group: str, topic: str) -> str:
     consumer = consumer_of(group)
     [result] = when_served(lambda: consumer.committed([TopicPartition(topic, 0)], timeout=TIMEOUT_S))
@@ -157,7 +176,8 @@ def committed(group: str, topic: str) -> str:
     return str(result.offset) if result.offset >= 0 else "none"
 
 
-COMMANDS: list[Callable[..., str]] = [create, delete, topics, write, read, ends, commit, transact, committed]
+COMMANDS: list[Callable[..., str]] = [create, delete, topics, write, read, ends, commit, committed]
+COMMANDS += [transact, begin, abort]
 while True:
     name, *arguments = told().split()
     say("done", {command.__name__: command for command in COMMANDS}[name](*arguments))

@@ -148,6 +148,10 @@ fn is_unused_folder(image: &Image, folder: u64) -> bool {
 /// limits their number.
 async fn remove_orphans(sweeper: &Sweeper) -> Result<(), StoreError> {
     let image = sweeper.context.metadata.image();
+    // A newer restore point than the survivor's metadata needs objects that this image does not know.
+    if image.lacks_point_since_recovery() {
+        return Ok(());
+    }
     // Ids are assigned in order and never reused, so an id that has left the image never returns.
     let known = image.next_object().get();
     let interval_ms = sweeper.context.config.leftover_interval.as_millis().max(1) as u64;

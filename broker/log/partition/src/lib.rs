@@ -61,7 +61,7 @@ mod verification;
 mod watch;
 
 pub use aborted::AbortedTransaction;
-pub use compaction::{CompactionConfig, CompactionStats, Uncompacted, filler};
+pub use compaction::{CompactionConfig, CompactionStats, Uncompacted, filler, lost_filler};
 pub use epochs::EpochStart;
 pub use error::{
     AppendError, DeleteError, EndError, EpochError, LookupError, OpenError, ReadError, Unsettled,

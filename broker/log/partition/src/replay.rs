@@ -14,6 +14,13 @@ use crate::state::State;
 const READ_BYTES: usize = 4 << 20;
 /// The number of objects that a replay reads concurrently. The batches after a deferred checkpoint may be in many small ranges.
 const READS_IN_FLIGHT: usize = 32;
+/// The leader epoch of the empty batches that replace the records of a lost object.
+pub(crate) const LOST_EPOCH: i32 = -1;
+
+/// Whether a batch replaces the records of a lost object.
+pub(crate) fn is_lost(header: &BatchHeader) -> bool {
+    header.records_count == 0 && header.partition_leader_epoch == LOST_EPOCH
+}
 
 /// The state at the end of a partition's committed objects: the newest checkpoint, updated with the batches after it. There are such
 /// batches if the previous leader has died.
@@ -97,4 +104,32 @@ async fn read_some(
 
 fn failed(error: aquifer_stream::ReadError) -> OpenError {
     OpenError::Load(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_record::{BatchBuilder, Compression, NewRecord};
+
+    use super::*;
+    use crate::aborted::AbortedTransaction;
+    use crate::{filler, lost_filler};
+
+    fn open_transaction_and(gap: &[Batch]) -> State {
+        let mut builder = BatchBuilder::new(Compression::None).producer(9, 0, 0).transactional();
+        builder.push(NewRecord::default());
+        let header = BatchHeader::parse(&builder.build()).unwrap();
+        let mut state = State::restore(Checkpoint::default(), 0, 100);
+        state.replay(&Replayed { header, marker: None }, 0).unwrap();
+        state.replay(&Replayed::parse(&gap[0]).unwrap(), 0).unwrap();
+        state
+    }
+
+    #[test]
+    fn a_transaction_whose_marker_may_be_lost_is_aborted() {
+        assert_eq!(open_transaction_and(&filler(1..5)).open_transactions().len(), 1);
+        let state = open_transaction_and(&lost_filler(1..5));
+        assert_eq!((state.end(), state.open_transactions().len()), (5, 0));
+        let aborted = AbortedTransaction { producer_id: 9, first_offset: 0, last_offset: 1 };
+        assert_eq!(state.aborted().select(0, 5).in_memory().unwrap(), [aborted]);
+    }
 }

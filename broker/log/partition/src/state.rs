@@ -15,7 +15,7 @@ use crate::interruptions::Interruptions;
 use crate::partition::AppendRequest;
 use crate::producers::{BatchMetadata, MAX_PRODUCERS, Producers, Verdict};
 use crate::progress::TransactionStep;
-use crate::replay::Replayed;
+use crate::replay::{Replayed, is_lost};
 use crate::verification::VerificationGuard;
 
 /// The maximum number of open transactions in a partition. It leaves capacity in the producer table for other
@@ -115,10 +115,26 @@ impl State {
             return Err(OpenError::Replay { offset: header.base_offset.unsigned_abs(), reason });
         }
         self.skip_to(header.base_offset, now_ms);
+        if is_lost(header) {
+            self.abort_open(header.base_offset);
+            self.skip_to(header.end_offset(), now_ms);
+            return Ok(());
+        }
         self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         self.record(header, marker.map(|marker| (marker, self.opened)), now_ms);
         self.end = header.end_offset();
         Ok(())
+    }
+
+    /// Aborts the open transactions at the start of lost batches. If a marker is among these batches, its transaction would otherwise
+    /// stay open forever, or be committed together with the producer's next one.
+    fn abort_open(&mut self, last_offset: i64) {
+        for (producer_id, producer) in self.producers.iter() {
+            if let Some(first_offset) = producer.transaction {
+                self.aborted.push(AbortedTransaction { producer_id, first_offset, last_offset });
+            }
+        }
+        self.aborted.form_chunks(self.aborted_per_chunk);
     }
 
     /// Finishes the replay of a stream with the offsets `start..end`. `end` is past the replayed batches if

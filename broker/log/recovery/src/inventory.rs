@@ -1,11 +1,11 @@
 //! Compares the objects that an image needs with the listings of stores.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_objects::{Store, StoreError};
 use aquifer_tier::{OBJECTS_PER_FOLDER, object_folder, object_of};
 use aquifer_types::ObjectId;
-use futures::{Stream, StreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
 const LISTINGS_IN_FLIGHT: usize = 16;
 
@@ -45,6 +45,18 @@ pub(crate) fn find<'a>(
     folders: Vec<Folder>,
 ) -> impl Stream<Item = Result<Vec<Found<'a>>, StoreError>> + Send {
     stream::iter(folders).map(move |objects| find_in_folder(stores, objects)).buffered(LISTINGS_IN_FLIGHT)
+}
+
+/// The objects that no store has with the right size.
+pub(crate) async fn missing(
+    stores: &[&Store],
+    folders: Vec<Folder>,
+) -> Result<BTreeSet<ObjectId>, StoreError> {
+    let (mut found, mut missing) = (Box::pin(find(stores, folders)), BTreeSet::new());
+    while let Some(folder) = found.try_next().await? {
+        missing.extend(folder.iter().filter(|it| it.problem().is_some()).map(|it| it.object));
+    }
+    Ok(missing)
 }
 
 async fn find_in_folder<'a>(stores: &[&'a Store], objects: Folder) -> Result<Vec<Found<'a>>, StoreError> {

@@ -7,16 +7,18 @@
 //!                         └── add, switch, copy, detach ──> another store
 //! ```
 //!
-//! [`Recovery`] runs in every broker. [`RestorePlan`] and [`prepare_survivor`] need only the store. Out of scope: the metadata quorum's
+//! [`Recovery`] runs in every broker. [`RestorePlan`] and [`ForcePlan`] need only the store. Out of scope: the metadata quorum's
 //! files, Kafka's protocol, and how results are displayed.
 
 mod change;
 mod config;
+mod damage;
 mod error;
 mod inventory;
 mod journal;
 mod restore;
 mod service;
+mod sources;
 mod survivor;
 #[cfg(test)]
 mod tests;
@@ -24,8 +26,10 @@ mod verify;
 
 pub use change::{CopyProgress, StoreStatus};
 pub use config::JournalConfig;
+pub use damage::AffectedRange;
 pub use error::RecoveryError;
 pub use restore::{RestoreOptions, RestorePlan, RestoreTarget, SkippedPoint};
 pub use service::{Recovery, RecoveryParts};
-pub use survivor::{generations_behind, prepare_survivor};
-pub use verify::{AffectedRange, BadObject, VerifyOptions, VerifyProgress, VerifyReport};
+pub use sources::{OtherPoint, newer_points};
+pub use survivor::{Comparison, ForcePlan};
+pub use verify::{BadObject, VerifyOptions, VerifyProgress, VerifyReport};

@@ -2,56 +2,149 @@
 
 use aquifer_image::{Image, Level};
 use aquifer_objects::Store;
-use aquifer_runtime::Random;
-use aquifer_stream::StoreSet;
-use aquifer_tier::generation::{fence_other_clusters, newest_generation};
+use aquifer_options::Secret;
+use aquifer_runtime::{Clock, Random};
+use aquifer_stream::{Filler, StoreSet};
+use aquifer_tier::generation::{fence_other_clusters, newest_generation, write_note};
+use aquifer_tier::history::{self, Position};
 use aquifer_tier::marker::Marker;
+use aquifer_tier::{OBJECTS_PER_FOLDER, object_folder, object_of};
+use aquifer_types::ObjectId;
 use futures::future::BoxFuture;
+use serde::Serialize;
 
-use crate::error::Result;
+use crate::change::{DETACHED, SWITCHED};
+use crate::damage::{AffectedRange, Damage};
+use crate::error::{RecoveryError, Result};
+use crate::inventory;
+use crate::sources::{OtherPoint, Sources, ahead, exists};
 
-/// The number of generations that the store has and a surviving controller's image does not know. A running cluster writes one about
-/// every 10 s, so anything above 0 means that the survivor had stopped following the quorum.
-///
-/// # Errors
-/// The store is unavailable, or is not the one that the image names.
-pub fn generations_behind<'a>(stores: &'a StoreSet, image: &'a Image) -> BoxFuture<'a, Result<u64>> {
-    Box::pin(async move {
-        let newest = newest_generation(current_store(stores, image).await?).await?;
-        let newest = newest.map_or(0, |(generation, _)| generation.number);
-        Ok(newest.saturating_sub(image.generations().reserved_number()))
-    })
+/// The comparison of a surviving controller's metadata with the store.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct Comparison {
+    /// The generations that the store has and the survivor does not know. A running cluster writes one about every 10 s.
+    #[serde(skip)]
+    pub generations_behind: u64,
+    /// Whether the store has objects that the survivor does not know.
+    pub has_unknown_objects: bool,
+    /// Whether the cluster has switched to another store than the survivor's.
+    pub has_left_store: bool,
+    /// The restore points that are newer than the survivor, the best one first.
+    pub newer_points: Vec<OtherPoint>,
+    /// Why a point with a higher id than the survivor's last entry cannot be read.
+    pub unreadable_point: Option<String>,
+    /// The ranges in objects that an outdated survivor needs and the store no longer has. They become gaps.
+    pub gaps: Vec<AffectedRange>,
+    /// The uploaded records that the survivor knows and the newest restore point lacks. `None` without a readable point.
+    pub lost_by_restore: Option<Vec<AffectedRange>>,
 }
 
-/// Fences the old quorum in the store, if there is one, and turns the image into the first one of the new quorum.
-///
-/// # Errors
-/// As for [`generations_behind`]. The image is unchanged then.
-pub fn prepare_survivor<'a>(
-    stores: Option<&'a StoreSet>,
-    image: &'a mut Image,
-    random: &'a Random,
-) -> BoxFuture<'a, Result<()>> {
-    Box::pin(async move {
-        let mut generation = None;
-        if let Some(stores) = stores.filter(|_| image.level() >= Level::GENERATIONS) {
-            let (store, known) = (current_store(stores, image).await?, image.generations().reserved_number());
-            generation = Some(fence_other_clusters(store, known, random.uuid()).await?);
-        }
-        image.survive(generation);
-        Ok(())
-    })
+impl Comparison {
+    /// Whether there is any sign that the cluster has continued without the survivor.
+    pub fn is_behind(&self) -> bool {
+        self.generations_behind > 0
+            || self.has_unknown_objects
+            || self.has_left_store
+            || !self.newer_points.is_empty()
+            || self.unreadable_point.is_some()
+    }
 }
 
-async fn current_store<'a>(stores: &'a StoreSet, image: &Image) -> Result<&'a Store> {
-    stores.identify(image).await;
-    let store = stores.current(image);
+/// The plan to make a surviving controller the only voter. Making a plan changes nothing.
+#[derive(Debug)]
+pub struct ForcePlan {
+    /// What the survivor lacks, and what a restore would lack.
+    pub comparison: Comparison,
+    image: Image,
+    store: Store,
+    sources: Sources,
+    damage: Damage,
+}
+
+impl ForcePlan {
+    /// Compares the survivor's image with the stores.
+    ///
+    /// # Errors
+    /// The store is unavailable, or is not the one that the image names.
+    pub fn new<'a>(
+        stores: &'a StoreSet,
+        secret: Option<&'a Secret>,
+        image: &'a Image,
+    ) -> BoxFuture<'a, Result<Self>> {
+        Box::pin(async move {
+            let stores = available_stores(stores, image).await?;
+            let (store, sources) = (stores[0], Sources::read(&stores, secret).await?);
+            let generation = newest_generation(store).await?.map_or(0, |(generation, _)| generation.number);
+            let listing = store.list(&object_folder(image.next_object().get() / OBJECTS_PER_FOLDER)).await?;
+            let has_left_store = exists(store, SWITCHED).await? || exists(store, DETACHED).await?;
+            let unreadable = sources.unreadable.clone().filter(|(point, _)| *point > image.applied());
+            let mut comparison = Comparison {
+                generations_behind: generation.saturating_sub(image.generations().reserved_number()),
+                has_unknown_objects: listing.iter().any(|it| object_of(&it.key) >= Some(image.next_object())),
+                has_left_store,
+                newer_points: sources.compare(image).into_iter().filter(|it| it.is_newer).collect(),
+                unreadable_point: unreadable.map(|(_, reason)| reason),
+                gaps: Vec::new(),
+                lost_by_restore: sources.newest().map(|point| ahead(image, point)),
+            };
+            // The objects of a previous store that is unavailable are not lost.
+            let lacks_previous = stores.len() == 1 && image.store_copy().is_some_and(|it| !it.is_complete());
+            let mut damage = Damage::default();
+            if comparison.is_behind() && !lacks_previous {
+                let stored: Vec<_> =
+                    image.needed_objects(ObjectId(0)).filter(|(id, _)| image.is_stored(*id)).collect();
+                let missing = inventory::missing(&stores, inventory::folders(&stored)).await?;
+                damage = Box::pin(Damage::assess(image, &stores, &missing, true)).await?;
+                comparison.gaps = damage.affected(image);
+            }
+            Ok(Self { comparison, image: image.clone(), store: store.clone(), sources, damage })
+        })
+    }
+
+    /// Fences the old quorum in the store, and returns the first image of the new quorum. `lost_filler` makes the batches of the gaps.
+    ///
+    /// # Errors
+    /// The store fails. The recovery can be repeated with a new plan.
+    pub fn execute<'a>(
+        self,
+        lost_filler: Filler,
+        clock: &'a Clock,
+        random: &'a Random,
+    ) -> BoxFuture<'a, Result<Image>> {
+        Box::pin(async move {
+            let Self { comparison, mut image, store, sources, damage } = self;
+            let mut generation = None;
+            if image.level() >= Level::GENERATIONS {
+                let first =
+                    fence_other_clusters(&store, image.generations().reserved_number(), random.uuid())
+                        .await?;
+                write_note(&store, &history::key(first.number, Position::of(&image))).await?;
+                generation = Some(first);
+            }
+            for note in if comparison.has_left_store { &[SWITCHED, DETACHED][..] } else { &[] } {
+                store.delete(note).await?;
+            }
+            sources.skip_used_ids(&mut image);
+            image.survive(generation);
+            Box::pin(damage.repair(&mut image, &store, lost_filler, clock.wall_ms())).await?;
+            Ok(image)
+        })
+    }
+}
+
+/// The image's current store, followed by the cluster's other store if that one is configured and responds.
+async fn available_stores<'a>(stores: &'a StoreSet, image: &Image) -> Result<Vec<&'a Store>> {
     let expected = Marker { cluster: image.cluster_id(), store: image.store_id().unwrap_or_default() };
-    match Marker::read(store).await? == Some(expected) {
-        true => Ok(store),
-        false => {
-            Err(format!("{} is not the current object store of this cluster; check store.url", store.url())
-                .into())
+    let (mut current, mut other, mut failure) = (None, None, None);
+    for store in stores.all() {
+        match Marker::read_with_retries(store).await {
+            Ok(marker) if marker == Some(expected) => current = current.or(Some(store)),
+            Ok(marker) if marker.is_some_and(|it| it.cluster == expected.cluster) => other = Some(store),
+            Ok(_) => {}
+            Err(error) => failure = failure.or(Some(RecoveryError::from(error))),
         }
     }
+    let url = stores.current(image).url();
+    let wrong = || format!("{url} is not the current object store of this cluster; check store.url").into();
+    Ok(std::iter::once(current.ok_or_else(|| failure.unwrap_or_else(wrong))?).chain(other).collect())
 }

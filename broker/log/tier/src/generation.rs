@@ -24,6 +24,7 @@ use futures::future::{BoxFuture, try_join, try_join_all};
 use tracing::{debug, warn};
 use uuid::Uuid;
 
+use crate::history::{self, Position};
 use crate::marker::{self, CheckError, CheckReason, StoreCheck};
 use crate::{StoreSet, StreamsConfig, UnusableStore, object_key};
 
@@ -112,7 +113,18 @@ pub fn newest_generation(store: &Store) -> BoxFuture<'_, Result<Option<(Generati
 /// # Errors
 /// The store failed.
 pub async fn write_generation(store: &Store, generation: Generation) -> Result<(), StoreError> {
-    store.create_empty(&key(generation)).await
+    write_note(store, &key(generation)).await
+}
+
+/// Creates an empty object for an operator's command. Unlike [`Store::create_empty`], this retries.
+///
+/// # Errors
+/// The store failed.
+pub async fn write_note(store: &Store, key: &str) -> Result<(), StoreError> {
+    match store.put_new(key, Vec::new()).await {
+        Err(error) if error.kind == ErrorKind::AlreadyExists => Ok(()),
+        written => written,
+    }
 }
 
 /// Writes a generation that no running cluster knows, so that such a cluster stops using the store and exits. Its number is higher
@@ -224,6 +236,9 @@ impl StoreCheck<'_> {
         if image.level() >= Level::GENERATIONS {
             // One number is skipped: a cluster that still uses the store may be writing it, and must be the one that stops.
             let lowest = listing.newest_number().max(image.generations().reserved_number()).saturating_add(2);
+            if listing.supersedes(&image) {
+                write_note(self.store, &history::key(lowest, Position::of(&image))).await?;
+            }
             self.advance(listing.generations.last().copied(), lowest).await?;
         } else {
             for generation in listing.generations {

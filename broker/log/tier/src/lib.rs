@@ -18,6 +18,7 @@ mod context;
 mod error;
 pub mod fence;
 pub mod generation;
+pub mod history;
 mod keys;
 mod location;
 pub mod manifest;

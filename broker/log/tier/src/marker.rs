@@ -167,7 +167,19 @@ impl Marker {
     /// # Errors
     /// The store failed.
     pub async fn read(store: &Store) -> Result<Option<Self>, StoreError> {
-        let content = match store.get_once(MARKER).await {
+        Self::parse(store.get_once(MARKER).await)
+    }
+
+    /// The same with the store's retries, for an operator's command.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn read_with_retries(store: &Store) -> Result<Option<Self>, StoreError> {
+        Self::parse(store.get(MARKER).await)
+    }
+
+    fn parse(response: Result<Bytes, StoreError>) -> Result<Option<Self>, StoreError> {
+        let content = match response {
             Err(error) if error.kind == ErrorKind::NotFound => return Ok(None),
             content => content?,
         };

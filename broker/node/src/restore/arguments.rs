@@ -12,7 +12,7 @@ const MAX_OFFSET_GAP: u64 = 1_000_000_000_000;
 
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// Use this restore point. Default: the newest point whose objects exist.
+    /// Use this restore point. Default: the newest point of the present history whose objects exist.
     #[arg(long, value_name = "ID")]
     pub(super) point: Option<u64>,
     /// Comma-separated ids of the brokers that share the partitions at first. Default: this node, if it is a broker.
@@ -25,7 +25,7 @@ pub(crate) struct Restore {
     /// Check that all objects of the restore point exist, not only the newest ones. Use this for a replica of the store.
     #[arg(long)]
     pub(super) check_all: bool,
-    /// Use a restore point although some of its objects are missing. Their records cannot be read.
+    /// Use a restore point although some of its objects are missing. Their offsets become permanent gaps. Implies --check-all.
     #[arg(long)]
     pub(super) accept_missing: bool,
     #[command(flatten)]

@@ -6,9 +6,8 @@ use aquifer_cli::Outcome;
 use aquifer_daemon::runtime;
 use aquifer_image::Image;
 use aquifer_quorum::{Survivor, has_begun, is_in_use};
-use aquifer_recovery::{generations_behind, prepare_survivor};
-use aquifer_runtime::Random;
-use aquifer_stream::StoreSet;
+use aquifer_recovery::ForcePlan;
+use aquifer_runtime::{Clock, Random};
 use futures::future::join_all;
 
 use super::arguments::Force;
@@ -48,12 +47,14 @@ async fn force(arguments: &Force, controller: &Controller) -> Outcome {
     report.dry_run = common.dry_run;
     report.reachable_controllers = reachable_controllers(controller).await;
     dialog::refuse(common, &report.find_refusals(arguments.accept_loss))?;
-    let mut stores = None;
+    let mut plan = None;
     if !arguments.without_store {
-        let (opened, behind) = compare_with_store(controller, &survivor.image).await.map_err(|error| {
+        let compared = compare_with_store(controller, &survivor.image).await.map_err(|error| {
             format!("{error}\nNothing was changed. If the object store cannot be made available, add --without-store")
         })?;
-        (stores, report.generations_behind) = (Some(opened), Some(behind));
+        report.generations_behind = Some(compared.comparison.generations_behind);
+        report.comparison = compared.comparison.clone();
+        plan = Some(compared);
     }
     report.refusals = report.find_refusals(arguments.accept_loss);
     report.refusals.extend(running);
@@ -62,19 +63,19 @@ async fn force(arguments: &Force, controller: &Controller) -> Outcome {
         return Ok(());
     }
 
-    prepare_survivor(stores.as_ref(), &mut survivor.image, &Random::from_os()).await?;
+    let (clock, random) = (Clock::system(), Random::from_os());
+    match plan {
+        Some(plan) => survivor.image = plan.execute(aquifer_partition::lost_filler, &clock, &random).await?,
+        None => survivor.image.survive(None),
+    }
     report.backup = Some(survivor.force(&controller.address())?.display().to_string());
     dialog::finish(common, &report, &report.next_steps())
 }
 
-async fn compare_with_store(
-    controller: &Controller,
-    image: &Image,
-) -> Result<(StoreSet, u64), Box<dyn Error>> {
+async fn compare_with_store(controller: &Controller, image: &Image) -> Result<ForcePlan, Box<dyn Error>> {
     let storage = controller.storage()?;
     let stores = open_existing(&storage).await?;
-    let behind = generations_behind(&stores, image).await?;
-    Ok((stores, behind))
+    Ok(ForcePlan::new(&stores, storage.journal.secret.as_ref(), image).await?)
 }
 
 /// The configured addresses of other controllers that accept connections.

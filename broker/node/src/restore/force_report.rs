@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use aquifer_image::{Image, Segment};
+use aquifer_recovery::Comparison;
 use aquifer_types::{Counted, LogIndex, NodeId};
 use serde::Serialize;
 
 use super::dialog::listed;
+use super::ranges::{GAP_EFFECTS, Ranges};
 
 /// A running cluster writes a generation to its store about this often.
 const SECONDS_PER_GENERATION: u64 = 10;
@@ -30,6 +32,8 @@ pub(super) struct ForceReport {
     pub(super) reachable_controllers: Vec<String>,
     /// `None` if the store was not contacted.
     pub(super) generations_behind: Option<u64>,
+    #[serde(flatten)]
+    pub(super) comparison: Comparison,
     pub(super) dry_run: bool,
     /// Why the real run would be refused.
     pub(super) refusals: Vec<String>,
@@ -106,6 +110,27 @@ impl ForceReport {
 
     /// Describes how far the metadata is out of date, if it is.
     fn lag(&self) -> Option<String> {
+        let (node, Comparison { newer_points, unreadable_point, has_left_store, gaps, .. }) =
+            (self.node, &self.comparison);
+        let evidence = if let Some(newer) = newer_points.iter().find(|it| !it.ahead.is_empty()) {
+            let (point, offsets) = (newer.point, Counted(Ranges(&newer.ahead).offsets() as usize, "offset"));
+            format!(
+                "restore point {point} has {offsets} that it lacks. `aquifer restore --point {point}` keeps them."
+            )
+        } else if let Some(reason) = unreadable_point {
+            format!("the store has a newer restore point ({reason}). `aquifer restore` may lose less.")
+        } else if *has_left_store {
+            "the cluster has switched to another store. `aquifer restore` from that store may lose less."
+                .to_owned()
+        } else if !gaps.is_empty() {
+            "it needs objects that the store no longer has. `aquifer restore` may lose less.".to_owned()
+        } else {
+            return self.generation_lag();
+        };
+        Some(format!("the metadata of node {node} is out of date: {evidence}"))
+    }
+
+    fn generation_lag(&self) -> Option<String> {
         let behind = self.generations_behind.filter(|behind| *behind > TOLERATED_GENERATIONS)?;
         Some(format!(
             "the metadata of node {} is about {} seconds behind the cluster ({behind} generations in the object store). Topics and \
@@ -123,7 +148,8 @@ impl ForceReport {
             f,
             "  - Metadata changes that node {node} had not received, such as new topics, configs and ACLs."
         )?;
-        writeln!(f, "  - Acknowledged records, but only if all their WAL copies were on lost nodes.")?;
+        writeln!(f, "  - Records that were acknowledged while node {node} was down or disconnected.")?;
+        writeln!(f, "  - Other acknowledged records, but only if all their WAL copies were on lost nodes.")?;
         if self.wals_elsewhere.is_empty() {
             writeln!(f, "    Node {node} has a copy of every WAL segment that it knows of.")?;
         }
@@ -143,6 +169,44 @@ impl ForceReport {
             )?;
         }
         Ok(())
+    }
+
+    /// Prints what the survivor and the restore points each lack, and recommends one of them.
+    fn write_comparison(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Comparison { newer_points, gaps, lost_by_restore, has_left_store, unreadable_point, .. } =
+            &self.comparison;
+        for newer in newer_points.iter().filter(|it| !it.ahead.is_empty()) {
+            write!(
+                f,
+                "  - These records, which restore point {} has:\n{}",
+                newer.point,
+                Ranges(&newer.ahead)
+            )?;
+        }
+        if !gaps.is_empty() {
+            writeln!(
+                f,
+                "  - These ranges, whose objects the store no longer has:\n{}    {GAP_EFFECTS}",
+                Ranges(gaps)
+            )?;
+        }
+        let Some(lost) = lost_by_restore else { return Ok(()) };
+        writeln!(
+            f,
+            "\nWhat `aquifer restore` would lose instead:\n  - All writes after the newest restore point."
+        )?;
+        write!(f, "{}", Ranges(lost))?;
+        match newer_points.first() {
+            _ if *has_left_store || unreadable_point.is_some() => Ok(()),
+            Some(newer) => writeln!(
+                f,
+                "\nRecommended: `aquifer restore --point {}`, which is newer than this node.",
+                newer.point
+            ),
+            None => {
+                writeln!(f, "\nRecommended: this command, because no restore point is newer than this node.")
+            }
+        }
     }
 
     fn write_warnings(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -165,7 +229,16 @@ impl ForceReport {
                 "Warning: other controllers accept connections at {addresses}. Stop them before you continue."
             )?;
         }
-        self.lag().map_or(Ok(()), |lag| writeln!(f, "Warning: {lag}"))
+        match self.lag() {
+            Some(lag) => writeln!(f, "Warning: {lag}"),
+            None if self.comparison.is_behind() => writeln!(
+                f,
+                "Warning: the cluster wrote to the store after the last log entry of node {}. If that node stopped before the others, \
+                 the records that were acknowledged in between are lost.",
+                self.node
+            ),
+            None => Ok(()),
+        }
     }
 }
 
@@ -181,6 +254,7 @@ impl fmt::Display for ForceReport {
         writeln!(f, "Voters:          {}", listed(&self.voters))?;
         writeln!(f, "Brokers:         {}", listed(&self.brokers))?;
         self.write_losses(f)?;
+        self.write_comparison(f)?;
         writeln!(f, "\nAll brokers are fenced and must restart.")?;
         writeln!(
             f,
@@ -223,6 +297,21 @@ mod tests {
         }
         assert!(outdated.find_refusals(true).is_empty());
         assert!(outdated.to_string().contains("Warning: the metadata of node 1 is about 20 seconds behind"));
+    }
+
+    #[test]
+    fn a_newer_restore_point_is_recommended_although_no_generation_is_missing() {
+        let (mut report, ahead) = (report(3, 0, 0), super::super::ranges::orders(10, 99));
+        report.comparison.lost_by_restore = Some(Vec::new());
+        assert!(report.to_string().contains("Recommended: this command"));
+        report.comparison.newer_points =
+            vec![aquifer_recovery::OtherPoint { point: LogIndex(7), history: 0, is_newer: true, ahead }];
+        assert!(report.find_refusals(false).concat().contains("restore point 7 has 90 offsets"));
+        assert!(report.find_refusals(true).is_empty());
+        for expected in ["orders-0: offsets 10 to 99", "Recommended: `aquifer restore --point 7`", "Warning"]
+        {
+            assert!(report.to_string().contains(expected), "'{expected}' is not in:\n{report}");
+        }
     }
 
     #[test]

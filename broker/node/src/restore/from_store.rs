@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use aquifer_cli::Outcome;
 use aquifer_daemon::runtime;
+use aquifer_partition::{filler, lost_filler};
 use aquifer_quorum::create_from_image;
 use aquifer_recovery::{RestoreOptions, RestorePlan, RestoreTarget};
 use aquifer_runtime::{Clock, Random};
@@ -44,7 +45,7 @@ async fn restore(arguments: &Restore, controller: &Controller) -> Outcome {
     let cluster = plan.image.cluster_id().unwrap_or_default();
     guards::check_cluster(settings, cluster, plan.store.url())?;
     let (brokers, offset_gap) = (brokers.unwrap_or_default(), arguments.offset_gap);
-    let target = RestoreTarget { brokers, offset_gap, filler: aquifer_partition::filler };
+    let target = RestoreTarget { brokers, offset_gap, filler, lost_filler };
     let report = RestoreReport::new(&plan, arguments, &target, refusals, clock.wall_ms());
     if !dialog::review(common, &report, "Restore the cluster from this point?")? {
         return Ok(());

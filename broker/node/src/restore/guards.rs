@@ -50,7 +50,7 @@ pub(super) fn check_empty(settings: &Settings) -> Vec<String> {
     let of_metadata = match has_begun(metadata) {
         true => Some(format!(
             "metadata.dir {} is not empty: it contains a controller's metadata. If a restore has just written it, start the \
-             nodes. If it has survived and is intact, use `aquifer quorum force` instead, which loses less. To restore from the store, move its contents away",
+             nodes. If it has survived and is intact, `aquifer quorum force` may lose less, and its --dry-run compares both. To restore from the store, move its contents away",
             metadata.display()
         )),
         false => check("metadata.dir", metadata),

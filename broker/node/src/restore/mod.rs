@@ -10,10 +10,12 @@ mod force_report;
 mod from_store;
 mod guards;
 mod node;
+mod ranges;
 mod restore_report;
 
 pub(crate) use arguments::{QuorumCommand, Restore};
 pub(crate) use from_store::run;
+pub(crate) use ranges::Ranges;
 
 /// Runs a subcommand of `aquifer quorum`.
 pub(crate) fn quorum(command: &QuorumCommand) -> aquifer_cli::Outcome {

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use aquifer_cli::Table;
 use aquifer_image::{Image, is_internal};
-use aquifer_recovery::{RestorePlan, RestoreTarget};
+use aquifer_recovery::{AffectedRange, OtherPoint, RestorePlan, RestoreTarget, SkippedPoint};
 use aquifer_tier::object_key;
 use aquifer_types::{Counted, LogIndex, NodeId, ObjectId};
 use humantime::{format_duration, format_rfc3339_seconds};
@@ -14,11 +14,10 @@ use serde::Serialize;
 
 use super::arguments::Restore;
 use super::dialog::listed;
+use super::ranges::{GAP_EFFECTS, Ranges, SHOWN};
 
 /// A running cluster writes to its store several times in this period.
 const RECENT_ACTIVITY_MS: i64 = 60_000;
-/// The text names at most this many missing objects.
-const SHOWN_OBJECTS: usize = 20;
 /// The end of the year 9999, after which a time cannot be formatted.
 const LAST_TIME_MS: i64 = 253_402_300_799_000;
 
@@ -30,7 +29,12 @@ pub(super) struct RestoreReport {
     point_time_ms: i64,
     point_age_ms: i64,
     points: Vec<LogIndex>,
-    skipped: Vec<Skipped>,
+    skipped: Vec<SkippedPoint>,
+    history: u64,
+    superseded_by: Option<u64>,
+    lacks_newer_store: bool,
+    other_points: Vec<OtherPoint>,
+    gaps: Vec<AffectedRange>,
     checked_objects: usize,
     missing_objects: Vec<ObjectId>,
     topics: usize,
@@ -45,12 +49,6 @@ pub(super) struct RestoreReport {
     refusals: Vec<String>,
     command: String,
     partitions: Vec<PartitionOffsets>,
-}
-
-#[derive(Debug, Serialize)]
-struct Skipped {
-    point: LogIndex,
-    reason: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -72,7 +70,6 @@ impl RestoreReport {
         now_ms: i64,
     ) -> Self {
         let (image, security) = (&plan.image, plan.image.security());
-        let skipped = plan.skipped.iter().map(|it| Skipped { point: it.point, reason: it.reason.clone() });
         Self {
             cluster_id: image.cluster_id().unwrap_or_default().to_string(),
             store: plan.store.url().to_string(),
@@ -80,7 +77,12 @@ impl RestoreReport {
             point_time_ms: plan.point.at_ms,
             point_age_ms: now_ms.saturating_sub(plan.point.at_ms).max(0),
             points: plan.points.clone(),
-            skipped: skipped.collect(),
+            skipped: plan.skipped.clone(),
+            history: plan.history,
+            superseded_by: plan.superseded_by,
+            lacks_newer_store: plan.lacks_newer_store,
+            other_points: plan.other_points.clone(),
+            gaps: plan.gaps.clone(),
             checked_objects: plan.checked_objects,
             missing_objects: plan.missing_objects.clone(),
             topics: image.topic_count(),
@@ -124,19 +126,71 @@ impl RestoreReport {
         writeln!(f, "\n{}", text.trim_end())
     }
 
+    /// Prints what other points have that this one lacks, and recommends the best point.
+    fn write_comparison(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for OtherPoint { point, history, is_newer, ahead } in &self.other_points {
+            let age = if *is_newer { "newer" } else { "older" };
+            writeln!(
+                f,
+                "Warning: the {age} restore point {point} of history {history} has changes that this point lacks."
+            )?;
+            write!(f, "{}", Ranges(ahead))?;
+        }
+        let Some(OtherPoint { point, ahead, .. }) = self.other_points.iter().find(|it| it.is_newer) else {
+            return Ok(());
+        };
+        match self.skipped.iter().find(|it| it.point == *point).map(|it| it.gaps.as_deref()) {
+            None => writeln!(f, "Recommended: --point {point}, unless its writes were discarded on purpose."),
+            Some(None) => Ok(()),
+            Some(Some(gaps)) => {
+                write!(
+                    f,
+                    "With --accept-missing, restore point {point} would lose instead:\n{}",
+                    Ranges(gaps)
+                )?;
+                let best = match Ranges(gaps).offsets() < Ranges(ahead).offsets() {
+                    true => "the newer point, which loses fewer offsets, but can tear transactions",
+                    false => "the older point",
+                };
+                writeln!(f, "Recommended, if the missing objects cannot be copied back: {best}.")
+            }
+        }
+    }
+
     fn write_warnings(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for Skipped { point, reason } in &self.skipped {
+        for SkippedPoint { point, reason, .. } in self.skipped.iter().take(SHOWN) {
             writeln!(f, "Warning: the newer restore point {point} was skipped: {reason}")?;
+        }
+        if self.skipped.len() > SHOWN {
+            writeln!(f, "  and {} more; --json lists all", self.skipped.len() - SHOWN)?;
+        }
+        self.write_comparison(f)?;
+        if let Some(history) = self.superseded_by {
+            writeln!(
+                f,
+                "Warning: an earlier recovery began history {history} without this point. If that cluster has served clients, its \
+                 writes are lost, and its consumers must be restarted from their committed offsets, or they can skip records."
+            )?;
+        }
+        if self.lacks_newer_store {
+            writeln!(
+                f,
+                "Warning: the cluster was changing to another store, which has all records and restore points since the switch. \
+                 Unless that store is lost, configure it as store.secondary.url."
+            )?;
         }
         if !self.missing_objects.is_empty() {
             let count = Counted(self.missing_objects.len(), "object");
-            writeln!(f, "Warning: the store lacks {count} of this point, whose records cannot be read:")?;
-            for object in self.missing_objects.iter().take(SHOWN_OBJECTS) {
+            writeln!(f, "Warning: the store lacks {count} of this point:")?;
+            for object in self.missing_objects.iter().take(SHOWN) {
                 writeln!(f, "  {}", object_key(*object))?;
             }
-            if self.missing_objects.len() > SHOWN_OBJECTS {
-                writeln!(f, "  and {} more; --json lists all", self.missing_objects.len() - SHOWN_OBJECTS)?;
+            if self.missing_objects.len() > SHOWN {
+                writeln!(f, "  and {} more; --json lists all", self.missing_objects.len() - SHOWN)?;
             }
+        }
+        if !self.gaps.is_empty() {
+            writeln!(f, "These ranges are lost permanently:\n{}{GAP_EFFECTS}", Ranges(&self.gaps))?;
         }
         if let Some(idle_ms) = self.idle_ms.filter(|idle_ms| *idle_ms < RECENT_ACTIVITY_MS) {
             let idle = format_duration(whole_seconds(idle_ms));
@@ -161,7 +215,7 @@ impl fmt::Display for RestoreReport {
         ];
         writeln!(f, "Cluster:        {}", self.cluster_id)?;
         writeln!(f, "Store:          {} ({})", self.store, Counted(self.points.len(), "restore point"))?;
-        writeln!(f, "Restore point:  {} of {time} ({age} ago)", self.point)?;
+        writeln!(f, "Restore point:  {} of {time} ({age} ago), in history {}", self.point, self.history)?;
         writeln!(f, "Contents:       {}", listed(contents))?;
         writeln!(
             f,
@@ -204,6 +258,7 @@ fn whole_seconds(ms: i64) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use super::super::ranges::orders;
     use super::*;
 
     fn report() -> RestoreReport {
@@ -240,7 +295,20 @@ mod tests {
     #[test]
     fn the_text_warns_of_skipped_points_missing_objects_and_a_running_cluster() {
         let text = RestoreReport {
-            skipped: vec![Skipped { point: LogIndex(90), reason: "it is damaged".to_owned() }],
+            skipped: vec![SkippedPoint {
+                point: LogIndex(90),
+                reason: "it is damaged".to_owned(),
+                gaps: Some(orders(41, 42)),
+            }],
+            other_points: vec![OtherPoint {
+                point: LogIndex(90),
+                history: 0,
+                is_newer: true,
+                ahead: orders(40, 59),
+            }],
+            gaps: orders(7, 9),
+            superseded_by: Some(25),
+            lacks_newer_store: true,
             missing_objects: (1..=23).map(ObjectId).collect(),
             idle_ms: Some(4_000),
             refusals: vec!["node 1 is running".to_owned()],
@@ -251,6 +319,11 @@ mod tests {
             "restore point 90 was skipped: it is damaged",
             "lacks 23 objects",
             "and 3 more",
+            "orders-0: offsets 7 to 9",
+            "orders-0: offsets 40 to 59",
+            "the newer point, which loses fewer offsets",
+            "began history 25 without this point",
+            "changing to another store",
             "wrote to this store 4s ago and may still be running",
             "would be refused: node 1 is running",
         ] {

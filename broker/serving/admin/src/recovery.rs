@@ -1,6 +1,7 @@
 //! `aquifer recover`: reports blocked takeovers, and accepts the loss of records that have no remaining copy.
 
 use aquifer_mirror::{AcceptedLoss, PeerCopies, Takeovers};
+use aquifer_recovery::OtherPoint;
 use aquifer_stream::{LostRecords, LostSpool};
 use aquifer_types::{Counted, NodeId};
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use super::NodeOperations;
 pub type TakeoverWatch = watch::Receiver<Option<Takeovers<PeerCopies>>>;
 
 /// The state of a broker's takeover.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
     /// The dead broker.
     pub node: NodeId,
@@ -21,6 +22,12 @@ pub struct Recovery {
     /// Whether the takeover waits for the metadata quorum, without which no broker is fenced or taken over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stale: bool,
+    /// The restore points with records that the cluster lacks, because its quorum was forced on an outdated survivor.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub newer_points: Vec<OtherPoint>,
+    /// Why the restore points could not be compared with the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comparison_error: Option<String>,
 }
 
 /// The result of `aquifer recover --accept-loss`.
@@ -84,7 +91,7 @@ pub(crate) async fn describe(
         let blocked = format!(
             "{lost}. Until then the state of node {node} is unknown, and no broker can be taken over"
         );
-        return Ok(Recovery { node, blocked: Some(blocked), stale: true });
+        return Ok(Recovery { node, blocked: Some(blocked), stale: true, ..Recovery::default() });
     }
     let takeovers = takeovers(takeover_watch, node)?;
     let blocked = takeovers.blocked().remove(&node).or_else(|| {
@@ -101,7 +108,9 @@ pub(crate) async fn describe(
             )
         })
     });
-    Ok(Recovery { node, blocked, stale: false })
+    let compared = operations.store.newer_points().await;
+    let comparison_error = compared.clone().err();
+    Ok(Recovery { node, blocked, stale: false, newer_points: compared.unwrap_or_default(), comparison_error })
 }
 
 /// Takes the broker over from the reachable WAL copies, and abandons the objects that only the spools of dead brokers hold.

@@ -4,6 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aquifer_objects::{ErrorKind, Store};
+use aquifer_options::Secret;
+use aquifer_recovery::{OtherPoint, newer_points};
 use aquifer_stream::{StoreSet, Streams};
 use tokio::time::timeout;
 
@@ -12,26 +14,40 @@ use super::request::{Answer, Backlog, NodeReport, SpoolReport, Verdict};
 
 /// How long the store may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// How long it may take to read the newest restore points.
+const COMPARISON_LIMIT: Duration = Duration::from_secs(15);
 /// The object that marks a store as a cluster's. It is written before any other.
 pub const MARKER: &str = "cluster";
 
 /// The storage layers that this node has opened so far. A dedicated controller has none.
 #[derive(Clone, Default)]
 pub struct OpenStore {
-    stores: Arc<OnceLock<(StoreSet, OpenMetadata)>>,
+    stores: Arc<OnceLock<(StoreSet, OpenMetadata, Option<Secret>)>>,
     streams: Arc<OnceLock<Streams>>,
 }
 
 impl OpenStore {
     /// From now on, the store that is current according to `metadata` is queried.
-    pub fn set(&self, stores: StoreSet, metadata: OpenMetadata) {
+    pub fn set(&self, stores: StoreSet, metadata: OpenMetadata, journal_secret: Option<Secret>) {
         // A node opens its stores once.
-        let _ = self.stores.set((stores, metadata));
+        let _ = self.stores.set((stores, metadata, journal_secret));
     }
 
     fn current(&self) -> Option<&Store> {
-        let (stores, metadata) = self.stores.get()?;
+        let (stores, metadata, _) = self.stores.get()?;
         Some(stores.current(&*metadata.image()?))
+    }
+
+    /// The restore points that have later records than the cluster's metadata.
+    pub(super) async fn newer_points(&self) -> Result<Vec<OtherPoint>, String> {
+        let (stores, metadata, secret) = self.stores.get().ok_or("the object store is not open yet")?;
+        let image = metadata.image().ok_or("the metadata is not available yet")?;
+        if image.recoveries() == 0 {
+            return Ok(Vec::new());
+        }
+        let compared = timeout(COMPARISON_LIMIT, newer_points(stores, secret.as_ref(), &image)).await;
+        let compared = compared.map_err(|_| format!("no result within {COMPARISON_LIMIT:?}"))?;
+        compared.map_err(|error| error.to_string())
     }
 
     /// Sets the streams, which open after the stores.
@@ -59,7 +75,7 @@ impl OpenStore {
 
     /// The store that the cluster is leaving, as long as it has the only copy of some objects.
     fn copy_source(&self) -> Option<&Store> {
-        let (stores, metadata) = self.stores.get()?;
+        let (stores, metadata, _) = self.stores.get()?;
         let image = metadata.image()?;
         image.store_copy().filter(|copy| !copy.is_complete())?;
         stores.other(&image)

@@ -162,7 +162,10 @@ impl Host for Machine<'_> {
                 self.warn_of_missing_users(&metadata.image());
                 self.open.metadata.set(metadata.clone());
             }
-            Opened::Stores(stores) => self.open.store.set(stores.clone(), self.open.metadata.clone()),
+            Opened::Stores(stores) => {
+                let secret = self.storage.journal.secret.clone();
+                self.open.store.set(stores.clone(), self.open.metadata.clone(), secret);
+            }
             Opened::Takeovers(takeovers) => _ = self.takeovers.send_replace(Some(takeovers.clone())),
             Opened::Streams(streams) => self.open.store.set_streams(streams.clone()),
         }

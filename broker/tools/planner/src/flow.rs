@@ -27,7 +27,7 @@ const PARTITIONS_PER_OBJECT: f64 = 8000.0;
 const RANGES_PER_SEAL: f64 = 16.0;
 /// The shortest interval between two restore points.
 const RESTORE_POINT_SECONDS: f64 = 30.0;
-/// How long restore points are kept.
+/// How long restore points are kept at least.
 const JOURNAL_SECONDS: f64 = 600.0;
 /// The interval at which each broker checks the store's identity and deletes objects.
 const SWEEP_SECONDS: f64 = 10.0;
@@ -191,7 +191,8 @@ impl Flow {
     /// Adds the requests that do not depend on the load: restore points, generation markers and each broker's checks.
     fn add_bookkeeping(&mut self, site: &Site, brokers: u32) {
         let (points, markers) = (1.0 / restore_point_seconds(site), 1.0 / SWEEP_SECONDS);
-        let points_expire = site.load.age_seconds.is_none_or(|age| age > JOURNAL_SECONDS);
+        let retention = JOURNAL_SECONDS.max(site.tuning.delete_delay_ms / 1000.0);
+        let points_expire = site.load.age_seconds.is_none_or(|age| age > retention);
         let requests = &mut self.requests_per_second;
         requests.write += points + markers;
         requests.read += points + markers + f64::from(brokers) * CHECK_REQUESTS / SWEEP_SECONDS;

@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 
 pub(crate) use self::history::History;
 use self::history::Transactions;
-use self::reader::Log;
+pub(crate) use self::reader::Log;
 use crate::clients::{
     PRICES, TOPIC, TRANSFERS, TRANSFERS_PARTITIONS, TransactionalProducer, fetch_transactional_offsets,
     offsets_topic, transaction_topics,
@@ -220,6 +220,7 @@ async fn execute(old: &World, plan: RestorePlan, disaster: Disaster) -> Result<I
         brokers: (1..=named).map(NodeId).collect(),
         offset_gap: disaster.offset_gap.into(),
         filler: aquifer_partition::filler,
+        lost_filler: aquifer_partition::lost_filler,
     };
     let (clock, _) = Clock::simulated(old.now_ms());
     plan.execute(&target, &clock, &old.random).await.map_err(|error| error.to_string())

@@ -14,25 +14,25 @@ const READ_BYTES: usize = 64 << 10;
 
 /// A partition from its start to its high watermark.
 #[derive(Debug, Default)]
-pub(super) struct Log {
+pub(crate) struct Log {
     pub(super) start: i64,
-    pub(super) high_watermark: i64,
+    pub(crate) high_watermark: i64,
     /// The committed records by offset.
-    pub(super) records: BTreeMap<i64, Record>,
+    pub(crate) records: BTreeMap<i64, Record>,
     /// The offsets of the transaction markers.
     pub(super) markers: Vec<i64>,
 }
 
 #[derive(Debug)]
-pub(super) struct Record {
-    pub(super) id: RecordId,
+pub(crate) struct Record {
+    pub(crate) id: RecordId,
     /// The last eight bytes of its key.
     pub(super) key: Option<u64>,
 }
 
 impl Log {
     /// Reads a partition. Fails if it is damaged, or if its high watermark is not reached within `limit`.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         world: &World,
         topic: &str,
         index: i32,

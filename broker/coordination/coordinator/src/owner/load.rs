@@ -1,5 +1,6 @@
 //! Reading a partition from its log start.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aquifer_partition::{Partition, ReadError, ReadRequest};
@@ -42,7 +43,8 @@ pub(super) async fn load<S: Shard>(
     inbox: &mut Inbox<S>,
 ) -> Result<usize, LoadError> {
     let started = Instant::now();
-    let mut loading = Loading { state, clock, offset: partition.log_start_offset(), bytes: 0 };
+    let mut loading =
+        Loading { state, clock, offset: partition.log_start_offset(), bytes: 0, open: BTreeSet::new() };
     let records = {
         let reading = loading.read_all(partition);
         tokio::pin!(reading);
@@ -73,6 +75,8 @@ struct Loading<'a, S> {
     offset: i64,
     /// The size of the records replayed so far.
     bytes: usize,
+    /// The producers of the transactions that have no marker so far.
+    open: BTreeSet<i64>,
 }
 
 impl<S: Shard> Loading<'_, S> {
@@ -98,7 +102,18 @@ impl<S: Shard> Loading<'_, S> {
                 }
             }
         }
+        self.abort_unmarked(partition);
         Ok(end - start)
+    }
+
+    /// Aborts the transactions whose markers were in a lost object. The partition has ended them, so no further marker will arrive.
+    fn abort_unmarked(&mut self, partition: &Partition) {
+        for producer in partition.producers().iter().filter(|it| it.transaction_start.is_some()) {
+            self.open.remove(&producer.producer_id);
+        }
+        for producer_id in std::mem::take(&mut self.open) {
+            self.state.replay_end(producer_id, false, self.now());
+        }
     }
 
     /// Replays the batches that have not been replayed yet.
@@ -112,6 +127,7 @@ impl<S: Shard> Loading<'_, S> {
                 let marker = EndMarker::parse(&header, &batch);
                 match marker.map_err(|error| unreadable(self.offset, &error))? {
                     Some(EndMarker { producer_id, commit, .. }) => {
+                        self.open.remove(&producer_id);
                         self.state.replay_end(producer_id, commit, self.now());
                     }
                     None if header.is_control() => {}
@@ -131,6 +147,7 @@ impl<S: Shard> Loading<'_, S> {
     /// Replays the records of a batch, which may be part of a producer's transaction.
     fn replay(&mut self, batch: &Bytes, transaction_of: Option<i64>) -> Result<(), LoadError> {
         let now = self.now();
+        self.open.extend(transaction_of);
         for record in Records::new(batch).map_err(|error| unreadable(self.offset, &error))? {
             let record = record.map_err(|error| unreadable(self.offset, &error))?;
             let offset = record.offset;

@@ -10,7 +10,7 @@ use super::{AbortedTransaction, Chunk, Selection, decode_chunk, encode_chunk};
 use crate::checkpoint::Checkpoint;
 use crate::error::ReadError;
 use crate::partition::{Partition, stream_offset};
-use crate::replay::{Replayed, read_headers};
+use crate::replay::{Replayed, is_lost, read_headers};
 
 /// The number of chunks that one request reads concurrently.
 const READS_IN_FLIGHT: usize = 4;
@@ -98,6 +98,10 @@ impl Partition {
                 }
             } else if header.is_transactional() {
                 open.entry(producer_id).or_insert(offset);
+            } else if is_lost(&header) {
+                for (producer_id, first_offset) in open.drain().filter(|_| offset >= chunk.first_marker) {
+                    found.push(AbortedTransaction { producer_id, first_offset, last_offset: offset });
+                }
             }
             Ok(())
         };

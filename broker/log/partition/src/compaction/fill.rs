@@ -6,6 +6,7 @@ use aquifer_record::{BatchHeader, empty_batch, extend_batch, patch_offset_and_ep
 use aquifer_stream::Batch;
 
 use crate::partition::{describe, kafka_offset};
+use crate::replay::LOST_EPOCH;
 
 /// Covers the offsets of removed batches, either by extending the preceding batch or with a filler that has
 /// no records. A fetch skips both; see [`crate::gaps`].
@@ -70,10 +71,19 @@ impl GapFiller {
 /// Builds batches without records that cover these offsets. [`aquifer_stream::Streams`] substitutes them for
 /// lost batches.
 pub fn filler(offsets: Range<u64>) -> Vec<Batch> {
-    let (mut fill, mut batches) = (GapFiller::new(offsets.start), Vec::new());
     // The lost batches' leader epoch is unknown. Use the first epoch, which never starts a new epoch during a
     // replay.
-    fill.leave_out(offsets.end, 0);
+    filler_in_epoch(offsets, 0)
+}
+
+/// The same for lost batches that may include transaction markers. A replay aborts the transactions that are open at these batches.
+pub fn lost_filler(offsets: Range<u64>) -> Vec<Batch> {
+    filler_in_epoch(offsets, LOST_EPOCH)
+}
+
+fn filler_in_epoch(offsets: Range<u64>, leader_epoch: i32) -> Vec<Batch> {
+    let (mut fill, mut batches) = (GapFiller::new(offsets.start), Vec::new());
+    fill.leave_out(offsets.end, leader_epoch);
     fill.finish(&mut batches);
     batches
 }

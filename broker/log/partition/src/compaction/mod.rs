@@ -44,7 +44,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use self::dirty_range::DirtyRange;
-pub use self::fill::filler;
+pub use self::fill::{filler, lost_filler};
 use self::gauges::Gauges;
 pub use self::gauges::{CompactionStats, Uncompacted};
 use self::job::{CompactionContext, CompactionError, CompactionOutcome, Limits};

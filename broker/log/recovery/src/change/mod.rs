@@ -8,7 +8,7 @@ use std::time::Duration;
 use aquifer_client::ProposeError;
 use aquifer_image::{ChangeStore, Image, StoreCopy, StoreStep};
 use aquifer_objects::Store;
-use aquifer_tier::generation::{newest_generation, write_generation};
+use aquifer_tier::generation::{newest_generation, write_generation, write_note};
 use aquifer_tier::marker::Marker;
 use aquifer_types::{Counted, NodeId, ObjectId, StoreId};
 use futures::future::BoxFuture;
@@ -24,6 +24,8 @@ use crate::{Recovery, VerifyOptions};
 const WAIT_LIMIT: Duration = Duration::from_secs(20);
 /// The key of an empty object in a store that the cluster has detached. It keeps a restore from using that store's outdated journal.
 pub(crate) const DETACHED: &str = "cluster-detached";
+/// The same for a store that the cluster has switched away from. A recovery from that store alone prints a warning.
+pub(crate) const SWITCHED: &str = "cluster-switched";
 const NOTE_LIMIT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -149,6 +151,11 @@ impl Recovery {
                     .await
                 {
                     Ok(()) => {
+                        // The previous store may be unavailable or read-only.
+                        let previous = self.parts.streams.stores().current(&image);
+                        let notes =
+                            futures::future::join(write_note(previous, SWITCHED), store.delete(SWITCHED));
+                        let _ = timeout(NOTE_LIMIT, Box::pin(notes)).await;
                         info!(store = store.url(), "switched to another object store");
                         return Ok(self.store_status());
                     }
@@ -203,7 +210,7 @@ impl Recovery {
             let stores = self.parts.streams.stores();
             if let Some(detached) = stores.other(&image).filter(|_| stores.is_other_identified(&image)) {
                 // The store may be switched off or read-only.
-                let _ = timeout(NOTE_LIMIT, detached.create_empty(DETACHED)).await;
+                let _ = timeout(NOTE_LIMIT, write_note(detached, DETACHED)).await;
             }
             info!(accept_loss, "detached the second object store");
             Ok(self.store_status())
@@ -215,7 +222,7 @@ impl Recovery {
         let (url, cluster) = (store.url(), image.cluster_id().unwrap_or_default());
         let in_use =
             |by| RecoveryError::from(format!("{url} {by}; use an empty bucket, prefix or directory"));
-        match Marker::read(store).await? {
+        match Marker::read_with_retries(store).await? {
             Some(marker) if marker.cluster != Some(cluster) => Err(in_use("belongs to another cluster")),
             Some(marker) => {
                 let newest = newest_generation(store).await?.map(|(generation, _)| generation);

@@ -10,7 +10,7 @@
 mod envelope;
 mod writer;
 
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use aquifer_image::{Image, decode_delta, decode_snapshot};
 use aquifer_objects::{Store, StoreError};
@@ -23,8 +23,8 @@ use bytes::Bytes;
 pub(crate) use self::writer::Writer;
 use crate::error::Result;
 
-/// Points are kept for this long after a newer one was written, for replicas of the store that lag behind.
-const RETENTION: Duration = Duration::from_secs(600);
+/// Points are kept for this long, or for `store.delete.delay.ms` if that is longer, for replicas of the store that lag behind.
+const MIN_RETENTION_MS: i64 = 600_000;
 /// Larger points are uploaded in parts of this size, without using the budget of the uploads that producers may wait for.
 const PART_BYTES: usize = 8 << 20;
 
@@ -46,7 +46,7 @@ impl Name {
         format!("{JOURNAL_FOLDER}/{:020}.{kind}", self.point.get())
     }
 
-    fn parse(key: &str) -> Option<Self> {
+    pub(crate) fn parse(key: &str) -> Option<Self> {
         let (point, kind) = key.rsplit('/').next()?.split_once('.')?;
         let base = kind.strip_prefix("since-").and_then(|base| base.parse().ok()).map(LogIndex);
         Some(Self { point: LogIndex(point.parse().ok()?), base }).filter(|name| name.key() == key)
@@ -119,8 +119,13 @@ impl Journal<'_> {
     }
 
     /// Deletes the points that have expired. `entries` is a listing from before the point `newest` was written.
-    async fn prune(self, entries: &[Entry], newest: Name) -> std::result::Result<(), StoreError> {
-        for name in expired(entries, newest) {
+    async fn prune(
+        self,
+        entries: &[Entry],
+        newest: Name,
+        removal_delay_ms: i64,
+    ) -> std::result::Result<(), StoreError> {
+        for name in expired(entries, newest, removal_delay_ms) {
             self.store.delete(&name.key()).await?;
         }
         Ok(())
@@ -129,12 +134,12 @@ impl Journal<'_> {
 
 /// The entries that are older than the retention time, and that no remaining point builds on. Later points come first, so that no point
 /// outlives its base.
-fn expired(entries: &[Entry], newest: Name) -> Vec<Name> {
-    let Some(last) = entries.last() else { return Vec::new() };
-    let oldest_ms = last.written_ms.saturating_sub_unsigned(RETENTION.as_millis() as u64);
-    let is_kept = |entry: &&Entry| entry.written_ms >= oldest_ms || entry.name.point >= newest.point;
+fn expired(entries: &[Entry], newest: Name, removal_delay_ms: i64) -> Vec<Name> {
+    let Some(last_ms) = entries.iter().map(|entry| entry.written_ms).max() else { return Vec::new() };
+    let oldest_ms = last_ms.saturating_sub(removal_delay_ms.max(MIN_RETENTION_MS));
+    let is_kept = |entry: &&Entry| entry.written_ms >= oldest_ms;
     let kept = entries.iter().filter(is_kept).map(|entry| entry.name).chain([newest]);
-    let needed: Vec<_> = kept.flat_map(|name| [Some(name.point), name.base]).flatten().collect();
+    let needed: BTreeSet<_> = kept.flat_map(|name| [Some(name.point), name.base]).flatten().collect();
     entries.iter().rev().map(|entry| entry.name).filter(|name| !needed.contains(&name.point)).collect()
 }
 
@@ -162,7 +167,16 @@ mod tests {
         let recent = [(name(5, Some(3)), 15), (name(6, None), 20)];
         let entries =
             minutes.iter().chain(&recent).map(|&(name, at)| Entry { name, written_ms: at * 60_000 });
-        let expired = expired(&entries.collect::<Vec<_>>(), name(7, Some(6)));
-        assert_eq!(expired, [name(4, Some(3)), name(2, Some(1)), name(1, None)]);
+        let (entries, newest) = (entries.collect::<Vec<_>>(), name(7, Some(6)));
+        assert_eq!(expired(&entries, newest, 0), [name(4, Some(3)), name(2, Some(1)), name(1, None)]);
+        assert_eq!(expired(&entries, newest, 17 * 60_000), [name(2, Some(1)), name(1, None)]);
+        assert_eq!(expired(&entries, newest, i64::MAX), []);
+    }
+
+    #[test]
+    fn the_point_of_an_abandoned_restore_expires_although_it_has_the_highest_id() {
+        let entries = [(5, 1), (6, 20), (1 << 32, 0)]
+            .map(|(id, at)| Entry { name: name(id, None), written_ms: at * 60_000 });
+        assert_eq!(expired(&entries, name(7, None), 0), [name(1 << 32, None), name(5, None)]);
     }
 }

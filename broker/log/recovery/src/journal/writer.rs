@@ -163,7 +163,7 @@ impl<'a> Writer<'a> {
         streams.check_store().await?;
         self.propose(PointStep::Publish(id)).await?;
         debug!(point = %id, bytes, is_full = name.base.is_none(), "wrote a restore point");
-        if let Err(error) = journal.prune(&listing, name).await {
+        if let Err(error) = journal.prune(&listing, name, self.parts.streams_config.removal_delay_ms).await {
             warn!(%error, "could not delete an expired restore point; retrying after the next one");
         }
         Ok(())

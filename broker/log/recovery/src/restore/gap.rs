@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use aquifer_format::{ObjectWriter, Origin, StreamKind, WrittenRange};
 use aquifer_image::{Command, CommitObject, Image, PrepareObjects, StreamRange, is_internal};
 use aquifer_objects::Store;
-use aquifer_tier::object_key;
 use aquifer_types::{NodeId, StreamId};
 use bytes::Bytes;
 
 use super::RestoreTarget;
+use crate::damage::overwrite;
 use crate::error::Result;
 
 const STREAMS_PER_OBJECT: usize = 8_000;
@@ -39,10 +39,8 @@ pub(super) async fn insert(
                 }
             }
             let written = writer.finish();
-            let (key, size_bytes) = (object_key(object), written.object_bytes);
-            // An interrupted restore may have used the same id.
-            store.delete(&key).await?;
-            store.put_new(&key, written.parts.into_iter().map(Bytes::from).collect()).await?;
+            let size_bytes = written.object_bytes;
+            overwrite(store, object, written.parts.into_iter().map(Bytes::from).collect()).await?;
             let ranges = written.ranges.iter().map(stream_range).collect();
             apply(
                 image,

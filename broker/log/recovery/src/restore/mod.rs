@@ -3,24 +3,25 @@
 mod gap;
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 
 use aquifer_image::{Generation, Image, Point, Restore, encode_snapshot};
-use aquifer_objects::{ErrorKind, Store};
+use aquifer_objects::Store;
 use aquifer_options::Secret;
 use aquifer_runtime::{Clock, Random};
 use aquifer_stream::{Filler, StoreSet};
-use aquifer_tier::generation::{fence_other_clusters, newest_generation, write_generation};
+use aquifer_tier::generation::{fence_other_clusters, newest_generation, write_generation, write_note};
+use aquifer_tier::history::{self, Position};
 use aquifer_tier::marker::Marker;
 use aquifer_tier::object_key;
 use aquifer_types::{Counted, LogIndex, NodeId, ObjectId};
-use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 
-use crate::change::DETACHED;
+use crate::change::{DETACHED, SWITCHED};
+use crate::damage::{AffectedRange, Damage};
 use crate::error::{RecoveryError, Result};
 use crate::inventory;
 use crate::journal::{Journal, Name};
+use crate::sources::{OtherPoint, Sources, exists};
 
 /// The number of the newest folders whose objects are looked up, so that the time of a restore does not depend on the amount of data.
 const CHECKED_FOLDERS: usize = 100;
@@ -34,7 +35,7 @@ pub struct RestoreOptions {
     pub point: Option<LogIndex>,
     /// Look up all objects of the point, not only the newest ones.
     pub check_all: bool,
-    /// Use a point although some of its objects are missing.
+    /// Use a point although some of its objects are missing. Their offsets become gaps, so all objects are looked up.
     pub accept_missing: bool,
 }
 
@@ -47,15 +48,19 @@ pub struct RestoreTarget {
     pub offset_gap: u64,
     /// Makes the batches that cover the skipped offsets.
     pub filler: Filler,
+    /// Makes the batches that replace the records of missing objects.
+    pub lost_filler: Filler,
 }
 
 /// A newer point than the chosen one, which cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 pub struct SkippedPoint {
     /// Its id.
     pub point: LogIndex,
     /// The reason.
     pub reason: String,
+    /// The ranges in its missing objects. They are determined only for the newest point that lacks objects.
+    pub gaps: Option<Vec<AffectedRange>>,
 }
 
 /// The restore point that a restore would use. Making a plan changes nothing.
@@ -77,15 +82,24 @@ pub struct RestorePlan {
     pub missing_objects: Vec<ObjectId>,
     /// When a cluster last wrote a generation, by the store's clock. A running cluster does so about every 10 s.
     pub last_activity_ms: Option<i64>,
-    /// The newest point that can be read, whether or not its objects exist.
-    newest: Image,
+    /// The ranges in the missing objects.
+    pub gaps: Vec<AffectedRange>,
+    /// The history that the point belongs to.
+    pub history: u64,
+    /// The cluster's newest history, if that history does not include the point.
+    pub superseded_by: Option<u64>,
+    /// Whether the cluster was changing to a store that is not configured, and that may have newer points.
+    pub lacks_newer_store: bool,
+    /// The newest points of the histories that have changes which this point lacks.
+    pub other_points: Vec<OtherPoint>,
+    damage: Damage,
     /// All configured stores that belong to the cluster, with their markers.
     stores: Vec<(Store, Marker)>,
     options: RestoreOptions,
 }
 
 impl RestorePlan {
-    /// Chooses the newest point whose objects exist.
+    /// Chooses the newest point of the present history whose objects exist.
     ///
     /// # Errors
     /// A store fails, or has no usable point.
@@ -94,58 +108,33 @@ impl RestorePlan {
     }
 
     async fn choose(stores: Vec<(Store, Marker)>, options: RestoreOptions) -> Result<Self> {
-        let mut candidates = Vec::new();
-        for (store, _) in &stores {
-            let journal = Journal { store, secret: options.secret.as_ref() };
-            candidates.extend(journal.list().await?.into_iter().map(|entry| (journal, entry.name)));
-        }
-        candidates.sort_by_key(|(_, name)| std::cmp::Reverse(name.point));
-        let points: Vec<_> = candidates.iter().map(|(_, name)| name.point).collect();
+        let mut sources = read_sources(&stores, &options).await?;
+        let points: Vec<_> = sources.points.iter().map(|(name, _)| name.point).collect();
         check_exists(&points, options.point, &stores[0].0)?;
-
-        let (mut newest, mut cached, mut skipped) = (None, None, Vec::new());
-        for (journal, name) in candidates {
-            let is_wanted = options.point.is_none_or(|point| point == name.point);
-            if !is_wanted && newest.is_some() {
-                continue;
-            }
-            let mut skip =
-                |reason| skipped.extend(is_wanted.then_some(SkippedPoint { point: name.point, reason }));
-            let image = match journal.load(name, &mut cached).await {
-                Ok(image) => image,
-                // An outage says nothing about the point, so it must not lead to an older one.
-                Err(RecoveryError::Store(error)) if error.kind != ErrorKind::NotFound => {
-                    return Err(error.into());
-                }
-                Err(error) => {
-                    skip(error.to_string());
-                    continue;
-                }
-            };
-            let newest = newest.get_or_insert_with(|| image.clone());
-            let Some(point) = image.restore_point().filter(|_| is_wanted) else { continue };
-            let (checked_objects, missing_objects) =
-                look_up(&image, journal.store, &stores, options.check_all).await?;
-            if let Some(first) = missing_objects.first().filter(|_| !options.accept_missing) {
-                let missing = Counted(missing_objects.len(), "object");
-                skip(format!("the store lacks {missing} of it, such as '{}'", object_key(*first)));
-                continue;
-            }
-            return Ok(Self {
-                point,
-                newest: newest.clone(),
-                image,
-                store: journal.store.clone(),
-                points,
-                skipped,
-                checked_objects,
-                missing_objects,
-                last_activity_ms: newest_generation(journal.store).await?.map(|(_, written_ms)| written_ms),
-                stores: stores.clone(),
-                options: options.clone(),
-            });
-        }
-        Err(no_usable_point(&skipped, newest.is_some()))
+        let (Usable { point, image, store, checked_objects, missing }, skipped) =
+            Box::pin(first_usable(&mut sources, &stores, &options)).await?;
+        let damage =
+            Box::pin(Damage::assess(&image, &stores_of(&image, &store, &stores), &missing, true)).await?;
+        // A switch leaves no note in a store that rejects writes.
+        let may_have_switched = image.store_change().is_some_and(|change| change.copy.is_none());
+        Ok(Self {
+            lacks_newer_store: stores.len() == 1 && (may_have_switched || exists(&store, SWITCHED).await?),
+            last_activity_ms: newest_generation(&store).await?.map(|(_, written_ms)| written_ms),
+            missing_objects: missing.into_iter().collect(),
+            gaps: damage.affected(&image),
+            history: sources.histories.of(Position::of(&image)),
+            superseded_by: sources.is_superseded(&image).then(|| sources.histories.of(Position::PRESENT)),
+            other_points: sources.compare(&image),
+            point,
+            image,
+            store,
+            points,
+            skipped,
+            checked_objects,
+            damage,
+            stores,
+            options,
+        })
     }
 
     /// Fences the old cluster, and returns the first image of the restored one. That image is also the journal's newest point, so an
@@ -161,13 +150,18 @@ impl RestorePlan {
     ) -> BoxFuture<'a, Result<Image>> {
         Box::pin(async move {
             let generation = self.fence(random).await?;
-            let options = RestoreOptions { point: Some(self.point.id), ..self.options };
-            let Self { mut image, store, points, mut newest, stores, options, .. } =
-                Self::choose(self.stores, options).await?;
-            // The newest points may be unreadable, but their ids must not be used again.
-            if let Some(&last) = points.first().filter(|last| **last > newest.applied()) {
-                newest.advance(last);
+            let Self { mut image, store, missing_objects, damage, stores, options, .. } = self;
+            let (_, missing) = look_up(&image, &store, &stores, &options).await?;
+            if let Some(&object) = missing.iter().find(|it| missing_objects.binary_search(it).is_err()) {
+                return Err(format!(
+                    "'{}' was deleted after the restore point was checked",
+                    object_key(object)
+                )
+                .into());
             }
+            let mut newest = image.clone();
+            read_sources(&stores, &options).await?.skip_used_ids(&mut newest);
+            write_note(&store, &history::key(generation.number, Position::of(&image))).await?;
             let (keeps_other_store, now_ms) = (other_store(&image, &stores).is_some(), clock.wall_ms());
             image.restore(Restore {
                 newest: &newest,
@@ -176,18 +170,22 @@ impl RestorePlan {
                 keeps_other_store,
                 now_ms,
             });
+            Box::pin(damage.repair(&mut image, &store, target.lost_filler, now_ms)).await?;
             gap::insert(&mut image, &store, target, now_ms).await?;
 
             let point = image.restore_point().expect("a restored image is a restore point");
             let journal = Journal { store: &store, secret: options.secret.as_ref() };
             journal.write(Name::full(point.id), encode_snapshot(&image), random).await?;
+            if exists(&store, SWITCHED).await? {
+                store.delete(SWITCHED).await?;
+            }
             Ok(image)
         })
     }
 
     /// Writes the same new generation to all stores: the old cluster may have switched to either of them.
     async fn fence(&self, random: &Random) -> Result<Generation> {
-        let mut known = self.newest.generations().reserved_number();
+        let mut known = self.image.generations().reserved_number();
         for (store, _) in &self.stores {
             known = known.max(newest_generation(store).await?.map_or(0, |(newest, _)| newest.number));
         }
@@ -199,27 +197,82 @@ impl RestorePlan {
     }
 }
 
+/// A point that a restore can use.
+struct Usable {
+    point: Point,
+    image: Image,
+    store: Store,
+    checked_objects: usize,
+    missing: BTreeSet<ObjectId>,
+}
+
+/// Returns the newest usable point, and the newer ones. A point of another history is used only if the operator names it.
+async fn first_usable(
+    sources: &mut Sources,
+    stores: &[(Store, Marker)],
+    options: &RestoreOptions,
+) -> Result<(Usable, Vec<SkippedPoint>)> {
+    let (mut skipped, mut known_missing) = (Vec::new(), BTreeSet::new());
+    let mut candidates = sources.points.clone();
+    candidates.retain(|(name, _)| options.point.is_none_or(|point| point == name.point));
+    for (name, store) in candidates {
+        let image = match sources.load(name, &store).await? {
+            Ok(image) => image,
+            Err(reason) => {
+                skipped.push(SkippedPoint { point: name.point, reason, gaps: None });
+                continue;
+            }
+        };
+        let is_eligible =
+            options.point.is_some() || sources.newest().is_some_and(|it| sources.leads_to(&image, it));
+        let Some(point) = image.restore_point().filter(|_| is_eligible) else { continue };
+        // Thousands of points may need the same lost object, and must not each repeat the listings.
+        let mut missing: BTreeSet<_> =
+            known_missing.iter().copied().filter(|it| image.is_stored(*it)).collect();
+        if missing.is_empty() || stores.len() > 1 {
+            let checked_objects;
+            (checked_objects, missing) = look_up(&image, &store, stores, options).await?;
+            if missing.is_empty() || options.accept_missing {
+                return Ok((Usable { point, image, store, checked_objects, missing }, skipped));
+            }
+        }
+        let mut gaps = None;
+        if known_missing.is_empty() {
+            // This serves only the report, so a failure does not prevent the restore of an older point.
+            let damage =
+                Box::pin(Damage::assess(&image, &stores_of(&image, &store, stores), &missing, false)).await;
+            gaps = damage.ok().map(|damage| damage.affected(&image));
+        }
+        let (count, first) = (Counted(missing.len(), "object"), missing.first().copied().unwrap_or_default());
+        let reason = format!("the store lacks {count} of it, such as '{}'", object_key(first));
+        skipped.push(SkippedPoint { point: name.point, reason, gaps });
+        known_missing.extend(missing);
+    }
+    Err(no_usable_point(&skipped, !known_missing.is_empty()))
+}
+
+async fn read_sources(stores: &[(Store, Marker)], options: &RestoreOptions) -> Result<Sources> {
+    let stores: Vec<_> = stores.iter().map(|(store, _)| store).collect();
+    Box::pin(Sources::read(&stores, options.secret.as_ref())).await
+}
+
 /// The configured stores that have a marker and are not detached; at least one.
 async fn marked_stores(stores: &StoreSet) -> Result<Vec<(Store, Marker)>> {
     let mut marked = Vec::<(Store, Marker)>::new();
     let mut problem = None;
     for store in stores.all() {
         let url = store.url();
-        let Some(marker) = Marker::read(store).await? else {
+        let Some(marker) = Marker::read_with_retries(store).await? else {
             problem
                 .get_or_insert_with(|| format!("{url} does not contain an Aquifer cluster; check store.url"));
             continue;
         };
-        match store.head(DETACHED).await {
-            Err(error) if error.kind == ErrorKind::NotFound => {}
-            found => {
-                found?;
-                problem = Some(format!(
-                    "the cluster has detached {url}, so its restore points are outdated; set store.url to the store that the \
+        if exists(store, DETACHED).await? {
+            problem = Some(format!(
+                "the cluster has detached {url}, so its restore points are outdated; set store.url to the store that the \
                      cluster has changed to. If that store is lost, delete '{DETACHED}' from {url}"
-                ));
-                continue;
-            }
+            ));
+            continue;
         }
         if let Some((other, _)) = marked.iter().find(|(_, other)| other.cluster != marker.cluster) {
             return Err(format!(
@@ -240,26 +293,26 @@ fn other_store<'a>(image: &Image, stores: &'a [(Store, Marker)]) -> Option<&'a S
     stores.iter().find(|(_, marker)| marker.store == other).map(|(store, _)| store)
 }
 
+/// The stores from which the restored cluster reads the objects of a point.
+fn stores_of<'a>(image: &Image, current: &'a Store, stores: &'a [(Store, Marker)]) -> Vec<&'a Store> {
+    std::iter::once(current).chain(image.store_copy().and(other_store(image, stores))).collect()
+}
+
 /// Returns the number of objects that were looked up, and the unusable ones among them.
 async fn look_up(
     image: &Image,
     current: &Store,
     stores: &[(Store, Marker)],
-    check_all: bool,
-) -> Result<(usize, Vec<ObjectId>)> {
-    let previous = image.store_copy().and(other_store(image, stores));
-    let lacks_previous = previous.is_none() && image.store_copy().is_some_and(|copy| !copy.is_complete());
+    options: &RestoreOptions,
+) -> Result<(usize, BTreeSet<ObjectId>)> {
+    let stores = stores_of(image, current, stores);
+    let lacks_previous = stores.len() == 1 && image.store_copy().is_some_and(|copy| !copy.is_complete());
     let mut folders = inventory::folders(&image.needed_objects(ObjectId(0)).collect::<Vec<_>>());
-    if !check_all && !lacks_previous {
+    if !options.check_all && !options.accept_missing && !lacks_previous {
         folders.drain(..folders.len().saturating_sub(CHECKED_FOLDERS));
     }
-    let stores: Vec<_> = std::iter::once(current).chain(previous).collect();
-    let (mut found, mut checked, mut missing) = (pin!(inventory::find(&stores, folders)), 0, Vec::new());
-    while let Some(folder) = found.try_next().await? {
-        checked += folder.len();
-        missing.extend(folder.iter().filter(|it| it.problem().is_some()).map(|it| it.object));
-    }
-    Ok((checked, missing))
+    let checked = folders.iter().map(Vec::len).sum();
+    Ok((checked, inventory::missing(&stores, folders).await?))
 }
 
 fn check_exists(points: &[LogIndex], wanted: Option<LogIndex>, store: &Store) -> Result<()> {

@@ -8,7 +8,7 @@ use aquifer_disk::{SimulatedDisk, SimulatedFaults};
 use aquifer_image::{CreateTopic, Endpoint, Image, RegisterBroker, SecurityProtocol};
 use aquifer_objects::{SimulatedStore, Store, StoreFaults, StoreOptions};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
-use aquifer_runtime::{Clock, Random, TaskGroup};
+use aquifer_runtime::{Clock, Random, SimulatedClock, TaskGroup};
 use aquifer_stream::{
     Batch, CheckpointReply, CheckpointRequest, NewCheckpoint, StoreSet, Stream, StreamOwner, Streams,
     StreamsConfig, StreamsParts,
@@ -37,6 +37,7 @@ pub(super) struct Broker {
     pub(super) backends: [SimulatedStore; 2],
     pub(super) stores: [Store; 2],
     partition: Arc<Partition>,
+    hand: SimulatedClock,
 }
 
 struct Partition(Stream);
@@ -81,7 +82,7 @@ async fn create_partition(metadata: &MetadataClient, streams: &Streams, id: Topi
 
 impl Broker {
     pub(super) async fn start() -> Self {
-        let (clock, random, tasks) = (Clock::simulated(NOW_MS).0, Random::seeded(1), TaskGroup::new());
+        let ((clock, hand), random, tasks) = (Clock::simulated(NOW_MS), Random::seeded(1), TaskGroup::new());
         let backends = [1, 2].map(|seed| SimulatedStore::new(seed, StoreFaults::default(), clock.clone()));
         let stores = backends
             .each_ref()
@@ -109,7 +110,7 @@ impl Broker {
         let partition = create_partition(&metadata, &streams, TopicId(random.uuid())).await;
         let journal = JournalConfig { interval: Some(Duration::from_secs(33)), ..JournalConfig::default() };
         let parts = RecoveryParts { journal, streams_config, streams, metadata, clock, random };
-        Self { recovery: Recovery::start(parts, &tasks), backends, stores, partition }
+        Self { recovery: Recovery::start(parts, &tasks), backends, stores, partition, hand }
     }
 
     pub(super) fn image(&self) -> Arc<Image> {
@@ -143,6 +144,7 @@ impl Broker {
 
     /// Waits for a restore point that begins after this call.
     pub(super) async fn next_point(&self) -> LogIndex {
+        self.hand.advance(1);
         let now = self.image().applied();
         self.wait_for(|image| image.restore_point().is_some_and(|point| point.id > now)).await;
         self.image().restore_point().unwrap().id

@@ -40,6 +40,16 @@ async fn after_a_change_the_new_store_alone_restores_all_records() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restore_reports_that_the_cluster_has_switched_away_from_its_store() {
+    let (broker, _) = switched().await;
+    let first = broker.stores[0].clone().into();
+    assert!(RestorePlan::new(&first, RestoreOptions::default()).await.unwrap().lacks_newer_store);
+    assert!(!broker.plan(RestoreOptions::default()).await.unwrap().lacks_newer_store);
+    broker.recovery.switch_store(true).await.unwrap();
+    assert!(!RestorePlan::new(&first, RestoreOptions::default()).await.unwrap().lacks_newer_store);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_store_is_not_detached_while_it_has_the_only_copy_of_an_object() {
     let (broker, key) = switched().await;
     copy(&broker, false).await;

@@ -1,20 +1,24 @@
 use aquifer_image::Image;
 use aquifer_objects::StoreFaults;
+use aquifer_stream::Filler;
 use aquifer_types::{LogIndex, NodeId};
 
 use super::assert_fails;
 use super::broker::{Broker, batch};
 use crate::error::Result;
 use crate::{
-    RecoveryError, RestoreOptions, RestorePlan, RestoreTarget, generations_behind, prepare_survivor,
+    AffectedRange, ForcePlan, RecoveryError, RestoreOptions, RestorePlan, RestoreTarget, newer_points,
 };
 
+const FILLER: Filler = |offsets| vec![batch(offsets, 0)];
+
+fn offsets(ranges: &[AffectedRange]) -> Vec<Option<(u64, u64)>> {
+    ranges.iter().map(|range| range.offsets).collect()
+}
+
 async fn execute(broker: &Broker, plan: RestorePlan) -> Result<Image> {
-    let target = RestoreTarget {
-        brokers: [NodeId(5)].into(),
-        offset_gap: 1_000,
-        filler: |offsets| vec![batch(offsets, 0)],
-    };
+    let target =
+        RestoreTarget { brokers: [NodeId(5)].into(), offset_gap: 1_000, filler: FILLER, lost_filler: FILLER };
     plan.execute(&target, &broker.recovery.parts.clock, &broker.recovery.parts.random).await
 }
 
@@ -47,9 +51,16 @@ async fn a_point_with_a_missing_object_is_skipped_unless_the_loss_is_accepted() 
     let plan = broker.plan(RestoreOptions::default()).await.unwrap();
     assert_eq!((plan.point.id, plan.skipped[0].point), (complete, incomplete));
     assert!(plan.skipped[0].reason.contains(&key), "{:?}", plan.skipped);
+    assert_eq!(offsets(&plan.other_points[0].ahead), [Some((0, 9))]);
+    let announced = plan.skipped[0].gaps.clone().unwrap();
     let plan =
         broker.plan(RestoreOptions { accept_missing: true, ..RestoreOptions::default() }).await.unwrap();
     assert_eq!((plan.point.id, plan.missing_objects.len()), (incomplete, 1));
+    assert_eq!((offsets(&plan.gaps), &plan.gaps), (vec![None, Some((0, 9))], &announced));
+    let restored = execute(&broker, plan).await.unwrap();
+    assert_eq!((restored.check(), broker.end_in(&restored)), (Ok(()), 1_010));
+    let repeated = broker.plan(RestoreOptions::default()).await.unwrap();
+    assert_eq!(Some(repeated.point), restored.restore_point(), "the restored image needs no missing object");
 }
 
 #[tokio::test(start_paused = true)]
@@ -85,25 +96,65 @@ async fn a_restore_fails_if_an_object_was_deleted_after_the_plan() {
     let broker = Broker::start().await;
     let key = broker.upload().await;
     broker.next_point().await;
-    let plan = broker.plan(RestoreOptions::default()).await.unwrap();
+    let plan =
+        broker.plan(RestoreOptions { accept_missing: true, ..RestoreOptions::default() }).await.unwrap();
     broker.backends[0].remove(&key);
     assert_fails(execute(&broker, plan).await, &key);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outdated_survivor_is_detected_and_fences_only_the_store_of_its_cluster() {
+async fn every_request_of_a_restore_is_retried() {
     let broker = Broker::start().await;
-    let (parts, mut survivor) = (&broker.recovery.parts, Image::clone(&broker.image()));
-    let stores = parts.streams.stores();
     broker.next_point().await;
-    assert_eq!(generations_behind(stores, &broker.image()).await.unwrap(), 0);
-    assert!(generations_behind(stores, &survivor).await.unwrap() > 0);
+    broker.backends[0].set_faults(StoreFaults { refused_per_mille: 200, ..StoreFaults::default() });
+    for _ in 0..20 {
+        execute(&broker, broker.plan(RestoreOptions::default()).await.unwrap()).await.unwrap();
+    }
+}
 
-    let wrong = broker.stores[1].clone().into();
-    assert_fails(prepare_survivor(Some(&wrong), &mut survivor, &parts.random).await, "check store.url");
-    assert_eq!((survivor.recoveries(), broker.backends[1].objects().len()), (0, 0));
+#[tokio::test(start_paused = true)]
+async fn a_repeated_restore_reports_the_newer_point_that_the_first_one_has_superseded() {
+    let broker = Broker::start().await;
+    let older = broker.next_point().await;
+    broker.write().await;
+    let newer = broker.next_point().await;
+    let at = |point| broker.plan(RestoreOptions { point, ..RestoreOptions::default() });
+    execute(&broker, at(Some(older)).await.unwrap()).await.unwrap();
 
-    prepare_survivor(Some(stores), &mut survivor, &parts.random).await.unwrap();
-    assert_eq!(survivor.recoveries(), 1);
+    let repeated = at(None).await.unwrap();
+    let other = &repeated.other_points[0];
+    assert_eq!((repeated.superseded_by, other.point, other.is_newer), (None, newer, true));
+    assert_eq!(at(Some(newer)).await.unwrap().superseded_by, Some(repeated.history));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_survivor_is_compared_with_the_newest_point_and_fences_only_its_own_store() {
+    let broker = Broker::start().await;
+    let key = broker.upload().await;
+    let (parts, survivor) = (&broker.recovery.parts, broker.image());
+    let stores = parts.streams.stores();
+    broker.write().await;
+    let point = broker.next_point().await;
+    broker.upload().await;
+    let current = ForcePlan::new(stores, None, &broker.image()).await.unwrap().comparison;
+    assert!(!current.is_behind(), "{current:?}");
+    assert_eq!(offsets(&current.lost_by_restore.unwrap()), [Some((20, 29))]);
+    assert_fails(ForcePlan::new(&broker.stores[1].clone().into(), None, &survivor).await, "check store.url");
+
+    broker.backends[0].remove(&key);
+    let plan = ForcePlan::new(stores, None, &survivor).await.unwrap();
+    let outdated = plan.comparison.clone();
+    assert!(outdated.generations_behind > 0 && outdated.has_unknown_objects);
+    assert_eq!(offsets(&outdated.newer_points[0].ahead), [Some((10, 19))]);
+    assert_eq!(offsets(&outdated.gaps), [None, Some((0, 9))]);
+    let forced = plan.execute(FILLER, &parts.clock, &parts.random).await.unwrap();
+    assert_eq!((forced.recoveries(), forced.check()), (1, Ok(())));
     assert_fails(parts.streams.check_store().await.map_err(Into::into), "which this cluster did not write");
+    assert_eq!(newer_points(stores, None, &forced).await.unwrap(), outdated.newer_points);
+
+    // The operator prefers a restore after all. It must not repeat the ids and epochs of the forced quorum.
+    let plan =
+        broker.plan(RestoreOptions { accept_missing: true, ..RestoreOptions::default() }).await.unwrap();
+    assert!(plan.point.id == point && plan.superseded_by.is_some());
+    assert_eq!(execute(&broker, plan).await.unwrap().recoveries(), 2);
 }

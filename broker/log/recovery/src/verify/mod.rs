@@ -1,6 +1,5 @@
 //! Checks that the store has every object that the cluster needs, while the cluster is serving.
 
-mod affected;
 mod checksums;
 
 use std::collections::BTreeMap;
@@ -17,8 +16,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-pub use self::affected::AffectedRange;
 use crate::Recovery;
+use crate::damage::{AffectedRange, Damage};
 use crate::error::Result;
 use crate::inventory::{self, Found};
 use crate::journal::Journal;
@@ -131,7 +130,10 @@ impl Recovery {
             let image = metadata.image();
             bad.retain(|object, _| image.is_stored(*object));
             report.totals = VerifyProgress { bad_objects: bad.len() as u64, ..*progress.borrow() };
-            report.affected = affected::find(&image, self.parts.streams.stores(), &bad).await?;
+            let (all, objects) = (self.parts.streams.stores(), bad.keys().copied().collect());
+            let readable: Vec<_> = std::iter::once(all.current(&image)).chain(all.previous(&image)).collect();
+            report.affected =
+                Box::pin(Damage::assess(&image, &readable, &objects, false)).await?.affected(&image);
             report.unlisted_ranges = report.affected.len().saturating_sub(MAX_LISTED) as u64;
             report.affected.truncate(MAX_LISTED);
             let listed = bad.into_iter().take(MAX_LISTED);
@@ -194,7 +196,7 @@ impl Recovery {
             return Ok(());
         };
         let journal = Journal { store, secret: self.parts.journal.secret.as_ref() };
-        let entry = journal.list().await?.into_iter().rfind(|entry| entry.name.point >= point.id);
+        let entry = journal.list().await?.into_iter().rfind(|entry| entry.name.point == point.id);
         let entry = entry.ok_or_else(|| format!("restore point {} is missing", point.id))?;
         journal.load(entry.name, &mut None).await.map(drop)
     }

@@ -100,6 +100,44 @@ async fn one_node_is_restored_from_a_lagging_replica() {
     new.run(NEW_NODE, "store verify --checksums").await.success();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn missing_objects_with_checkpoints_and_transaction_markers_become_gaps() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = dir.path().join("store");
+    let mut cluster = start_cluster(dir.path(), &[NEW_NODE], &journalled(&store)).await;
+    let Some(mut records) = Records::connect(&cluster).await else { return };
+    records.run("create events 1").await;
+    records.run("create other 1").await;
+    records.run("write events early 0 10").await;
+    records.run("commit readers events 4").await;
+    records.run("begin events readers").await;
+    cluster.until_restore_point().await;
+    let kept = files(&store.join("data"));
+    records.run("abort").await;
+    // The next transaction begins only after the markers have been written.
+    records.run("begin other").await;
+    records.run("write events late 0 5").await;
+    cluster.until_restore_point().await;
+    let lost = &files(&store.join("data")) - &kept;
+    // The coordinator must not restore the first transaction, or it would write the markers again.
+    records.run("abort").await;
+    cluster.until_restore_point().await;
+    cluster.destroy(&[NEW_NODE]);
+    lost.iter().for_each(|object| fs::remove_file(object).expect("the object exists"));
+
+    let report = cluster.run(NEW_NODE, "restore --accept-missing --yes").await.success();
+    assert!(
+        report.contains("events-0: offsets 11 to 16") && report.contains("events-0: the checkpoint"),
+        "{report}"
+    );
+    cluster.start_nodes(&[NEW_NODE]).await;
+    records.run("write events new 0 3").await;
+    assert_eq!(records.run("read events").await, "0=early:0..10 17=new:0..3");
+    assert_eq!(records.run("committed readers events").await, "4");
+    records.run("commit readers events 20").await;
+    cluster.run(NEW_NODE, "store verify --checksums").await.success();
+}
+
 /// Waits until the nodes have exited with an error. The last node may only become unready: without a quorum, it cannot distinguish a
 /// newer generation of another cluster from one that it has missed.
 async fn until_fenced(old: &mut Cluster) {
