@@ -155,5 +155,5 @@ STANDARD = [
         tests="package(aquifer-faults)",
         installs="minio hdfs kafka clients kcat kerberos faketime uml",
     ),
-    Part("sim", "500 seeds, the restore scenarios and every planted bug", function=simulation.standard),
+    Part("sim", "500 seeds, restores, drills and every planted bug", function=simulation.standard),
 ]

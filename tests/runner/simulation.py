@@ -15,6 +15,7 @@ REGRESSION_SEEDS = Path("tests/sim/regression-seeds.txt")
 def standard(step: Step) -> None:
     simulate(step, step.run.selection or STANDARD_SEEDS)
     simulate(step, "0..40", "--restore")
+    simulate(step, "0..30", "--drills")
     for seed, *options in rows(REGRESSION_SEEDS):
         simulate(step, only(seed), *options)
     find_planted_bugs(step)

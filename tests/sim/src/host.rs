@@ -73,8 +73,10 @@ impl Host for SimulatedHost<'_> {
     }
 
     fn opened(&self, layer: Opened<'_>) {
-        if let Opened::Metadata(metadata) = layer {
-            self.machine.follows(metadata.changes());
+        match (layer, &self.machine.takeovers) {
+            (Opened::Metadata(metadata), _) => self.machine.follows(metadata.changes()),
+            (Opened::Takeovers(takeovers), Some(last)) => *last.lock() = Some(takeovers.clone()),
+            _ => {}
         }
     }
 
@@ -176,6 +178,7 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         block_cache_bytes: 256 << 10,
         takeover_partitions: 3,
         store_wait: STORE_WAIT,
+        accept_store_state: machine.accepted_state.lock().clone(),
         removal_delay_ms: REMOVAL_DELAY_MS,
         merged_object_bytes: machine.merged_object_bytes,
         merge_from: 2 + machine.node.0 as usize % 2,

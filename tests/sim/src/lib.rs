@@ -19,12 +19,13 @@
 //!                           └── producers, consumers, groups ──> Checkers: one file per invariant ──> Trace, its hash
 //! ```
 //!
-//! Entry points: [`Scenario::new`], [`Scenario::balancing`] or [`Scenario::restore`], and then [`run`]. The
-//! binary runs many seeds, each in its own process (`runner`).
+//! Entry points: a constructor of [`Scenario`], and then [`run`]. The binary runs many seeds, each in its own
+//! process (`runner`).
 
 mod balancing;
 mod checkers;
 mod clients;
+mod drills;
 mod forwarding;
 mod groups;
 mod host;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
 use aquifer_image::{Endpoint, Image, SecurityProtocol};
 use aquifer_lifecycle::WalMode;
+use aquifer_mirror::{PeerCopies, Takeovers};
 use aquifer_objects::SimulatedStore;
 use aquifer_peer::SimulatedNetwork;
 use aquifer_quorum::MemoryStorage;
@@ -106,6 +107,10 @@ pub(crate) struct Machine {
     orders: mpsc::Sender<Order>,
     /// Why the last process ended or did not start.
     last_end: Mutex<String>,
+    /// `store.accept.state` of its next process.
+    pub(crate) accepted_state: Mutex<Option<String>>,
+    /// In a drill, the takeovers of its last process. `aquifer recover` reaches them before the process serves.
+    pub(crate) takeovers: Option<Mutex<Option<Takeovers<PeerCopies>>>>,
 }
 
 impl Machine {
@@ -169,6 +174,8 @@ impl Machine {
             log_random: Random::seeded(random.next_u64()),
             orders,
             last_end: Mutex::new("nothing".to_owned()),
+            accepted_state: Mutex::default(),
+            takeovers: scenario.is_drill.then(Mutex::default),
         };
         if scenario.planted == Some(Planted::ForgetfulLog) {
             machine.storage.lie();
@@ -272,6 +279,13 @@ impl Machine {
         self.destroyed.store(true, Ordering::Relaxed);
         // The mailbox is only full while no process runs.
         self.order(Order::Halt);
+    }
+
+    /// Takes the `wal.dir` of a machine of an earlier world. No process may have started yet.
+    pub(crate) fn inherit_disks(&self, from: &Self) {
+        *self.wal_disk.lock() = from.wal_disk();
+        *self.mirror_disk.lock() = from.mirror_disk();
+        *self.spool() = SpoolDisk::new(from.spool().disk.clone());
     }
 
     pub(crate) fn is_destroyed(&self) -> bool {

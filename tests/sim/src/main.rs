@@ -41,6 +41,9 @@ struct Arguments {
     /// Runs the restore scenarios of the seeds instead of their fault scenarios. A planted bug in restore points implies it.
     #[arg(long, conflicts_with = "balancing")]
     restore: bool,
+    /// Runs the recovery drills of the seeds instead of their fault scenarios.
+    #[arg(long, conflicts_with_all = ["balancing", "restore"])]
+    drills: bool,
     /// Processes at once; without it, as many as there are cores.
     #[arg(long)]
     jobs: Option<usize>,
@@ -71,6 +74,7 @@ fn main() -> ExitCode {
     let kind = match arguments.restore || arguments.planted.is_some_and(Planted::needs_restore) {
         true => Kind::Restore,
         false if arguments.balancing => Kind::Balancing,
+        false if arguments.drills => Kind::Drill,
         false => Kind::Faults,
     };
     let variant = Variant { planted: arguments.planted, kind };

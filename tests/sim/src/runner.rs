@@ -32,6 +32,7 @@ pub(crate) enum Kind {
     Faults,
     Balancing,
     Restore,
+    Drill,
 }
 
 impl Variant {
@@ -40,6 +41,7 @@ impl Variant {
             Kind::Faults => Scenario::new(seed, self.planted),
             Kind::Balancing => Scenario::balancing(seed, self.planted),
             Kind::Restore => Scenario::restore(seed, self.planted),
+            Kind::Drill => Scenario::drill(seed),
         }
     }
 
@@ -49,6 +51,7 @@ impl Variant {
             Kind::Faults => None,
             Kind::Balancing => Some("--balancing"),
             Kind::Restore => Some("--restore"),
+            Kind::Drill => Some("--drills"),
         })
     }
 }

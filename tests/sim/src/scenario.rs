@@ -163,6 +163,8 @@ pub struct Scenario {
     pub pattern: Option<Pattern>,
     /// How the cluster is restored, in a run that destroys it.
     pub disaster: Option<Disaster>,
+    /// Whether the run is a sequence of disasters and of an operator's recoveries.
+    pub is_drill: bool,
     /// How the WAL is mirrored.
     pub wal_mode: WalMode,
     /// Partitions of the topic.
@@ -257,6 +259,7 @@ impl Scenario {
             steered: false,
             pattern: None,
             disaster: None,
+            is_drill: false,
             wal_mode: match random.below(8) {
                 _ if object => WalMode::Object,
                 _ if controllers + brokers == 1 => WalMode::Local,

@@ -19,6 +19,7 @@ use crate::clients::{
     TransactionalProducer, Upserter, audit, check_expired, offsets_topic, prices_topic, read_all,
     read_offsets, read_prices, topic_id, transaction_topics,
 };
+use crate::drills;
 use crate::event;
 use crate::forwarding;
 use crate::groups;
@@ -91,6 +92,9 @@ pub async fn run(scenario: Scenario, trace: Trace) -> Outcome {
 async fn phases(world: &Arc<World>) {
     if let Some(pattern) = world.scenario.pattern {
         return Box::pin(balancing::run(world, pattern)).await;
+    }
+    if world.scenario.is_drill {
+        return Box::pin(drills::run(world)).await;
     }
     if let Some(disaster) = world.scenario.disaster {
         return Box::pin(restore::run(world, disaster)).await;

@@ -374,6 +374,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorum",
             "client",
             "spool",
+            "mirror",
             "heartbeat",
             "rebalancing",
             "record",
