@@ -15,6 +15,6 @@ impl Scenario {
     /// Whether the run has Kafka servers. The first release cannot forward.
     pub(crate) fn has_forwarding(&self) -> bool {
         let is_drawn = self.planted.map_or(self.seed % 8 == 1, |bug| bug == Planted::RepeatedForward);
-        is_drawn && !self.upgrade && self.pattern.is_none() && self.disaster.is_none()
+        is_drawn && !self.upgrade && self.pattern.is_none() && self.disaster.is_none() && !self.is_drill
     }
 }
