@@ -56,6 +56,9 @@ tls:
   # The Secret's key with both the private key and the certificate chain, if it has one.
   # The nodes then use a renewed certificate without a restart.
   keystoreKey: ""
+  # A Secret with tls.crt and tls.key: the client certificate of the aquifer command in the pods.
+  # Default, if the listener requires a certificate: the one in existingSecret.
+  clientSecret: ""
   # Whether the HTTP port uses TLS too.
   http: false
 
@@ -126,6 +129,7 @@ minReadySeconds: 30
 # Whether a PodDisruptionBudget limits evictions to one pod at a time.
 disruptionBudget: true
 
+# On OpenShift, remove the three ids with deploy/helm/examples/openshift.values.yaml.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001

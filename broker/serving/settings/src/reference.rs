@@ -163,12 +163,12 @@ fn manual() -> String {
 mod tests {
     use super::*;
 
-    const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference");
+    const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
     const REGENERATE: &str = "AQUIFER_REGENERATE=1 cargo nextest run -p aquifer-settings reference";
 
     /// Returns the committed page, which must equal the rendered one.
     fn current_page(name: &str, render: fn(&mut String) -> std::fmt::Result) -> String {
-        let (path, mut page) = (format!("{FOLDER}/{name}"), String::new());
+        let (path, mut page) = (format!("{ROOT}/{name}"), String::new());
         render(&mut page).expect("writing to a string does not fail");
         if std::env::var_os("AQUIFER_REGENERATE").is_some() {
             std::fs::write(&path, &page).expect("the page is writable");
@@ -181,9 +181,16 @@ mod tests {
     #[test]
     fn the_reference_pages_match_the_definitions() {
         let pages = [
-            current_page("configuration.md", configuration_page),
-            current_page("ignored-options.md", ignored_options_page),
+            current_page("docs/reference/configuration.md", configuration_page),
+            current_page("docs/reference/ignored-options.md", ignored_options_page),
         ];
         assert!(Format::Markdown.render() == pages.join("\n"), "`aquifer options` prints both pages");
+    }
+
+    #[test]
+    fn the_chart_knows_every_secret_option() {
+        current_page("deploy/helm/aquifer/files/secret-options.txt", |text| {
+            sorted(all().filter(Spec::is_secret)).iter().try_for_each(|spec| writeln!(text, "{}", spec.name))
+        });
     }
 }

@@ -100,11 +100,15 @@ client_options() {
   fi
 }
 
+# keystore SECRET FILE: joins the key and the certificate of a Secret, if they are mounted.
+keystore() {
+  [ ! -f "$secrets/$1/tls.key" ] || { cat "$secrets/$1/tls.key"; echo; cat "$secrets/$1/tls.crt"; } >"$2"
+}
+
 cd /etc/aquifer
 internal_certificate
-if [ -f "$secrets/tls/tls.key" ]; then
-  { cat "$secrets/tls/tls.key"; echo; cat "$secrets/tls/tls.crt"; } >keystore.pem
-fi
+keystore tls keystore.pem
+keystore client client.pem
 client_options >client.properties
 node_options >aquifer.properties
 echo "configure: wrote the configuration of node $id"

@@ -31,6 +31,22 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{ if .Values.sasl.existingSecret }}SASL_{{ end }}{{ if .Values.tls.existingSecret }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
+{{/* Takes (list VALUES LISTENER). The result is empty unless the listener is known to require client certificates. */}}
+{{- define "aquifer.requiresCertificate" -}}
+{{- $values := index . 0 }}
+{{- $option := printf "listener.name.%s.ssl.client.auth" (index . 1) }}
+{{- /* The option without a prefix does not apply to SASL_SSL. */}}
+{{- if not (or $values.sasl.existingSecret (hasKey $values.config $option) (hasKey $values.secretConfig $option)) }}
+{{- $option = "ssl.client.auth" }}
+{{- end }}
+{{- if and $values.tls.existingSecret (eq (get $values.config $option | toString | trim | lower) "required") }}true{{ end }}
+{{- end }}
+
+{{/* Changes with every upgrade that can restart the pods. */}}
+{{- define "aquifer.rolloutChecksum" -}}
+{{ list .Chart.Version (include "aquifer.files" .) (omit .Values "replicas" "decommissioned" "disruptionBudget") | toJson | sha256sum }}
+{{- end }}
+
 {{/* Takes (list EXTERNAL-VALUES ID). An empty result stands for the address of the pod's Kubernetes node. */}}
 {{- define "aquifer.externalHost" -}}
 {{- $external := index . 0 }}{{ $id := index . 1 }}
@@ -67,12 +83,16 @@ store.s3.ca.file=/etc/aquifer-secrets/store/ca.crt
 {{- end }}
 {{- if .Values.tls.existingSecret }}
 ssl.keystore.type=PEM
-ssl.keystore.location={{ if .Values.tls.keystoreKey }}/etc/aquifer-secrets/tls{{ else }}/etc/aquifer{{ end }}/keystore.pem
+ssl.keystore.location={{ include "aquifer.keystore" . }}
 {{- include "aquifer.truststore" . }}
 {{- end }}
 {{- if .Values.tls.http }}
 http.security.protocol=SSL
 {{- end }}
+{{- end }}
+
+{{- define "aquifer.keystore" -}}
+{{ if .Values.tls.keystoreKey }}/etc/aquifer-secrets/tls{{ else }}/etc/aquifer{{ end }}/keystore.pem
 {{- end }}
 
 {{- define "aquifer.truststore" -}}
@@ -110,6 +130,10 @@ aquifer.properties: |
 client.properties: |
   security.protocol={{ include "aquifer.protocol" . }}
   {{- include "aquifer.truststore" . | replace "\n" "\n  " }}
+  {{- if or .Values.tls.clientSecret (include "aquifer.requiresCertificate" (list .Values "client")) }}
+  ssl.keystore.type=PEM
+  ssl.keystore.location={{ if .Values.tls.clientSecret }}/etc/aquifer/client.pem{{ else }}{{ include "aquifer.keystore" . }}{{ end }}
+  {{- end }}
   {{- if .Values.sasl.existingSecret }}
   sasl.mechanism=SCRAM-SHA-512
   {{- end }}

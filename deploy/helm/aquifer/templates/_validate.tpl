@@ -9,6 +9,7 @@
 {{- include "aquifer.validateStore" . }}
 {{- include "aquifer.validateListeners" . }}
 {{- include "aquifer.validateOptions" . }}
+{{- include "aquifer.validateSecrets" . }}
 {{- end }}
 
 {{- define "aquifer.validateSize" -}}
@@ -40,6 +41,28 @@
 {{- fail (printf "this upgrade would delete node %d: first run 'kubectl exec -n %s %s-0 -- aquifer node decommission %d', and then add the id to the value decommissioned" . $.Release.Namespace $name .) }}
 {{- end }}
 {{- end }}
+{{- $restarts := ne (dig "metadata" "annotations" "aquifer/rollout" "" .) (include "aquifer.rolloutChecksum" $) }}
+{{- if and $restarts (eq $.Values.updateStrategy "RollingUpdate") }}
+{{- include "aquifer.validateRollout" $ }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Kubernetes replaces Parallel pods from the highest number down, without checking the pods with lower numbers. */}}
+{{- define "aquifer.validateRollout" -}}
+{{- $unavailable := "" }}
+{{- range until (int .Values.replicas) }}
+{{- $name := printf "%s-%d" (include "aquifer.name" $) . }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace $name }}
+{{- $ready := false }}
+{{- range dig "status" "conditions" list $pod }}
+{{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}{{ $ready = true }}{{ end }}
+{{- end }}
+{{- if not $ready }}
+{{- $unavailable = $name }}
+{{- else if $unavailable }}
+{{- fail (printf "this upgrade would restart %s while %s is not ready, which can make the cluster unavailable: repair that pod first, or set updateStrategy=OnDelete and delete the pods yourself, starting with that pod" $name $unavailable) }}
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -66,16 +89,16 @@
 
 {{- define "aquifer.validateListeners" -}}
 {{- $replicas := int .Values.replicas }}
-{{- if and (or .Values.tls.http .Values.tls.keystoreKey) (not .Values.tls.existingSecret) }}
-{{- fail "tls.http and tls.keystoreKey need tls.existingSecret" }}
+{{- if and (or .Values.tls.http .Values.tls.keystoreKey .Values.tls.clientSecret) (not .Values.tls.existingSecret) }}
+{{- fail "tls.http, tls.keystoreKey and tls.clientSecret need tls.existingSecret" }}
 {{- end }}
 {{- with .Values.external }}
 {{- if not .enabled }}
 {{- if or .host .hosts .annotations .sourceRanges (ne .type "NodePort") }}
 {{- fail "the values under external have no effect: set external.enabled=true, or remove them" }}
 {{- end }}
-{{- else if not (or $.Values.sasl.existingSecret .allowUnauthenticated (eq (get $.Values.config "ssl.client.auth" | toString) "required")) }}
-{{- fail "the external listener would accept every client: set sasl.existingSecret, or external.allowUnauthenticated=true" }}
+{{- else if not (or $.Values.sasl.existingSecret .allowUnauthenticated (include "aquifer.requiresCertificate" (list $.Values "external"))) }}
+{{- fail "the external listener would accept every client: set sasl.existingSecret, or tls.existingSecret with ssl.client.auth=required for that listener, or external.allowUnauthenticated=true" }}
 {{- else if and .host .hosts }}
 {{- fail "set only one of external.host and external.hosts" }}
 {{- else if and .hosts (lt (len .hosts) $replicas) }}
@@ -103,12 +126,30 @@
 {{- fail (printf "the chart sets the option %s itself: remove it from config and secretConfig, and use the chart's values" .) }}
 {{- end }}
 {{- end }}
-{{- range $name, $value := .Values.config }}
+{{- range $name := keys .Values.config }}
 {{- if hasKey $.Values.secretConfig $name }}
 {{- fail (printf "the option %s is set in both config and secretConfig: remove one of them" $name) }}
 {{- end }}
-{{- if and (regexMatch "(password|secret|secret\\.key|keystore\\.key|first\\.users)$" $name) (not (contains "${" (toString $value))) }}
+{{- end }}
+{{- end }}
+
+{{- define "aquifer.validateSecrets" -}}
+{{- /* The two words also cover the options of Kafka's plug-ins, which the node ignores. */}}
+{{- $secrets := concat (.Files.Lines "files/secret-options.txt" | compact) (list "password" "secret") }}
+{{- $secrets = without $secrets "ssl.keystore.certificate.chain" "ssl.truststore.certificates" }}
+{{- $pattern := printf "(%s)$" (join "|" $secrets | replace "." "\\.") }}
+{{- range $name, $value := merge (dict "store.url" .Values.store.url "store.s3.endpoint" .Values.store.s3.endpoint) .Values.config }}
+{{- $text := toString $value }}
+{{- $literal := regexReplaceAll `\$\{[^}]+:[^}]+\}` $text "" }}
+{{- if regexMatch `://[^/@\s]*:[^/@\s]+@` $literal }}
+{{- fail (printf "the URL in %s contains a password, and would be stored in a ConfigMap: use secretConfig for the credentials" $name) }}
+{{- end }}
+{{- if regexMatch $pattern (replace "store.secondary." "store." $name) }}
+{{- $hasPassword := regexMatch `(?i)(password|secret|\buser_[^\s=]+)["']?\s*=\s*("[^"]|'[^']|[^\s"',;\]])` $literal }}
+{{- /* A JAAS configuration for Kerberos or OAuth need not contain a secret. */}}
+{{- if or $hasPassword (and (eq $literal $text) (not (hasSuffix "sasl.jaas.config" $name))) }}
 {{- fail (printf "the option %s is a secret, and config is stored in a ConfigMap: use secretConfig" $name) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

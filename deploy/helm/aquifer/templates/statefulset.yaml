@@ -8,6 +8,7 @@ metadata:
   {{- include "aquifer.metadata" . | nindent 2 }}
   annotations:
     aquifer/controllers: {{ .Values.controllers | quote }}
+    aquifer/rollout: {{ include "aquifer.rolloutChecksum" . | quote }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-headless
@@ -93,6 +94,9 @@ spec:
             {{- end }}
             {{- if .Values.sasl.existingSecret }}
             - {name: users, mountPath: /etc/aquifer-secrets/users, readOnly: true}
+            {{- end }}
+            {{- if .Values.tls.clientSecret }}
+            - {name: client-tls, mountPath: /etc/aquifer-secrets/client, readOnly: true}
             {{- end }}
       containers:
         - name: aquifer
@@ -180,6 +184,13 @@ spec:
               - {key: {{ quote . }}, path: ca.crt}
               {{- end }}
         {{- end }}{{ end }}
+        {{- with .Values.tls.clientSecret }}
+        - name: client-tls
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 288
+            items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+        {{- end }}
         {{- with .Values.sasl.existingSecret }}
         - {name: users, secret: {secretName: {{ quote . }}, defaultMode: 288}}
         {{- end }}

@@ -56,6 +56,7 @@ async fn the_chart_forms_a_cluster_that_restarts_and_scales() {
     site.scale_out_and_in();
     site.produce_and_verify();
     site.check_upgrades();
+    site.check_upgrades_while_a_pod_is_down();
     site.run_a_single_pod_with_existing_certificates();
 
     // Without a quorum, as during an uninstallation, the hook must not wait for its time limit.
@@ -82,18 +83,24 @@ impl Site {
         self.aquifer(&format!("{arguments} -b {}:31090 --command-config admin.properties", address(100)))
     }
 
+    /// Writes `tls.key` and `tls.crt` from a keystore of `aquifer certs`.
+    fn split_keystore(&self, name: &str) {
+        let dir = &self.directories.test;
+        let keystore =
+            fs::read_to_string(dir.join(format!("certs/{name}/keystore.pem"))).expect("it was created");
+        let (key, certificate) =
+            keystore.split_at(keystore.find("-----BEGIN CERTIFICATE").expect("it has one"));
+        fs::write(dir.join("tls.key"), key.trim_end()).expect("written");
+        fs::write(dir.join("tls.crt"), certificate).expect("written");
+    }
+
     fn install(&self, endpoint: &str) {
         let write =
             |name: &str, text: &str| fs::write(self.directories.test.join(name), text).expect("written");
         let hosts = [100, 101, 102, 103].map(|number| address(number).to_string()).join(",");
         run(&mut self
             .aquifer(&format!("certs --host {hosts},*.{SET}-headless.{NAMESPACE}.svc.cluster.local")));
-        let keystore = self.directories.test.join(format!("certs/host-{}/keystore.pem", address(100)));
-        let keystore = fs::read_to_string(keystore).expect("it was created");
-        let (key, certificate) =
-            keystore.split_at(keystore.find("-----BEGIN CERTIFICATE").expect("it has one"));
-        write("tls.key", key.trim_end());
-        write("tls.crt", certificate);
+        self.split_keystore(&format!("host-{}", address(100)));
         let key = Minio::ACCESS_KEY;
         for contents in [
             "aquifer-tls --from-file=tls.key --from-file=tls.crt --from-file=ca.crt=certs/ca.pem".to_owned(),
@@ -216,11 +223,51 @@ impl Site {
         assert_ne!(checksum(), before, "a change of the configuration must restart the pods");
     }
 
+    fn check_upgrades_while_a_pod_is_down(&self) {
+        run(&mut self.api.kubectl("create serviceaccount default"));
+        let mut spec = self.api.get("statefulset/aquifer")["spec"]["template"]["spec"].take();
+        spec["volumes"].as_array_mut().expect("a list").push(json!({"name": "data", "emptyDir": {}}));
+        let report = |ordinal: usize, ready: &str| {
+            let status = json!({"status": {"conditions": [{"type": "Ready", "status": ready}]}});
+            run(&mut self
+                .api
+                .kubectl(&format!("patch pod {SET}-{ordinal} --subresource=status -p {status}")));
+        };
+        for (ordinal, ready) in ["False", "True", "True"].into_iter().enumerate() {
+            let name = format!("{SET}-{ordinal}");
+            let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
+            fs::write(self.directories.test.join("pod.json"), pod.to_string()).expect("written");
+            run(&mut self.api.kubectl("create --filename=pod.json"));
+            report(ordinal, ready);
+        }
+        assert_fails_with(&mut self.upgrade("image.tag=next"), "while aquifer-0 is not ready");
+        // Neither of these upgrades restarts a pod.
+        run(&mut self.upgrade(r"replicas=4,config.num\.partitions=3"));
+        run(&mut self.upgrade("replicas=4,image.tag=next,updateStrategy=OnDelete"));
+        // An update that has stopped at its first pod can be corrected.
+        report(0, "True");
+        report(2, "False");
+        run(&mut self.upgrade("replicas=4"));
+    }
+
+    /// The pod requires client certificates, and has ids as OpenShift assigns them.
     fn run_a_single_pod_with_existing_certificates(&mut self) {
         run(&mut self.aquifer("certs --nodes 0"));
         let files = "--from-file=certs/ca.pem --from-file=node-0.pem=certs/node-0/keystore.pem";
         run(&mut self.api.kubectl(&format!("create secret generic internal {files}")));
+        let host = format!("trial-aquifer-0.trial-aquifer-headless.{NAMESPACE}.svc.cluster.local");
+        run(&mut self.aquifer(&format!("certs --host trial,{host}")));
+        let files = "--from-file=ca.crt=certs/ca.pem --from-file=certs/host-trial/keystore.pem";
+        run(&mut self.api.kubectl(&format!("create secret generic server {files}")));
+        // Unlike a host's certificate, a node's certificate permits client authentication.
+        self.split_keystore("node-0");
+        run(&mut self.api.kubectl("create secret generic client --from-file=tls.key --from-file=tls.crt"));
         let mut install = helm(&self.directories, "install trial", "single-pod");
+        install.args([
+            "--set=tls.existingSecret=server,tls.keystoreKey=keystore.pem,tls.clientSecret=client",
+            r"--set=config.ssl\.client\.auth=required,podSecurityContext.runAsGroup=0",
+            "--set=podSecurityContext.runAsUser=1000660000,podSecurityContext.fsGroup=1000660000",
+        ]);
         run(install.arg(r"--set=internalTls.existingSecret=internal,config.wal\.size=512MiB"));
         self.pods.push(self.kubelet.start(&Objects::read(&self.api), "trial-aquifer", 0));
         self.kubelet.publish_names(&self.pods);
