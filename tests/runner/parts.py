@@ -146,7 +146,7 @@ STANDARD = [
             "real Kafka clients and tools against the binary",
             tests="package(aquifer-compat)",
             installs="minio hdfs kafka streams applications clients matrix kcat kerberos logins prometheus "
-            "browser",
+            "browser jq",
         )
     ),
     Part(
