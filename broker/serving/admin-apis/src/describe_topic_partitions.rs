@@ -94,7 +94,7 @@ fn describe(
                 .with_error_code(error)
                 .with_partition_index(index)
                 .with_leader_id(leader)
-                .with_leader_epoch(view::leader_epoch(partition))
+                .with_leader_epoch(view::leader_epoch(image, partition))
                 .with_isr_nodes(in_sync)
                 .with_offline_replicas(offline)
                 .with_replica_nodes(replicas)

@@ -155,9 +155,19 @@ pub fn in_sync_and_offline(image: &Image, replicas: &[BrokerId]) -> (Vec<BrokerI
     replicas.iter().partition(lives)
 }
 
-/// A partition's leader epoch in its wire type.
-pub fn leader_epoch(partition: &Partition) -> i32 {
-    partition.leader_epoch.0
+/// The leader epoch that clients see. It rises whenever a leader appears: librdkafka checks its position for truncation only if the
+/// same response has both a higher epoch and a leader.
+///
+/// A starting broker already has the epoch that it will serve with, so that epoch is withheld until it serves. The successor of a
+/// fenced broker gets a higher epoch anyway.
+pub fn leader_epoch(image: &Image, partition: &Partition) -> i32 {
+    let leader = partition.leader.and_then(|node| image.broker(node));
+    partition.leader_epoch.0 - i32::from(leader.is_some_and(|broker| broker.is_live() && !broker.serves()))
+}
+
+/// Whether a response may name `node` as a partition's leader (KIP-951). See [`leader_epoch`].
+pub fn serves(image: &Image, node: NodeId) -> bool {
+    image.broker(node).is_some_and(Broker::serves)
 }
 
 /// A partition by its topic's name.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use aquifer_image::{Broker, Endpoint, Image};
 use aquifer_server::handler::{ApiError, Call};
+use aquifer_server::view;
 use aquifer_types::NodeId;
 
 use super::PartitionKey;
@@ -33,6 +34,7 @@ impl<'a> LeaderHints<'a> {
         }
         let partition = self.image.partition(topic, index);
         let leader = partition.and_then(|partition| Some((partition.leader?, partition.leader_epoch.get())));
+        let leader = leader.filter(|(node, _)| view::serves(&self.image, *node));
         let Some((node, epoch)) = leader else { return (-1, -1) };
         self.named.insert(node);
         (node.to_kafka().unwrap_or(-1), epoch)
@@ -41,7 +43,7 @@ impl<'a> LeaderHints<'a> {
     /// The ids and addresses of the leaders that were named.
     pub(crate) fn endpoints(&self) -> Vec<(i32, &Broker, &Endpoint)> {
         let brokers =
-            self.named.iter().filter_map(|node| self.image.broker(*node)).filter(|broker| broker.serves());
+            self.named.iter().filter_map(|node| self.image.broker(*node));
         brokers
             .filter_map(|broker| Some((broker.node.to_kafka()?, broker, broker.endpoint(self.listener)?)))
             .collect()

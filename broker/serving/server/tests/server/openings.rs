@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_image::{FenceBroker, TakeOver};
+use aquifer_image::{CreateTopic, FenceBroker, RegisterBroker, TakeOver};
 use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
 use aquifer_record::{BatchBuilder, Compression, NewRecord};
 use aquifer_runtime::{Clock, Random};
@@ -173,5 +173,31 @@ async fn nobody_is_sent_to_a_broker_that_starts_and_it_gets_no_partitions() {
     assert!(told.topics[0].partitions.iter().all(|partition| partition.leader_id.0 == 1));
     node.metadata.propose(registration(2)).await.expect("registers again");
     assert_eq!(named(&client.call(9, &everything).await), [1, 2]);
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_epoch_of_a_restarted_leader_appears_together_with_the_leader() {
+    let node = Node::start().await;
+    let mut client = node.client();
+    node.metadata.propose(registration(2)).await.expect("registers");
+    let topic = TopicId(Uuid::from_u128(1));
+    let (name, leaders) = ("t".to_owned(), vec![OTHER]);
+    let create = CreateTopic { name, id: topic, replication_factor: 1, configs: Vec::new(), leaders };
+    node.metadata.propose(create).await.expect("created");
+
+    let restarted = RegisterBroker { incarnation: Uuid::from_u128(99), ..registration(2) };
+    for (step, listed, hinted) in [(restarted.clone().starting(), (-1, 0), (-1, -1)), (restarted, (2, 1), (2, 1))] {
+        node.metadata.propose(step).await.expect("registers");
+        let metadata = client.call(9, &MetadataRequest::default().with_topics(None)).await;
+        let partition = &metadata.topics[0].partitions[0];
+        assert_eq!((partition.leader_id.0, partition.leader_epoch), listed);
+        let fetched = client.call(16, &fetch(16, "t", topic.0, 0)).await;
+        let hint = &fetched.responses[0].partitions[0].current_leader;
+        assert_eq!((hint.leader_id.0, hint.leader_epoch), hinted);
+        let produced = client.call(10, &produce(10, "t", topic.0, 0, -1, batch(&["a"]))).await;
+        let hint = &produced.responses[0].partition_responses[0].current_leader;
+        assert_eq!((hint.leader_id.0, hint.leader_epoch), hinted);
+    }
     node.stop().await;
 }

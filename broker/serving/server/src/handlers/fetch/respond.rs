@@ -14,6 +14,7 @@ use crate::call::Call;
 use crate::errors::{FatalRequestError, NONE, without_storage_error};
 use crate::reply::{Reply, ReplyBuilder};
 use crate::sessions::{FetchPlan, PartitionUpdate, ReportedOffsets, TopicKey};
+use crate::view;
 use crate::wire;
 
 const THROTTLE_TIME_FROM: i16 = 1;
@@ -183,7 +184,7 @@ impl<'a> Writer<'a> {
         self.fixed(index, code, [-1; 3], None);
         self.length(0);
         if self.flexible {
-            let hint = refused.leader.filter(|_| self.call.version >= ENDPOINTS_FROM);
+            let hint = refused.leader.filter(|(node, _)| self.call.version >= ENDPOINTS_FROM && view::serves(&self.call.image(), *node));
             let out = self.out();
             match hint {
                 None => out.put_u8(0),
