@@ -3,7 +3,7 @@
 //! A producer has several batches in flight. If the first is refused and the second is stored, the first can never be stored. So a
 //! first batch with a sequence above 0 is refused where an earlier batch must be missing:
 //!
-//! - a batch with a lower sequence was refused because the transaction coordinator did not admit it;
+//! - a batch with a lower sequence was refused, and the producer will retry it;
 //! - the producer has an epoch per transaction (KIP-890), so each transaction starts at sequence 0;
 //! - the partition has never held a record (KAFKA-15591), unless the producer may have outlived a topic of the same name.
 //!
@@ -14,12 +14,12 @@ use std::sync::Arc;
 
 use aquifer_record::BatchHeader;
 
-/// Producers per partition whose refused first batch is remembered. The oldest entry is dropped first.
+/// Producers per partition whose refused batch is remembered. The oldest entry is dropped first.
 const MAX_REFUSED_PRODUCERS: usize = 1_000;
 /// Names of deleted topics that a broker remembers. The older half is dropped when there are more.
 const MAX_DELETED_TOPICS: usize = 10_000;
 
-/// The lowest refused sequence of each producer whose first batch has not been stored yet. In memory only.
+/// The lowest refused sequence of each producer since its last stored batch. In memory only.
 #[derive(Debug, Default)]
 pub(crate) struct RefusedBatches(BTreeMap<i64, RefusedBatch>);
 
@@ -50,6 +50,25 @@ impl RefusedBatches {
         self.0.get(&header.producer_id).is_some_and(|refused| {
             refused.epoch == header.producer_epoch && refused.sequence < header.base_sequence
         })
+    }
+
+    /// Whether the producer has gone back to this batch after a refusal. It retries in order, so it has no earlier batch left.
+    /// `None` if the producer has no entry, and an entry would displace another one.
+    pub(crate) fn is_first_retry(&self, header: &BatchHeader) -> Option<bool> {
+        match self.0.get(&header.producer_id) {
+            Some(refused) => {
+                Some(refused.epoch == header.producer_epoch && header.base_sequence <= refused.sequence)
+            }
+            None => (self.0.len() < MAX_REFUSED_PRODUCERS).then_some(false),
+        }
+    }
+
+    /// The batch is in the log already, so no later batch has to wait for it.
+    pub(crate) fn forget_duplicate(&mut self, header: &BatchHeader) {
+        let sent = (header.producer_epoch, header.base_sequence);
+        if self.0.get(&header.producer_id).is_some_and(|refused| (refused.epoch, refused.sequence) <= sent) {
+            self.forget(header.producer_id);
+        }
     }
 
     /// A batch or a marker of the producer was appended.

@@ -49,6 +49,11 @@ impl Interruptions {
         (0..self.first_producer).contains(&producer_id)
     }
 
+    /// Whether the producer may have outlived an interruption.
+    pub(crate) fn concern(&self, producer_id: i64) -> bool {
+        self.is_stale(producer_id) || self.undeleted.is_some()
+    }
+
     /// Whether a batch after a sequence gap is its producer's first one since an interruption.
     pub(crate) fn explain_gap(&self, header: &BatchHeader, producers: &Producers, epochs: &Epochs) -> bool {
         let Some(known) = producers.get(header.producer_id) else { return false };

@@ -281,7 +281,7 @@ impl Partition {
     /// # Errors
     /// Nothing was appended.
     pub fn append(&self, records: BytesMut, request: &AppendRequest) -> Result<Appended, AppendError> {
-        let bytes = records.len();
+        let (bytes, header) = (records.len(), BatchHeader::parse(&records).ok());
         let appended = self.check_and_append(records, request);
         match &appended {
             Ok(new) if !new.duplicate => {
@@ -290,7 +290,9 @@ impl Partition {
             }
             Err(error) if error.is_passing() && request.origin == Origin::Client => {
                 self.refused_at(Instant::now());
+                self.expect_retry(header.as_ref());
             }
+            Err(AppendError::BehindRefused { .. }) => self.expect_retry(header.as_ref()),
             _ => {}
         }
         appended
@@ -309,8 +311,13 @@ impl Partition {
     /// batches cannot leave a gap.
     pub fn note_refusal(&self, records: &[u8]) {
         self.refused_at(Instant::now());
-        if let Ok(header) = BatchHeader::parse(records) {
-            self.state().not_admitted(&header, self.now_ms());
+        self.expect_retry(BatchHeader::parse(records).ok().as_ref());
+    }
+
+    /// Keeps the producer's later batches from overtaking a refused one.
+    fn expect_retry(&self, header: Option<&BatchHeader>) {
+        if let Some(header) = header.filter(|header| header.has_producer_id()) {
+            self.state().refused_batches().note(header, self.now_ms());
         }
     }
 
@@ -371,7 +378,7 @@ impl Partition {
         request: &AppendRequest,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        let state = self.state();
+        let mut state = self.state();
         let behind_refused =
             state.refused_at().is_some_and(|at| recent_rejections::is_recent(at, Instant::now()));
         let plan = state.plan(&header, request, behind_refused);
@@ -381,7 +388,10 @@ impl Partition {
                 let batch = PlacedBatch { place, header, marker: None, bytes: batch };
                 self.append_placed(state, batch, request, now_ms)
             }
-            AppendPlan::Duplicate(old) => Ok(self.duplicate(&state, &old, request.acks)),
+            AppendPlan::Duplicate(old) => {
+                state.refused_batches().forget_duplicate(&header);
+                Ok(self.duplicate(&state, &old, request.acks))
+            }
         }
     }
 

@@ -43,7 +43,7 @@ pub(crate) struct State {
     held: bool,
     /// When a valid batch from a client was last rejected.
     refused_at: Option<Instant>,
-    not_admitted: RefusedBatches,
+    refused_batches: RefusedBatches,
     /// Producers with lower ids may have written to a deleted topic of the same name.
     continuing_below: i64,
     interruptions: Interruptions,
@@ -90,7 +90,7 @@ impl State {
             closed: false,
             held: false,
             refused_at: None,
-            not_admitted: RefusedBatches::default(),
+            refused_batches: RefusedBatches::default(),
             continuing_below: 0,
             interruptions: Interruptions::default(),
             orphaned: BTreeSet::new(),
@@ -166,7 +166,7 @@ impl State {
     /// Updates the producer state from a batch.
     fn record(&mut self, header: &BatchHeader, marker: Option<(EndMarker, VerificationGuard)>, now_ms: i64) {
         self.budget.uncovered_bytes += header.size() as u64;
-        self.not_admitted.forget(header.producer_id);
+        self.refused_batches.forget(header.producer_id);
         let Some((marker, at)) = marker else {
             if self.producers.record(header, now_ms) {
                 self.open.insert(header.base_offset);
@@ -212,15 +212,20 @@ impl State {
             Ok(Verdict::Duplicate(old)) => return Ok(AppendPlan::Duplicate(old)),
             // A coordinator's batches have no sequence.
             Ok(Verdict::Fresh) if origin == Origin::Client && self.producers.begins_late(header) => {
-                if behind_refused {
+                if self.interruptions.concern(header.producer_id) {
+                    self.check_skip(header, behind_refused)?;
+                } else if behind_refused {
                     return Err(behind(header));
                 }
                 self.check_first_sequence(header, request)?;
             }
             Ok(Verdict::Fresh) => {}
-            Err(AppendError::OutOfOrderSequence { .. }) if behind_refused => return Err(behind(header)),
             Err(AppendError::OutOfOrderSequence { .. })
-                if self.interruptions.explain_gap(header, &self.producers, &self.epochs) => {}
+                if self.interruptions.explain_gap(header, &self.producers, &self.epochs) =>
+            {
+                self.check_skip(header, behind_refused)?;
+            }
+            Err(AppendError::OutOfOrderSequence { .. }) if behind_refused => return Err(behind(header)),
             Err(error) => return Err(error),
         }
         let begins = header.is_transactional() && self.producers.transaction(header.producer_id).is_none();
@@ -276,12 +281,19 @@ impl State {
         Some(EndMarker { producer_id, producer_epoch: known.epoch, coordinator_epoch, commit: false })
     }
 
+    /// A batch may skip sequences only as the first retry after a refusal. At its first attempt it may be overtaking a batch that was
+    /// refused elsewhere, for example while the topic was deleted.
+    fn check_skip(&self, header: &BatchHeader, behind_refused: bool) -> Result<(), AppendError> {
+        let is_first = self.refused_batches.is_first_retry(header).unwrap_or(!behind_refused);
+        if is_first { Ok(()) } else { Err(behind(header)) }
+    }
+
     /// Applies the rules of [`crate::first_batch`] to a producer's first batch, whose sequence is above 0.
     fn check_first_sequence(&self, header: &BatchHeader, request: &AppendRequest) -> Result<(), AppendError> {
         let (producer_id, sequence) = (header.producer_id, header.base_sequence);
         let own_epoch = request.admitted.is_some_and(|admitted| admitted.own_epoch);
         let starts_at_zero = own_epoch || (self.end == 0 && producer_id >= self.continuing_below);
-        if self.not_admitted.precedes(header) || (starts_at_zero && self.producers.is_new(producer_id)) {
+        if self.refused_batches.precedes(header) || (starts_at_zero && self.producers.is_new(producer_id)) {
             return Err(AppendError::OutOfOrderSequence { producer_id, sequence, last: -1 });
         }
         Ok(())
@@ -313,9 +325,8 @@ impl State {
         self.refused_at = Some(at);
     }
 
-    /// The transaction coordinator did not admit this batch.
-    pub(crate) fn not_admitted(&mut self, header: &BatchHeader, now_ms: i64) {
-        self.not_admitted.note(header, now_ms);
+    pub(crate) fn refused_batches(&mut self) -> &mut RefusedBatches {
+        &mut self.refused_batches
     }
 
     /// Producers with ids below `below` may continue the sequences of a deleted topic of the same name. They wait for a moment, because
@@ -408,9 +419,9 @@ impl State {
     /// Forgets expired producers. Returns the time of the oldest state that can expire later, or `now_ms` if there is none.
     pub(crate) fn expire_producers(&mut self, now_ms: i64, expiration_ms: i64) -> i64 {
         self.producers.expire(now_ms, expiration_ms);
-        self.not_admitted.expire(now_ms, expiration_ms);
+        self.refused_batches.expire(now_ms, expiration_ms);
         let appended = self.producers.iter().map(|(_, producer)| producer.appended_ms);
-        appended.chain(self.producers.gap_ms).chain(self.not_admitted.oldest_ms()).fold(now_ms, i64::min)
+        appended.chain(self.producers.gap_ms).chain(self.refused_batches.oldest_ms()).fold(now_ms, i64::min)
     }
 
     /// The state at this moment, to be encoded outside the lock.

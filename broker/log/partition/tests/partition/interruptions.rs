@@ -19,6 +19,11 @@ async fn is_out_of_order(partition: &Partition, id: i64, sequence: i32) -> bool 
     matches!(appended, Err(AppendError::OutOfOrderSequence { .. }))
 }
 
+async fn must_retry(partition: &Partition, id: i64, epoch: i16, sequence: i32) {
+    let appended = produce(partition, numbered(id, epoch, sequence, &["early"])).await;
+    assert!(matches!(appended, Err(AppendError::BehindRefused { .. })), "{appended:?}");
+}
+
 /// Deletes a topic and undeletes it as `name`. Concurrent proposals let the broker skip the image in between.
 async fn delete_and_undelete(node: &Node, id: TopicId, name: &str, concurrently: bool) -> Arc<Partition> {
     let delete = node.metadata.propose(SoftDeleteTopic { id, now_ms: START_MS, grace_ms: 86_400_000 });
@@ -69,6 +74,7 @@ async fn an_idempotent_producer_skips_the_sequences_that_a_restore_has_lost_once
     assert!(is_out_of_order(&partition, 1, 1).await, "a lower sequence is not a gap");
     // A known producer, one that has raised its epoch, and an unknown one.
     for (id, epoch) in [(1, 0), (2, 4), (9, 0)] {
+        must_retry(&partition, id, epoch, 50).await;
         assert!(!produce(&partition, numbered(id, epoch, 50, &["c"])).await.unwrap().duplicate);
         assert!(produce(&partition, numbered(id, epoch, 50, &["c"])).await.unwrap().duplicate);
     }
@@ -77,6 +83,7 @@ async fn an_idempotent_producer_skips_the_sequences_that_a_restore_has_lost_once
     let node = machine.start().await;
     let partition = node.get("t");
     assert!(is_out_of_order(&partition, 1, 60).await);
+    must_retry(&partition, 3, 0, 50).await;
     produce(&partition, numbered(3, 0, 50, &["c"])).await.unwrap();
 }
 
@@ -133,7 +140,27 @@ async fn an_undelete_keeps_the_records_and_producers_that_only_the_wal_had() {
     produce(&partition, numbered(1, 0, 0, &["a"])).await.unwrap();
     let partition = delete_and_undelete(&node, partition.id().topic_id, "t", false).await;
     assert!(produce(&partition, numbered(1, 0, 0, &["a"])).await.unwrap().duplicate);
+    must_retry(&partition, 1, 0, 7).await;
     produce(&partition, numbered(1, 0, 7, &["b"])).await.unwrap();
     assert!(is_out_of_order(&partition, 1, 9).await);
     assert_eq!(consume(&partition, 0, 1 << 20).await, [(0, "a".to_owned()), (1, "b".to_owned())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_skips_sequences_never_overtakes_a_refused_one() {
+    let machine = Machine::new(395).await;
+    let node = machine.start().await;
+    let partition = node.create("t", 1, &[]).await;
+    produce(&partition, numbered(1, 0, 0, &["a"])).await.unwrap();
+    let partition = delete_and_undelete(&node, partition.id().topic_id, "t", false).await;
+    // A known and an unknown producer. Batch 5 was refused while the topic was deleted, and is refused again at its first retry.
+    for id in [1, 2] {
+        must_retry(&partition, id, 0, 6).await;
+        partition.note_refusal(&numbered(id, 0, 5, &["b"]));
+        sleep(Duration::from_secs(60)).await;
+        must_retry(&partition, id, 0, 6).await;
+        for sequence in [5, 6] {
+            produce(&partition, numbered(id, 0, sequence, &["b"])).await.unwrap();
+        }
+    }
 }
