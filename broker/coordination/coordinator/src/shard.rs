@@ -40,8 +40,11 @@ pub trait Shard: Sized + Send + 'static {
     /// Replays a transaction marker. The transaction's records may no longer be in the log.
     fn replay_end(&mut self, _producer_id: i64, _commit: bool, _now: Now) {}
 
-    /// Called after the whole log has been read, to start the timers. `topics` is the image from before the
-    /// load.
+    /// The cluster was restored to the records replayed so far, and has lost later ones that clients may know. Every load calls this at
+    /// the same position, until a checkpoint has replaced these records.
+    fn replay_restore(&mut self, _now: Now) {}
+
+    /// The whole log was read: time begins to count. `topics` is the metadata from before that.
     fn loaded(&mut self, topics: &Arc<Image>, now: Now) -> Effects<Self>;
 
     /// Topics, partitions, features, configs or ACLs have changed: `topics` replaces `before`.

@@ -101,9 +101,12 @@ impl Offsets {
         self.open.entry(producer_id).or_insert_with(new).offsets.insert(partition, value);
     }
 
-    /// The offsets that take effect when a producer's transaction commits, which excludes those superseded by
-    /// later commits. Log order cannot decide this, because a checkpoint rewrites old commits.
-    fn counting(&self, producer_id: i64) -> impl Iterator<Item = (&TopicPartition, &OffsetCommitValue)> {
+    /// The offsets that count once a producer's transaction is committed: not those that somebody has committed since. The order in the
+    /// log tells nothing, as a checkpoint writes old commits anew.
+    pub(crate) fn counting(
+        &self,
+        producer_id: i64,
+    ) -> impl Iterator<Item = (&TopicPartition, &OffsetCommitValue)> {
         let open = self.open.get(&producer_id).into_iter().flat_map(|open| &open.offsets);
         open.filter(|(partition, value)| {
             self.get(partition).is_none_or(|present| present.commit_timestamp_ms <= value.commit_timestamp_ms)
@@ -140,7 +143,12 @@ impl Offsets {
 
     /// Whether an open transaction has an offset for the partition.
     pub(crate) fn is_open(&self, partition: &TopicPartition) -> bool {
-        self.open.values().any(|open| open.offsets.contains_key(partition))
+        self.pending(partition).next().is_some()
+    }
+
+    /// The offsets that open transactions have for the partition.
+    pub(crate) fn pending(&self, partition: &TopicPartition) -> impl Iterator<Item = &OffsetCommitValue> {
+        self.open.values().filter_map(move |open| open.offsets.get(partition))
     }
 
     /// Whether there are offsets of open transactions.

@@ -90,13 +90,27 @@ impl Relocation<'_> {
         for key in misplaced {
             if retained_id(&key.topic).is_some() {
                 released.insert(key);
-            } else {
+            } else if !self.awaits_transaction(offsets, &key) {
                 changes.push((key, None));
             }
         }
         changes.extend(restored);
         changes.extend(released.into_iter().map(|key| (key, None)));
         changes
+    }
+
+    /// A tombstone would delete the offset of an open transaction, which could then commit its records without it. The key is
+    /// therefore kept until the transaction ends, unless another topic needs it.
+    fn awaits_transaction(self, offsets: &Offsets, key: &TopicPartition) -> bool {
+        let is_kept = |value: &OffsetCommitValue| value.topic_id.is_some_and(|id| knows(self.image, id));
+        self.image.topic_by_name(&key.topic).is_none() && offsets.pending(key).any(is_kept)
+    }
+
+    /// Whether offsets must move when the producer's open transaction has ended.
+    pub(crate) fn follows_transaction(self, offsets: &Offsets, producer_id: i64) -> bool {
+        offsets
+            .counting(producer_id)
+            .any(|(key, value)| self.place(&key.topic, value.topic_id) != Place::Unchanged)
     }
 
     fn place(self, name: &str, id: Option<TopicId>) -> Place {

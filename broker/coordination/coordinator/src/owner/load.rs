@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use aquifer_image::Image;
 use aquifer_partition::{Partition, ReadError, ReadRequest};
 use aquifer_record::{BatchError, Batches, EndMarker, Records};
 use aquifer_runtime::Clock;
@@ -39,12 +40,21 @@ pub(super) enum LoadError {
 pub(super) async fn load<S: Shard>(
     state: &mut State<S>,
     partition: &Arc<Partition>,
+    image: &Image,
     clock: &Clock,
     inbox: &mut Inbox<S>,
 ) -> Result<usize, LoadError> {
     let started = Instant::now();
-    let mut loading =
-        Loading { state, clock, offset: partition.log_start_offset(), bytes: 0, open: BTreeSet::new() };
+    let metadata = image.partition(partition.id().topic_id, partition.id().index);
+    let restored_epoch = metadata.and_then(|metadata| image.restored_epoch(metadata)).map(|epoch| epoch.0);
+    let mut loading = Loading {
+        state,
+        clock,
+        restored_epoch,
+        offset: partition.log_start_offset(),
+        bytes: 0,
+        open: BTreeSet::new(),
+    };
     let records = {
         let reading = loading.read_all(partition);
         tokio::pin!(reading);
@@ -71,7 +81,9 @@ pub(super) async fn load<S: Shard>(
 struct Loading<'a, S> {
     state: &'a mut State<S>,
     clock: &'a Clock,
-    /// The next offset to replay.
+    /// The first leader epoch after the last restore, until the replay has reached it.
+    restored_epoch: Option<i32>,
+    /// What comes next.
     offset: i64,
     /// The size of the records replayed so far.
     bytes: usize,
@@ -103,7 +115,14 @@ impl<S: Shard> Loading<'_, S> {
             }
         }
         self.abort_unmarked(partition);
+        self.reach_epoch(i32::MAX);
         Ok(end - start)
+    }
+
+    fn reach_epoch(&mut self, leader_epoch: i32) {
+        if self.restored_epoch.take_if(|restored| *restored <= leader_epoch).is_some() {
+            self.state.shard.replay_restore(self.now());
+        }
     }
 
     /// Aborts the transactions whose markers were in a lost object. The partition has ended them, so no further marker will arrive.
@@ -123,6 +142,10 @@ impl<S: Shard> Loading<'_, S> {
                 let (header, batch) = batch.map_err(|error| unreadable(self.offset, &error))?;
                 if header.end_offset() <= self.offset {
                     continue;
+                }
+                // A filler for lost records may be newer than the batches that follow it.
+                if header.records_count > 0 {
+                    self.reach_epoch(header.partition_leader_epoch);
                 }
                 let marker = EndMarker::parse(&header, &batch);
                 match marker.map_err(|error| unreadable(self.offset, &error))? {

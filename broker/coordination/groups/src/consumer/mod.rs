@@ -140,6 +140,10 @@ impl EpochKind for ConsumerGroup {
         self.remove_members(&expired, step);
     }
 
+    fn skip_lost_epochs(&mut self, step: &mut Step<'_>) {
+        self.core.skip_lost_epochs(step);
+    }
+
     fn leave(&mut self, request: &LeaveHeartbeat, step: &mut Step<'_>) -> Result<(), DetailedError> {
         let member_id = self.core.identify(&request.member_id, request.instance_id.as_deref())?.id.clone();
         tracing::info!(group = step.group_id, %member_id, epoch = request.epoch, "a member left the group");

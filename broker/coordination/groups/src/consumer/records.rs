@@ -33,10 +33,10 @@ pub(crate) const RECORD_TYPES: &[RecordType] = &[
     RecordType::of::<GroupKey, GroupValue>(),
     // Only Kafka 4.0 and earlier write this type. It is deleted with its group.
     RecordType::of::<TopicsKey, TopicsValue>(),
-    RecordType::of::<MemberKey, MemberValue>(),
+    RecordType::of_member::<MemberKey, MemberValue>(),
     RecordType::of::<AssignmentKey, AssignmentValue>(),
-    RecordType::of::<TargetKey, TargetValue>(),
-    RecordType::of::<CurrentKey, CurrentValue>(),
+    RecordType::of_member::<TargetKey, TargetValue>(),
+    RecordType::of_member::<CurrentKey, CurrentValue>(),
     RecordType::of::<RegexKey, RegexValue>(),
 ];
 

@@ -19,6 +19,9 @@ pub(crate) trait EpochKind {
     /// Handles everything that is due. Afterwards [`next_ms`](Self::next_ms) must be in the future.
     fn tick(&mut self, step: &mut Step<'_>);
 
+    /// See [`EpochGroup::skip_lost_epochs`](super::EpochGroup::skip_lost_epochs).
+    fn skip_lost_epochs(&mut self, step: &mut Step<'_>);
+
     /// Handles a heartbeat with epoch -1 or -2.
     fn leave(&mut self, request: &LeaveHeartbeat, step: &mut Step<'_>) -> Result<(), DetailedError>;
 

@@ -29,7 +29,7 @@ pub(crate) use kind::EpochKind;
 pub(crate) use member::{Current, LEAVE_EPOCH, Member, MemberId, MemberState, STATIC_LEAVE_EPOCH, Units};
 pub(crate) use reconcile::Transition;
 pub(crate) use records::{RecordType, StoredRecords, record};
-pub(crate) use step::Step;
+pub(crate) use step::{Step, last_lost_epoch};
 
 use crate::{DetailedError, GroupError, GroupPhase, timers::Timers};
 
@@ -189,9 +189,17 @@ impl<M: Model> EpochGroup<M> {
     ///
     /// A write can end after any record. Call this before the change that causes it, or the change may be stored without it.
     pub(crate) fn raise_epoch(&mut self, metadata_hash: i64, step: &mut Step<'_>) {
-        (self.epoch, self.metadata_hash) = (self.epoch + 1, metadata_hash);
+        (self.epoch, self.metadata_hash) = (self.epoch.max(last_lost_epoch(step.image)) + 1, metadata_hash);
         step.raises_epoch = true;
         self.write_group(step);
+    }
+
+    /// Raises a group epoch from before the last disaster.
+    pub(crate) fn skip_lost_epochs(&mut self, step: &mut Step<'_>) {
+        if self.epoch < last_lost_epoch(step.image) {
+            step.member_change = Some("the cluster was recovered from a disaster".to_owned());
+            self.remove_members(&[], step);
+        }
     }
 
     /// Corrects the metadata hash after a change for which the epoch was already raised in this step.

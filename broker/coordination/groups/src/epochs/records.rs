@@ -20,13 +20,19 @@ pub(crate) fn record(key: &impl RecordKey, value: Option<impl RecordValue>) -> L
 /// A type of record that belongs to a kind of group. Its key begins with the group id.
 pub(crate) struct RecordType {
     pub(crate) id: i16,
+    /// Whether each member has a record of this type.
+    pub(crate) is_of_member: bool,
     /// Checks that a record can be decoded.
     pub(crate) check: fn(&LogRecord) -> Result<(), SchemaError>,
 }
 
 impl RecordType {
     pub(crate) const fn of<K: RecordKey, V: RecordValue>() -> Self {
-        Self { id: K::TYPE, check: check::<K, V> }
+        Self { id: K::TYPE, is_of_member: false, check: check::<K, V> }
+    }
+
+    pub(crate) const fn of_member<K: RecordKey, V: RecordValue>() -> Self {
+        Self { is_of_member: true, ..Self::of::<K, V>() }
     }
 }
 
@@ -120,6 +126,15 @@ impl StoredRecords {
     pub(crate) fn discard(&mut self) {
         self.in_doubt.extend(std::mem::take(&mut self.values).into_keys());
         self.bytes = 0;
+    }
+
+    /// Like [`discard`](Self::discard), for the records of one type.
+    pub(crate) fn discard_type(&mut self, id: i16) {
+        let keys: Vec<_> = self.of_type(id).map(|(key, _)| key.clone()).collect();
+        for key in keys {
+            self.apply(LogRecord { key: key.clone(), value: None });
+            self.doubt(key);
+        }
     }
 
     /// The records that make the log agree with the stored values again.

@@ -6,6 +6,18 @@ use aquifer_types::LogIndex;
 
 use crate::GroupConfig;
 
+/// More group epochs than a group reaches between two disasters.
+const EPOCHS_PER_RECOVERY: i32 = 1_000_000;
+/// Leaves half of all epochs for rebalances.
+const MAX_RECOVERIES: u16 = 1_000;
+
+/// The highest group epoch that clients may know from writes that a disaster has lost. A member keeps its id when it joins again,
+/// so only the epoch distinguishes its earlier requests.
+pub(crate) fn last_lost_epoch(image: &Image) -> i32 {
+    let recoveries = u16::try_from(image.recoveries()).unwrap_or(u16::MAX);
+    i32::from(recoveries.min(MAX_RECOVERIES)) * EPOCHS_PER_RECOVERY
+}
+
 /// The inputs of a change, and the records that it produces.
 ///
 /// The log may split many records into several batches, and a crash may keep only the first batches. Every prefix of a step's

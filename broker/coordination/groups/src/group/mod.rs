@@ -161,8 +161,24 @@ impl GroupState {
         self.members.insert(member);
     }
 
-    /// Starts the members' session timers after the whole log has been read.
+    /// Ends the replayed generation, and leaves the group empty. [`Self::loaded`] writes the change.
+    pub(crate) fn forget_members(&mut self, now: Now) {
+        if self.members.is_empty() {
+            return;
+        }
+        *self = Self {
+            protocol_type: self.protocol_type.take(),
+            generation_id: self.generation_id + 1,
+            has_unwritten_losses: true,
+            ..Self::new(self.group_id.clone(), now)
+        };
+        self.subscribed_topics = self.compute_subscribed_topics();
+        self.written = Some(self.ended_record().1);
+    }
+
+    /// The whole log is read: members have their session timeout from now to be heard of.
     pub(crate) fn loaded(&mut self, cx: &mut StepContext<'_>) {
+        self.write_left_again(cx);
         let ids: Vec<_> = self.members.ids().cloned().collect();
         for id in &ids {
             self.restart_session(id, cx.now);

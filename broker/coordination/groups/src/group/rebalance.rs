@@ -146,7 +146,7 @@ impl GroupState {
         }
     }
 
-    fn write_left_again(&mut self, cx: &mut StepContext<'_>) {
+    pub(super) fn write_left_again(&mut self, cx: &mut StepContext<'_>) {
         if self.has_unwritten_losses && (self.is_empty() || cx.knows_ended) {
             self.write_ended(cx);
         }

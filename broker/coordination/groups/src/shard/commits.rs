@@ -7,7 +7,7 @@ use super::{Group, GroupShard};
 use crate::{
     CommitRequest, CommitResult, DeleteOffsetsRequest, FetchOffsetsRequest, FetchedOffset, GroupError,
     TopicPartition,
-    epochs::EpochKind,
+    epochs::{EpochKind, last_lost_epoch},
     event::{After, Effect, Response, WriteReply},
     offsets::{fetched, offset_record},
     retained::{self, retained_id, retained_key},
@@ -165,7 +165,10 @@ impl GroupShard {
     /// Checks the epoch of a member that identifies itself.
     pub(super) fn check_fetch(&self, request: &FetchOffsetsRequest) -> Result<(), GroupError> {
         let group = self.groups.get(&request.group_id).and_then(|group| group.membership.epochs());
-        group.zip(request.member.as_ref()).map_or(Ok(()), |(group, member)| group.check_fetch(member))
+        // An application rewinds to the committed offsets when a restore has aborted its transaction, before its member joins again.
+        let lost_epochs = 1..last_lost_epoch(&self.image);
+        let member = request.member.as_ref().filter(|member| !lost_epochs.contains(&member.epoch));
+        group.zip(member).map_or(Ok(()), |(group, member)| group.check_fetch(member))
     }
 
     /// An unknown group has no offsets. That is not an error, because every new consumer starts this way.

@@ -20,6 +20,7 @@ impl GroupShard {
         now: Now,
     ) -> Vec<Effect> {
         self.step(&request.group_id.clone(), to, now, |group, step| {
+            group.check_not_lost(request.member_epoch, step)?;
             if request.member_epoch == 0 {
                 group.upgrade(step)?;
             }

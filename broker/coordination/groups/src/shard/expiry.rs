@@ -40,6 +40,14 @@ impl GroupShard {
         effects
     }
 
+    /// Whether the producer's open transaction has offsets of a topic that was deleted meanwhile.
+    pub(super) fn has_misplaced_offsets(&self, producer_id: i64) -> bool {
+        let relocation = Relocation { before: Some(&self.image), image: &self.image };
+        let mut groups =
+            self.open.get(&producer_id).into_iter().flatten().filter_map(|id| self.groups.get(id));
+        groups.any(|group| relocation.follows_transaction(&group.offsets, producer_id))
+    }
+
     /// Retains the offsets of deleted topics, restores those of undeleted topics, and forgets those of topics that no longer exist.
     pub(super) fn relocate_offsets(&self, before: Option<&Image>) -> Vec<Effect> {
         let relocation = Relocation { before, image: &self.image };

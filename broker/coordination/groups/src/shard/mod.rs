@@ -7,6 +7,7 @@ mod consumer;
 mod expiry;
 mod membership;
 mod progress;
+mod restored;
 mod share;
 mod steps;
 mod streams;
@@ -104,6 +105,10 @@ impl Shard for GroupShard {
 
     fn replay_end(&mut self, producer_id: i64, commit: bool, now: Now) {
         self.end_transaction(producer_id, commit, now.durable, now);
+    }
+
+    fn replay_restore(&mut self, now: Now) {
+        self.groups.values_mut().for_each(|group| group.forget_members(now));
     }
 
     fn loaded(&mut self, topics: &Arc<Image>, now: Now) -> Vec<Effect> {
@@ -265,7 +270,11 @@ impl Shard for GroupShard {
             }
             After::TransactionEnded { producer_id, commit, reply: to } => {
                 if refusal.is_none() {
+                    let must_relocate = self.has_misplaced_offsets(producer_id);
                     self.end_transaction(producer_id, commit, end_offset, now);
+                    if must_relocate {
+                        effects = self.relocate_offsets(Some(&self.image));
+                    }
                 }
                 let response = Response::EndTransaction(refusal.map_or(Ok(()), Err));
                 effects.push(Effect::Reply { to, response });

@@ -32,6 +32,8 @@ pub(crate) struct Scene {
     pub(crate) log: Vec<LogRecord>,
     /// The transactional entries, each with the number of records in `log` before it.
     transactions: Vec<(usize, Logged)>,
+    /// The length of `log` at the last restore.
+    restored_at: Option<usize>,
     pub(crate) refuse_writes: bool,
     /// How many records of a rejected write reach the log. The last record never does.
     pub(crate) torn_records: usize,
@@ -62,6 +64,7 @@ impl Scene {
             answers: BTreeMap::new(),
             log: Vec::new(),
             transactions: Vec::new(),
+            restored_at: None,
             refuse_writes: false,
             torn_records: 0,
             topics,
@@ -162,6 +165,13 @@ impl Scene {
         self.perform(effects);
     }
 
+    /// The cluster is restored to the present log.
+    pub(crate) fn restore(&mut self) {
+        self.restored_at = Some(self.log.len());
+        self.topics.restore();
+        self.restart();
+    }
+
     /// A new coordinator that reads the log from its start.
     pub(crate) fn restart(&mut self) {
         let now = self.now();
@@ -174,6 +184,9 @@ impl Scene {
                     }
                     Logged::End(producer_id, commit) => self.shard.replay_end(*producer_id, *commit, now),
                 }
+            }
+            if self.restored_at == Some(at) {
+                self.shard.replay_restore(now);
             }
             if let Some(record) = self.log.get(at) {
                 assert_eq!(self.shard.replay(record, now), Ok(Replayed::Known));

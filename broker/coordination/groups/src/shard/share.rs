@@ -20,6 +20,7 @@ impl GroupShard {
         now: Now,
     ) -> Vec<Effect> {
         self.step(&request.group_id.clone(), to, now, |group, step| {
+            group.check_not_lost(request.member_epoch, step)?;
             let group = group.share_mut(request.member_epoch == 0, step)?;
             let (response, work) = group.heartbeat(request, uuid, step)?;
             Ok(Response::ShareHeartbeat { response, work })

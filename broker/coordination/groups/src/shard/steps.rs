@@ -213,7 +213,11 @@ impl GroupShard {
         } else {
             group.membership = Membership::load(&group.stored, &step);
         }
-        self.background_step(group_id, now, |_, _| {})
+        self.background_step(group_id, now, |group, step| {
+            if let Some(group) = group.membership.epochs_mut() {
+                group.skip_lost_epochs(step);
+            }
+        })
     }
 
     /// A heartbeat with epoch -1 or -2.

@@ -19,6 +19,7 @@ impl GroupShard {
     ) -> Vec<Effect> {
         let group_id = request.group_id.clone();
         self.step(&group_id, to, now, |group, step| {
+            group.check_not_lost(request.member_epoch, step)?;
             if request.member_epoch == 0 && group.kind() == GroupKind::Classic && group.is_empty() {
                 group.convert(step, |_| Membership::Streams(Box::default()));
             }

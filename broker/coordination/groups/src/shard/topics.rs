@@ -3,17 +3,16 @@
 use std::sync::Arc;
 
 use aquifer_image::{
-    Bootstrap, Command, CreateTopic, DeleteTopic, Endpoint, Image, PurgeTopic, RegisterBroker,
-    SecurityProtocol, SoftDeleteTopic, UndeleteTopic,
+    Bootstrap, Command, CreateTopic, DeleteTopic, Endpoint, Generation, Image, PurgeTopic, RegisterBroker,
+    Restore, SecurityProtocol, SoftDeleteTopic, UndeleteTopic,
 };
-use aquifer_types::{ClusterId, LogIndex, NodeId, TopicId};
+use aquifer_types::{ClusterId, NodeId, TopicId};
 use uuid::Uuid;
 
 const NODE: NodeId = NodeId(1);
 
 pub(crate) struct Topics {
     pub(crate) image: Arc<Image>,
-    next: u64,
 }
 
 /// The id of a topic; `life` counts how often one of that name was created.
@@ -35,7 +34,7 @@ impl Topics {
     }
 
     fn after(bootstrap: Bootstrap, names: &[&str]) -> Self {
-        let mut topics = Self { image: Arc::default(), next: 1 };
+        let mut topics = Self { image: Arc::default() };
         topics.apply(bootstrap);
         let endpoint = Endpoint {
             listener: "PLAINTEXT".into(),
@@ -82,8 +81,19 @@ impl Topics {
         self.apply(PurgeTopic { id, deleted_at, now_ms: 0 });
     }
 
+    pub(crate) fn restore(&mut self) {
+        let newest = Arc::clone(&self.image);
+        Arc::make_mut(&mut self.image).restore(Restore {
+            newest: &newest,
+            brokers: &[NODE].into(),
+            generation: Generation { number: 1, token: Uuid::nil() },
+            keeps_other_store: false,
+            now_ms: 0,
+        });
+    }
+
     fn apply(&mut self, command: impl Into<Command>) {
-        Arc::make_mut(&mut self.image).apply(LogIndex(self.next), &command.into()).expect("applied");
-        self.next += 1;
+        let index = self.image.applied().next();
+        Arc::make_mut(&mut self.image).apply(index, &command.into()).expect("applied");
     }
 }

@@ -168,17 +168,26 @@ fn a_client_cannot_read_or_delete_a_retained_offset_by_its_key() {
 }
 
 #[test]
-fn pending_offsets_of_a_transaction_are_dropped() {
-    let mut scene = scene();
-    let producer = TransactionalProducer { id: 7, epoch: 0, admitted: VerificationGuard::default() };
-    scene.commit(CommitRequest { transaction: Some(producer), ..commit("t", 0, 9) }).expect("taken");
-    scene.change_topics(|topics| topics.soft_delete("t"));
-    scene.change_topics(|topics| topics.undelete(topic_id("t", 1), "t"));
-    let marker = EndMarker { producer_id: 7, producer_epoch: 0, coordinator_epoch: 0, commit: true };
-    scene.call(Request::EndTransaction { marker, transaction_version: 1 });
-    assert_eq!(scene.offset("t"), 5);
-    scene.restart();
-    assert_eq!(scene.offset("t"), 5);
+fn offsets_of_an_open_transaction_follow_its_outcome() {
+    for (commits, ends_in_grace) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut scene = scene();
+        let producer = TransactionalProducer { id: 7, epoch: 0, admitted: VerificationGuard::default() };
+        scene.commit(CommitRequest { transaction: Some(producer), ..commit("t", 0, 9) }).expect("taken");
+        let marker = EndMarker { producer_id: 7, producer_epoch: 0, coordinator_epoch: 0, commit: commits };
+        let end = |scene: &mut Scene| scene.call(Request::EndTransaction { marker, transaction_version: 1 });
+        scene.change_topics(|topics| topics.soft_delete("t"));
+        scene.restart();
+        if ends_in_grace {
+            end(&mut scene);
+            assert_eq!((scene.offset("t"), stored(&scene)), (-1, 1));
+        }
+        scene.change_topics(|topics| topics.undelete(topic_id("t", 1), "t"));
+        end(&mut scene);
+        let expected = if commits { 9 } else { 5 };
+        assert_eq!(scene.offset("t"), expected);
+        scene.restart();
+        assert_eq!((scene.offset("t"), stored(&scene)), (expected, 1));
+    }
 }
 
 #[test]

@@ -307,6 +307,10 @@ impl EpochKind for ShareGroup {
         }
     }
 
+    fn skip_lost_epochs(&mut self, step: &mut Step<'_>) {
+        self.core.skip_lost_epochs(step);
+    }
+
     fn leave(&mut self, request: &LeaveHeartbeat, step: &mut Step<'_>) -> Result<(), DetailedError> {
         let member_id = Arc::clone(&self.core.identify(&request.member_id, None)?.id);
         tracing::info!(group = step.group_id, %member_id, "a member left the share group");

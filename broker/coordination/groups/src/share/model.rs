@@ -26,11 +26,11 @@ use crate::{
 };
 
 pub(crate) const RECORD_TYPES: &[RecordType] = &[
-    RecordType::of::<MemberKey, MemberValue>(),
+    RecordType::of_member::<MemberKey, MemberValue>(),
     RecordType::of::<GroupKey, GroupValue>(),
     RecordType::of::<EpochKey, EpochValue>(),
-    RecordType::of::<TargetKey, TargetValue>(),
-    RecordType::of::<CurrentKey, CurrentValue>(),
+    RecordType::of_member::<TargetKey, TargetValue>(),
+    RecordType::of_member::<CurrentKey, CurrentValue>(),
     RecordType::of::<ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue>(),
 ];
 

@@ -248,3 +248,15 @@ fn deleting_a_group_deletes_its_state_of_a_topic_in_the_grace_period() {
     finish(&mut scene, work).unwrap();
     assert_eq!(scene.call(Request::Delete(GROUP.to_owned())), Response::Delete(Ok(())));
 }
+
+#[test]
+fn a_restore_fences_all_members() {
+    for kept_records in [usize::MAX, 0] {
+        let mut scene = scene();
+        let epoch = join(&mut scene, "a").expect("joined").0.member_epoch;
+        scene.log.truncate(kept_records);
+        scene.restore();
+        assert_eq!(beat(&mut scene, "a", epoch, None).err(), Some(GroupError::UnknownMemberId));
+        assert!(join(&mut scene, "a").expect("joined").0.member_epoch > epoch + 100);
+    }
+}

@@ -230,6 +230,10 @@ impl EpochKind for StreamsGroup {
         }
     }
 
+    fn skip_lost_epochs(&mut self, step: &mut Step<'_>) {
+        self.core.skip_lost_epochs(step);
+    }
+
     fn leave(&mut self, request: &LeaveHeartbeat, step: &mut Step<'_>) -> Result<(), DetailedError> {
         // A member that has been removed can still stop the application, as in Kafka.
         if request.shutdown_application {

@@ -23,10 +23,10 @@ use crate::epochs::{Current, EpochGroup, MemberState, Model, RecordType, StoredR
 
 pub(crate) const RECORD_TYPES: &[RecordType] = &[
     RecordType::of::<GroupKey, GroupValue>(),
-    RecordType::of::<MemberKey, MemberMetadata>(),
+    RecordType::of_member::<MemberKey, MemberMetadata>(),
     RecordType::of::<EpochKey, EpochValue>(),
-    RecordType::of::<TargetKey, TargetValue>(),
-    RecordType::of::<CurrentKey, CurrentValue>(),
+    RecordType::of_member::<TargetKey, TargetValue>(),
+    RecordType::of_member::<CurrentKey, CurrentValue>(),
     RecordType::of::<TopologyKey, TopologySpec>(),
 ];
 

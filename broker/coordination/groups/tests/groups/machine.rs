@@ -8,8 +8,8 @@ use aquifer_coordinator::{Parts, partition_for};
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
 use aquifer_groups::{GroupConfig, GroupError, Groups, OFFSETS_TOPIC};
 use aquifer_image::{
-    CreateTopic, DeleteTopic, Endpoint, MovePartition, MovePartitions, Outcome, RegisterBroker,
-    SecurityProtocol,
+    CreateTopic, DeleteTopic, Endpoint, Image, MovePartition, MovePartitions, Outcome, RegisterBroker,
+    Restore, SecurityProtocol,
 };
 use aquifer_objects::{Store, StoreOptions};
 use aquifer_partition::{
@@ -174,7 +174,25 @@ impl Machine {
         }
     }
 
-    /// Cuts the power.
+    /// Stops the node, and replaces the machine by a new one that is restored from the store.
+    pub(crate) async fn restore(&mut self, node: Node) {
+        node.streams.flush().await.expect("uploaded");
+        let newest = node.metadata.image();
+        node.kill().await;
+        let mut image = Image::clone(&newest);
+        image.restore(Restore {
+            newest: &newest,
+            brokers: &[NODE].into(),
+            generation: newest.generations().confirmed.expect("the store has a generation"),
+            keeps_other_store: false,
+            now_ms: self.clock.wall_ms(),
+        });
+        self.disk = SimulatedDisk::new(0, SimulatedFaults::default());
+        self.metadata = MemoryStorage::new();
+        aquifer_quorum::create_in_memory(&self.metadata, NODE, "", &image).expect("created");
+    }
+
+    /// Power is cut.
     pub(crate) fn crash(&self) {
         self.disk.crash();
         self.metadata.crash();

@@ -2,6 +2,7 @@
 //! memory, on paused time.
 
 mod machine;
+mod restore;
 mod share;
 mod transactions;
 mod undelete;

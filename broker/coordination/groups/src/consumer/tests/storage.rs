@@ -81,3 +81,28 @@ fn the_offsets_of_an_undeleted_topic_return() {
     scene.change_topics(|topics| topics.undelete(crate::shard::topics::topic_id("t", 1), "t"));
     assert_eq!((scene.offset("t"), state(scene).0), (1, GroupPhase::Empty));
 }
+
+#[test]
+fn a_restore_fences_all_members_and_their_epochs() {
+    for (loses_group, refuses_writes) in [(false, false), (false, true), (true, false)] {
+        let mut scene = scene();
+        let (mut a, mut b) = pair(&mut scene);
+        if loses_group {
+            scene.log.clear();
+        }
+        (scene.refuse_writes, scene.torn_records) = (refuses_writes, 1);
+        scene.restore();
+        assert!(scene.commit(a.commit(a.epoch, 0)).is_err());
+        scene.refuse_writes = false;
+        scene.restart();
+        assert_eq!([a.heartbeat(&mut scene), b.heartbeat(&mut scene)], [Err(GroupError::UnknownMemberId); 2]);
+
+        let mut again = Client::joined("a", &mut scene);
+        for lost_epoch in 1..100 {
+            assert!(scene.commit(again.commit(lost_epoch, 0)).is_err(), "{lost_epoch}");
+        }
+        scene.restart();
+        let epoch = again.epoch;
+        assert_eq!(again.heartbeat(&mut scene), Ok((epoch, 3)), "a new member survives the next load");
+    }
+}

@@ -295,3 +295,17 @@ fn the_offsets_of_an_undeleted_input_topic_return() {
     application.scene.change_topics(|topics| topics.undelete(id, "lines"));
     assert_eq!(application.scene.offset("lines"), 4);
 }
+
+#[test]
+fn a_restore_fences_all_members() {
+    for kept_records in [usize::MAX, 0] {
+        let mut application = Application::new(|_| {});
+        application.settle(&["a"]);
+        let epoch = application.beat("a").member_epoch;
+        application.scene.log.truncate(kept_records);
+        application.scene.restore();
+        assert_eq!(offsets(&mut application, Some(("a", epoch))), Ok(0));
+        assert_eq!(application.send(heartbeat("a", epoch)).err(), Some(GroupError::UnknownMemberId));
+        assert!(application.send(join("a")).expect("joined").member_epoch > epoch + 100);
+    }
+}
