@@ -50,6 +50,9 @@ pub enum TransactionError {
     /// The cluster may have lost records of this producer's transaction. (UNKNOWN_PRODUCER_ID)
     #[error("the producer id was assigned before the cluster was restored; abort the transaction")]
     FromBeforeRestore,
+    /// An undelete has aborted the transaction's records in one topic. (UNKNOWN_PRODUCER_ID)
+    #[error("a topic of the transaction was deleted and undeleted; abort the transaction")]
+    TopicUndeleted,
 }
 
 impl From<Refusal> for TransactionError {

@@ -238,7 +238,7 @@ pub fn transaction_code(error: TransactionError) -> i16 {
         TransactionError::NotAvailable => Code::CoordinatorNotAvailable,
         TransactionError::RecordTooLarge => Code::UnknownServerError,
         // Unlike TRANSACTION_ABORTABLE, this makes a client of the first protocol send InitProducerId after its abort.
-        TransactionError::FromBeforeRestore => Code::UnknownProducerId,
+        TransactionError::FromBeforeRestore | TransactionError::TopicUndeleted => Code::UnknownProducerId,
     };
     code.code()
 }

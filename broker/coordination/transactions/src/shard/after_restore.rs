@@ -138,3 +138,18 @@ fn an_abort_that_the_log_refused_at_the_load_is_repeated() {
     scene.advance(TransactionConfig::default().abort_interval_ms);
     assert_eq!(scene.describe().expect("known").phase, Phase::PrepareAbort);
 }
+
+#[test]
+fn an_instance_that_was_fenced_in_the_lost_writes_is_fenced_again_by_its_successor() {
+    for protocol in BOTH {
+        let (mut scene, zombie) = restored_in_transaction(protocol);
+        let successor = Producer { epoch: zombie.epoch + 2, ..zombie };
+        let renewed = scene.init(Some(zombie)).expect("the log does not know its successor");
+        assert_works(&mut scene, renewed);
+        let new = scene.init(Some(successor)).expect("it takes the id back");
+        assert_works(&mut scene, new);
+        assert_eq!([zombie, renewed, successor].map(|old| scene.init(Some(old))), [Err(ProducerFenced); 3]);
+        scene.init(None).expect("a new instance");
+        assert_eq!(scene.init(Some(Producer { epoch: 99, ..zombie })), Err(ProducerFenced));
+    }
+}

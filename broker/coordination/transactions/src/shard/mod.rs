@@ -1,6 +1,7 @@
 //! The pure state of one partition of `__transaction_state`: its transactional ids.
 
 mod restored;
+mod undeleted;
 mod waiting;
 
 use std::{
@@ -38,9 +39,11 @@ pub(crate) struct TransactionShard {
     /// The protocol with which the coordinator itself ends transactions. It follows the cluster's
     /// `transaction.version`.
     protocol: Protocol,
-    /// Lower producer ids were assigned before the last restore of the cluster.
-    first_producer: i64,
-    /// The transactional ids that need markers and have not been passed to the marker sender yet.
+    /// The cluster metadata as of the last change to topics or features.
+    image: Arc<Image>,
+    /// The stale producer for which each transactional id was renewed, until a new instance takes the id. Not in the log.
+    renewed_for: BTreeMap<String, Producer>,
+    /// Transactional ids whose partitions are to be told of an end, and were not handed out yet.
     endings: VecDeque<String>,
     /// The marker sender's pending request.
     marker_sender: Option<ReplyId>,
@@ -74,12 +77,14 @@ impl Shard for TransactionShard {
         self.next_expiry_ms = now.timer_ms.saturating_add(self.config.expiry_interval_ms);
         let ending = self.transactions.iter().filter(|(_, transaction)| transaction.phase.is_ending());
         self.endings = ending.map(|(id, _)| id.clone()).collect();
-        self.abort_where(|known| self.is_stale(known.producer), now)
+        let mut effects = self.mark_deleted_topics(topics);
+        effects.extend(self.abort_where(|known| self.is_stale(known.producer), now));
+        effects
     }
 
-    fn topics_changed(&mut self, _before: &Arc<Image>, topics: &Arc<Image>, _now: Now) -> Vec<Effect> {
+    fn topics_changed(&mut self, before: &Arc<Image>, topics: &Arc<Image>, _now: Now) -> Vec<Effect> {
         self.follow(topics);
-        Vec::new()
+        self.mark_deleted_topics(before)
     }
 
     fn apply(&mut self, event: Event<Request>, now: Now) -> Vec<Effect> {
@@ -101,9 +106,9 @@ impl Shard for TransactionShard {
                     || self.find(&id, producer).and_then(|known| known.verify(producer, &partitions));
                 View::Verify(is_written.then(verify))
             }
-            Query::Describe(id) => {
-                View::Describe(self.transactions.get(&id).map(|known| Box::new(known.clone())))
-            }
+            Query::Describe(id) => View::Describe(
+                self.transactions.get(&id).map(|known| Box::new(undeleted::without_marks(known))),
+            ),
             Query::List => {
                 let listed = self.transactions.iter().map(|(id, known)| ListedTransaction {
                     id: id.clone(),
@@ -122,6 +127,7 @@ impl Shard for TransactionShard {
                 while self.written.pop_front_if(|(end, _)| *end <= now.durable).is_some() {}
                 self.written.push_back((end, id.clone()));
                 let is_ending = next.phase.is_ending();
+                self.note_renewal(&id, &next);
                 self.insert(id.clone(), *next);
                 let mut effects: Vec<_> =
                     reply.map(|(to, response)| Effect::Reply { to, response }).into_iter().collect();
@@ -199,7 +205,8 @@ impl TransactionShard {
             ongoing: BTreeSet::new(),
             written: VecDeque::new(),
             protocol: Protocol::One,
-            first_producer: 0,
+            image: Arc::default(),
+            renewed_for: BTreeMap::new(),
             endings: VecDeque::new(),
             marker_sender: None,
             waiting: WaitingRequests::default(),
@@ -232,6 +239,12 @@ impl TransactionShard {
             Request::Verify { id, producer, partitions } => {
                 let verified = self.find(&id, producer).and_then(|known| known.verify(producer, &partitions));
                 vec![Effect::Reply { to: reply, response: Response::Verify(verified) }]
+            }
+            Request::End { id, producer, commit: true, .. } if self.is_torn(&id, producer) => {
+                vec![Effect::Reply {
+                    to: reply,
+                    response: Response::End(Err(TransactionError::TopicUndeleted)),
+                }]
             }
             Request::End { id, producer, commit, protocol, new_id } => {
                 let ended = self.find(&id, producer).and_then(|known| {
@@ -280,9 +293,9 @@ impl TransactionShard {
         effects
     }
 
-    fn follow(&mut self, image: &Image) {
+    fn follow(&mut self, image: &Arc<Image>) {
         self.protocol = Protocol::of_level(image.feature(TRANSACTION_VERSION));
-        self.first_producer = image.restored().map_or(0, |restored| restored.first_producer.get());
+        self.image = Arc::clone(image);
     }
 
     /// The state of the transactional id in a request of `producer`.
@@ -301,6 +314,9 @@ impl TransactionShard {
         new_id: Option<i64>,
         now: Now,
     ) -> Vec<Effect> {
+        if expected.is_none() {
+            self.renewed_for.remove(&id);
+        }
         let initialised = |known: &Transaction| known.initialised(expected, timeout_ms, new_id, now.wall_ms);
         let next = match self.transactions.get(&id) {
             Some(known) => match known.admits(expected) {
@@ -372,6 +388,7 @@ impl TransactionShard {
 
     fn remove(&mut self, id: &str) {
         self.ongoing.remove(id);
+        self.renewed_for.remove(id);
         self.transactions.remove(id);
     }
 
@@ -405,6 +422,8 @@ impl TransactionShard {
 
 #[cfg(test)]
 mod after_restore;
+#[cfg(test)]
+mod after_undelete;
 #[cfg(test)]
 mod last_epoch;
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::{
 
 impl TransactionShard {
     pub(super) fn is_stale(&self, producer: Producer) -> bool {
-        (0..self.first_producer).contains(&producer.id)
+        self.image.is_producer_from_before_restore(producer.id)
     }
 
     /// Whether InitProducerId must replace a stale producer id.
@@ -36,7 +36,7 @@ impl TransactionShard {
     ) -> Vec<Effect> {
         let answer = |answer| vec![Effect::Reply { to: reply, response: respond(answer) }];
         if let Some(known) = self.transactions.get(&id) {
-            if client.is_some_and(|client| self.is_replaced(known, client)) {
+            if client.is_some_and(|client| self.is_replaced(&id, known, client)) {
                 return answer(Err(TransactionError::ProducerFenced));
             }
             if known.phase.is_ending() {
@@ -64,6 +64,14 @@ impl TransactionShard {
         vec![write(id, next, Some((reply, respond(Ok(ProducerOutcome::Done(producer))))))]
     }
 
+    /// Remembers the stale producer if `next` is the state that [`renew`](Self::renew) has written for it.
+    pub(super) fn note_renewal(&mut self, id: &str, next: &Transaction) {
+        let client = Producer { id: next.previous_id, epoch: next.last_epoch };
+        if self.is_stale(client) && !self.is_stale(next.producer) {
+            self.renewed_for.insert(id.to_owned(), client);
+        }
+    }
+
     /// EndTxn with an abort. The coordinator aborts the part of the transaction that was restored without any request.
     pub(super) fn abort_stale(
         &self,
@@ -80,7 +88,7 @@ impl TransactionShard {
             return self.renew((id, reply), Some(client), timeout_ms, new_id, now, Response::End);
         }
         let answer = match known {
-            Some(known) if self.is_replaced(known, client) => Err(TransactionError::ProducerFenced),
+            Some(known) if self.is_replaced(&id, known, client) => Err(TransactionError::ProducerFenced),
             _ => Ok(ProducerOutcome::Done(client)),
         };
         vec![Effect::Reply { to: reply, response: Response::End(answer) }]
@@ -96,10 +104,13 @@ impl TransactionShard {
     }
 
     /// Whether another instance has taken the transactional id from a stale client, before or after the restore.
-    fn is_replaced(&self, known: &Transaction, client: Producer) -> bool {
+    fn is_replaced(&self, id: &str, known: &Transaction, client: Producer) -> bool {
         if !self.is_stale(known.producer) {
+            // An instance that was fenced in the lost writes may have come first. Its successor has a higher epoch.
+            let is_successor = |first: &Producer| first.id == client.id && first.epoch < client.epoch;
             // The first use of the new producer id overwrites `previous_id`.
-            return known.previous_id != client.id || client.epoch < known.last_epoch;
+            let is_retry = known.previous_id == client.id && client.epoch >= known.last_epoch;
+            return !is_retry && !self.renewed_for.get(id).is_some_and(is_successor);
         }
         // The end of a transaction may raise the epoch without the client's knowledge.
         let has_raised =

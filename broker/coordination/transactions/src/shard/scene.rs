@@ -6,7 +6,7 @@ use std::{
 };
 
 use aquifer_coordinator::{Event, LogRecord, Now, Refusal, Replayed, ReplyId, Shard};
-use aquifer_image::{Bootstrap, Generation, Image, Restore};
+use aquifer_image::{Bootstrap, Command, Generation, Image, Restore};
 use aquifer_types::{ClusterId, NodeId};
 use uuid::Uuid;
 
@@ -88,6 +88,18 @@ impl Scene {
         self.next_id = image.next_producer().get();
         self.image = Arc::new(image);
         self.restart();
+    }
+
+    /// Applies commands to the metadata. The shard sees only the result of the last one.
+    pub(super) fn change_image(&mut self, commands: &[Command]) {
+        let before = Arc::clone(&self.image);
+        let image = Arc::make_mut(&mut self.image);
+        for command in commands {
+            image.apply(image.applied().next(), command).expect("a valid command");
+        }
+        let effects = self.shard.topics_changed(&before, &self.image, self.now());
+        self.shard.protocol = self.protocol;
+        self.perform(effects);
     }
 
     /// Posts a request; the answer may come later.
