@@ -56,6 +56,7 @@ mod session_cache;
 mod sessions;
 mod slabs;
 mod spec;
+mod stall_watch;
 mod throttle;
 mod tokens;
 pub mod view;

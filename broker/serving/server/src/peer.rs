@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::moves::ForwardQueue;
 use crate::moves::hold::FetchHold;
+use crate::stall_watch::StallWatch;
 
 /// The client at the time of a request. It never changes: after a login, the connection gives later requests a new one.
 #[derive(Debug)]
@@ -43,6 +44,7 @@ pub(crate) struct Activity {
     /// Thread time that is not charged to a quota yet, in nanoseconds. Measured only while a request quota exists.
     work_ns: AtomicU64,
     negotiated_versions: AtomicBool,
+    stall_watch: StallWatch,
     fetch_hold: Mutex<FetchHold>,
     forward_queue: ForwardQueue,
     is_starved: AtomicBool,
@@ -129,6 +131,11 @@ impl Peer {
     /// Whether the client ever sent an ApiVersions request on this connection.
     pub(crate) fn has_negotiated_versions(&self) -> bool {
         self.activity.negotiated_versions.load(Ordering::Relaxed)
+    }
+
+    /// Whether the client may be stalled while it waits for a group coordinator.
+    pub(crate) fn stall_watch(&self) -> &StallWatch {
+        &self.activity.stall_watch
     }
 
     /// See [`FetchHold::update`].

@@ -42,8 +42,7 @@ impl<'a> LeaderHints<'a> {
 
     /// The ids and addresses of the leaders that were named.
     pub(crate) fn endpoints(&self) -> Vec<(i32, &Broker, &Endpoint)> {
-        let brokers =
-            self.named.iter().filter_map(|node| self.image.broker(*node));
+        let brokers = self.named.iter().filter_map(|node| self.image.broker(*node));
         brokers
             .filter_map(|broker| Some((broker.node.to_kafka()?, broker, broker.endpoint(self.listener)?)))
             .collect()

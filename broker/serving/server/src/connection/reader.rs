@@ -96,6 +96,7 @@ impl Requests<'_> {
                 biased;
                 () = &mut stopped => return Ok(()),
                 frame = async { unsent.room().await; frames.next().await } => frame?,
+                () = watched.stall_watch().until_stalled(&context.moves, &context.services.metadata) => return Ok(()),
             };
             let Some(frame) = frame else { return Ok(()) };
             context.metrics.requests.add(1);

@@ -16,6 +16,10 @@ const FENCED_FROM: i16 = 2;
 pub(super) fn handle(call: Call) -> Answer {
     call.later(|call, request: AddOffsetsToTxnRequest| async move {
         let code = add(&call, &request).await.map_or_else(|code| code, |()| NONE);
+        if code == NONE {
+            call.peer.stall_watch().set_transactional();
+            call.peer.stall_watch().begin(&call.image(), &request.group_id);
+        }
         AddOffsetsToTxnResponse::default().with_error_code(code)
     })
 }

@@ -49,6 +49,7 @@ fn respond(call: &Call, request: &ApiVersionsRequest) -> ApiVersionsResponse {
     if let Some(code) = check_destination(call, request) {
         return ApiVersionsResponse::default().with_error_code(code);
     }
+    call.peer.stall_watch().set_software(&request.client_software_name, &request.client_software_version);
     let legacy = call.context.config.legacy_protocol;
     let response = ApiVersionsResponse::default()
         .with_api_keys(call.context.apis.iter().map(|api| line(api, legacy)).collect())

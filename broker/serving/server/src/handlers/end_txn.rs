@@ -13,6 +13,7 @@ const FENCED_FROM: i16 = 2;
 const EPOCHS_FROM: i16 = 5;
 
 pub(super) fn handle(call: Call) -> Answer {
+    call.peer.stall_watch().end();
     call.later(|call, request: EndTxnRequest| async move {
         let response = EndTxnResponse::default();
         match end(&call, &request).await {

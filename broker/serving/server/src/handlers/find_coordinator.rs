@@ -86,6 +86,7 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<CoordinatorAddress
         TRANSACTION => {
             call.allow(Operation::Describe, Resource::TransactionalId(&key))?;
             call.transactions()?;
+            call.peer.stall_watch().set_transactional();
             TRANSACTIONS_TOPIC
         }
         SHARE if call.version >= SHARE_FROM => {
@@ -104,7 +105,13 @@ async fn find(call: &Call, key_type: i8, key: &str) -> Result<CoordinatorAddress
     let topic = image.topic_by_name(name).ok_or_else(missing)?;
     let index = partition_for(&key, topic.partition_count.unsigned_abs());
     let partition = image.partition(topic.id, index).ok_or_else(missing)?;
-    let broker = view::live_leader(&image, partition).ok_or_else(missing)?;
+    let broker = view::live_leader(&image, partition);
+    match (key_type, broker) {
+        (GROUP, None) => call.peer.stall_watch().begin(&image, &key),
+        (GROUP, Some(_)) => call.peer.stall_watch().end(),
+        _ => {}
+    }
+    let broker = broker.ok_or_else(missing)?;
     let endpoint = broker.endpoint(&call.peer.listener).ok_or_else(missing)?;
     Ok(CoordinatorAddress {
         node: view::broker_id(broker.node),

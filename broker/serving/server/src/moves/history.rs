@@ -1,4 +1,4 @@
-//! The partitions that recently left this broker or moved to it. The image has no such history.
+//! The partitions that recently left this broker or moved to it, and the last change of the brokers. The image has no such history.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -39,12 +39,25 @@ pub(crate) struct RecentMoves {
     /// When each partition moved here or last received a forwarded batch.
     arrived: HashMap<Key, Instant>,
     backlogs: HashMap<Key, Backlog>,
+    brokers_changed: Instant,
 }
 
 impl MoveHistory {
     pub(crate) fn new(node: NodeId, image: Arc<Image>) -> Self {
         let (departed, arrived, backlogs) = Default::default();
-        Self(RwLock::new(RecentMoves { node, image, departed, arrived, backlogs }))
+        Self(RwLock::new(RecentMoves {
+            node,
+            image,
+            departed,
+            arrived,
+            backlogs,
+            brokers_changed: Instant::now(),
+        }))
+    }
+
+    /// The time since a broker last joined, left or changed its state.
+    pub(crate) fn since_brokers_changed(&self) -> Duration {
+        self.0.read().brokers_changed.elapsed()
     }
 
     /// Records moves when they happen, until `stopping` is cancelled.
@@ -152,6 +165,9 @@ impl RecentMoves {
             return;
         }
         let older = std::mem::replace(&mut self.image, image.clone());
+        if older.changed().brokers != image.changed().brokers {
+            self.brokers_changed = Instant::now();
+        }
         if older.changed().topics == image.changed().topics {
             return;
         }

@@ -187,7 +187,9 @@ async fn the_epoch_of_a_restarted_leader_appears_together_with_the_leader() {
     node.metadata.propose(create).await.expect("created");
 
     let restarted = RegisterBroker { incarnation: Uuid::from_u128(99), ..registration(2) };
-    for (step, listed, hinted) in [(restarted.clone().starting(), (-1, 0), (-1, -1)), (restarted, (2, 1), (2, 1))] {
+    for (step, listed, hinted) in
+        [(restarted.clone().starting(), (-1, 0), (-1, -1)), (restarted, (2, 1), (2, 1))]
+    {
         node.metadata.propose(step).await.expect("registers");
         let metadata = client.call(9, &MetadataRequest::default().with_topics(None)).await;
         let partition = &metadata.topics[0].partitions[0];

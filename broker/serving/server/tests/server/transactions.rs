@@ -373,3 +373,34 @@ async fn a_transactional_produce_authorizes_each_resource_once() {
     }
     node.stop().await;
 }
+
+/// Whether the broker closes a connection that is silent after AddOffsetsToTxn. The transaction must commit in either case.
+async fn is_woken(node: &Node, software: &str) -> bool {
+    let mut client = node.client();
+    let versions = ApiVersionsRequest::default().with_client_software_name(text(software));
+    client.call(3, &versions.with_client_software_version(text("2.16.0"))).await;
+    let producer = init(&mut client).await;
+    let request = AddOffsetsToTxnRequest::default()
+        .with_transactional_id(id())
+        .with_producer_id(ProducerId(producer.0))
+        .with_producer_epoch(producer.1)
+        .with_group_id(GroupId(text("g")));
+    assert_eq!(client.call(0, &request).await.error_code, 0);
+    assert_eq!(add(&mut client, producer, 0).await, 0);
+    let is_closed = tokio::time::timeout(Duration::from_secs(10), client.reply()).await == Ok(None);
+    assert_eq!(end(&mut node.client(), OLD.end, producer, true).await, Ok(producer));
+    is_closed
+}
+
+#[tokio::test(start_paused = true)]
+async fn librdkafka_is_woken_if_it_stalls_after_a_change_of_the_brokers() {
+    let node = Node::start().await;
+    node.client().create("t", 1).await;
+    assert!(is_woken(&node, "librdkafka").await);
+    assert!(!is_woken(&node, "apache-kafka-java").await);
+    tokio::time::sleep(Duration::from_secs(15 * 60)).await;
+    assert!(!is_woken(&node, "librdkafka").await);
+    node.metadata.propose(crate::reassignments::registration(2).starting()).await.expect("registers");
+    assert!(is_woken(&node, "confluent-kafka-go").await);
+    node.stop().await;
+}

@@ -184,7 +184,9 @@ impl<'a> Writer<'a> {
         self.fixed(index, code, [-1; 3], None);
         self.length(0);
         if self.flexible {
-            let hint = refused.leader.filter(|(node, _)| self.call.version >= ENDPOINTS_FROM && view::serves(&self.call.image(), *node));
+            let hint = refused.leader.filter(|(node, _)| {
+                self.call.version >= ENDPOINTS_FROM && view::serves(&self.call.image(), *node)
+            });
             let out = self.out();
             match hint {
                 None => out.put_u8(0),

@@ -100,7 +100,10 @@ fn failed(
         });
         response = response.with_record_errors(records.collect()).with_error_message(failure.text());
     }
-    if let Some((node, epoch)) = leader && call.version >= LEADERS_FROM && view::serves(&call.image(), node) {
+    if let Some((node, epoch)) = leader
+        && call.version >= LEADERS_FROM
+        && view::serves(&call.image(), node)
+    {
         leaders.insert(node);
         let hint = LeaderIdAndEpoch::default().with_leader_id(view::broker_id(node)).with_leader_epoch(epoch);
         response = response.with_current_leader(hint);
