@@ -153,7 +153,7 @@ STANDARD = [
         "faults",
         "kills, network partitions, failing stores and disks, clock jumps and power cuts",
         tests="package(aquifer-faults)",
-        installs="minio hdfs kafka clients kcat kerberos faketime uml",
+        installs="minio hdfs kafka streams clients kcat kerberos faketime uml",
     ),
     Part("sim", "500 seeds, restores, drills and every planted bug", function=simulation.standard),
 ]

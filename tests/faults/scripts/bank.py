@@ -1,13 +1,14 @@
-"""Orders transfers between accounts, follows the ledger in a consumer group, and audits both after a restore.
+"""Orders transfers between accounts, follows the ledger in a consumer group, and audits both.
 
 bank.py BOOTSTRAP
 Prints "begins", and then produces orders continuously with one idempotent producer. transfers.py and
 Transfers.java execute the orders. Each command is answered with "done":
 
-  run N          waits until each partition has acknowledged N more orders
-  restored       notes that the old cluster is gone, so that later acknowledgements must hold
-  audit END...   stops ordering, and checks all records, given the restored ends of the topic "orders";
-                 the answer has the numbers of executed and of lost orders
+  run N             waits until each partition has acknowledged N more orders
+  restored END...   notes that the old cluster is gone, so that later acknowledgements must hold; the
+                    arguments are the restored ends of the topics "orders" and "ledger"
+  audit             stops ordering, and checks all records; the answer has the count of lost orders, and
+                    then the number of each stored order
 """
 
 from __future__ import annotations
@@ -25,7 +26,11 @@ from topics import create_topics, when_served
 BOOTSTRAP = sys.argv[1]
 PARTITIONS = 4
 ACCOUNTS = 10
-PACE_S = 0.025
+PACE_S = 0.1
+# Each of these groups executes all orders.
+TELLERS = ("classic", "consumer", "streams")
+# A restore raises all leader epochs by at least this much.
+RESTORED_EPOCH = 10_000
 COMMON = {"bootstrap.servers": BOOTSTRAP, "reconnect.backoff.max.ms": 500, "log_level": 2}
 
 # A partition, an offset and a value.
@@ -35,6 +40,7 @@ is_ordering = True
 errors: list[KafkaError] = []
 acknowledged: list[Record] = []
 followed: set[Record] = set()
+restored_ends = {topic: [sys.maxsize] * PARTITIONS for topic in ("orders", "ledger")}
 
 
 def record_of(message: Message) -> Record:
@@ -65,7 +71,7 @@ def produce() -> None:
 
 def follow() -> None:
     settings = {"group.id": "auditors", "auto.offset.reset": "earliest", "auto.commit.interval.ms": 200}
-    consumer = Consumer(COMMON | settings | {"session.timeout.ms": 15_000, "heartbeat.interval.ms": 500})
+    consumer = Consumer(COMMON | settings)
     consumer.subscribe(["ledger"])
     while True:
         for message in consumer.consume(100, 0.1):
@@ -85,6 +91,9 @@ def read(topic: str) -> list[Record]:
     for message in messages(consumer):
         if message.error() is None:
             records.append(record_of(message))
+            if (end := restored_ends[topic][message.partition()]) != sys.maxsize:
+                is_new = message.leader_epoch() >= RESTORED_EPOCH
+                check(is_new == (message.offset() >= end), topic, records[-1], "contradicts the end", end)
             continue
         check(message.error().code() == KafkaError._PARTITION_EOF, message.error())
         ended.add(message.partition())
@@ -121,8 +130,8 @@ def check_orders(orders: list[Record], ends: list[int], restored_at: int) -> int
     return sum(skipped.values())
 
 
-def until_executed(orders: list[Record]) -> None:
-    consumer = Consumer(COMMON | {"group.id": "tellers", "enable.auto.commit": False})
+def until_executed(group: str, orders: list[Record]) -> None:
+    consumer = Consumer(COMMON | {"group.id": group, "enable.auto.commit": False})
     partitions = [TopicPartition("orders", partition) for partition in range(PARTITIONS)]
     counts = Counter(partition for partition, _, _ in orders)
     ends = [counts[partition] for partition in range(PARTITIONS)]
@@ -130,7 +139,7 @@ def until_executed(orders: list[Record]) -> None:
     def committed() -> list[int]:
         return [place.offset for place in when_served(lambda: consumer.committed(partitions, timeout=120))]
 
-    until(lambda: committed() == ends, lambda: f"the tellers have committed {committed()} of {ends}")
+    until(lambda: committed() == ends, lambda: f"{group} has committed {committed()} of {ends}")
     consumer.close()
 
 
@@ -150,7 +159,8 @@ def check_ledger(orders: list[Record], ledger: list[Record]) -> None:
     expected: Counter[str] = Counter()
     for _, _, value in orders:
         number, source, target, amount = value.split()
-        expected.update([f"{number} {source} -{amount}", f"{number} {target} {amount}"])
+        for group in TELLERS:
+            expected.update([f"{number} {source} -{amount} {group}", f"{number} {target} {amount} {group}"])
     found = Counter(value for _, _, value in ledger)
     total = sum(int(value.split()[2]) for _, _, value in ledger)
     missing, surplus = list(expected - found), list(found - expected)
@@ -180,12 +190,16 @@ def main() -> None:
             run(int(arguments[0]))
         elif command == "restored":
             restored_at = len(acknowledged)
+            ends = [int(end) for end in arguments]
+            restored_ends.update(orders=ends[:PARTITIONS], ledger=ends[PARTITIONS:])
         else:
             is_ordering = False
             until(lambda: not producing.is_alive(), "the last orders are not acknowledged")
             orders = read("orders")
-            answer = [len(orders), check_orders(orders, [int(end) for end in arguments], restored_at)]
-            until_executed(orders)
+            answer = [check_orders(orders, restored_ends["orders"], restored_at)]
+            answer += [int(value.split()[0]) for _, _, value in orders]
+            for group in TELLERS:
+                until_executed(group, orders)
             until_stable()
             ledger = read("ledger")
             check_ledger(orders, ledger)

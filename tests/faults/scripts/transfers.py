@@ -1,53 +1,50 @@
-"""Executes the orders of bank.py exactly once, with librdkafka.
+"""The librdkafka clients of bank.py.
 
 transfers.py BOOTSTRAP
-An order "NUMBER FROM TO AMOUNT" becomes two records "NUMBER ACCOUNT CHANGE" in the topic "ledger".
+Tellers in a classic and in a consumer group execute each order exactly once: "NUMBER FROM TO AMOUNT" becomes
+two records "NUMBER ACCOUNT CHANGE GROUP" in the topic "ledger". Followers in a share group and without a
+group read each order at least once. Each command is answered with "done":
 
-  run N   prints "ran" after N more committed transactions
-  stop    exits
+  run                  waits until every client has handled another order
+  followed NUMBER...   waits until the followers have read these orders
 
-The script has one producer and one consumer for its whole life, so it fails if either has a fatal error.
+No client is ever replaced, so the script fails if one has a fatal error.
 """
 
 from __future__ import annotations
 
+import os
 import sys
+import threading
 import time
-from collections.abc import Callable
+import traceback
+from collections.abc import Callable, Iterable
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    ShareConsumer,
+    TopicPartition,
+)
 
-from talk import check, say, told_already
+from talk import check, say, told, until
 
 PARTITIONS = 4
-BATCH = 20
-BATCH_S = 0.1
+BATCH = 500
+POLL_S = 0.1
+# The consumer fetches ahead during this time.
+WORK_S = 0.7
 # Longer than any outage of a test.
 PATIENCE_S = 600
 COMMON = {"bootstrap.servers": sys.argv[1], "reconnect.backoff.max.ms": 500, "log_level": 2}
+READING = COMMON | {"auto.offset.reset": "earliest", "enable.auto.commit": False}
+FOLLOWERS = ("assigned", "share")
 
-producer = Producer(
-    COMMON
-    | {
-        "transactional.id": "teller-librdkafka",
-        "transaction.timeout.ms": PATIENCE_S * 1_000,
-        # librdkafka waits forever for a cached group coordinator whose handle it has discarded. These options
-        # prevent the re-bootstrap that discards all handles, and let the cache expire during the outage.
-        "metadata.max.age.ms": 500,
-        "metadata.recovery.strategy": "none",
-    }
-)
-consumer = Consumer(
-    COMMON
-    | {
-        "group.id": "tellers",
-        "auto.offset.reset": "earliest",
-        "enable.auto.commit": False,
-        "session.timeout.ms": 15_000,
-        "heartbeat.interval.ms": 500,
-    }
-)
-orders: list[Message] = []
+# The numbers of the orders that each client has handled.
+handled: dict[str, set[str]] = {name: set() for name in ("classic", "consumer", *FOLLOWERS)}
 
 
 def retried(call: Callable[[], object]) -> None:
@@ -60,19 +57,17 @@ def retried(call: Callable[[], object]) -> None:
                 raise
 
 
-def poll() -> None:
-    deadline = time.monotonic() + BATCH_S
-    while len(orders) < BATCH and time.monotonic() < deadline:
-        message = consumer.poll(BATCH_S / 4)
-        if message is None:
-            continue
-        if error := message.error():
-            check(not error.fatal(), error)
-        else:
-            orders.append(message)
+def is_order(message: Message) -> bool:
+    error = message.error()
+    check(error is None or not error.fatal(), error)
+    return error is None
 
 
-def rewind() -> None:
+def words(order: Message) -> list[str]:
+    return (order.value() or b"").decode().split()
+
+
+def rewind(consumer: Consumer) -> None:
     for committed in consumer.committed(consumer.assignment(), timeout=PATIENCE_S):
         check(committed.error is None, committed)
         try:
@@ -82,41 +77,88 @@ def rewind() -> None:
             check(error.args[0].code() == KafkaError._STATE, error)
 
 
-def execute() -> bool:
-    """Returns whether the transaction was committed. After a fatal error, the abort raises."""
+def execute(group: str, producer: Producer, consumer: Consumer, orders: list[Message]) -> None:
+    """After a fatal error, the abort raises."""
+    membership = consumer.consumer_group_metadata()
     producer.begin_transaction()
     try:
-        for order in orders:
-            number, source, target, amount = map(int, (order.value() or b"").split())
-            for account, change in ((source, -amount), (target, amount)):
-                producer.produce("ledger", f"{number} {account} {change}", partition=account % PARTITIONS)
+        for number, source, target, amount in map(words, orders):
+            for account, change in ((source, f"-{amount}"), (target, amount)):
+                producer.produce("ledger", f"{number} {account} {change} {group}", account)
+        time.sleep(WORK_S)
         last = {order.partition() or 0: order.offset() or 0 for order in orders}
         offsets = [TopicPartition("orders", partition, offset + 1) for partition, offset in last.items()]
-        group = consumer.consumer_group_metadata()
-        retried(lambda: producer.send_offsets_to_transaction(offsets, group, PATIENCE_S))
+        retried(lambda: producer.send_offsets_to_transaction(offsets, membership, PATIENCE_S))
         retried(lambda: producer.commit_transaction(PATIENCE_S))
-        return True
+        handled[group].update(words(order)[0] for order in orders)
     except KafkaException as error:
-        print("transfers.py aborts a transaction:", error, file=sys.stderr)
+        print(group, "aborts a transaction:", error, file=sys.stderr)
         retried(lambda: producer.abort_transaction(PATIENCE_S))
-        rewind()
-        return False
+        rewind(consumer)
 
 
-def main() -> None:
+def tell(group: str) -> None:
+    settings = {"transactional.id": f"{group}-librdkafka", "transaction.timeout.ms": PATIENCE_S * 1_000}
+    producer = Producer(COMMON | settings)
+    consumer = Consumer(READING | {"group.id": group, "group.protocol": group})
+    orders: list[Message] = []
+
+    def discard(_: Consumer, revoked: list[TopicPartition]) -> None:
+        orders[:] = [order for order in orders if all(it.partition != order.partition() for it in revoked)]
+
     retried(lambda: producer.init_transactions(PATIENCE_S))
-    consumer.subscribe(["orders"], on_revoke=lambda *_: orders.clear(), on_lost=lambda *_: orders.clear())
-    remaining = 0
-    while (command := told_already()) != "stop":
-        if command is not None:
-            remaining = int(command.removeprefix("run "))
-        poll()
-        if orders and execute() and remaining > 0:
-            remaining -= 1
-            if remaining == 0:
-                say("ran")
+    consumer.subscribe(["orders"], on_revoke=discard, on_lost=discard)
+    while True:
+        while len(orders) < BATCH and (message := consumer.poll(0 if orders else POLL_S)) is not None:
+            if is_order(message):
+                orders.append(message)
+        if orders:
+            execute(group, producer, consumer, orders)
         orders.clear()
-    consumer.close()
 
 
-main()
+def follow(name: str, poll: Callable[[], Iterable[Message]]) -> None:
+    while True:
+        handled[name].update(words(message)[0] for message in poll() if is_order(message))
+        time.sleep(WORK_S)
+
+
+def run_client(name: str) -> None:
+    try:
+        if name == "assigned":
+            consumer = Consumer(READING | {"group.id": "unused"})
+            consumer.assign([TopicPartition("orders", partition, 0) for partition in range(PARTITIONS)])
+            follow(name, lambda: consumer.consume(BATCH, POLL_S))
+        elif name == "share":
+            member = ShareConsumer(COMMON | {"group.id": "share-librdkafka"})
+            member.subscribe(["orders"])
+            follow(name, lambda: member.poll(POLL_S))
+        else:
+            tell(name)
+    finally:
+        traceback.print_exc()
+        os._exit(1)
+
+
+def run() -> None:
+    before = {name: len(numbers) for name, numbers in handled.items()}
+
+    def idle() -> list[str]:
+        return [name for name, numbers in handled.items() if len(numbers) == before[name]]
+
+    until(lambda: not idle(), lambda: f"clients without progress: {idle()}")
+
+
+def followed(*numbers: str) -> None:
+    def skipped() -> list[tuple[str, str]]:
+        return [(name, number) for name in FOLLOWERS for number in numbers if number not in handled[name]]
+
+    until(lambda: not skipped(), lambda: f"skipped orders: {skipped()[:20]}")
+
+
+for client in handled:
+    threading.Thread(target=run_client, args=(client,), daemon=True).start()
+while True:
+    command, *arguments = told().split()
+    {"run": run, "followed": followed}[command](*arguments)
+    say("done")

@@ -43,14 +43,13 @@ impl Script {
         Some(Self::spawn(command, name, arguments))
     }
 
-    /// Starts a Java program with the same line protocol, or skips the test if Kafka's jars are not
-    /// installed.
+    /// Starts a Java program that talks in the same way, or skips the test if the jars of Kafka Streams are not installed.
     ///
     /// # Panics
     /// If it cannot be started.
     #[must_use]
     pub fn start_java(name: &str, arguments: &[&str]) -> Option<Self> {
-        let words = artifacts::java_program(name)?;
+        let words = artifacts::java_application(name)?;
         let mut command = owned(Path::new(&words[0]));
         command.args(&words[1..]);
         Some(Self::spawn(command, name, arguments))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aquifer_harness::{Cluster, ClusterBuilder};
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(180);
-const COMMON: [(&str, &str); 5] = [
+const COMMON: [(&str, &str); 6] = [
     (
         "listener.security.protocol.map",
         "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
@@ -14,6 +14,7 @@ const COMMON: [(&str, &str); 5] = [
     ("sasl.enabled.mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512"),
     ("auto.create.topics.enable", "false"),
     ("transaction.state.log.num.partitions", "5"),
+    ("share.coordinator.state.topic.num.partitions", "3"),
     // A busy machine must not fence a broker. The death of a process is detected immediately.
     ("broker.session.timeout.ms", "6000"),
 ];

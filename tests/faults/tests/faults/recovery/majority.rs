@@ -4,6 +4,7 @@ use aquifer_faults::{Kept, Load, measured, rounds};
 use aquifer_harness::until;
 use tokio::time::Instant;
 
+use super::clients::{Bank, until_random_moment};
 use super::cluster::{settings, signal, start_cluster};
 use super::records::Records;
 use super::stores::{in_directory, objects_with};
@@ -18,6 +19,7 @@ async fn recover_with(survivor: u16) {
     let mut cluster = start_cluster(dir.path(), &NODES, &settings).await;
     cluster.until_voters(&NODES).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
+    let Some(mut bank) = Bank::open(&cluster).await else { return };
     let options = ["partitions=6", "burst=6", "pace_ms=20", "timeout_ms=600000"];
     let Some(mut load) = Load::start(dir.path(), &cluster.bootstrap(), "load", &options).await else {
         return;
@@ -26,6 +28,8 @@ async fn recover_with(survivor: u16) {
     records.run("write events old 0 100").await;
     records.run("commit readers events 40").await;
     load.run_everywhere(50).await;
+    bank.run().await;
+    until_random_moment().await;
 
     let lost: Vec<_> = NODES.into_iter().filter(|id| *id != survivor).collect();
     cluster.destroy(&lost);
@@ -44,6 +48,7 @@ async fn recover_with(survivor: u16) {
     cluster.start_nodes(&NODES).await;
     load.run_everywhere(50).await;
     let continued = start.elapsed();
+    bank.run().await;
 
     // The new quorum survives the loss of the node that it was built from.
     cluster.until_voters(&NODES).await;
@@ -52,6 +57,7 @@ async fn recover_with(survivor: u16) {
     cluster.kill(&[survivor]);
     load.run_everywhere(50).await;
     load.stop().await;
+    bank.audit().await;
     let history = load.check(dir.path(), Kept::All).await;
     assert_eq!(history.failed(), 0, "the producer must continue");
     assert_eq!(records.ends("events").await, [100; 3]);

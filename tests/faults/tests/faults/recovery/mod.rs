@@ -1,6 +1,7 @@
 //! Disaster recovery with real processes and real clients, through the commands that an operator runs.
 
 mod bank;
+mod clients;
 mod cluster;
 mod majority;
 mod records;

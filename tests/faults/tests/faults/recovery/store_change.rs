@@ -8,6 +8,7 @@ use aquifer_services::{Hdfs, or_skip};
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::clients::{Bank, until_random_moment};
 use super::cluster::{Settings, settings, start_cluster};
 use super::stores::{on_hdfs, on_minio, start_minio};
 
@@ -51,6 +52,7 @@ impl Run<'_> {
     }
 
     async fn crash(&mut self, id: u16) {
+        until_random_moment().await;
         self.cluster.kill(&[id]);
         self.produce().await;
         self.cluster.start_nodes(&[id]).await;
@@ -136,8 +138,16 @@ async fn the_store_changes_from_s3_to_hdfs_and_back() {
         let Some(()) = run.start_load().await else { return };
         run.reconfigure(&[on_minio("store", &minio, &folder), on_hdfs("store.secondary", &hdfs, &folder)])
             .await;
+        // A cluster has only one bank.
+        let mut bank = if round == 0 { Bank::open(&run.cluster).await } else { None };
+        if let Some(bank) = &mut bank {
+            bank.run().await;
+        }
         run.change("s3", "hdfs", victim(0)).await;
         minio.kill();
+        if let Some(bank) = bank {
+            bank.audit().await;
+        }
         run.check_with_only(on_hdfs("store", &hdfs, &folder), victim(1)).await;
 
         minio.restart().await.expect("MinIO starts again");

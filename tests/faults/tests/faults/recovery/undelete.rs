@@ -5,6 +5,7 @@ use std::time::Duration;
 use aquifer_harness::{Cluster, until};
 use tokio::time::sleep;
 
+use super::clients::{Bank, until_random_moment};
 use super::cluster::{settings, start_cluster};
 use super::records::Records;
 use super::stores::{in_directory, objects_with};
@@ -35,16 +36,16 @@ async fn undelete_brings_back_records_from_the_wal_and_offsets() {
     let settings = [in_directory(&store), settings(&[("store.offload.interval.ms", "3600000")])].concat();
     let mut cluster = start_cluster(dir.path(), &NODES, &settings).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
-    for topic in ["orders", "reused"] {
+    for topic in ["events", "reused"] {
         records.run(&format!("create {topic} 3")).await;
         records.run(&format!("write {topic} old 0 100")).await;
         records.run(&format!("commit readers {topic} 40")).await;
     }
     assert_eq!(objects_with(&store, "<old:"), [], "the records must be only in the WALs");
-    records.run("delete orders").await;
+    records.run("delete events").await;
     records.run("delete reused").await;
     until_topics(&mut records, "").await;
-    assert_eq!(deleted(&cluster).await, ["orders", "reused"]);
+    assert_eq!(deleted(&cluster).await, ["events", "reused"]);
 
     records.run("create reused 1").await;
     records.run("write reused new 0 10").await;
@@ -52,15 +53,15 @@ async fn undelete_brings_back_records_from_the_wal_and_offsets() {
     records.run("commit readers reused 5").await;
     cluster.kill(&NODES);
     cluster.start_nodes(&NODES).await;
-    assert_eq!(deleted(&cluster).await, ["orders", "reused"]);
+    assert_eq!(deleted(&cluster).await, ["events", "reused"]);
 
-    cluster.run(2, "topic undelete orders").await.success();
+    cluster.run(2, "topic undelete events").await.success();
     let error = cluster.run(2, "topic undelete reused").await.failure();
     assert!(error.contains("--as"), "{error}");
     cluster.run(3, "topic undelete reused --as recovered").await.success();
-    until_topics(&mut records, "orders recovered reused").await;
+    until_topics(&mut records, "events recovered reused").await;
     assert_eq!(deleted(&cluster).await, [""; 0]);
-    for topic in ["orders", "recovered"] {
+    for topic in ["events", "recovered"] {
         assert_eq!(records.ends(topic).await, [100; 3], "{topic}");
         assert_eq!(records.run(&format!("committed readers {topic}")).await, "40", "{topic}");
         records.run(&format!("write {topic} more 0 10")).await;
@@ -68,6 +69,13 @@ async fn undelete_brings_back_records_from_the_wal_and_offsets() {
     }
     assert_eq!(records.run("read reused").await, "0=new:0..10");
     assert_eq!(records.run("committed readers reused").await, "5");
+
+    let Some(mut bank) = Bank::open(&cluster).await else { return };
+    bank.run().await;
+    records.run("delete orders").await;
+    until_random_moment().await;
+    cluster.run(1, "topic undelete orders").await.success();
+    bank.audit().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
