@@ -43,7 +43,7 @@ impl Script {
         Some(Self::spawn(command, name, arguments))
     }
 
-    /// Starts a Java program that talks in the same way, or skips the test if the jars of Kafka Streams are not installed.
+    /// Starts a Java program with the same line protocol, or skips the test if the jars of Kafka Streams are not installed.
     ///
     /// # Panics
     /// If it cannot be started.

@@ -44,7 +44,8 @@ pub trait Shard: Sized + Send + 'static {
     /// the same position, until a checkpoint has replaced these records.
     fn replay_restore(&mut self, _now: Now) {}
 
-    /// The whole log was read: time begins to count. `topics` is the metadata from before that.
+    /// Called after the whole log has been read, to start the timers. `topics` is the image from before the
+    /// load.
     fn loaded(&mut self, topics: &Arc<Image>, now: Now) -> Effects<Self>;
 
     /// Topics, partitions, features, configs or ACLs have changed: `topics` replaces `before`.

@@ -101,8 +101,8 @@ impl Offsets {
         self.open.entry(producer_id).or_insert_with(new).offsets.insert(partition, value);
     }
 
-    /// The offsets that count once a producer's transaction is committed: not those that somebody has committed since. The order in the
-    /// log tells nothing, as a checkpoint writes old commits anew.
+    /// The offsets that take effect when a producer's transaction commits, which excludes those superseded by
+    /// later commits. Log order cannot decide this, because a checkpoint rewrites old commits.
     pub(crate) fn counting(
         &self,
         producer_id: i64,

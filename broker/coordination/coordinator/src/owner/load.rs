@@ -83,7 +83,7 @@ struct Loading<'a, S> {
     clock: &'a Clock,
     /// The first leader epoch after the last restore, until the replay has reached it.
     restored_epoch: Option<i32>,
-    /// What comes next.
+    /// The next offset to replay.
     offset: i64,
     /// The size of the records replayed so far.
     bytes: usize,

@@ -176,7 +176,7 @@ impl GroupState {
         self.written = Some(self.ended_record().1);
     }
 
-    /// The whole log is read: members have their session timeout from now to be heard of.
+    /// Starts the members' session timers after the whole log has been read.
     pub(crate) fn loaded(&mut self, cx: &mut StepContext<'_>) {
         self.write_left_again(cx);
         let ids: Vec<_> = self.members.ids().cloned().collect();

@@ -192,7 +192,7 @@ impl Machine {
         aquifer_quorum::create_in_memory(&self.metadata, NODE, "", &image).expect("created");
     }
 
-    /// Power is cut.
+    /// Cuts the power.
     pub(crate) fn crash(&self) {
         self.disk.crash();
         self.metadata.crash();

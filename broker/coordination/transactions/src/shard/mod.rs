@@ -43,7 +43,7 @@ pub(crate) struct TransactionShard {
     image: Arc<Image>,
     /// The stale producer for which each transactional id was renewed, until a new instance takes the id. Not in the log.
     renewed_for: BTreeMap<String, Producer>,
-    /// Transactional ids whose partitions are to be told of an end, and were not handed out yet.
+    /// The transactional ids that need markers and have not been passed to the marker sender yet.
     endings: VecDeque<String>,
     /// The marker sender's pending request.
     marker_sender: Option<ReplyId>,
