@@ -307,25 +307,6 @@ impl Partition {
         self.shared.used.sent(&self.usage, read.bytes, read.from_store);
     }
 
-    /// Records that a client's valid batch was rejected before it reached the partition, so that subsequent
-    /// batches cannot leave a gap.
-    pub fn note_refusal(&self, records: &[u8]) {
-        self.refused_at(Instant::now());
-        self.expect_retry(BatchHeader::parse(records).ok().as_ref());
-    }
-
-    /// Keeps the producer's later batches from overtaking a refused one.
-    fn expect_retry(&self, header: Option<&BatchHeader>) {
-        if let Some(header) = header.filter(|header| header.has_producer_id()) {
-            self.state().refused_batches().note(header, self.now_ms());
-        }
-    }
-
-    /// Records that a valid batch was rejected at `at`, possibly before the partition was open.
-    pub(crate) fn refused_at(&self, at: Instant) {
-        self.state().refused(at);
-    }
-
     fn check_and_append(&self, records: BytesMut, request: &AppendRequest) -> Result<Appended, AppendError> {
         let config = self.config();
         if request.origin == Origin::Client {

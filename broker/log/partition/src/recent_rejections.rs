@@ -7,8 +7,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use aquifer_record::BatchHeader;
 use aquifer_types::TopicId;
 use tokio::time::Instant;
+
+use crate::partition::Partition;
 
 /// How long after a refusal a missing sequence number is explained by it. Batches that were in flight have arrived by then; a real
 /// gap is reported that much later.
@@ -42,6 +45,27 @@ impl RecentRejections {
 /// Whether a batch that arrives now may have been in flight when another one was refused.
 pub(crate) fn is_recent(refused_at: Instant, now: Instant) -> bool {
     now.saturating_duration_since(refused_at) < RETRY_WINDOW
+}
+
+impl Partition {
+    /// Records that a client's valid batch was rejected before it reached the partition, so that subsequent
+    /// batches cannot leave a gap.
+    pub fn note_refusal(&self, records: &[u8]) {
+        self.refused_at(Instant::now());
+        self.expect_retry(BatchHeader::parse(records).ok().as_ref());
+    }
+
+    /// Keeps the producer's later batches from overtaking a refused one.
+    pub(crate) fn expect_retry(&self, header: Option<&BatchHeader>) {
+        if let Some(header) = header.filter(|header| header.has_producer_id()) {
+            self.state().refused_batches().note(header, self.now_ms());
+        }
+    }
+
+    /// Records that a valid batch was rejected at `at`, possibly before the partition was open.
+    pub(crate) fn refused_at(&self, at: Instant) {
+        self.state().refused(at);
+    }
 }
 
 #[cfg(test)]
