@@ -7,6 +7,7 @@ Transfers.java execute the orders. Each command is answered with "done":
   run N             waits until each partition has acknowledged N more orders
   restored END...   notes that the old cluster is gone, so that later acknowledgements must hold; the
                     arguments are the restored ends of the topics "orders" and "ledger"
+  deleting          notes that the topic "orders" will be missing for a while, so that orders may fail
   audit             stops ordering, and checks all records; the answer has the count of lost orders, and
                     then the number of each stored order
 """
@@ -18,7 +19,7 @@ import sys
 import threading
 from collections import Counter
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 from talk import check, messages, say, told, until
 from topics import create_topics, when_served
@@ -37,6 +38,9 @@ COMMON = {"bootstrap.servers": BOOTSTRAP, "reconnect.backoff.max.ms": 500, "log_
 Record = tuple[int, int, str]
 
 is_ordering = True
+permitted_errors: set[str] = set()
+# The numbers of the orders that have failed with such an error.
+rejected: set[int] = set()
 errors: list[KafkaError] = []
 acknowledged: list[Record] = []
 followed: set[Record] = set()
@@ -51,6 +55,8 @@ def record_of(message: Message) -> Record:
 def on_delivery(error: KafkaError | None, message: Message) -> None:
     if error is None:
         acknowledged.append(record_of(message))
+    elif error.name() in permitted_errors:
+        rejected.add(int(record_of(message)[2].split()[0]))
     else:
         errors.append(error)
 
@@ -62,8 +68,12 @@ def produce() -> None:
     while is_ordering:
         source, target = random.sample(range(ACCOUNTS), 2)
         value = f"{number} {source} {target} {random.randint(1, 1_000)}"
-        producer.produce("orders", value, partition=number % PARTITIONS, on_delivery=on_delivery)
-        number += 1
+        try:
+            producer.produce("orders", value, partition=number % PARTITIONS, on_delivery=on_delivery)
+            number += 1
+        except KafkaException as error:
+            if error.args[0].name() not in permitted_errors:
+                errors.append(error.args[0])
         producer.poll(0)
         pause.wait(PACE_S)
     producer.flush()
@@ -116,8 +126,10 @@ def run(count: int) -> None:
 def check_orders(orders: list[Record], ends: list[int], restored_at: int) -> int:
     """Each partition lacks orders only at its restored end. Returns the number of lost orders."""
     skipped: dict[int, int] = {}
+    absent = rejected - {int(value.split()[0]) for _, _, value in orders}
     for partition, offset, value in orders:
-        missing = int(value.split()[0]) // PARTITIONS - offset
+        earlier = range(partition, int(value.split()[0]), PARTITIONS)
+        missing = len(earlier) - sum(number in earlier for number in absent) - offset
         expected = 0 if offset < ends[partition] else skipped.setdefault(partition, max(missing, 0))
         check(missing == expected, f"orders-{partition} has '{value}' at {offset}; the ends were {ends}")
     values = {value for _, _, value in orders}
@@ -188,6 +200,8 @@ def main() -> None:
         answer: list[int] = []
         if command == "run":
             run(int(arguments[0]))
+        elif command == "deleting":
+            permitted_errors.update(("_UNKNOWN_TOPIC", "_UNKNOWN_PARTITION", "UNKNOWN_TOPIC_OR_PART"))
         elif command == "restored":
             restored_at = len(acknowledged)
             ends = [int(end) for end in arguments]

@@ -54,6 +54,11 @@ impl Bank {
         self.command(&format!("restored {}", ends.join(" "))).await;
     }
 
+    /// Permits orders to fail because their topic is missing.
+    pub(crate) async fn expect_deletion(&mut self) {
+        self.command("deleting").await;
+    }
+
     /// Checks that all clients continue, that each group has executed every order once, and that no follower has skipped one.
     /// Returns a summary.
     pub(crate) async fn audit(mut self) -> String {

@@ -72,6 +72,7 @@ async fn undelete_brings_back_records_from_the_wal_and_offsets() {
 
     let Some(mut bank) = Bank::open(&cluster).await else { return };
     bank.run().await;
+    bank.expect_deletion().await;
     records.run("delete orders").await;
     until_random_moment().await;
     cluster.run(1, "topic undelete orders").await.success();
