@@ -149,6 +149,10 @@ impl ForceReport {
             "  - Metadata changes that node {node} had not received, such as new topics, configs and ACLs."
         )?;
         writeln!(f, "  - Records that were acknowledged while node {node} was down or disconnected.")?;
+        writeln!(
+            f,
+            "    Unacknowledged records from its WAL can take their offsets, and running consumers skip those."
+        )?;
         writeln!(f, "  - Other acknowledged records, but only if all their WAL copies were on lost nodes.")?;
         if self.wals_elsewhere.is_empty() {
             writeln!(f, "    Node {node} has a copy of every WAL segment that it knows of.")?;

@@ -66,6 +66,13 @@ impl Clients {
                 ));
             }
         }
+        // The survivor's WAL can end with records that a takeover had dropped, and whose offsets were then reused.
+        for (offset, record) in log.records.range(..self.position) {
+            let is_from_wal = printed.revives_records && printed.covers(index, offset.unsigned_abs(), false);
+            if is_from_wal && !self.acknowledged.contains_key(offset) {
+                self.consumed.insert(record.id);
+            }
+        }
         if printed.restarts_consumers {
             (self.position, self.epoch) = (0, None);
         }

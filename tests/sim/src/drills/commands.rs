@@ -35,6 +35,8 @@ pub(super) struct Printed {
     ranges: Vec<(i32, Range<u64>)>,
     /// Whether a command has reported that the writes of a history are lost, and that its consumers must be restarted.
     pub(super) restarts_consumers: bool,
+    /// Whether a command has reported that unacknowledged records can reappear behind running consumers.
+    pub(super) revives_records: bool,
 }
 
 impl Printed {
@@ -113,6 +115,7 @@ impl<'a> Operator<'a> {
         }
         let lost = comparison.newer_points.iter().flat_map(|it| &it.ahead).chain(&comparison.gaps);
         self.printed.note(old, &survivor, lost);
+        self.printed.revives_records = true;
         self.start(node, &image, &[node]).await
     }
 
