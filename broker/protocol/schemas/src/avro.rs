@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::envelope::{SchemaId, natural, take, zigzag};
 use crate::output::{Output, deeper};
 use crate::schema::Source;
-use crate::{Result, SchemaError, logical};
+use crate::{Result, SchemaError, avro_names, logical};
 
 /// The longest name or namespace.
 const MAX_NAME_BYTES: usize = 256;
@@ -33,6 +33,7 @@ enum Type {
 
 impl Avro {
     pub(crate) fn compile(source: &Source) -> Result<Self> {
+        avro_names::accept_all();
         let references: Vec<_> =
             source.references.iter().map(|(_, text)| stripped(text)).collect::<Result<_>>()?;
         let (schema, others) =

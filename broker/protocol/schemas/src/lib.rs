@@ -9,11 +9,13 @@
 //! nesting depth of a record are limited. [`Schema::decode`] uses the CPU for a bounded time; call it on a blocking thread.
 
 mod avro;
+mod avro_names;
 mod envelope;
 mod logical;
 mod output;
 mod protobuf;
 mod protobuf_cost;
+mod protobuf_imports;
 mod schema;
 
 pub use envelope::{Envelope, KEY_HEADER, SchemaId, VALUE_HEADER};

@@ -1,7 +1,9 @@
 //! Decodes Protobuf messages. The library's JSON mapping is used only for well-known types, because it follows `Any` to any depth.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
+use prost_reflect::prost_types::DescriptorProto;
+use prost_reflect::prost_types::field_descriptor_proto::Type;
 use prost_reflect::{
     DynamicMessage, FileDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value,
 };
@@ -11,54 +13,28 @@ use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 use crate::envelope::{Envelope, natural};
 use crate::output::{Output, deeper};
 use crate::protobuf_cost::{MAX_NAME_BYTES, name_bytes};
+use crate::protobuf_imports::built_in;
 use crate::schema::Source;
 use crate::{Result, SchemaError};
 
 /// The file name under which the schema itself is compiled.
 const ROOT: &str = "registered-schema.proto";
 
-/// Files that Confluent's registry provides itself, so that schemas import them without a reference. Only the fields are declared.
-const BUILT_IN: [(&str, &str); 6] = [
-    (
-        "confluent/meta.proto",
-        r#"package confluent; import "google/protobuf/descriptor.proto";
-        message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
-        extend google.protobuf.FileOptions { Meta file_meta = 1088; }
-        extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
-        extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
-        extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
-        extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }"#,
-    ),
-    (
-        "confluent/type/decimal.proto",
-        "package confluent.type; message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
-    ),
-    (
-        "google/type/date.proto",
-        "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }",
-    ),
-    (
-        "google/type/timeofday.proto",
-        "package google.type; message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }",
-    ),
-    (
-        "google/type/money.proto",
-        "package google.type; message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }",
-    ),
-    (
-        "google/type/latlng.proto",
-        "package google.type; message LatLng { double latitude = 1; double longitude = 2; }",
-    ),
-];
-
-pub(crate) struct Protobuf(FileDescriptor);
+pub(crate) struct Protobuf {
+    /// The file to which message indexes refer.
+    file: FileDescriptor,
+    /// The full names of its types that have no `message` declaration. Message indexes do not count them.
+    generated: HashSet<String>,
+}
 
 /// The schema and its references by file name. An import never reads the file system.
+#[derive(Clone)]
 struct Files(HashMap<String, String>);
 
 impl FileResolver for Files {
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        File::from_source(name, self.0.get(name).ok_or_else(|| protox::Error::file_not_found(name))?)
+        let text = self.0.get(name).cloned().or_else(|| built_in(name));
+        File::from_source(name, &text.ok_or_else(|| protox::Error::file_not_found(name))?)
     }
 }
 
@@ -68,17 +44,26 @@ impl Protobuf {
             let limit = MAX_NAME_BYTES >> 20;
             return Err(SchemaError::new(format!("the full names of its elements exceed {limit} MiB")));
         }
-        let built_in = BUILT_IN.map(|(name, text)| (name.to_owned(), format!("syntax = \"proto3\"; {text}")));
-        let mut files = HashMap::from(built_in);
-        files.extend(source.references.iter().cloned());
-        files.insert(ROOT.to_owned(), source.text.clone());
+        let root = (ROOT.to_owned(), source.text.clone());
+        let files = Files(source.references.iter().cloned().chain([root]).collect());
         let mut resolver = ChainFileResolver::new();
         resolver.add(GoogleFileResolver::new());
-        resolver.add(Files(files));
+        resolver.add(files.clone());
         let mut compiler = Compiler::with_file_resolver(resolver);
         compiler.open_file(ROOT).map_err(SchemaError::new)?;
         let file = compiler.descriptor_pool().get_file_by_name(ROOT);
-        file.map(Self).ok_or_else(|| SchemaError::new("the schema defines no file"))
+        let mut file = file.ok_or_else(|| SchemaError::new("the schema defines no file"))?;
+        while let Some(imported) = reexported(&file) {
+            file = imported;
+        }
+        let mut generated = HashSet::new();
+        if let Ok(parsed) = files.open_file(file.name()) {
+            for (parsed, compiled) in parsed.file_descriptor_proto().message_type.iter().zip(file.messages())
+            {
+                find_generated(parsed, compiled.full_name(), &mut generated);
+            }
+        }
+        Ok(Self { file, generated })
     }
 
     /// The name of the message type, and the message as JSON.
@@ -99,13 +84,33 @@ impl Protobuf {
         let unknown = || SchemaError::new("the message indexes refer to no message type of the schema");
         let count = natural(input)?;
         let first = if count == 0 { 0 } else { natural(input)? };
-        let mut found = self.0.messages().nth(first).ok_or_else(unknown)?;
+        let mut found = self.file.messages().nth(first).ok_or_else(unknown)?;
         for _ in 1..count {
-            // The types that the compiler generates for map fields do not appear in the schema's text.
-            let child = found.child_messages().filter(|it| !it.is_map_entry()).nth(natural(input)?);
+            let is_declared = |child: &MessageDescriptor| !self.generated.contains(child.full_name());
+            let child = found.child_messages().filter(is_declared).nth(natural(input)?);
             found = child.ok_or_else(unknown)?;
         }
         Ok(found)
+    }
+}
+
+/// A schema that consists of one `import public` stands for the imported file.
+fn reexported(file: &FileDescriptor) -> Option<FileDescriptor> {
+    let mut imports = file.public_dependencies();
+    imports.next().filter(|_| imports.next().is_none() && file.messages().next().is_none())
+}
+
+/// Collects the types that the parser has generated for `map` and `group` fields. `parsed` must not be compiled: until then, an
+/// `option map_entry` in the text is uninterpreted, which distinguishes a declared entry type from a generated one.
+fn find_generated(parsed: &DescriptorProto, name: &str, found: &mut HashSet<String>) {
+    let groups = parsed.field.iter().filter(|field| field.r#type() == Type::Group);
+    found.extend(groups.map(|field| format!("{name}.{}", field.type_name())));
+    for child in &parsed.nested_type {
+        let name = format!("{name}.{}", child.name());
+        find_generated(child, &name, found);
+        if child.options.as_ref().is_some_and(|options| options.map_entry == Some(true)) {
+            found.insert(name);
+        }
     }
 }
 

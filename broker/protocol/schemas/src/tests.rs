@@ -111,3 +111,41 @@ fn a_small_schema_that_is_expensive_to_compile_is_rejected() {
         format!(r#"option java_package = "\"{dots}"; /* {dots} */ message M {{ {fields} }} // {dots}"#);
     assert_eq!(decode("PROTOBUF", &ordinary, &[0, 8, 7]), r#"{"f1":7}"#);
 }
+
+#[test]
+fn message_indexes_count_exactly_the_declared_messages() {
+    let declared = "repeated LabelsEntry labels = 1;
+        message LabelsEntry { option map_entry = true; optional string key = 1; optional string value = 2; }";
+    let generated = "map<string, string> notes = 2; optional group Old = 3 {}";
+    for (before, index) in [(declared, 1), (generated, 0), (&format!("{generated} {declared}"), 1)] {
+        let text = format!(
+            "package shop; message Order {{ {before}
+            message Payment {{ optional int32 paid = 1; }} message Refund {{ optional int32 refunded = 1; }} }}"
+        );
+        assert_eq!(decode("PROTOBUF", &text, &[4, 0, 2 * index, 8, 7]), r#"{"paid":7}"#, "{before}");
+        assert_eq!(decode("PROTOBUF", &text, &[4, 0, 2 * index + 2, 8, 7]), r#"{"refunded":7}"#, "{before}");
+    }
+    assert_eq!(decode("PROTOBUF", r#"import public "google/type/date.proto";"#, &[0, 8, 7]), r#"{"year":7}"#);
+}
+
+#[test]
+fn the_files_that_confluent_provides_need_no_reference() {
+    let google = "calendar_period color date datetime dayofweek decimal expr fraction interval latlng localized_text money month
+        phone_number postal_address quaternion timeofday";
+    let google = google.split_whitespace().map(|name| format!("google/type/{name}"));
+    let confluent =
+        ["meta", "type/decimal", "types/decimal", "type/variant"].map(|name| format!("confluent/{name}"));
+    let imports: Vec<_> = google.chain(confluent).map(|name| format!("import \"{name}.proto\";")).collect();
+    let message = r#"message A { optional google.type.Decimal price = 1;
+        optional google.type.Month month = 2 [(confluent.field_meta) = { rules: [{ name: "r" }] }]; }"#;
+    let json = decode("PROTOBUF", &(imports.concat() + message), &[0, 10, 3, 10, 1, b'9', 16, 5]);
+    assert_eq!(json, r#"{"price":{"value":"9"},"month":"MAY"}"#);
+}
+
+#[test]
+fn avro_names_are_not_validated() {
+    let schema = r#"{"type":"record","name":"orders-value","namespace":"my-firm.2024","fields":[
+        {"name":"größe","type":{"type":"enum","name":"Größe","symbols":["x-small","2 XL"]}},
+        {"name":"a-b","type":"my-firm.2024.Größe"}, {"name":"1","type":"Größe"}]}"#;
+    assert_eq!(decode("AVRO", schema, &[0, 2, 0]), r#"{"größe":"x-small","a-b":"2 XL","1":"x-small"}"#);
+}
