@@ -3,7 +3,7 @@
 use aquifer_kafka_client::{ConfigEntry, ConfigSource, Resource};
 use maud::{Markup, html};
 
-use super::{Outcome, PageContext, PageError, changed};
+use super::{Outcome, PageContext, PageError};
 use crate::fields::{Fields, link};
 use crate::layout::{table, token};
 use crate::quantity::{Quantity, option_value, readable};
@@ -60,6 +60,7 @@ impl OptionsPage {
     }
 
     fn form(&self, context: &PageContext<'_>, entry: &ConfigEntry, description: &str) -> Markup {
+        let value = context.query.given("rejected").or(entry.value.as_deref()).unwrap_or_default();
         html! {
             form.stack.sheet #change method="post" action=(link(self.page, &[])) {
                 (token(context.user))
@@ -67,7 +68,7 @@ impl OptionsPage {
                 input type="hidden" name="option" value=(entry.name);
                 div.field {
                     label for="value" { (entry.name) }
-                    input #value name="value" value=(entry.value.as_deref().unwrap_or_default()) aria-describedby="value-hint"
+                    input #value name="value" value=(value) aria-describedby="value-hint"
                         spellcheck="false" autocapitalize="none" autofocus;
                     small #value-hint { (prose(description)) " " (Quantity::of_option(&entry.name).map_or("", Quantity::hint)) }
                 }
@@ -81,19 +82,29 @@ impl OptionsPage {
 
     pub(super) async fn set(&self, context: &PageContext<'_>, form: &Fields) -> Outcome {
         let option = form.text("option");
-        let to = link(self.page, &[(self.field, &self.resource.name)]);
+        let resource = (self.field, self.resource.name.as_str());
+        let again = link(self.page, &[resource, ("option", option), ("rejected", form.text("value"))]);
         let value = (form.text("change") != "default").then(|| option_value(option, form.text("value")));
         let value = match value.transpose() {
             Ok(value) => value,
-            Err(text) => return Outcome::Failed { text, to },
+            Err(text) => return Outcome::Failed { text, to: again },
         };
-        let done = match value.as_ref().map(|value| (value, readable(option, value))) {
+        let mut text = match value.as_ref().map(|value| (value, readable(option, value))) {
             Some((value, Some(text))) => format!("Set {option} to {value} ({text})."),
             Some((value, None)) => format!("Set {option} to {value}."),
-            None => format!("Reset {option} to its default."),
+            None => format!(
+                "Removed the override of {option}. The table shows the inherited value and its source."
+            ),
         };
         let result = context.client.alter_configs(&self.resource, &[(option.to_owned(), value)], false).await;
-        changed(result, done, to)
+        if let Err(error) = result {
+            return Outcome::Failed { text: error.to_string(), to: again };
+        }
+        let descriptions = context.client.config_documentation(&self.resource).await.unwrap_or_default();
+        if descriptions.get(option).is_some_and(|description| description.contains(NO_EFFECT)) {
+            text.push_str(" This option has no effect in Aquifer.");
+        }
+        Outcome::Done { text, to: link(self.page, &[resource]) }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Users with SCRAM credentials.
 
+use std::fmt::Display;
+
 use aquifer_kafka_client::{AclOperation, DEFAULT_ITERATIONS, ScramMechanism, User};
 use maud::{Markup, html};
 
@@ -150,8 +152,11 @@ pub(super) async fn change(context: &PageContext<'_>, form: &Fields) -> Outcome 
     };
     match form.text("change") {
         "password" => {
-            let result = set_password(context, name, form, mechanisms).await;
-            changed(result, format!("Changed the password of user {name}."), to)
+            let done = format!(
+                "Changed the password of user {name} for {}. Any delegation tokens or PLAIN password of the user remain valid.",
+                joined(&mechanisms)
+            );
+            changed(set_password(context, name, form, mechanisms).await, done, to)
         }
         "delete" if form.text("again").trim() != name.trim() => {
             failed("Nothing was deleted: the name that you typed does not match the user name.")
@@ -159,10 +164,14 @@ pub(super) async fn change(context: &PageContext<'_>, form: &Fields) -> Outcome 
         "delete" if context.user.is_some_and(|user| user.name == name) => {
             failed("You cannot delete the user that you are signed in as. Sign in as another administrator.")
         }
-        "delete" => match context.client.delete_password(name, &mechanisms).await {
-            Ok(()) => Outcome::Done { text: format!("Deleted user {name}."), to: link("users", &[]) },
-            Err(error) => failed(&error.to_string()),
-        },
+        "delete" => {
+            let delete = |mechanism| async move { context.client.delete_password(name, &[mechanism]).await };
+            let text = format!("Deleted user {name}. Any ACLs, quotas or PLAIN password of the user remain.");
+            match change_each(&mechanisms, delete).await {
+                Ok(()) => Outcome::Done { text, to: link("users", &[]) },
+                Err(error) => failed(&error),
+            }
+        }
         _ => failed("The action must be password or delete."),
     }
 }
@@ -187,6 +196,45 @@ async fn set_password(
     }
     // Users who change their own password lose their session with its mechanism, so that mechanism is changed last.
     mechanisms.sort_by_key(|mechanism| mechanism.name() == context.client.sasl_mechanism());
-    let result = context.client.set_password(name, password, &mechanisms, DEFAULT_ITERATIONS).await;
-    result.map_err(|error| error.to_string())
+    let set = |mechanism| async move {
+        context.client.set_password(name, password, &[mechanism], DEFAULT_ITERATIONS).await
+    };
+    change_each(&mechanisms, set).await
+}
+
+/// Each mechanism needs its own request, so an error names the mechanisms that have already changed.
+async fn change_each<E: Display, F: Future<Output = Result<(), E>>>(
+    mechanisms: &[ScramMechanism],
+    change: impl Fn(ScramMechanism) -> F,
+) -> Result<(), String> {
+    for (index, mechanism) in mechanisms.iter().enumerate() {
+        change(*mechanism).await.map_err(|error| match mechanisms.split_at(index) {
+            ([], _) => error.to_string(),
+            (done, rest) => format!(
+                "Only {} was changed, and a previous password may remain valid for {}: {error}",
+                joined(done),
+                joined(rest)
+            ),
+        })?;
+    }
+    Ok(())
+}
+
+fn joined(mechanisms: &[ScramMechanism]) -> String {
+    mechanisms.iter().map(|mechanism| mechanism.name()).collect::<Vec<_>>().join(" and ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_partial_change_names_the_password_that_remains_valid() {
+        let [first, second] = ScramMechanism::ALL;
+        let fail_at =
+            |failing| move |it| std::future::ready(if it == failing { Err("refused") } else { Ok(()) });
+        assert_eq!(change_each(&[first, second], fail_at(first)).await.unwrap_err(), "refused");
+        let error = change_each(&[first, second], fail_at(second)).await.unwrap_err();
+        assert!(error.ends_with(&format!("remain valid for {}: refused", second.name())), "{error}");
+    }
 }
