@@ -47,6 +47,7 @@ async function change(page) {
   await page.fill("#value", "tidy");
   await page.keyboard.press("Enter");
   assert.match(await notice(), /cleanup\.policy.*INVALID_CONFIG/, "the broker says what is wrong");
+  assert.equal(await page.inputValue("#value"), "tidy", "a rejected value can be corrected");
   await page.goto(`${url}/console/topic?name=made-here`);
   await page.click("summary:has-text('Delete')");
   await page.fill("#again", "made-here");

@@ -121,7 +121,7 @@ run(async (page, errors) => {
     await page.click("summary:text-is('Change password')");
     await fill({ password: "second", repeated: "second" });
     await press("Change password");
-    assert.match(await notice(), /Changed the password/);
+    assert.match(await notice(), /Changed the password.* SCRAM-SHA-256 and SCRAM-SHA-512.*tokens.*remain valid/);
   }
 
   async function acls() {
@@ -156,7 +156,10 @@ run(async (page, errors) => {
     await follow("tbody a:has-text('default user')");
     assert.equal(await page.inputValue("#producer_byte_rate"), "10 MiB");
     await inspect();
-    await fill({ producer_byte_rate: "", consumer_byte_rate: "512KiB" });
+    await fill({ producer_byte_rate: "", consumer_byte_rate: "512KiB", request_percentage: "half" });
+    await press("Save");
+    assert.match(await notice(), /'half' is not/);
+    await fill({ request_percentage: "" });
     await press("Save");
     await follow("tbody a:has-text('192.0.2.7')");
     await press("Remove all");

@@ -59,4 +59,4 @@ async function run(test) {
   }
 }
 
-module.exports = { url, user, password, kind, look, run };
+module.exports = { url, pictures, user, password, kind, look, run };

@@ -1,7 +1,8 @@
-// Searches, follows, shows and produces the records that console_records.py has written.
+// Searches, follows, shows, downloads, skips and produces the records that console_records.py has written.
 "use strict";
 const assert = require("node:assert/strict");
-const { url, user, password, look, run } = require("./console_browser.js");
+const { readFileSync } = require("node:fs");
+const { url, pictures, user, password, look, run } = require("./console_browser.js");
 
 const START_MS = 1_773_064_800_000;
 const COMPLETE = "The whole range was searched.";
@@ -18,6 +19,14 @@ async function settled(page) {
 async function search(page, query) {
   await page.goto(address("/search", { limit: 1_000_000, ...query }));
   return settled(page);
+}
+
+// Downloads the records of the page, and keeps the file for the caller of this script.
+async function download(page, button = "Download") {
+  const [file] = await Promise.all([page.waitForEvent("download"), page.click(`#download button:text-is("${button}")`)]);
+  const path = `${pictures}/${file.suggestedFilename()}`;
+  await file.saveAs(path);
+  return readFileSync(path, "utf8").trimEnd().split("\n").map((line) => JSON.parse(line));
 }
 
 async function decoding(page) {
@@ -52,6 +61,8 @@ async function searching(page) {
     assert.deepEqual((await keys(page)).sort(), expected, JSON.stringify(query));
   };
   await found({ name: "orders", value: '"status": "REFUNDED"' }, ["order-48214", "order-48219"]);
+  await found({ name: "orders", field: "status = refunded", "ignore-case": "on" }, ["order-48214", "order-48219"]);
+  await found({ name: "clicks", field: "CLICK = 29899", "ignore-case": "on", partitions: "199" }, ["user-29899"]);
   await found({ name: "clicks", key: "user-299", match: "exact" }, ["user-299"]);
   assert.match(await text(page, "#search-state"), /1 match in 30000 records/);
   await found({ name: "clicks", header: "trace=t12345.", partitions: "40-50, 7" }, ["user-12345"]);
@@ -82,6 +93,41 @@ async function limits(page) {
   await page.click("#search-continue");
   assert.match(await settled(page), /whole range.* 300 matches in 30000 records/);
   assert.equal(new Set(await keys(page)).size, 300);
+  assert.deepEqual((await download(page)).map((record) => record.key).sort(), (await keys(page)).sort());
+}
+
+async function downloading(page, errors) {
+  await page.goto(address("", { name: "formats", at: "3" }));
+  assert.match(await text(page, "[role=alert]"), /'3' was ignored/);
+  const decoded = await download(page, "Download decoded");
+  assert.deepEqual([decoded[1].value.reason, decoded[4].value], ["DAMAGED", { base64: "AAAAA+cC" }]);
+  assert.match(decoded[4].value_error, /does not have this schema/);
+  assert.equal((await download(page)).length, 9);
+  await page.goto(address("", { name: "large" }));
+  assert.deepEqual((await download(page)).map((record) => record.offset), [...Array(11).keys()]);
+  assert.match(errors.pop(), /413/, "the first request exceeds the size limit");
+  const marker = await page.request.get(address("/download", "name=ledger&record=0.0&record=0.1"));
+  assert.match(await marker.text(), /no longer has a record at offset 1/);
+}
+
+async function resetting(page, errors) {
+  const follow = (selector) => Promise.all([page.waitForEvent("load"), page.click(selector)]);
+  const offsets = () => page.locator("#partitions tbody td:nth-child(3)").allTextContents();
+  await page.goto(`${url}/console/group?id=billing`);
+  await follow("a[aria-label='Skip next record of ledger-0']");
+  assert.match(await text(page, "#records"), /entry committed/);
+  await look(page, page.url(), errors);
+  const form = await page.$eval("main form[method=post]", (form) => Object.fromEntries(new FormData(form)));
+  await follow("button:text-is('Reset offsets')");
+  assert.deepEqual(await offsets(), ["3", "1", "–", "1"]);
+  const repeated = await page.request.post(`${url}/console/group/offsets`, { form });
+  assert.match(await repeated.text(), /Nothing was skipped/);
+  await look(page, `${url}/console/group/offsets?id=billing&topic=orders&partition=1&to=offset&at=1+000`, errors);
+  assert.match(await text(page, "[role=alert]"), /from 0 to \d+ for orders-1/);
+  await page.fill("#at", "0");
+  await follow("button:text-is('Preview')");
+  await follow("button:text-is('Reset offsets')");
+  assert.deepEqual(await offsets(), ["3", "1", "0", "1"]);
 }
 
 async function withoutScript(page) {
@@ -89,6 +135,7 @@ async function withoutScript(page) {
   const plain = await (await page.context().browser().newContext({ javaScriptEnabled: false, storageState })).newPage();
   await plain.goto(address("/search", { name: "clicks", partitions: "7", value: "/cart" }));
   const seen = await keys(plain);
+  assert.deepEqual((await download(plain)).map((record) => record.key), seen);
   while (await plain.locator("#search-continue").count()) {
     await plain.goto(url + await plain.getAttribute("#search-continue", "href"));
     seen.push(...await keys(plain));
@@ -142,14 +189,18 @@ async function withoutPermissions(page) {
   await signIn(page, "guest", "guest-secret");
   assert.match(await search(page, { name: "orders", key: "order" }), /incomplete.* 0 matches/);
   assert.match(await text(page, "#search-problems"), /not authorized/);
+  const file = address("/download", { name: "orders", record: "0.0" });
+  assert.match(await (await page.request.get(file)).text(), /cannot be read.*not authorized/);
   await page.goto(address("/produce", { name: "orders" }));
   await page.click("button:has-text('Produce record')");
   assert.match(await text(page, "[role=alert]"), /AUTHORIZATION_FAILED/);
+  await page.context().clearCookies();
+  assert.match((await page.request.get(file)).url(), /sign-in/);
 }
 
 run(async (page, errors) => {
   await signIn(page, user, password);
-  for (const test of [decoding, searching, limits, withoutScript, producingAndTailing]) await test(page);
+  for (const test of [decoding, searching, limits, downloading, resetting, withoutScript, producingAndTailing]) await test(page, errors);
   await look(page, address("", { name: "formats" }), errors);
   await look(page, address("/search", { name: "clicks", key: "user-77", limit: 10_000, since: 0, match: "exact" }), errors);
   await look(page, address("/record", { name: "formats", partition: 0, offset: 7 }), errors);

@@ -13,7 +13,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 from talk import check, say, told
 from topics import create_topics
@@ -80,16 +80,27 @@ def write_transactions() -> None:
         end(60)
 
 
+def commit_offsets() -> None:
+    consumer = Consumer({"bootstrap.servers": BOOTSTRAP, "group.id": "billing"})
+    # Offset 1 of the ledger is a transaction marker.
+    partitions = [("ledger", 0), ("orders", 0), ("orders", 2)]
+    consumer.commit(offsets=[TopicPartition(*partition, 1) for partition in partitions], asynchronous=False)
+    consumer.close()
+
+
 def main() -> None:
     serve()
-    create_topics(BOOTSTRAP, 1, "formats", "ledger")
+    create_topics(BOOTSTRAP, 1, "formats", "ledger", "large", "copy")
     create_topics(BOOTSTRAP, 3, "orders")
     create_topics(BOOTSTRAP, 300, "clicks")
     producer = Producer(CONFIG)
     write_samples(producer)
     write_clicks(producer)
+    for _ in range(11):
+        producer.produce("large", b"\xff" * 700_000)
     check(producer.flush(120) == 0, "all records are written")
     write_transactions()
+    commit_offsets()
     say("filled")
     told()
     known = [path for path in requested if path.startswith("/schemas") and path in SAMPLES["registry"]]

@@ -179,6 +179,7 @@ impl Console {
         let context = self.context(&client, None, request, peer);
         match Box::pin(pages::answer(&context, &Method::GET, page, &Fields::default())).await {
             Ok(Outcome::Page(page)) => self.say(StatusCode::OK, &page),
+            Ok(Outcome::Download { topic, lines }) => reply::download(&topic, lines),
             Ok(Outcome::Done { to, .. } | Outcome::Failed { to, .. }) => reply::redirect(&to),
             Err(error) => self.say(error.status(), &error.page()),
         }
@@ -216,6 +217,7 @@ impl Console {
         };
         match Box::pin(pages::answer(&context, &method, page, &form)).await {
             Ok(Outcome::Page(page)) => shown(StatusCode::OK, &page),
+            Ok(Outcome::Download { topic, lines }) => reply::download(&topic, lines),
             Ok(Outcome::Done { text, to }) => self.go_on(&token, Notice { done: true, text }, &to),
             Ok(Outcome::Failed { text, to }) => self.go_on(&token, Notice { done: false, text }, &to),
             // The user was deleted, or the password has changed.

@@ -2,6 +2,8 @@ use std::str::FromStr;
 
 use url::form_urlencoded;
 
+use crate::format::ungrouped;
+
 /// The fields of a query string or a form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fields(Vec<(String, String)>);
@@ -26,9 +28,9 @@ impl Fields {
         Some(self.text(name).trim()).filter(|value| !value.is_empty())
     }
 
-    /// Parses a value; `None` if it is absent or invalid.
+    /// Parses a keyword, or a number with optional thousands separators; `None` if it is absent or invalid.
     pub(crate) fn read<T: FromStr>(&self, name: &str) -> Option<T> {
-        self.given(name)?.parse().ok()
+        ungrouped(self.given(name)?).parse().ok()
     }
 }
 

@@ -73,6 +73,18 @@ pub(crate) fn count(number: impl TryInto<i64>) -> String {
     if number < 0 { format!("-{text}") } else { text }
 }
 
+/// Trims input and removes its thousands separators, so that a number from [`count`] can be pasted into a form.
+pub(crate) fn ungrouped(text: &str) -> String {
+    let text = text.trim();
+    let is_separator = |at: usize, character: char| {
+        let digits = text[at + character.len_utf8()..].bytes().take_while(u8::is_ascii_digit);
+        character.is_whitespace()
+            && text[..at].ends_with(|it: char| it.is_ascii_digit())
+            && digits.count() == 3
+    };
+    text.char_indices().filter(|(at, it)| !is_separator(*at, *it)).map(|(_, it)| it).collect()
+}
+
 /// Formats a duration in its largest unit.
 pub(crate) fn span(ms: i64) -> String {
     let seconds = ms.max(0) / 1000;
@@ -98,5 +110,13 @@ mod tests {
         assert_eq!(count(1_234_567_usize).replace('\u{202f}', " "), "1 234 567");
         assert_eq!(count(-1000).replace('\u{202f}', " "), "-1 000");
         assert_eq!((span(59_000), span(3_600_000), span(-5)), ("59 s".into(), "60 min".into(), "0 s".into()));
+    }
+
+    #[test]
+    fn only_thousands_separators_are_removed() {
+        assert_eq!([ungrouped(&count(-1_234_567)), ungrouped(" 48 214 ms")], ["-1234567", "48214 ms"]);
+        for text in ["1 2", "1 2345", "1h 300s", "1,000"] {
+            assert_eq!(ungrouped(text), text);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use aquifer_options::units::{self, Strictness};
 
-use crate::format::bytes;
+use crate::format::{bytes, ungrouped};
 
 /// The units in which a duration is written, with their milliseconds, largest first.
 const TIME_UNITS: [(&str, i64); 4] =
@@ -51,7 +51,8 @@ impl Quantity {
             Self::Milliseconds => units::milliseconds,
             Self::Bytes => units::bytes,
         };
-        text.trim().parse().ok().or_else(|| with_units(text, Strictness::Lenient).ok().map(u64::cast_signed))
+        let text = ungrouped(text);
+        text.parse().ok().or_else(|| with_units(&text, Strictness::Lenient).ok().map(u64::cast_signed))
     }
 }
 
@@ -73,7 +74,10 @@ pub(crate) fn readable(option: &str, value: &str) -> Option<String> {
 /// The value to send to the broker for the text that a user entered.
 pub(crate) fn option_value(option: &str, text: &str) -> Result<String, String> {
     let text = text.trim();
-    let Some(quantity) = Quantity::of_option(option) else { return Ok(text.to_owned()) };
+    let Some(quantity) = Quantity::of_option(option) else {
+        let number = Some(ungrouped(text)).filter(|digits| digits.parse::<i64>().is_ok());
+        return Ok(number.unwrap_or_else(|| text.to_owned()));
+    };
     let number = match text {
         "unlimited" if can_be_unlimited(option) => Some(-1),
         "unlimited" => Some(i64::MAX),
@@ -105,6 +109,11 @@ mod tests {
             [readable("local.retention.ms", "-2"), readable("min.insync.replicas", "2")],
             [None, None]
         );
+        for (option, text) in
+            [("segment.ms", "3 min"), ("segment.bytes", "180\u{202f}000"), ("flush.messages", "180 000")]
+        {
+            assert_eq!(option_value(option, text).as_deref(), Ok("180000"));
+        }
         assert_eq!(option_value("cleanup.policy", " 7d ").as_deref(), Ok("7d"));
     }
 

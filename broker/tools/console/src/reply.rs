@@ -28,6 +28,17 @@ pub(crate) fn page(status: StatusCode, markup: Markup) -> Reply {
     reply
 }
 
+/// JSON lines that the browser saves as a file. `name` is a topic's name, which needs no escaping.
+pub(crate) fn download(name: &str, lines: String) -> Reply {
+    let mut reply = file("application/x-ndjson", Bytes::from(lines));
+    let disposition = HeaderValue::from_str(&format!("attachment; filename=\"{name}.jsonl\""));
+    let headers = reply.headers_mut();
+    headers
+        .insert(header::CONTENT_DISPOSITION, disposition.unwrap_or(HeaderValue::from_static("attachment")));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    reply
+}
+
 /// A static file whose content never changes for a given URL.
 pub(crate) fn asset(content_type: &'static str, text: &'static str) -> Reply {
     let mut reply = file(content_type, Bytes::from_static(text.as_bytes()));

@@ -9,11 +9,12 @@ const USERS: &str =
 const GUEST_ACL: &str =
     "acl create --principal User:guest --operation describe --topic orders --bootstrap-server";
 
-async fn succeed(command: &mut Command) {
+async fn succeed(command: &mut Command) -> String {
     let output = command.kill_on_drop(true).output();
     let output = tokio::time::timeout(LIMIT * 3, output).await.expect("it ends").expect("it starts");
     let [out, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     assert!(output.status.success(), "{out}{errors}");
+    out.into_owned()
 }
 
 #[tokio::test]
@@ -43,6 +44,17 @@ async fn records_are_searched_decoded_followed_and_produced() {
     let mut browser = Command::new("node");
     browser.arg(script("console_records.js")).arg(modules).arg(url).arg(dir.path());
     succeed(browser.args(["admin", "admin-secret"])).await;
+    let command = |words: &str| {
+        let mut command = Command::new(aquifer());
+        command.args(words.split(' ')).args(["--bootstrap-server", &bootstrap]);
+        command
+    };
+    let downloaded = std::fs::File::open(below("formats.jsonl")).expect("the browser has saved the file");
+    succeed(command("produce copy --json").stdin(downloaded)).await;
+    let export = "consume --from-beginning --until-end --format json";
+    let original = succeed(command(export).arg("formats")).await;
+    let copy = succeed(command(export).arg("copy")).await;
+    assert!(copy.replace("\"copy\"", "\"formats\"") == original, "the download has changed the records");
     data.tell("finish").await;
     data.expect("cached", LIMIT).await;
     node.stop().await;

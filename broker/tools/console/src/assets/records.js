@@ -6,17 +6,22 @@
   const MAX_TAIL_ROWS = 200;
   const MAX_PROBLEMS = 20;
   const TAIL_EVERY_MS = 1000;
+  const KEEP_FILE_MS = 60_000;
   const byId = (id) => document.getElementById(id);
   const rowsOf = (page) => [...page.querySelectorAll("#records tbody > tr")];
+  const parse = async (answer) => new DOMParser().parseFromString(await answer.text(), "text/html");
+  const errorOf = (page) => new Error((page.querySelector("main .notice p") ?? page.body).textContent.trim().slice(0, 300));
 
-  async function load(address, part, signal) {
+  async function request(address, signal) {
     const answer = await fetch(address, { headers: { "X-Refresh": "1" }, signal });
     // The session has expired; the node redirects to the sign-in page.
     if (answer.status === 401) location.reload();
-    const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-    if (!page.getElementById(part)) {
-      throw new Error((page.querySelector("main .notice p") ?? page.body).textContent.trim().slice(0, 300));
-    }
+    return answer;
+  }
+
+  async function load(address, part, signal) {
+    const page = await parse(await request(address, signal));
+    if (!page.getElementById(part)) throw errorOf(page);
     return page;
   }
 
@@ -136,6 +141,40 @@
     setTimeout(poll, TAIL_EVERY_MS);
   }
 
+  // Requests the page's records in batches, and saves a file only if all batches arrive.
+  async function download(event) {
+    event.preventDefault();
+    const [form, button, state] = [event.target, event.submitter, byId("download-state")];
+    const query = new URLSearchParams(new FormData(form));
+    if (button.name) query.set(button.name, button.value);
+    const records = query.getAll("record").sort(new Intl.Collator("en", { numeric: true }).compare);
+    const rest = byId("search")?.matches(":not(.good)") ? " The search was incomplete, so more records may match." : "";
+    const parts = [];
+    button.disabled = true;
+    try {
+      for (let done = 0, size = Number(form.dataset.batch); done < records.length;) {
+        state.textContent = `Read ${done} of ${records.length} records…`;
+        const batch = records.slice(done, done + size);
+        query.delete("record");
+        for (const record of batch) query.append("record", record);
+        const answer = await request(`${form.action}?${query}`);
+        if (answer.headers.has("Content-Disposition")) {
+          parts.push(await answer.blob());
+          done += batch.length;
+        } else if (answer.status === 413 && batch.length > 1) size = Math.ceil(batch.length / 2);
+        else throw errorOf(await parse(answer));
+      }
+      const href = URL.createObjectURL(new Blob(parts, { type: parts[0].type }));
+      Object.assign(document.createElement("a"), { href, download: `${query.get("name")}.jsonl` }).click();
+      setTimeout(() => URL.revokeObjectURL(href), KEEP_FILE_MS);
+      state.textContent = `Downloaded ${records.length} ${records.length === 1 ? "record" : "records"}.${rest}`;
+    } catch (error) {
+      state.textContent = `Nothing was downloaded. ${error.message}`;
+    }
+    button.disabled = false;
+  }
+
+  byId("download")?.addEventListener("submit", download);
   if (byId("search-controls")) search();
   if (byId("tail")) tail();
 })();

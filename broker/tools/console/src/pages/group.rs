@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::groups::{name, number, total_lag};
 use super::options::OptionsPage;
-use super::{Outcome, PageContext, PageError, group_offsets};
+use super::{Outcome, PageContext, PageError, group_offsets, group_reset};
 use crate::chart::{Chart, Line};
 use crate::fields::{Fields, link};
 use crate::format::{Unit, count};
@@ -45,6 +45,7 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
     let lag = context.client.group_lag(&group).await?;
     let lags = context.host.lags(id).await;
     let is_share = group.kind == GroupKind::Share;
+    let may_reset = context.user.is_some() && group.state == EMPTY;
     let pagination = Pagination::requested(&context.query, ROWS, lag.partitions.len());
     let rows = html! {
         @for row in pagination.of(&lag.partitions) {
@@ -55,17 +56,20 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
                 td.number { (number(row.offset)) }
                 td.number { (number(row.end)) }
                 td.number { (number(row.lag)) }
-                td.data { (readers(&row.members)) }
+                @if may_reset {
+                    td.nowrap { @if row.offset.is_some() && row.lag.is_some_and(|lag| lag > 0) { (group_reset::skip_link(id, &row.partition)) } }
+                } @else { td.data { (readers(&row.members)) } }
             }
         }
     };
+    let consumers = if is_share { "Consumers" } else { "Consumer" };
     let heads = [
         ("Topic", false),
         ("Partition", true),
         (if is_share { "Start offset" } else { "Committed offset" }, true),
         ("End offset", true),
         ("Lag", true),
-        (if is_share { "Consumers" } else { "Consumer" }, false),
+        (if may_reset { "Action" } else { consumers }, false),
     ];
     let body = html! {
         (head(id, "group"))
@@ -116,7 +120,7 @@ fn facts(group: &Group, total: TotalLag) -> Markup {
 
 fn forms(context: &PageContext<'_>, group: &Group, lag: &GroupLag<'_>) -> Markup {
     if group.state != EMPTY {
-        return html! { p.faint { "To change the offsets or delete the group, stop all its members first." } };
+        return html! { p.faint { "To skip a record, change the offsets or delete the group, stop all its members first." } };
     }
     html! {
         (group_offsets::forms(context, &group.id, lag))

@@ -6,6 +6,7 @@ mod group;
 mod group_diagnosis;
 mod group_members;
 mod group_offsets;
+mod group_reset;
 mod groups;
 mod legacy_clients;
 mod nodes;
@@ -60,6 +61,11 @@ impl PageContext<'_> {
 /// The result of a request.
 pub(crate) enum Outcome {
     Page(Page),
+    /// Records as JSON lines.
+    Download {
+        topic: String,
+        lines: String,
+    },
     /// A change succeeded. Has the message and the redirect target.
     Done {
         text: String,
@@ -79,6 +85,8 @@ pub(crate) enum PageError {
     Cluster(ClientError),
     /// The form's input is invalid.
     Form(String),
+    /// The request needs too much memory or time, and a smaller one can succeed.
+    TooLarge(String),
     /// No page has this path.
     Unknown,
     /// The page does not support the HTTP method.
@@ -97,6 +105,7 @@ impl PageError {
             Self::Cluster(ClientError::Refused { .. }) => StatusCode::CONFLICT,
             Self::Cluster(_) => StatusCode::BAD_GATEWAY,
             Self::Form(_) => StatusCode::BAD_REQUEST,
+            Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Unknown => StatusCode::NOT_FOUND,
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
         }
@@ -105,7 +114,7 @@ impl PageError {
     pub(crate) fn page(&self) -> Page {
         let text = match self {
             Self::Cluster(error) => error.to_string(),
-            Self::Form(text) => text.clone(),
+            Self::Form(text) | Self::TooLarge(text) => text.clone(),
             Self::Unknown => "Page not found.".to_owned(),
             Self::Method => "This page does not support the HTTP method.".to_owned(),
         };
@@ -180,8 +189,10 @@ async fn route(
         (&Method::GET, "groups") => groups::list(context).await?,
         (&Method::GET, "group") => group::show(context).await?,
         (&Method::POST, "group") => return Ok(group::delete(context, form).await),
-        (&Method::GET, "group/offsets") if context.user.is_some() => group_offsets::preview(context).await?,
-        (&Method::POST, "group/offsets") => return group_offsets::reset(context, form).await,
+        (&Method::GET, "group/offsets") if context.user.is_some() => {
+            Box::pin(group_reset::preview(context)).await?
+        }
+        (&Method::POST, "group/offsets") => return Box::pin(group_reset::apply(context, form)).await,
         (&Method::POST, "group/offsets/delete") => return group_offsets::delete(context, form).await,
         (&Method::GET, "topic/charts") => topic_charts::show(context).await?,
         (&Method::GET, "group/diagnosis") => group_diagnosis::show(context).await?,

@@ -56,7 +56,10 @@ pub(super) fn head(name: &str, page: &str) -> Markup {
 
 /// The topic that a page is about.
 pub(super) async fn found(context: &PageContext<'_>) -> Result<Topic, PageError> {
-    let name = context.query.given("name").ok_or(PageError::Unknown)?;
+    named(context, context.query.given("name").ok_or(PageError::Unknown)?).await
+}
+
+pub(super) async fn named(context: &PageContext<'_>, name: &str) -> Result<Topic, PageError> {
     context.client.metadata(Some(&[name])).await?.topics.into_iter().next().ok_or(PageError::Unknown)
 }
 
@@ -157,7 +160,7 @@ fn forms(context: &PageContext<'_>, topic: &Topic) -> Markup {
                 input type="hidden" name="change" value="grow";
                 div.field {
                     label for="wanted" { "New partition count" }
-                    input #wanted name="partitions" type="number" min=(more) value=(more) required;
+                    input #wanted name="partitions" inputmode="numeric" value=(more) required;
                 }
                 button { "Add partitions" }
                 span.faint { "The partition count cannot be reduced later. Adding partitions changes which partition a key maps to." }

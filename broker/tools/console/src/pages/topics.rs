@@ -146,7 +146,7 @@ pub(super) fn form(context: &PageContext<'_>, filled: &Fields, refused: Option<&
             }
             div.field {
                 label for="partitions" { "Partitions" }
-                input #partitions name="partitions" type="number" min="1" value=(filled.text("partitions"));
+                input #partitions name="partitions" inputmode="numeric" value=(filled.text("partitions"));
                 small { "Defaults to the cluster's num.partitions. The count can be increased later, but not reduced." }
             }
             div.field {
@@ -177,9 +177,11 @@ pub(super) async fn create(context: &PageContext<'_>, form: &Fields) -> Outcome 
 /// The topic that a form describes.
 fn wanted(form: &Fields) -> Result<NewTopic, String> {
     let partitions = match form.given("partitions") {
-        Some(number) => {
-            Some(number.parse().map_err(|_| format!("'{number}' is not a valid partition count"))?)
-        }
+        Some(number) => Some(
+            form.read("partitions")
+                .filter(|count| *count > 0)
+                .ok_or_else(|| format!("'{number}' is not a valid partition count"))?,
+        ),
         None => None,
     };
     let lines = form.text("options").lines().map(str::trim).filter(|line| !line.is_empty());
@@ -187,12 +189,14 @@ fn wanted(form: &Fields) -> Result<NewTopic, String> {
         let (name, value) = line.split_once('=').ok_or_else(|| format!("'{line}': expected NAME=VALUE"))?;
         Ok((name.trim().to_owned(), option_value(name.trim(), value)?))
     });
-    Ok(NewTopic {
-        name: form.text("name").trim().to_owned(),
-        partitions,
-        replication_factor: None,
-        configs: options.collect::<Result<_, String>>()?,
-    })
+    let configs: Vec<(String, String)> = options.collect::<Result<_, String>>()?;
+    let mut values = BTreeMap::new();
+    for (name, value) in &configs {
+        if values.insert(name, value).is_some_and(|other| other != value) {
+            return Err(format!("{name} has two different values; remove one of the lines"));
+        }
+    }
+    Ok(NewTopic { name: form.text("name").trim().to_owned(), partitions, replication_factor: None, configs })
 }
 
 #[cfg(test)]
@@ -210,6 +214,8 @@ mod tests {
         assert_eq!(topic.configs, options.map(|(name, value)| (name.to_owned(), value.to_owned())));
         assert_eq!(wanted("name=a").expect("sound").partitions, None);
         assert!(wanted("name=a&partitions=many").is_err_and(|error| error.contains("many")));
+        assert_eq!(wanted("name=a&partitions=1+000").expect("sound").partitions, Some(1000));
+        assert!(wanted("name=a&options=x=1%0Ax=2").is_err_and(|error| error.contains("two different")));
         assert!(wanted("name=a&options=x").is_err_and(|error| error.contains("NAME=VALUE")));
     }
 }

@@ -10,8 +10,9 @@ use super::quotas::{
 };
 use super::{explained, input, rejection};
 use crate::fields::{Fields, link};
+use crate::format::ungrouped;
 use crate::layout::{Page, Section, token};
-use crate::pages::{Outcome, PageContext, PageError, changed};
+use crate::pages::{Outcome, PageContext, PageError};
 use crate::quantity::Quantity;
 
 /// The key, the label and the hint of a quota's field.
@@ -83,14 +84,23 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
         Ok(quotas) => quotas.into_iter().find(|quota| quota.entity == entity).ok_or(PageError::Unknown)?,
         Err(error) => return explained(error, "Quotas", Section::Quotas, "DescribeConfigs"),
     };
-    let title = format!("Quotas of {}", described(&entity));
+    let value = |key: &str| quota.values.get(key).map(|value| exact(key, *value)).unwrap_or_default();
+    Ok(editor(context, &entity, value, None))
+}
+
+fn editor(
+    context: &PageContext<'_>,
+    entity: &QuotaEntity,
+    value: impl Fn(&str) -> String,
+    rejected: Option<&str>,
+) -> Page {
+    let title = format!("Quotas of {}", described(entity));
     let body = html! {
         h1.data { (title) }
-        form.stack.sheet method="post" action=(address(&entity)) {
+        (rejection(rejected))
+        form.stack.sheet method="post" action=(address(entity)) {
             (token(context.user))
-            @for (key, label, hint) in fields_of(&entity) {
-                (input(key, label, &quota.values.get(*key).map(|value| exact(key, *value)).unwrap_or_default(), hint))
-            }
+            @for (key, label, hint) in fields_of(entity) { (input(key, label, &value(key), hint)) }
             span.faint { "Clear a field to remove its quota." }
             div.actions {
                 button.first name="change" value="set" { "Save" }
@@ -98,21 +108,26 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
             }
         }
     };
-    Ok(Page { title, section: Section::Quotas, body })
+    Page { title, section: Section::Quotas, body }
 }
 
 pub(super) async fn change(context: &PageContext<'_>, form: &Fields) -> Outcome {
     let entity = addressed(&context.query);
     let empty = Fields::default();
-    let (verb, form) = if form.text("change") == "remove" { ("Removed", &empty) } else { ("Saved", form) };
-    let result = match changes(form, fields_of(&entity)) {
+    let (verb, values) = if form.text("change") == "remove" { ("Removed", &empty) } else { ("Saved", form) };
+    let result = match changes(values, fields_of(&entity)) {
         Ok(changes) => {
             context.client.alter_quotas(&entity, &changes).await.map_err(|error| error.to_string())
         }
         Err(error) => Err(error),
     };
-    let to = if result.is_ok() { link("quotas", &[]) } else { address(&entity) };
-    changed(result, format!("{verb} the quotas of {}.", described(&entity)), to)
+    match result {
+        Ok(()) => Outcome::Done {
+            text: format!("{verb} the quotas of {}.", described(&entity)),
+            to: link("quotas", &[]),
+        },
+        Err(error) => Outcome::Page(editor(context, &entity, |key| form.text(key).to_owned(), Some(&error))),
+    }
 }
 
 /// A value for a field. It has a unit only if saving the form unchanged keeps the value.
@@ -122,7 +137,7 @@ fn exact(key: &str, value: f64) -> String {
 }
 
 fn number(key: &str, text: &str) -> Option<f64> {
-    let text = text.trim_end_matches("/s");
+    let text = &ungrouped(text.trim_end_matches("/s"));
     let number = match key {
         PRODUCE | FETCH => Quantity::Bytes.parse(text)? as f64,
         REQUEST_TIME => text.trim_end_matches(['%', ' ']).parse().ok()?,
@@ -153,6 +168,7 @@ mod tests {
             (number(FETCH, "2MiB/s"), number(REQUEST_TIME, "12.5 %")),
             (Some(2_097_152.0), Some(12.5))
         );
+        assert_eq!(number(MUTATIONS, "1 000/s"), Some(1000.0));
         assert_eq!([number(FETCH, "0"), number(MUTATIONS, "inf"), number(MUTATIONS, "1MiB")], [None; 3]);
     }
 }

@@ -10,6 +10,7 @@ use super::rows::{ROWS, Renderer, TopRows, problem_items, records_table};
 use super::scan::{Flow, Ranges, Scan, Sink};
 use super::{BROWSE, PageContext, PageError, input, problem, select};
 use crate::fields::{Fields, link};
+use crate::format::count;
 
 /// Partitions that are read together.
 const MOST_PARTITIONS: usize = 100;
@@ -28,11 +29,11 @@ fn requested_start(query: &Fields) -> Result<Start, String> {
     let at = query.text("at").trim();
     match query.text("from") {
         "oldest" => Ok(Start::Oldest),
-        "offset" => match at.parse() {
-            Ok(offset) if offset >= 0 => Ok(Start::Offset(offset)),
+        "offset" => match query.read("at") {
+            Some(offset) if offset >= 0 => Ok(Start::Offset(offset)),
             _ => Err(format!("'{at}' is not a valid offset")),
         },
-        "time" => at.parse().map(|When(ms)| Start::Time(ms)),
+        "time" => at.parse().map(|When(ms)| Start::Time(ms.max(0))),
         _ => Ok(Start::Newest),
     }
 }
@@ -71,18 +72,22 @@ pub(super) async fn show(context: &PageContext<'_>, topic: &Topic) -> Result<Mar
     let chosen: Vec<_> =
         all.filter(|index| partition.is_none_or(|it| it == *index)).take(MOST_PARTITIONS).collect();
     let found = match requested_start(query) {
-        Ok(from) => read(context, topic, &chosen, from).await?,
+        _ if query.given("partition").is_some() && (partition.is_none() || chosen.is_empty()) => {
+            problem(&format!("the topic has no partition '{}'", query.text("partition")))
+        }
+        Ok(from) => html! {
+            @if let (Start::Newest | Start::Oldest, Some(at)) = (from, query.given("at")) {
+                (problem(&format!("'{at}' was ignored; to use it, set 'Start from' to Offset or Timestamp")))
+            }
+            (read(context, topic, &chosen, from).await?)
+        },
         Err(error) => problem(&error),
     };
     let starts = [("", "Latest"), ("oldest", "Earliest"), ("offset", "Offset"), ("time", "Timestamp")];
     Ok(html! {
         form.line method="get" action=(link(BROWSE, &[])) {
             input type="hidden" name="name" value=(topic.name);
-            div.field {
-                label for="partition" { "Partition" }
-                input #partition name="partition" type="number" min="0" max=(topic.partitions.len().saturating_sub(1))
-                    placeholder="all" value=(query.text("partition"));
-            }
+            (input(query, "partition", "Partition", "all"))
             (select(query, "from", "Start from", &starts))
             (input(query, "at", "Offset or timestamp", "2h, or 2027-01-31T18:30:00Z"))
             button.first { "Show records" }
@@ -140,9 +145,14 @@ async fn read(
     };
     Ok(html! {
         div.sheet #records {
+            @if let (Start::Offset(offset), Some((_, extent))) = (from, alone) {
+                @if !extent.contains(&offset) {
+                    p { "Offset " (count(offset)) " is out of range: the start offset is " (count(extent.start)) ", and the end offset is " (count(extent.end)) "." }
+                }
+            }
             @if is_cut { p { "The read timed out, so some records may be missing. Try again." } }
             ul.read-problems { (problem_items(&scan.problems)) }
-            @if !rows.is_empty() { (records_table(rows.values())) }
+            @if !rows.is_empty() { (records_table(context, &topic.name, rows.values())) }
             @else if !is_cut && scan.problems.is_empty() { p { "No records found." } }
             @if earlier.is_some() || has_later {
                 nav.pages aria-label="Records" {
@@ -165,6 +175,7 @@ mod tests {
         let requested_start = |query: &str| requested_start(&Fields::parse(query.as_bytes()));
         assert_eq!(requested_start(""), Ok(Start::Newest));
         assert_eq!(requested_start("from=offset&at=+7"), Ok(Start::Offset(7)));
+        assert_eq!(requested_start("from=offset&at=48\u{202f}214"), Ok(Start::Offset(48_214)));
         assert_eq!(requested_start("from=time&at=2023-11-14T22:13:20Z"), Ok(Start::Time(1_700_000_000_000)));
         assert!(
             requested_start("from=offset&at=-7").is_err() && requested_start("from=time&at=soon").is_err()

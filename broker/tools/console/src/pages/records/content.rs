@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use aquifer_kafka_client::ConsumedRecord;
 use aquifer_schemas::{Envelope, KEY_HEADER, VALUE_HEADER};
+use bytes::Bytes;
 use tokio::runtime::Handle;
 
 use super::PageContext;
@@ -77,6 +78,14 @@ impl Decoder {
 /// Bytes in hexadecimal, separated by spaces.
 pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(" ")
+}
+
+/// Parses pairs of hexadecimal digits, also with the prefix that the pages show.
+pub(super) fn from_hex(text: &str) -> Option<Bytes> {
+    let text = text.trim().trim_start_matches("hex ").trim_start_matches("0x");
+    let digits: Vec<_> =
+        text.chars().filter(|it| !it.is_whitespace()).map(|it| it.to_digit(16)).collect::<Option<_>>()?;
+    digits.chunks(2).map(|pair| u8::try_from(pair[0] * 16 + pair.get(1)?).ok()).collect()
 }
 
 /// Lines of an offset, 16 bytes in hexadecimal, and the same bytes as ASCII.

@@ -4,24 +4,25 @@ use aquifer_kafka_client::ConsumedRecord;
 use maud::{Markup, html};
 
 use super::content::{Content, Decoder};
+use super::json_field::FieldCondition;
+use super::needle::{Case, Needle};
 use super::{input, select};
 use crate::fields::Fields;
 
 /// The query fields that [`Filter::new`] reads.
-pub(super) const FIELDS: [&str; 4] = ["key", "match", "value", "header"];
+pub(super) const FIELDS: [&str; 6] = ["key", "match", "value", "field", "header", "ignore-case"];
 
-#[derive(Default)]
 pub(super) struct Filter {
     key: Option<Needle>,
-    exact_key: bool,
     value: Option<Needle>,
-    header: Option<String>,
+    field: Option<FieldCondition>,
+    header: Option<HeaderCondition>,
 }
 
-struct Needle {
-    text: String,
-    /// The pages show `"a": 1`, but the JSON of a record is usually `"a":1`.
-    compact: Option<String>,
+/// `name=text` requires that exact name. Other text can occur in any name or value.
+struct HeaderCondition {
+    named: Option<(Needle, Needle)>,
+    anywhere: Needle,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,76 +34,77 @@ pub(super) enum Verdict {
 }
 
 impl Filter {
-    pub(super) fn new(query: &Fields) -> Self {
-        let needle = |name| {
-            let text = Some(query.text(name)).filter(|text| !text.is_empty())?;
-            Some(Needle {
-                text: text.to_owned(),
-                compact: text.contains("\": ").then(|| text.replace("\": ", "\":")),
-            })
-        };
-        let header = query.given("header").map(str::to_owned);
-        Self { key: needle("key"), exact_key: query.text("match") == "exact", value: needle("value"), header }
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.key.is_none() && self.value.is_none() && self.header.is_none()
+    pub(super) fn new(query: &Fields) -> Result<Self, String> {
+        let case = if query.given("ignore-case").is_some() { Case::Ignored } else { Case::Sensitive };
+        let needle = |text, exact| Needle::new(text, case, exact);
+        let text = |name| Some(query.text(name)).filter(|text| !text.is_empty());
+        Ok(Self {
+            key: text("key").map(|text| needle(text, query.text("match") == "exact")),
+            value: text("value").map(|text| needle(text, false)),
+            field: query.given("field").map(|text| FieldCondition::parse(text, case)).transpose()?,
+            header: query.given("header").map(|text| HeaderCondition {
+                named: text.split_once('=').map(|(name, value)| (needle(name, true), needle(value, false))),
+                anywhere: needle(text, false),
+            }),
+        })
     }
 
     pub(super) fn check(&self, record: &ConsumedRecord, decoder: &Decoder) -> Verdict {
-        let mut verdict = self.header.as_ref().map_or(Verdict::Yes, |wanted| check_headers(wanted, record));
-        if let Some(key) = self.key.as_ref().filter(|_| verdict != Verdict::No) {
-            verdict = verdict.min(key.check(decoder.key(record), self.exact_key));
+        let mut verdict = self.header.as_ref().map_or(Verdict::Yes, |header| header.check(record));
+        if let Some(needle) = self.key.as_ref().filter(|_| verdict != Verdict::No) {
+            verdict = verdict.min(decoder.key(record).map_or(Verdict::No, |key| search(needle, &key)));
         }
-        if let Some(value) = self.value.as_ref().filter(|_| verdict != Verdict::No) {
-            verdict = verdict.min(value.check(decoder.value(record), false));
+        if verdict == Verdict::No || (self.value.is_none() && self.field.is_none()) {
+            return verdict;
+        }
+        let Some(value) = decoder.value(record) else { return Verdict::No };
+        if let Some(needle) = &self.value {
+            verdict = verdict.min(search(needle, &value));
+        }
+        if let Some(field) = self.field.as_ref().filter(|_| verdict != Verdict::No) {
+            let found = field.check(value.text.as_deref().unwrap_or_default());
+            verdict = verdict.min(found.max(mismatch(&value)));
         }
         verdict
     }
 }
 
-impl Needle {
-    fn check(&self, content: Option<Content<'_>>, exact: bool) -> Verdict {
-        let Some(content) = content else { return Verdict::No };
-        let decoded = content.text.as_deref().filter(|_| content.schema.is_some());
-        let found = |text: &String| match exact {
-            true => {
-                let unquoted = || serde_json::from_str::<String>(decoded?).ok();
-                content.bytes == text.as_bytes()
-                    || decoded == Some(text.as_str())
-                    || unquoted().as_ref() == Some(text)
+fn search(needle: &Needle, content: &Content<'_>) -> Verdict {
+    if needle.is_in(content) { Verdict::Yes } else { mismatch(content) }
+}
+
+fn mismatch(content: &Content<'_>) -> Verdict {
+    if content.failure.is_some() { Verdict::Unknown } else { Verdict::No }
+}
+
+impl HeaderCondition {
+    fn check(&self, record: &ConsumedRecord) -> Verdict {
+        let found = record.headers.iter().any(|header| {
+            let key = Content::plain(&header.key);
+            let value = Content::plain(header.value.as_deref().unwrap_or_default());
+            match &self.named {
+                Some((name, text)) if name.is_in(&key) => text.is_in(&value),
+                _ => self.anywhere.is_in(&key) || self.anywhere.is_in(&value),
             }
-            false => {
-                contains(content.bytes, text) || decoded.is_some_and(|json| json.contains(text.as_str()))
-            }
-        };
-        match found(&self.text) || self.compact.as_ref().is_some_and(found) {
+        });
+        match found {
             true => Verdict::Yes,
-            false if content.failure.is_some() => Verdict::Unknown,
+            false if record.headers.len() >= ConsumedRecord::MAX_HEADERS => Verdict::Unknown,
             false => Verdict::No,
         }
     }
 }
 
-/// `name=text` requires that exact name. Other text can occur in any name or value.
-fn check_headers(wanted: &str, record: &ConsumedRecord) -> Verdict {
-    let found = record.headers.iter().any(|header| {
-        let value = header.value.as_deref().unwrap_or_default();
-        match wanted.split_once('=') {
-            Some((name, text)) if header.key == name.as_bytes() => contains(value, text),
-            _ => contains(&header.key, wanted) || contains(value, wanted),
-        }
-    });
-    match found {
-        true => Verdict::Yes,
-        false if record.headers.len() >= ConsumedRecord::MAX_HEADERS => Verdict::Unknown,
-        false => Verdict::No,
-    }
+/// Whether the query has no conditions.
+pub(super) fn is_empty(query: &Fields) -> bool {
+    ["key", "value", "field", "header"].iter().all(|name| query.text(name).is_empty())
 }
 
-/// Takes linear time. Valid UTF-8 can only occur within the valid parts of the bytes.
-fn contains(bytes: &[u8], text: &str) -> bool {
-    text.is_empty() || bytes.utf8_chunks().any(|chunk| chunk.valid().contains(text))
+/// A new form ignores case. A link without this field is case-sensitive.
+pub(super) fn case_field(query: &Fields) -> Markup {
+    let is_new = FIELDS.iter().all(|name| query.all(name).is_empty());
+    let checked = is_new || query.given("ignore-case").is_some();
+    html! { label.choice { input #ignore-case type="checkbox" name="ignore-case" checked[checked]; "Ignore case" } }
 }
 
 pub(super) fn fields(query: &Fields) -> Markup {
@@ -110,6 +112,7 @@ pub(super) fn fields(query: &Fields) -> Markup {
         (input(query, "key", "Key", ""))
         (select(query, "match", "Key match", &[("", "Contains"), ("exact", "Exact")]))
         (input(query, "value", "Value contains", ""))
+        (input(query, "field", "JSON field", "customer.id = 17"))
         (input(query, "header", "Header", "name=text"))
         (input(query, "partitions", "Partitions", "all, or 0-9, 12"))
     }
@@ -127,11 +130,15 @@ mod tests {
             let (key, value) = (Some(Bytes::from_static(b"order-17")), Some(Bytes::from_static(value)));
             let record =
                 ConsumedRecord { partition: 0, offset: 0, timestamp_ms: 0, key, value, headers: Vec::new() };
-            Filter::new(&Fields::parse(query.as_bytes())).check(&record, &Decoder::default())
+            Filter::new(&Fields::parse(query.as_bytes())).unwrap().check(&record, &Decoder::default())
         };
         assert_eq!(check("key=order-1", b""), Verdict::Yes);
         assert_eq!(check("key=order-1&match=exact", b""), Verdict::No);
         assert_eq!(check("key=order-17&match=exact&value=\"a\": 1", b"\xff{\"a\":1}"), Verdict::Yes);
+        assert_eq!(check("key=ORDER", b""), Verdict::No);
+        assert_eq!(check("key=ORDER&field=a=x&ignore-case=on", b"{\"a\":\"X\"}"), Verdict::Yes);
+        assert_eq!(check("value=X&field=a=1", b"{\"a\":\"X\"}"), Verdict::No);
+        assert_eq!(check("field=a", b"\0\0\0\0\x07\x02"), Verdict::Unknown);
         assert_eq!(check("key=order&header=trace", b""), Verdict::No);
         assert_eq!(check("value=paid", b"\0\0\0\0\x07\x02"), Verdict::Unknown);
         assert_eq!(check("value=paid&key=other", b"\0\0\0\0\x07\x02"), Verdict::No);

@@ -1,4 +1,6 @@
-//! Formats JSON token by token, so that key order, duplicate keys and the digits of numbers stay as they are.
+//! Reads and formats JSON token by token, so that key order, duplicate keys and the digits of numbers stay as they are.
+
+use std::borrow::Cow;
 
 use maud::{Markup, html};
 use serde::de::IgnoredAny;
@@ -51,6 +53,66 @@ pub(super) fn formatted(json: &str, limit: usize) -> (Markup, bool) {
     (markup, rest.is_empty())
 }
 
+/// The tokens of JSON or of a fragment of it, without white space. Strings keep their quotes and escapes.
+pub(super) fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let rest = Some(text.trim_start()).filter(|rest| !rest.is_empty())?;
+        let token;
+        (token, text) = rest.split_at(token_length(rest));
+        Some(token)
+    })
+}
+
+/// Equivalent JSON that escapes only quotes, backslashes and invisible characters. Other text is returned unchanged.
+pub(super) fn readable(text: &str) -> Cow<'_, str> {
+    if !text.contains('\\') || serde_json::from_str::<IgnoredAny>(text).is_err() {
+        return Cow::Borrowed(text);
+    }
+    replace_escapes(text, |output, character, escape| match character {
+        '"' | '\\' => output.extend(['\\', character]),
+        '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}' => {
+            output.push_str(escape)
+        }
+        _ if character.is_control() => output.push_str(escape),
+        _ => output.push(character),
+    })
+}
+
+/// Replaces each valid escape sequence with its character.
+pub(super) fn unescaped(text: &str) -> Cow<'_, str> {
+    replace_escapes(text, |output, character, _| output.push(character))
+}
+
+fn replace_escapes(mut text: &str, write: fn(&mut String, char, &str)) -> Cow<'_, str> {
+    let mut output = String::new();
+    while let Some(at) = text.find('\\') {
+        output.push_str(&text[..at]);
+        let length = match escape(&text[at..]) {
+            Some((character, length)) => {
+                write(&mut output, character, &text[at..at + length]);
+                length
+            }
+            None => {
+                output.push('\\');
+                1
+            }
+        };
+        text = &text[at + length..];
+    }
+    if output.is_empty() { Cow::Borrowed(text) } else { Cow::Owned(output + text) }
+}
+
+/// The character and the length of the escape sequence with which `text` starts.
+fn escape(text: &str) -> Option<(char, usize)> {
+    let letter = text.as_bytes().get(1)?;
+    if let Some(index) = br#""\/bfnrt"#.iter().position(|known| known == letter) {
+        return Some((char::from(b"\"\\/\x08\x0c\n\r\t"[index]), 2));
+    }
+    let unit = |at: usize| u16::from_str_radix(text.get(at..at + 6)?.strip_prefix("\\u")?, 16).ok();
+    let character = char::decode_utf16([0, 6].into_iter().map_while(unit)).next()?.ok()?;
+    Some((character, 6 * character.len_utf16()))
+}
+
 fn token_length(text: &str) -> usize {
     let is_punctuation = |byte: u8| b"{}[],: \t\r\n".contains(&byte);
     let mut escaped = false;
@@ -89,5 +151,14 @@ mod tests {
             let (markup, complete) = formatted(&json, 1000);
             assert!(!complete && markup.into_string().len() < 2100);
         }
+    }
+
+    #[test]
+    fn only_unnecessary_escapes_are_replaced_for_display() {
+        assert_eq!(readable(r#"["\u00fc\/\ud83d\ude00\u0022"]"#), r#"["ü/😀\""]"#);
+        for unchanged in [r#"["\\u00fc\n\u202e\ud83d!"]"#, r"C:\u00fc"] {
+            assert_eq!(readable(unchanged), unchanged);
+        }
+        assert_eq!(unescaped(r"\t\é\u00é\"), "\t\\é\\u00é\\");
     }
 }

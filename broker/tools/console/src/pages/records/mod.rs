@@ -1,7 +1,7 @@
 //! The pages that browse, search, follow, show and produce the records of a topic.
 //!
 //! ```text
-//!   browse, search, tail, record ──> scan ── fetch (async) ──> blocking thread: decompress ──> Sink: filter, decode, render
+//!   browse, search, tail, record, download ──> scan ── fetch (async) ──> blocking thread: decompress ──> Sink: filter, decode, render
 //! ```
 //!
 //! The node keeps no state between requests. A search or tail carries its position in the URL, and the script requests the next step.
@@ -9,8 +9,11 @@
 mod browse;
 mod content;
 mod cursor;
+mod download;
 mod filter;
 mod json;
+mod json_field;
+mod needle;
 mod produce;
 mod record;
 mod rows;
@@ -24,7 +27,10 @@ use maud::{Markup, html};
 
 use super::{Outcome, PageContext, PageError, topic};
 use crate::fields::{Fields, link};
+use crate::format::ungrouped;
 use crate::layout::{Page, Section};
+
+pub(super) use record::next_record;
 
 /// Requests that read records concurrently. Each holds one round of fetch responses; further requests wait.
 pub(crate) const MOST_READERS: usize = 2;
@@ -33,6 +39,7 @@ const BROWSE: &str = "topic/records";
 const SEARCH: &str = "topic/records/search";
 const TAIL: &str = "topic/records/tail";
 const RECORD: &str = "topic/records/record";
+const DOWNLOAD: &str = "topic/records/download";
 const PRODUCE: &str = "topic/records/produce";
 
 /// Answers a request for a page below `topic/records`.
@@ -43,9 +50,9 @@ pub(super) async fn route(
     form: &Fields,
 ) -> Result<Outcome, PageError> {
     match (method, page) {
-        (&Method::GET, BROWSE | SEARCH | TAIL | RECORD) => {}
+        (&Method::GET, BROWSE | SEARCH | TAIL | RECORD | DOWNLOAD) => {}
         (&Method::GET | &Method::POST, PRODUCE) if context.user.is_some() => {}
-        (_, BROWSE | SEARCH | TAIL | RECORD | PRODUCE) => return Err(PageError::Method),
+        (_, BROWSE | SEARCH | TAIL | RECORD | DOWNLOAD | PRODUCE) => return Err(PageError::Method),
         _ => return Err(PageError::Unknown),
     }
     let topic = topic::found(context).await?;
@@ -54,6 +61,7 @@ pub(super) async fn route(
         SEARCH => ("search", Box::pin(search::show(context, &topic)).await?),
         TAIL => ("live tail", Box::pin(tail::show(context, &topic)).await?),
         RECORD => ("record", Box::pin(record::show(context, &topic)).await?),
+        DOWNLOAD => return Box::pin(download::send(context, &topic)).await,
         _ if method == Method::GET => ("produce", produce::form(context, &topic, form, None)),
         _ => match Box::pin(produce::send(context, &topic, form)).await {
             Ok(done) => return Ok(done),
@@ -76,7 +84,7 @@ pub(super) async fn route(
 }
 
 /// A labelled text field that keeps its submitted value.
-fn input(fields: &Fields, name: &str, label: &str, placeholder: &str) -> Markup {
+pub(super) fn input(fields: &Fields, name: &str, label: &str, placeholder: &str) -> Markup {
     html! {
         div.field {
             label for=(name) { (label) }
@@ -85,7 +93,7 @@ fn input(fields: &Fields, name: &str, label: &str, placeholder: &str) -> Markup 
     }
 }
 
-fn select(fields: &Fields, name: &str, label: &str, choices: &[(&str, &str)]) -> Markup {
+pub(super) fn select(fields: &Fields, name: &str, label: &str, choices: &[(&str, &str)]) -> Markup {
     html! {
         div.field {
             label for=(name) { (label) }
@@ -100,7 +108,7 @@ fn checkbox(fields: &Fields, name: &str, label: &str) -> Markup {
     html! { label.choice { input id=(name) type="checkbox" name=(name) checked[fields.given(name).is_some()]; (label) } }
 }
 
-fn problem(text: &str) -> Markup {
+pub(super) fn problem(text: &str) -> Markup {
     html! { div.sheet.notice.bad role="alert" { p.data { (text) } } }
 }
 
@@ -114,8 +122,9 @@ fn selected_partitions(topic: &Topic, list: &str) -> Result<Vec<i32>, String> {
     let mut ranges = Vec::new();
     for part in list.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let known =
-            |text: &str| text.trim().parse::<i32>().ok().filter(|index| topic.partition(*index).is_some());
+        let known = |text: &str| {
+            ungrouped(text).parse::<i32>().ok().filter(|index| topic.partition(*index).is_some())
+        };
         match (known(first), known(last)) {
             (Some(first), Some(last)) if first <= last && ranges.len() < MAX_RANGES => {
                 ranges.push(first..=last);

@@ -4,6 +4,7 @@ use aquifer_kafka_client::{Compression, ProducedRecord, Producer, Topic};
 use bytes::Bytes;
 use maud::{Markup, html};
 
+use super::content::from_hex;
 use super::{Outcome, PRODUCE, PageContext, checkbox, input, problem, record_link, select};
 use crate::fields::{Fields, link};
 use crate::layout::token;
@@ -31,7 +32,7 @@ pub(super) fn form(context: &PageContext<'_>, topic: &Topic, form: &Fields, erro
 pub(super) async fn send(context: &PageContext<'_>, topic: &Topic, form: &Fields) -> Result<Outcome, String> {
     let record = requested_record(form, context.now_ms)?;
     let partition = form.given("partition").map(|text| {
-        let known = text.parse::<i32>().ok().filter(|index| topic.partition(*index).is_some());
+        let known = form.read::<i32>("partition").filter(|index| topic.partition(*index).is_some());
         known.ok_or_else(|| format!("the topic has no partition '{text}'"))
     });
     let partition = partition.transpose()?;
@@ -73,12 +74,6 @@ fn requested_record(form: &Fields, timestamp_ms: i64) -> Result<ProducedRecord, 
         value: (!is_tombstone).then_some(value),
         headers,
     })
-}
-
-fn from_hex(text: &str) -> Option<Bytes> {
-    let digits: Vec<_> =
-        text.chars().filter(|it| !it.is_whitespace()).map(|it| it.to_digit(16)).collect::<Option<_>>()?;
-    digits.chunks(2).map(|pair| u8::try_from(pair[0] * 16 + pair.get(1)?).ok()).collect()
 }
 
 #[cfg(test)]

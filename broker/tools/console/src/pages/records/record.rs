@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use aquifer_kafka_client::{ConsumedRecord, Topic, time_text};
+use aquifer_kafka_client::{ConsumedRecord, Topic, TopicPartition, time_text};
 use maud::{Markup, html};
 
 use super::content::{Content, Decoder};
-use super::rows::{block, preview, problem_items};
+use super::rows::{Renderer, block, preview, problem_items, records_table};
 use super::scan::{Flow, Ranges, Scan, Sink};
-use super::{BROWSE, PageContext, PageError, json};
+use super::{BROWSE, PageContext, PageError, download, json, topic};
 use crate::fields::link;
 use crate::format::{bytes, count};
 use crate::layout::table;
@@ -31,6 +31,7 @@ impl Sink for Single {
                     div.timestamp { dt { "Timestamp" } dd { (time_text(record.timestamp_ms)) } }
                 }
             }
+            (download::field(record))
             (part("Key", self.0.key(record), "The key is null."))
             (part("Value", self.0.value(record), "The value is null: this record is a tombstone."))
             @if !record.headers.is_empty() { (headers(record)) }
@@ -51,7 +52,7 @@ pub(super) async fn show(context: &PageContext<'_>, topic: &Topic) -> Result<Mar
     let (Single(_, found), unread) = scan.read(ranges, Single(Decoder::new(context), None)).await?;
     let (index, at) = (partition.to_string(), offset.max(0).to_string());
     Ok(html! {
-        @if let Some(found) = found { (found) } @else {
+        @if let Some(found) = found { (download::form(context, &topic.name)) (found) } @else {
             div.sheet.notice.warn {
                 @if scan.problems.is_empty() && unread.values().all(|range| range.end <= range.start) {
                     p { "Partition " (partition) " has no record at offset " (count(offset)) ". The offset has not been written yet, "
@@ -66,6 +67,36 @@ pub(super) async fn show(context: &PageContext<'_>, topic: &Topic) -> Result<Mar
     })
 }
 
+struct FirstRow(Renderer, Option<(i64, Markup)>);
+
+impl Sink for FirstRow {
+    fn accept(&mut self, record: &ConsumedRecord) -> Flow {
+        self.1 = Some((record.offset, self.0.row(record)));
+        Flow::Stop
+    }
+}
+
+/// The offset of the first record from `from` on, and a table that shows the record.
+pub(in crate::pages) async fn next_record(
+    context: &PageContext<'_>,
+    partition: &TopicPartition,
+    from: i64,
+) -> Result<(i64, Markup), PageError> {
+    let topic = topic::named(context, &partition.topic).await?;
+    let mut scan = Scan::new(context, &topic, false, READ_LIMIT).await;
+    let mut ranges = scan.extents(&[partition.partition]).await?;
+    for range in ranges.values_mut() {
+        range.start = from;
+    }
+    let (FirstRow(_, found), _) =
+        scan.read(ranges, FirstRow(Renderer::new(context, &topic.name), None)).await?;
+    scan.check()?;
+    let absent =
+        || PageError::Form(format!("No record was found in {partition} from offset {} on.", count(from)));
+    let (offset, row) = found.ok_or_else(absent)?;
+    Ok((offset, records_table(context, &topic.name, [&row])))
+}
+
 fn part(title: &str, content: Option<Content<'_>>, absent: &str) -> Markup {
     html! {
         section.sheet id=(format!("record-{}", title.to_lowercase())) {
@@ -77,7 +108,7 @@ fn part(title: &str, content: Option<Content<'_>>, absent: &str) -> Markup {
                 }
                 (block(content, TEXT_BYTES, HEX_BYTES))
                 @if let Some(text) = &content.text {
-                    @if json::is_json(text) {
+                    @if json::is_json(text) || json::readable(text) != *text {
                         details {
                             summary { "Text" }
                             pre.content tabindex="0" { (&text[..text.floor_char_boundary(TEXT_BYTES)]) @if text.len() > TEXT_BYTES { "…" } }

@@ -6,7 +6,7 @@ use aquifer_kafka_client::{ConsumedRecord, time_text};
 use maud::{Markup, html};
 
 use super::content::{Content, Decoder, hex, hex_dump};
-use super::{PageContext, json, record_link};
+use super::{PageContext, download, json, record_link};
 use crate::format::{bytes, count};
 use crate::layout::table;
 
@@ -39,6 +39,7 @@ impl Renderer {
                 td.number data-name="partition" { (record.partition) }
                 td.number data-name="offset" {
                     a href=(record_link(&self.topic, record.partition, record.offset)) { (count(record.offset)) }
+                    (download::field(record))
                 }
                 td.data data-name="key" { (cell(self.decoder.key(record), "null")) }
                 td.data {
@@ -62,6 +63,7 @@ impl Renderer {
 pub(super) fn preview(content: &Content<'_>) -> (String, bool) {
     let (start, whole) = match &content.text {
         Some(text) => {
+            let text = json::readable(text);
             (text[..text.floor_char_boundary(PREVIEW_BYTES)].to_owned(), text.len() <= PREVIEW_BYTES)
         }
         None => {
@@ -90,7 +92,7 @@ fn cell(content: Option<Content<'_>>, absent: &str) -> Markup {
 
 /// The content as formatted JSON, as text, or as a hex dump, whichever applies first.
 pub(super) fn block(content: &Content<'_>, text_limit: usize, hex_limit: usize) -> Markup {
-    let (body, complete) = match content.text.as_deref() {
+    let (body, complete) = match content.text.as_deref().map(json::readable).as_deref() {
         Some(text) if json::is_json(text) => json::formatted(text, text_limit),
         Some(text) => (html! { (&text[..text.floor_char_boundary(text_limit)]) }, text.len() <= text_limit),
         None => {
@@ -120,10 +122,15 @@ impl TopRows {
     }
 }
 
-pub(super) fn records_table<'a>(rows: impl IntoIterator<Item = &'a Markup>) -> Markup {
+pub(super) fn records_table<'a>(
+    context: &PageContext<'_>,
+    topic: &str,
+    rows: impl IntoIterator<Item = &'a Markup>,
+) -> Markup {
     let heads =
         [("Timestamp", false), ("Partition", true), ("Offset", true), ("Key", false), ("Value", false)];
-    table("Records", &heads, &html! { @for row in rows { (row) } })
+    let rows = html! { @for row in rows { (row) } };
+    html! { (download::form(context, topic)) (table("Records", &heads, &rows)) }
 }
 
 /// Why partitions were not read completely, as items of a list.
@@ -145,6 +152,7 @@ mod tests {
         let shown = |value: &[u8]| cell(Some(Content::plain(value)), "").into_string();
         assert!(shown(b"<img src=x onerror=alert(1)>").contains("&lt;img src=x onerror=alert(1)&gt;"));
         assert!(shown(&[0xff, 0]).contains("hex ff 00"));
+        assert_eq!(shown(br#"{"name":"M\u00fcller"}"#).matches("Müller").count(), 2);
         let long = shown("é".repeat(16 << 10).as_bytes());
         assert!(
             long.contains("the full size is 32 KiB") && !long.contains("hex") && long.len() < 2 * OPEN_BYTES

@@ -30,6 +30,11 @@ pub(super) enum Flow {
 /// Receives records on a blocking thread. A record shares the memory of its batch, so a sink keeps only what it has rendered.
 pub(super) trait Sink: Send + 'static {
     fn accept(&mut self, record: &ConsumedRecord) -> Flow;
+
+    /// The first offset from `next` on that the sink needs. The scan does not fetch the records before it.
+    fn seek(&self, _partition: i32, next: i64) -> i64 {
+        next
+    }
 }
 
 /// One request's access to a topic.
@@ -66,6 +71,13 @@ impl<'a> Scan<'a> {
 
     pub(super) fn has_time(&self) -> bool {
         Instant::now() < self.deadline
+    }
+
+    /// Fails if any records could not be read.
+    pub(super) fn check(&self) -> Result<(), PageError> {
+        self.problems.first_key_value().map_or(Ok(()), |(index, reason)| {
+            Err(PageError::Form(format!("Partition {index} cannot be read: {reason}.")))
+        })
     }
 
     /// The offsets from the start of each partition to its readable end. Unavailable partitions are omitted and reported.
@@ -121,7 +133,7 @@ impl<'a> Scan<'a> {
 
     async fn refresh(&mut self, backoff: &mut Backoff) -> Result<(), PageError> {
         sleep(backoff.next_delay()).await;
-        self.topic = Cow::Owned(super::topic::found(self.context).await?);
+        self.topic = Cow::Owned(super::topic::named(self.context, &self.topic.name).await?);
         Ok(())
     }
 
@@ -211,6 +223,7 @@ impl<S: Sink> Work<S> {
                 self.problems
                     .insert(index, format!("the batch before offset {} was skipped: {reason}", range.start));
             }
+            range.start = self.sink.seek(index, range.start);
             if flow == Flow::EndPartition {
                 range.start = range.end;
             }

@@ -35,8 +35,9 @@ struct Request {
 impl Request {
     fn new(query: &Fields, topic: &Topic) -> Result<Self, String> {
         let time = |name| {
-            let parse =
-                |text: &str| text.parse().map(|When(ms)| ms).map_err(|error| format!("'{text}': {error}"));
+            let parse = |text: &str| {
+                text.parse().map(|When(ms)| ms.max(0)).map_err(|error| format!("'{text}': {error}"))
+            };
             query.given(name).map(parse).transpose()
         };
         let (since, until) = (time("since")?, time("until")?);
@@ -111,16 +112,21 @@ impl Sink for Matches {
 
 pub(super) async fn show(context: &PageContext<'_>, topic: &Topic) -> Result<Markup, PageError> {
     let query = &context.query;
-    let is_submitted = query.given("limit").is_some() || !Filter::new(query).is_empty();
-    let result = match Request::new(query, topic) {
-        Err(error) => problem(&error),
-        Ok(_) if !is_submitted => {
-            html! { p.faint { "A record must meet all conditions. Matching is case-sensitive, and includes decoded content. "
-            "A time is an age such as 2h, or a UTC time such as 2027-01-31T18:30:00Z." } }
+    let is_submitted = ["limit", "since", "until"].iter().any(|name| query.given(name).is_some())
+        || !filter::is_empty(query);
+    let result = match (Request::new(query, topic), Filter::new(query)) {
+        (Err(error), _) | (_, Err(error)) => problem(&error),
+        _ if !is_submitted => {
+            html! { p.faint { "A record must meet all conditions. The search includes decoded content. "
+            "A JSON field of the value is tested with =, !=, <, <=, >, >= or ~ (contains). "
+            "A time is an age such as 2h, or a time such as 2027-01-31T18:30:00Z." } }
         }
-        Ok(request) => {
-            let (found, problems) = step(context, topic, &request).await?;
-            results(query, &request, &found, &problems)
+        (Ok(request), Ok(filter)) => {
+            let (found, problems) = step(context, topic, &request, filter).await?;
+            html! {
+                (summary(query, &request, &found, &problems))
+                div.sheet #records hidden[found.rows.is_empty()] { (records_table(context, &topic.name, &found.rows)) }
+            }
         }
     };
     Ok(html! {
@@ -131,6 +137,7 @@ pub(super) async fn show(context: &PageContext<'_>, topic: &Topic) -> Result<Mar
             (input(query, "until", "To", "now, or 30m"))
             (select(query, "limit", "Records per run", &LIMITS))
             div.choices {
+                (filter::case_field(query))
                 (checkbox(query, "committed", "Committed records only"))
                 (checkbox(query, "late", "Include late records"))
             }
@@ -144,11 +151,12 @@ async fn step(
     context: &PageContext<'_>,
     topic: &Topic,
     request: &Request,
+    filter: Filter,
 ) -> Result<(Matches, BTreeMap<i32, String>), PageError> {
     let mut scan = Scan::new(context, topic, context.query.given("committed").is_some(), STEP_LIMIT).await;
     let mut found = Matches {
         renderer: Renderer::new(context, &topic.name),
-        filter: Filter::new(&context.query),
+        filter,
         times: request.since.unwrap_or(i64::MIN)..=request.until.unwrap_or(i64::MAX),
         limit: request.limit,
         cursor: request.cursor.clone(),
@@ -195,7 +203,7 @@ fn continuation(query: &Fields, request: &Request, cursor: &Cursor) -> String {
     link(SEARCH, &fields.filter(|(_, value)| !value.is_empty()).collect::<Vec<_>>())
 }
 
-fn results(query: &Fields, request: &Request, found: &Matches, problems: &BTreeMap<i32, String>) -> Markup {
+fn summary(query: &Fields, request: &Request, found: &Matches, problems: &BTreeMap<i32, String>) -> Markup {
     let cursor = &found.cursor;
     let is_over = cursor.unread_offsets() == 0 && request.next_window(cursor).is_empty();
     let is_complete = is_over && cursor.failures == 0 && cursor.undecoded == 0;
@@ -231,6 +239,5 @@ fn results(query: &Fields, request: &Request, found: &Matches, problems: &BTreeM
                 }
             }
         }
-        div.sheet #records hidden[found.rows.is_empty()] { (records_table(&found.rows)) }
     }
 }

@@ -47,20 +47,20 @@ impl Sink for Newest {
 
 pub(super) async fn show(context: &PageContext<'_>, topic: &Topic) -> Result<Markup, PageError> {
     let query = &context.query;
-    let result = match selected_partitions(topic, query.text("partitions")) {
-        Err(error) => problem(&error),
-        Ok(partitions) => html! {
+    let result = match (selected_partitions(topic, query.text("partitions")), Filter::new(query)) {
+        (Err(error), _) | (_, Err(error)) => problem(&error),
+        (Ok(partitions), Ok(filter)) => html! {
             @if partitions.len() > MAX_PARTITIONS {
                 p { "Following only the first " (MAX_PARTITIONS) " of " (count(partitions.len())) " partitions. Select others under Partitions." }
             }
-            (update(context, topic, &partitions[..partitions.len().min(MAX_PARTITIONS)]).await?)
+            (update(context, topic, &partitions[..partitions.len().min(MAX_PARTITIONS)], filter).await?)
         },
     };
     Ok(html! {
         form.record-filter.sheet method="get" action=(link(TAIL, &[])) {
             input type="hidden" name="name" value=(topic.name);
             (filter::fields(query))
-            div.choices { (checkbox(query, "committed", "Committed records only")) }
+            div.choices { (filter::case_field(query)) (checkbox(query, "committed", "Committed records only")) }
             button.first { "Apply filter" }
         }
         (result)
@@ -84,14 +84,18 @@ fn catch_up(extents: &Ranges, positions: &BTreeMap<i32, i64>, backlog: i64) -> (
     (ranges, skipped)
 }
 
-async fn update(context: &PageContext<'_>, topic: &Topic, partitions: &[i32]) -> Result<Markup, PageError> {
+async fn update(
+    context: &PageContext<'_>,
+    topic: &Topic,
+    partitions: &[i32],
+    filter: Filter,
+) -> Result<Markup, PageError> {
     let query = &context.query;
     let position = |part| numbers(part).and_then(|[index, next]| Some((i32::try_from(index).ok()?, next)));
     let mut positions: BTreeMap<_, _> = query.text("cursor").split('_').filter_map(position).collect();
     positions.retain(|index, _| partitions.contains(index));
     let mut scan = Scan::new(context, topic, query.given("committed").is_some(), UPDATE_LIMIT).await;
-    let filter = Filter::new(query);
-    let backlog = if filter.is_empty() { UNFILTERED_BACKLOG } else { FILTERED_BACKLOG };
+    let backlog = if filter::is_empty(query) { UNFILTERED_BACKLOG } else { FILTERED_BACKLOG };
     let (ranges, skipped) = catch_up(&scan.extents(partitions).await?, &positions, backlog);
     let renderer = Renderer::new(context, &topic.name);
     let sink = Newest {
@@ -121,7 +125,7 @@ async fn update(context: &PageContext<'_>, topic: &Topic, partitions: &[i32]) ->
             }
             ul.read-problems #tail-problems { (problem_items(&scan.problems)) }
         }
-        div.sheet #records hidden[found.top.0.is_empty()] { (records_table(found.top.0.values())) }
+        div.sheet #records hidden[found.top.0.is_empty()] { (records_table(context, &topic.name, found.top.0.values())) }
     })
 }
 
