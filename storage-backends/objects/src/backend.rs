@@ -25,6 +25,7 @@ pub(crate) use memory::MemoryBackend;
 pub(crate) use s3::S3Backend;
 pub(crate) use simulated::SimulatedBackend;
 
+use crate::directory::Directory;
 use crate::error::{AttemptError, ErrorKind};
 use crate::options::S3Encryption;
 use crate::store::{ObjectInfo, Priority};
@@ -74,6 +75,11 @@ pub(crate) trait Backend: Debug + Send + Sync {
         Ok(None)
     }
 
+    /// The settings of the store's directory, if this kind of store reports them. The backend limits the time of the call.
+    async fn directory(&self) -> Result<Option<Directory>, AttemptError> {
+        Ok(None)
+    }
+
     /// The server-side encryption that every upload requests.
     fn requested_encryption(&self) -> S3Encryption {
         S3Encryption::None
@@ -84,7 +90,7 @@ pub(crate) trait Backend: Debug + Send + Sync {
         Ok(S3Encryption::None)
     }
 
-    /// Whether deleted objects stay as old versions; None if this kind of store has no versioning.
+    /// Whether deleted objects leave old versions or delete markers; None if this kind of store has no versioning.
     fn keeps_versions(&self) -> Option<BoxFuture<'_, Result<bool, AttemptError>>> {
         None
     }

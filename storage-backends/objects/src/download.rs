@@ -18,8 +18,8 @@ const MIN_SHARED_BYTES: usize = 128 << 10;
 
 /// A sequential read of a long range of an object, with one request that is consumed as it is read.
 ///
-/// Between reads, a download buffers about 1 MiB at most, holds no share of any budget, and cannot time out. If its connection
-/// breaks, the next read requests the rest of the range again.
+/// Between reads, a download buffers about 1 MiB, or one stripe of an erasure-coded HDFS file. It holds no share of any budget, and
+/// cannot time out. If its connection breaks, the next read requests the rest of the range again.
 pub struct Download {
     store: Store,
     priority: Priority,

@@ -20,6 +20,7 @@
 //! The entry point is [`open()`]. [`probe()`] tests the capabilities of a store and measures its speed.
 
 mod backend;
+mod directory;
 mod download;
 mod error;
 mod key;

@@ -142,15 +142,16 @@ options! {
         /// The HDFS user name when Kerberos is not used. Default: the environment variable `HADOOP_USER_NAME`, otherwise the user
         /// that runs the process.
         pub user: Option<String> = ours("store.hdfs.user", Kind::Text),
-        /// The Kerberos principal for HDFS. Requires a keytab or a ticket cache.
+        /// The Kerberos principal for HDFS. Default: the principal of the ticket cache, if that cache is a file.
         pub principal: Option<String> = ours("store.hdfs.principal", Kind::Text),
         /// The Kerberos keytab for HDFS. Prefer a keytab to a ticket cache, because the broker can then log in again
         /// automatically.
         pub keytab: Option<PathBuf> = ours("store.hdfs.keytab", Kind::Text),
-        /// The Kerberos ticket cache for HDFS. All requests fail once its ticket has expired.
+        /// The Kerberos ticket cache for HDFS. All requests fail once its ticket has expired. The systemd unit cannot read
+        /// a cache in `/tmp`.
         pub ticket_cache: Option<String> = ours("store.hdfs.ticket.cache", Kind::Text),
         /// The Hadoop KMS for a store in an encryption zone, such as `kms://https@kms1;kms2:9600/kms`. Default:
-        /// `hadoop.security.key.provider.path` in the Hadoop configuration files.
+        /// `hadoop.security.key.provider.path` in the Hadoop configuration files, otherwise the KMS that the NameNode reports.
         pub key_provider: Option<String> = ours("store.hdfs.key.provider", Kind::Text),
     } and {
         /// Hadoop client settings that win over the files, such as `dfs.client.use.datanode.hostname`.

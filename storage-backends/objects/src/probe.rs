@@ -51,7 +51,7 @@ pub struct ProbeReport {
 #[derive(Clone, Debug)]
 pub struct Check {
     /// What was tried.
-    pub name: &'static str,
+    pub name: String,
     /// The result.
     pub outcome: Outcome,
 }
@@ -148,13 +148,13 @@ pub fn probe(store: &Store) -> LocalBoxFuture<'_, ProbeReport> {
                     Ok(measured) => report.measurements.extend(measured),
                     Err(error) => {
                         let outcome = Outcome::Fails(error.to_string());
-                        report.checks.push(Check { name: "sustained load", outcome });
+                        report.checks.push(Check { name: "sustained load".into(), outcome });
                         break;
                     }
                 }
             }
             let steady = RetrySummary::of(&store.metrics()).outcome();
-            report.checks.push(Check { name: "stability: no request was retried", outcome: steady });
+            report.checks.push(Check { name: "stability: no request was retried".into(), outcome: steady });
         }
         probe.tidy_up(&mut report).await;
         report
@@ -257,7 +257,7 @@ async fn check(checks: &mut Vec<Check>, name: &'static str, finding: impl Future
         Ok(Some(limit)) => Outcome::Limited(limit),
         Err(reason) => Outcome::Fails(reason),
     };
-    checks.push(Check { name, outcome });
+    checks.push(Check { name: name.into(), outcome });
 }
 
 struct Probe<'a> {
@@ -276,9 +276,14 @@ impl<'a> Probe<'a> {
         let mut checks = Vec::new();
         if let Some(end_ms) = store.inner.backend.credentials_end_ms() {
             let left = TicketLifetime { end_ms, now_ms: store.inner.clock.wall_ms() };
-            checks.push(Check { name: "Kerberos ticket", outcome: left.outcome() });
+            checks.push(Check { name: "Kerberos ticket".into(), outcome: left.outcome() });
         }
-        check(&mut checks, "write and read back", self.write_and_read()).await;
+        let written = self.write_first().await;
+        // The write creates the directory, whose policy can explain a failed read.
+        if written.is_ok() {
+            checks.extend(store.directory_checks().await);
+        }
+        check(&mut checks, "write and read back", self.read_first(written)).await;
         ProbeReport { url: store.url().to_owned(), checks, measurements: Vec::new() }
     }
 
@@ -289,7 +294,7 @@ impl<'a> Probe<'a> {
         {
             let outcome =
                 Outcome::Limited(format!("could not delete the test objects under {}: {error}", self.prefix));
-            report.checks.push(Check { name: "clean up", outcome });
+            report.checks.push(Check { name: "clean up".into(), outcome });
         }
     }
 
@@ -301,14 +306,18 @@ impl<'a> Probe<'a> {
         self.store.put_new(&self.key(name), vec![Bytes::from_static(bytes)]).await
     }
 
-    async fn write_and_read(&self) -> Finding {
+    async fn write_first(&self) -> Result<(), String> {
         // Report an unreachable store immediately, without retries.
         if let Err(error) = self.store.head_once(&self.key("first")).await
             && matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout)
         {
             return Err(text(error));
         }
-        self.put("first", b"aquifer").await.map_err(text)?;
+        self.put("first", b"aquifer").await.map_err(text)
+    }
+
+    async fn read_first(&self, written: Result<(), String>) -> Finding {
+        written?;
         let read = self.store.get(&self.key("first")).await.map_err(text)?;
         ensure(&read[..] == b"aquifer", "the data that was read differs from the data that was written")
     }
@@ -349,7 +358,7 @@ impl<'a> Probe<'a> {
                 error.detail
             )),
         };
-        checks.push(Check { name: "delete: frees the space", outcome });
+        checks.push(Check { name: "delete: frees the space".into(), outcome });
     }
 
     /// Adds a check if encryption is requested, or if the store reports it. The store's disks cannot be inspected from here.
@@ -379,7 +388,7 @@ impl<'a> Probe<'a> {
             ),
             Err(reason) => Outcome::Limited(format!("the encryption could not be checked: {reason}")),
         };
-        checks.push(Check { name, outcome });
+        checks.push(Check { name: name.into(), outcome });
     }
 
     async fn ranges(&self) -> Finding {

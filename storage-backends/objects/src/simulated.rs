@@ -61,6 +61,8 @@ pub struct StoreTraffic {
     pub deletes: u64,
     /// Pages of listings, of objects or of incomplete uploads.
     pub lists: u64,
+    /// The deleted keys after the start of these pages, whose delete markers a bucket with versioning would scan.
+    pub scanned_markers: u64,
     /// All other requests: HEAD, and the start and completion of streaming uploads.
     pub others: u64,
 }
@@ -106,6 +108,7 @@ struct State {
     transfer_random: Random,
     clock: Clock,
     objects: BTreeMap<String, (Bytes, i64)>,
+    deleted: BTreeSet<String>,
     /// The real objects while a substitute answers in the place of the store.
     hidden: Option<BTreeMap<String, (Bytes, i64)>>,
     /// Writes in flight, by arrival time and sequence number.
@@ -146,6 +149,7 @@ impl SimulatedStore {
             transfer_random: Random::seeded(!seed),
             clock,
             objects: BTreeMap::new(),
+            deleted: BTreeSet::new(),
             hidden: None,
             writes: BTreeMap::new(),
             issued: 0,
@@ -284,9 +288,11 @@ impl SimulatedStore {
     }
 
     pub(crate) fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Vec<ObjectInfo> {
-        let state = self.settled();
+        let mut state = self.settled();
         let folder = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
         let start = after.unwrap_or_default().max(folder.as_str());
+        let deleted = state.deleted.range::<str, _>((Bound::Excluded(start), Bound::Unbounded));
+        state.traffic.scanned_markers += deleted.take_while(|key| key.starts_with(&folder)).count() as u64;
         let following = state.objects.range::<str, _>((Bound::Excluded(start), Bound::Unbounded));
         let found = following.take_while(|(key, _)| key.starts_with(&folder)).take(limit);
         let info = |(key, (bytes, modified_ms)): (&String, &(Bytes, i64))| ObjectInfo {
@@ -335,6 +341,7 @@ impl State {
             }
             Write::Delete { key } => {
                 self.objects.remove(&key);
+                self.deleted.insert(key);
                 Ok(())
             }
         }

@@ -31,8 +31,8 @@ const REFUSAL_LASTS: Duration = Duration::from_secs(60);
 const VERSIONING_LIMIT: Duration = Duration::from_secs(10);
 
 /// What an operator needs to know if [`Store::keeps_versions`].
-pub const VERSIONING_ADVICE: &str = "the bucket has versioning enabled, so deleted objects keep their space: suspend versioning, or add a \
-     lifecycle rule that expires noncurrent versions and delete markers";
+pub const VERSIONING_ADVICE: &str = "the bucket has versioning enabled or suspended, so deletions leave old versions or delete markers: add a \
+     lifecycle rule that expires noncurrent versions and delete markers, or use a bucket that has never had versioning";
 
 /// A store; cheap to clone. See [`open`](crate::open()).
 #[derive(Clone, Debug)]
@@ -362,6 +362,19 @@ impl Store {
     /// # Errors
     /// The whole listing fails if one of its pages does.
     pub fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<ObjectInfo>, StoreError>> {
+        self.list_after(prefix, None)
+    }
+
+    /// As [`list`](Self::list), but only the keys that sort after `start`. A bucket with versioning scans the delete markers of all
+    /// keys in the listed range, so a periodic listing must start after the keys that were deleted long ago.
+    ///
+    /// # Errors
+    /// As [`list`](Self::list).
+    pub fn list_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        start: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Vec<ObjectInfo>, StoreError>> {
         Box::pin(async move {
             let call = Call { operation: Operation::List, key: prefix, bytes: 0, repeat: RetryPolicy::Read };
             let bare = key::check_prefix(prefix);
@@ -369,13 +382,15 @@ impl Store {
             let mut objects = Vec::<ObjectInfo>::new();
             loop {
                 let after = objects.last().map(|object| object.key.clone());
-                let after = after.as_deref();
+                let after = after.as_deref().or(start);
                 let page = self.inner.attempts.run(call, |_| self.inner.backend.list(bare, after)).await?;
                 objects.extend(page.objects);
                 if !page.more {
                     break;
                 }
             }
+            // Backends that list whole directories ignore the start.
+            objects.retain(|object| Some(object.key.as_str()) > start);
             objects.sort_unstable_by(|a, b| a.key.cmp(&b.key));
             Ok(objects)
         })
@@ -449,7 +464,7 @@ impl Store {
         Ok(swept)
     }
 
-    /// Whether the bucket has versioning enabled, so that deletions free no space. `None` if this kind of store has no versioning, and
+    /// Whether the bucket has versioning enabled or suspended. `None` if this kind of store has no versioning, and
     /// an error if the store does not say. A denial is common, so the request is neither retried nor counted in the metrics.
     pub async fn keeps_versions(&self) -> Option<Result<bool, StoreError>> {
         let answer = tokio::time::timeout(VERSIONING_LIMIT, self.inner.backend.keeps_versions()?).await;

@@ -19,7 +19,7 @@ use crate::store::{Priority, Store};
 /// [`abort`](Self::abort). Holds a few parts in memory, never the object.
 ///
 /// The object appears whole at the end, and only if its key is still free. After any error the upload is
-/// dead: abort it and start again. An upload that is dropped leaves parts behind for
+/// dead: abort it and start again. An upload that is dropped may leave parts behind for
 /// [`Store::sweep`] and [`Store::discard`].
 #[derive(Debug)]
 pub struct Upload {
@@ -239,6 +239,14 @@ impl Upload {
     }
 
     fn noted(&self, written: Result<(), StoreError>) -> Result<(), StoreError> {
+        // The store has lost or aborted the upload. No object is missing, and a new upload can succeed.
+        let written = written.map_err(|error| match error.kind {
+            ErrorKind::NotFound => {
+                let detail = format!("the incomplete upload no longer exists: {}", error.detail);
+                StoreError { kind: ErrorKind::Unavailable, detail, ..error }
+            }
+            _ => error,
+        });
         match self.priority {
             Priority::Foreground => self.store.noted(written),
             // A store can reject a large object and still accept the small ones that clients depend on.

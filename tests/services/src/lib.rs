@@ -34,7 +34,7 @@ mod ready;
 mod skip;
 
 pub use artifact::{Artifact, QUICK_JVM, kcat, python, target_directory};
-pub use hdfs::{HaHdfs, Hdfs};
+pub use hdfs::{HaHdfs, Hdfs, KmsFront};
 pub use kafka::{Kafka, KafkaConfig};
 pub use kdc::{Kdc, Protection};
 pub use minio::Minio;

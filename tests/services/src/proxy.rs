@@ -205,7 +205,7 @@ async fn serve(mut client: TcpStream, upstream: u16, rules: &Mutex<Rules>) -> io
     client.shutdown().await
 }
 
-async fn read_request(client: &mut TcpStream) -> io::Result<(String, Vec<u8>)> {
+pub(crate) async fn read_request(client: &mut TcpStream) -> io::Result<(String, Vec<u8>)> {
     let mut bytes = Vec::new();
     let end = loop {
         if let Some(end) = position(&bytes, b"\r\n\r\n") {
@@ -229,7 +229,7 @@ async fn read_request(client: &mut TcpStream) -> io::Result<(String, Vec<u8>)> {
 }
 
 /// Forwards a request, and reads the response until the connection closes.
-async fn forward(upstream: u16, head: &str, body: &[u8]) -> io::Result<Vec<u8>> {
+pub(crate) async fn forward(upstream: u16, head: &str, body: &[u8]) -> io::Result<Vec<u8>> {
     let mut server = TcpStream::connect(("127.0.0.1", upstream)).await?;
     server.write_all(format!("{head}\r\nConnection: close\r\n\r\n").as_bytes()).await?;
     server.write_all(body).await?;

@@ -42,17 +42,19 @@ const CRATES: &[&str] = &[
     "aquifer_tls",
     "aquifer_transactions",
     "aquifer_wal",
+    "hadoop_native",
     "hdfs_native",
     "openraft",
     "sled",
 ];
 
 /// Pairs of a logger and another logger that it covers, although its name is not a prefix of the other name.
-const PARENTS: [(&str, &str); 4] = [
+const PARENTS: [(&str, &str); 5] = [
     ("aquifer_daemon::admin", "aquifer_admin"),
     ("aquifer_daemon", "aquifer_admin"),
     ("aquifer_stream", "aquifer_maintenance"),
     ("aquifer_stream", "aquifer_tier"),
+    ("hdfs_native", "hadoop_native"),
 ];
 
 /// A filter that its [`LogLevels`] can replace.

@@ -1,9 +1,12 @@
 mod client;
 mod failure;
 mod kms;
+mod layout;
+mod reader;
 mod replication;
 mod site;
 mod ticket;
+mod writer;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,14 +16,14 @@ use std::time::Duration;
 use aquifer_runtime::Random;
 use async_trait::async_trait;
 use bytes::Bytes;
+use hdfs_native::HdfsError;
 use hdfs_native::client::FileStatus;
-use hdfs_native::file::FileWriter;
-use hdfs_native::{HdfsError, WriteOptions};
 use parking_lot::Mutex;
 use tracing::warn;
 use url::Url;
 
-use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan, windows};
+use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan};
+use crate::directory::Directory;
 use crate::error::{AttemptError, ErrorKind};
 use crate::key::STAGING;
 use crate::metrics::Metrics;
@@ -28,16 +31,18 @@ use crate::options::HdfsOptions;
 use crate::store::{ObjectInfo, Priority};
 use client::{Clients, Connected};
 use failure::failure;
+use reader::{OpenFile, Readers};
 use replication::{MINIMUM_FROM, REDUCED_FROM, ReducedReplication};
+use writer::StagedFile;
 
 /// The NameNode's default lower limit of a block size, and the step in which we size blocks.
 const MIB: u64 = 1 << 20;
 /// Larger objects get several blocks. HDFS charges a whole block to the quota while the block is written, needs that much free space
 /// on one volume of each DataNode, and repairs and balances whole blocks.
 const MAX_BLOCK_BYTES: u64 = 256 * MIB;
-/// A download opens its file once, and reads it from the DataNodes in windows of this size. With one read of the whole range, the
-/// client would buffer 100 packets (6.4 MiB), and an idle download would occupy a thread of the DataNode.
-const WINDOW_BYTES: u64 = MIB / 2;
+/// Files contain records and SCRAM keys, so other users have no access. The client also applies the site's umask.
+const FILE_MODE: u32 = 0o640;
+const DIRECTORY_MODE: u32 = 0o750;
 
 /// A store in an HDFS directory. Each attempt writes and closes a new file in `.uploads/`, and renames it to
 /// its key, which fails if the key exists. Readers therefore never see an open file, a failed pipeline leaves
@@ -45,7 +50,7 @@ const WINDOW_BYTES: u64 = MIB / 2;
 #[derive(Debug)]
 pub(crate) struct HdfsBackend {
     files: Arc<Files>,
-    random: Random,
+    readers: Readers,
     ticket_cache: Option<String>,
 }
 
@@ -53,6 +58,7 @@ pub(crate) struct HdfsBackend {
 #[derive(Debug)]
 struct Files {
     clients: Clients,
+    random: Random,
     /// The directory, without a slash at the end; empty for the root.
     root: String,
     replication: Option<u32>,
@@ -78,10 +84,16 @@ impl HdfsBackend {
             let reason = "specify kms://https@host:port/kms or kms://http@host:port/kms";
             return Err(("hdfs.key.provider", reason.to_owned()));
         }
-        let clients = Clients::new(authority, options, time_limit);
+        let mut options = options.clone();
+        if let (None, Some(cache)) = (&options.principal, &options.ticket_cache) {
+            options.principal =
+                Some(ticket::principal(cache).map_err(|reason| ("hdfs.ticket.cache", reason))?);
+        }
+        let clients = Clients::new(authority, &options, time_limit, &random);
         let clients = clients.map_err(|error| ("hdfs", failure(&error).detail))?;
         let files = Files {
             clients,
+            random,
             root: url.path().trim_end_matches('/').to_owned(),
             replication: options.replication,
             least_replication: options.least_replication.unwrap_or(1).max(1),
@@ -89,15 +101,15 @@ impl HdfsBackend {
             metrics,
             failed_streams: AtomicU32::new(0),
         };
-        Ok(Self { files: Arc::new(files), random, ticket_cache: options.ticket_cache.clone() })
-    }
-
-    fn staged(&self, key: &str) -> String {
-        format!("{}/{}@{:016x}", self.files.staging(), key.replace('/', "@"), self.random.next_u64())
+        Ok(Self { files: Arc::new(files), readers: Readers::new(), ticket_cache: options.ticket_cache })
     }
 }
 
 impl Files {
+    fn staged(&self, key: &str) -> String {
+        format!("{}/{}@{:016x}", self.staging(), key.replace('/', "@"), self.random.next_u64())
+    }
+
     fn path(&self, key: &str) -> String {
         format!("{}/{key}", self.root)
     }
@@ -113,35 +125,30 @@ impl Files {
     /// Creates a staged file, with fewer replicas after this many failed transfers.
     async fn create(
         &self,
-        hdfs: &Connected,
-        staged: &str,
+        key: &str,
         failed_transfers: u32,
         bytes: u64,
-    ) -> Result<(FileWriter, Option<ReducedReplication>), HdfsError> {
+    ) -> Result<(StagedFile, Option<ReducedReplication>), HdfsError> {
         let reduced = match failed_transfers {
             ..REDUCED_FROM => None,
             _ => {
-                let full = self.full_replication(hdfs, staged).await?;
+                let full = self.full_replication(key).await?;
                 replication::reduce(failed_transfers, full, self.least_replication)
             }
         };
         let block_size = self.block_size.unwrap_or_else(|| one_block(bytes));
-        let mut options = WriteOptions::default().block_size(block_size);
-        options.replication = reduced.map(|reduced| reduced.written).or(self.replication);
-        Ok((hdfs.answer(hdfs.client.create(staged, options)).await?, reduced))
+        let replication = reduced.map(|reduced| reduced.written).or(self.replication);
+        Ok((StagedFile::create(self, key, replication, block_size, bytes).await?, reduced))
     }
 
     /// The configured replication factor, or else the cluster's default. The client does not expose that, so it is read from an empty
     /// file, which needs no DataNode.
-    async fn full_replication(&self, hdfs: &Connected, staged: &str) -> Result<u32, HdfsError> {
+    async fn full_replication(&self, key: &str) -> Result<u32, HdfsError> {
         if let Some(configured) = self.replication {
             return Ok(configured);
         }
-        let sample = format!("{staged}-empty");
-        let mut writer = hdfs.answer(hdfs.client.create(&sample, WriteOptions::default())).await?;
-        hdfs.answer(Box::pin(writer.close())).await?;
-        let status = hdfs.answer(hdfs.client.get_file_info(&sample)).await?;
-        hdfs.answer(hdfs.client.delete(&sample, false)).await?;
+        let (sample, hdfs) = (StagedFile::create(self, key, None, MIB, 0).await?, self.clients.get());
+        let status = hdfs.answer(hdfs.client().get_file_info(&sample.path)).await?;
         Ok(status.replication.unwrap_or(1))
     }
 
@@ -153,13 +160,13 @@ impl Files {
         reduced: Option<ReducedReplication>,
     ) -> Result<(), AttemptError> {
         let (hdfs, path) = (self.clients.get(), self.path(key));
-        let rename = || hdfs.answer(hdfs.client.rename(staged, &path, false));
+        let rename = || hdfs.answer(hdfs.client().rename(staged, &path, false));
         match rename().await {
             Ok(()) => {}
             // HDFS does not create the directories of a rename's target; we do when they turn out to be missing.
             Err(error) if failure(&error).kind == ErrorKind::NotFound => {
                 let directory = path.rsplit_once('/').map_or("/", |(directory, _)| directory);
-                let created = hdfs.answer(hdfs.client.mkdirs(directory, 0o755, true)).await;
+                let created = hdfs.answer(hdfs.client().mkdirs(directory, DIRECTORY_MODE, true)).await;
                 created.map_err(|error| failure(&error))?;
                 rename().await.map_err(|error| failure(&error))?;
             }
@@ -179,7 +186,7 @@ impl Files {
         ReducedReplication { written, full }: ReducedReplication,
     ) {
         self.metrics.reduced_write();
-        match hdfs.answer(hdfs.client.set_replication(path, full)).await {
+        match hdfs.answer(hdfs.client().set_replication(path, full)).await {
             Ok(_) => warn!(
                 path,
                 written,
@@ -198,7 +205,7 @@ impl Files {
 
     async fn remove(&self, path: &str) -> Result<(), AttemptError> {
         let hdfs = self.clients.get();
-        match hdfs.answer(hdfs.client.delete(path, false)).await.map_err(|error| failure(&error)) {
+        match hdfs.answer(hdfs.client().delete(path, false)).await.map_err(|error| failure(&error)) {
             Err(failure) if failure.kind != ErrorKind::NotFound => Err(failure),
             _ => Ok(()),
         }
@@ -206,7 +213,7 @@ impl Files {
 
     async fn files_below(&self, directory: &str) -> Result<Vec<FileStatus>, AttemptError> {
         let hdfs = self.clients.get();
-        let (entries, mut files) = (hdfs.client.list_status_iter(directory, true), Vec::new());
+        let (entries, mut files) = (hdfs.client().list_status_iter(directory, true), Vec::new());
         loop {
             match hdfs.answer(async { entries.next().await.transpose() }).await {
                 Ok(Some(entry)) if entry.isdir => {}
@@ -247,29 +254,34 @@ fn before_rename(error: &HdfsError) -> AttemptError {
 
 /// The same for the transfer of a file's data. The NameNode takes part in it, and its rejections say nothing about DataNodes.
 fn in_transfer(error: &HdfsError) -> AttemptError {
-    let in_transfer = !matches!(error, HdfsError::RPCError(..) | HdfsError::FatalRPCError(..));
+    let in_transfer = !matches!(
+        error,
+        HdfsError::RPCError(..)
+            | HdfsError::FatalRPCError(..)
+            | HdfsError::FileNotFound(_)
+            | HdfsError::PermissionDenied(_)
+    );
     AttemptError { in_transfer, ..before_rename(error) }
 }
 
 #[async_trait]
 impl Backend for HdfsBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError> {
-        let (files, staged) = (&self.files, self.staged(key));
+        let files = &self.files;
         let hdfs = files.clients.get();
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
         // Detect an existing key before the data is sent.
-        match hdfs.answer(hdfs.client.get_file_info(&files.path(key))).await {
+        match hdfs.answer(hdfs.client().get_file_info(&files.path(key))).await {
             Ok(_) => return Err(AttemptError::none(ErrorKind::AlreadyExists, "")),
             Err(HdfsError::FileNotFound(_)) => {}
             Err(error) => return Err(before_rename(&error)),
         }
+        let created = Box::pin(files.create(key, attempt, bytes)).await;
+        let (mut file, reduced) = created.map_err(|error| before_rename(&error))?;
+        let staged = file.path.clone();
         let write = async {
-            let created = Box::pin(files.create(&hdfs, &staged, attempt, bytes)).await;
-            let (mut writer, reduced) = created.map_err(|error| before_rename(&error))?;
-            for part in parts {
-                Box::pin(writer.write_bytes(part.clone())).await.map_err(|error| in_transfer(&error))?;
-            }
-            Box::pin(writer.close()).await.map_err(|error| in_transfer(&error))?;
+            file.write(&files.clients, parts).await.map_err(|error| in_transfer(&error))?;
+            file.close().await.map_err(|error| in_transfer(&error))?;
             files.publish(&staged, key, reduced).await
         };
         let written = write.await;
@@ -283,8 +295,7 @@ impl Backend for HdfsBackend {
     }
 
     async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
-        let (files, staged) = (Arc::clone(&self.files), self.staged(key));
-        let hdfs = files.clients.get();
+        let files = Arc::clone(&self.files);
         let UploadPlan { expected_bytes, failed_transfers, priority } = plan;
         let attempt = match priority {
             Priority::Foreground => failed_transfers.max(files.failed_streams.load(Ordering::Relaxed)),
@@ -292,13 +303,11 @@ impl Backend for HdfsBackend {
             Priority::Background => 0,
         };
         // A little more than expected still has one block.
-        let created =
-            Box::pin(files.create(&hdfs, &staged, attempt, expected_bytes.saturating_add(MIB))).await;
+        let created = Box::pin(files.create(key, attempt, expected_bytes.saturating_add(MIB))).await;
         let (writer, reduced) = created.map_err(|error| before_rename(&error))?;
         Ok(Arc::new(HdfsSession {
             files,
-            _hdfs: hdfs,
-            staged,
+            staged: writer.path.clone(),
             key: key.to_owned(),
             reduced,
             priority,
@@ -309,44 +318,18 @@ impl Backend for HdfsBackend {
     }
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
-        let hdfs = self.files.clients.get();
-        let reader = hdfs.answer(hdfs.client.read(&self.files.path(key))).await;
-        let reader = reader.map_err(|error| failure(&error).of_read())?;
-        let object_size = reader.file_length() as u64;
-        let range = range.unwrap_or(0..object_size);
-        // The client panics on a range past the end.
-        if range.end > object_size {
-            return Ok(Read { bytes: Bytes::new(), object_size });
-        }
-        let too_large = |_| AttemptError::none(ErrorKind::Invalid, "the range does not fit into memory");
-        let start = usize::try_from(range.start).map_err(too_large)?;
-        let length = usize::try_from(range.end - range.start).map_err(too_large)?;
-        let bytes = reader.read_range(start, length).await.map_err(|error| failure(&error).of_read())?;
-        Ok(Read { bytes, object_size })
+        let file = OpenFile::open(&self.files.clients, self.files.path(key)).await?;
+        self.readers.read(&file, range).await
     }
 
     async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
-        let hdfs = self.files.clients.get();
-        let reader = hdfs.answer(hdfs.client.read(&self.files.path(key))).await;
-        let reader = reader.map_err(|error| failure(&error).of_read())?;
-        let object_size = reader.file_length() as u64;
-        // The reader needs its client. The client panics on a range past the end.
-        let file = Arc::new((reader, hdfs));
-        let range = range.start.min(object_size)..range.end.min(object_size);
-        let chunks = windows(range, WINDOW_BYTES, move |window| {
-            let file = Arc::clone(&file);
-            async move {
-                let read =
-                    file.0.read_range(window.start as usize, (window.end - window.start) as usize).await;
-                read.map_err(|error| failure(&error).of_read())
-            }
-        });
-        Ok(Body { chunks, object_size })
+        let file = OpenFile::open(&self.files.clients, self.files.path(key)).await?;
+        Ok(self.readers.download(file, range).await)
     }
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
         let hdfs = self.files.clients.get();
-        match hdfs.answer(hdfs.client.get_file_info(&self.files.path(key))).await {
+        match hdfs.answer(hdfs.client().get_file_info(&self.files.path(key))).await {
             Ok(status) if status.isdir => {
                 Err(AttemptError::none(ErrorKind::NotFound, "the path is a directory"))
             }
@@ -390,13 +373,36 @@ impl Backend for HdfsBackend {
 
     async fn remove_empty_folder(&self, folder: &str) -> Result<(), AttemptError> {
         let hdfs = self.files.clients.get();
-        match hdfs.answer(hdfs.client.delete(&self.files.path(folder), false)).await {
+        match hdfs.answer(hdfs.client().delete(&self.files.path(folder), false)).await {
             Ok(_) | Err(HdfsError::FileNotFound(_)) => Ok(()),
             Err(HdfsError::RPCError(class, _)) if class.ends_with("PathIsNotEmptyDirectoryException") => {
                 Ok(())
             }
             Err(error) => Err(failure(&error)),
         }
+    }
+
+    async fn directory(&self) -> Result<Option<Directory>, AttemptError> {
+        let (hdfs, root) = (&self.files.clients.get(), self.files.path(""));
+        let status = |length: usize| {
+            let path = &root[..length.max(1)];
+            async move { hdfs.answer(hdfs.client().get_file_info(path)).await.map_err(|error| failure(&error)) }
+        };
+        let mut is_public = true;
+        for (length, _) in root.match_indices('/') {
+            is_public = is_public && status(length).await?.permission & 0o001 != 0;
+        }
+        let FileStatus { path, permission, owner, group, .. } = status(self.files.root.len()).await?;
+        // A file keeps the policy of the directory in which it was created.
+        let layout = hdfs.layout(&self.files.staging()).await.map_err(|error| failure(&error).detail);
+        let erasure_coding = layout.map(|layout| layout.map(|layout| layout.policy));
+        Ok(Some(Directory {
+            path,
+            mode: permission,
+            owner: format!("{owner}:{group}"),
+            is_public,
+            erasure_coding,
+        }))
     }
 
     fn credentials_end_ms(&self) -> Option<i64> {
@@ -406,8 +412,6 @@ impl Backend for HdfsBackend {
 
 struct HdfsSession {
     files: Arc<Files>,
-    /// Keeps the writer's client alive.
-    _hdfs: Arc<Connected>,
     staged: String,
     key: String,
     reduced: Option<ReducedReplication>,
@@ -417,7 +421,7 @@ struct HdfsSession {
     rejected: AtomicBool,
     /// Taken while a part is written, and not put back after a failure or cancellation, because a writer that
     /// lost its pipeline is unusable.
-    writer: Mutex<Option<FileWriter>>,
+    writer: Mutex<Option<StagedFile>>,
     closed: AtomicBool,
 }
 
@@ -428,7 +432,7 @@ impl HdfsSession {
         failure
     }
 
-    fn take(&self) -> Option<FileWriter> {
+    fn take(&self) -> Option<StagedFile> {
         self.writer.lock().take()
     }
 }
@@ -461,16 +465,14 @@ impl Session for HdfsSession {
         let mut writer = self
             .take()
             .ok_or_else(|| AttemptError::none(ErrorKind::Invalid, "this upload has already failed"))?;
-        for piece in pieces {
-            Box::pin(writer.write_bytes(piece.clone())).await.map_err(|error| self.failed(&error))?;
-        }
+        writer.write(&self.files.clients, pieces).await.map_err(|error| self.failed(&error))?;
         *self.writer.lock() = Some(writer);
         Ok(())
     }
 
     async fn complete(&self) -> Result<(), AttemptError> {
         if let Some(mut writer) = self.take() {
-            Box::pin(writer.close()).await.map_err(|error| self.failed(&error))?;
+            writer.close().await.map_err(|error| self.failed(&error))?;
             self.closed.store(true, Ordering::Release);
             // Move one step back towards full replication, where two failures are tolerated again.
             let less = |failed: u32| failed.checked_sub(1).filter(|_| self.priority == Priority::Foreground);

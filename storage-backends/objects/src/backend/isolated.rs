@@ -9,6 +9,7 @@ use futures::{FutureExt, StreamExt, stream};
 
 use super::{Backend, Body, Chunks, Orphan, Page, Read, Session, UploadPlan};
 use crate::S3Encryption;
+use crate::directory::Directory;
 use crate::error::AttemptError;
 use crate::store::ObjectInfo;
 
@@ -83,6 +84,11 @@ impl<B: Backend + 'static> Backend for IsolatedBackend<B> {
     async fn deletes_conditionally(&self, key: &str) -> Result<Option<bool>, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
         self.threads.run(async move { backend.deletes_conditionally(&key).await }, || true).await
+    }
+
+    async fn directory(&self) -> Result<Option<Directory>, AttemptError> {
+        let backend = self.backend.clone();
+        self.threads.run(async move { backend.directory().await }, || true).await
     }
 
     fn requested_encryption(&self) -> S3Encryption {

@@ -180,7 +180,13 @@ impl Backend for S3Backend {
     }
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
-        object::head(&*self.bucket, &self.full(key)).await
+        let key = self.full(key);
+        let found = object::head(&*self.bucket, &key).await;
+        // The response to a HEAD has no body, so only a GET distinguishes a missing object from a missing KMS key.
+        if found.as_ref().is_err_and(|failure| failure.kind == ErrorKind::NotFound) {
+            object::read(&*self.bucket, &key, Some(0..1)).await?;
+        }
+        found
     }
 
     async fn delete(&self, key: &str) -> Result<(), AttemptError> {
@@ -229,7 +235,7 @@ impl Backend for S3Backend {
                 return Err(AttemptError::none(ErrorKind::NotFound, response.status().to_string()));
             }
             let page = response.into_body().bytes().await.map_err(|error| object::http_error(&error))?;
-            Ok(element(&String::from_utf8_lossy(&page), "Status") == Some("Enabled"))
+            Ok(matches!(element(&String::from_utf8_lossy(&page), "Status"), Some("Enabled" | "Suspended")))
         }))
     }
 

@@ -182,7 +182,9 @@ async fn contradictory_encryption_options_are_rejected() {
 /// One test, because starting the servers takes most of the time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_hdfs_encryption_zone_conforms_and_kms_errors_name_a_remedy() {
-    let Some(mut hdfs) = or_skip(Hdfs::start_with_encryption_zone(1, "/outer/zone").await) else { return };
+    let Some(mut hdfs) = or_skip(Hdfs::start_with_encryption_zone(1, "/outer/zone", &[]).await) else {
+        return;
+    };
     let address = hdfs.address();
     let url = |path: &str| format!("hdfs://{address}{path}");
     let with = |hdfs: HdfsOptions| StoreOptions { hdfs, ..options() };
@@ -206,13 +208,9 @@ async fn an_hdfs_encryption_zone_conforms_and_kms_errors_name_a_remedy() {
     run(&Subject::open(&url("/outer/zone/suite"), &with(named), 10, Orphans::All).await).await;
 
     let denied = HdfsOptions { user: Some(Hdfs::USER_DENIED_BY_KMS.to_owned()), ..from_files.clone() };
-    for (options, kind, remedy) in [
-        (HdfsOptions::default(), ErrorKind::Invalid, "set store.hdfs.key.provider"),
-        (denied, ErrorKind::Denied, "DECRYPT_EEK"),
-    ] {
-        let store = open_store(&in_zone, &with(options)).await;
-        assert_not_retried(&put_error(&store).await, kind, remedy);
-        assert_not_retried(&store.get("secret/small").await.expect_err("no key"), kind, remedy);
+    let store = open_store(&in_zone, &with(denied)).await;
+    for error in [put_error(&store).await, store.get("secret/small").await.expect_err("no key")] {
+        assert_not_retried(&error, ErrorKind::Denied, "DECRYPT_EEK");
     }
 
     hdfs.kill_kms();

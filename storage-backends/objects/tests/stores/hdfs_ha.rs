@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::suite::{Orphans, Subject, open_store, options, pattern, run};
-use aquifer_objects::{ErrorKind, HdfsOptions, RetryLimits, StoreOptions};
+use aquifer_objects::{ErrorKind, HdfsOptions, RetryLimits, StoreOptions, try_out};
 use aquifer_services::{HaHdfs, or_skip};
 
 const MIB: usize = 1 << 20;
@@ -46,6 +46,8 @@ async fn what_another_broker_has_just_written_is_there_though_there_is_an_observ
         writer.put_new(&key, vec![pattern(i, 1000)]).await.expect("all is well");
         assert!(reader.get(&key).await.expect("it was written") == pattern(i, 1000));
     }
+    let report = try_out(&reader).await.to_string();
+    assert!(report.contains("erasure coding: none"), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

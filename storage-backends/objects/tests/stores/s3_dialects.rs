@@ -5,12 +5,16 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 
 use aquifer_objects::{
-    Outcome, ProbeReport, S3Encryption, S3Options, Secret, StoreOptions, VERSIONING_ADVICE, try_out,
+    ErrorKind, Outcome, ProbeReport, S3Encryption, S3Options, Secret, Store, StoreOptions, VERSIONING_ADVICE,
+    try_out,
 };
 
 use crate::suite::{open_store, options};
 
 type Answer = (u16, &'static str);
+
+/// Ceph's response for an intact object whose key is missing in the KMS.
+const MISSING_KMS_KEY: &str = "<Error><Code>NoSuchKey</Code><Message>Failed to retrieve the actual key, kms-keyid: old</Message></Error>";
 
 /// Answers one request. Like Garage, it ignores `If-None-Match`. Returns false for a connection without a request.
 fn serve(mut socket: &TcpStream, objects: &mut BTreeMap<String, String>, versioning: Answer) -> bool {
@@ -25,6 +29,7 @@ fn serve(mut socket: &TcpStream, objects: &mut BTreeMap<String, String>, version
     let (status, text) = match (method, objects.get(&target).cloned()) {
         _ if target.contains("?versioning") => (versioning.0, versioning.1.to_owned()),
         _ if target.contains("list-type") => (200, "<ListBucketResult></ListBucketResult>".to_owned()),
+        _ if target.ends_with("/locked") => (404, MISSING_KMS_KEY.to_owned()),
         ("PUT", _) => (200, objects.insert(target, body).map(|_| String::new()).unwrap_or_default()),
         ("DELETE", _) => (204, objects.remove(&target).map(|_| String::new()).unwrap_or_default()),
         ("GET", Some(text)) => (206, text),
@@ -45,6 +50,14 @@ async fn report(versioning: Answer) -> ProbeReport {
 }
 
 async fn report_with(versioning: Answer, encryption: S3Encryption) -> ProbeReport {
+    with_store(versioning, encryption, async |store| try_out(store).await).await
+}
+
+async fn with_store<T>(
+    versioning: Answer,
+    encryption: S3Encryption,
+    work: impl AsyncFnOnce(&Store) -> T,
+) -> T {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("it is bound");
     let server = tokio::task::spawn_blocking(move || {
@@ -58,10 +71,10 @@ async fn report_with(versioning: Answer, encryption: S3Encryption) -> ProbeRepor
         encryption,
         ..S3Options::default()
     };
-    let report = try_out(&open_store("s3://bucket", &StoreOptions { s3, ..options() }).await).await;
+    let result = work(&open_store("s3://bucket", &StoreOptions { s3, ..options() }).await).await;
     drop(TcpStream::connect(address));
     server.await.expect("it ends");
-    report
+    result
 }
 
 fn limit<'a>(report: &'a ProbeReport, name: &str) -> Option<&'a str> {
@@ -87,6 +100,10 @@ async fn versioning_is_reported_and_so_is_a_store_that_does_not_say() {
     let enabled =
         report((200, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")).await;
     assert_eq!(limit(&enabled, "frees the space"), Some(VERSIONING_ADVICE));
+    let suspended = (200, "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>");
+    assert_eq!(limit(&report(suspended).await, "frees the space"), Some(VERSIONING_ADVICE));
+    let warnings = with_store(suspended, S3Encryption::None, async |store| store.warnings().await).await;
+    assert_eq!(warnings, Some(vec![VERSIONING_ADVICE.to_owned()]));
     let denied = report((403, "<Error><Code>AccessDenied</Code></Error>")).await;
     assert!(
         limit(&denied, "frees the space").is_some_and(|limit| limit.contains("AccessDenied")),
@@ -99,4 +116,16 @@ async fn a_store_that_ignores_the_requested_encryption_is_unusable() {
     let report = report_with((200, "<VersioningConfiguration/>"), S3Encryption::SseS3).await;
     assert!(!report.usable(), "{report}");
     assert!(report.to_string().contains("does not report the requested encryption"), "{report}");
+}
+
+#[tokio::test]
+async fn a_missing_kms_key_on_ceph_is_not_a_missing_object() {
+    let requests = async |store: &Store| {
+        let downloaded = store.download("locked", 0..1).read(1).await;
+        [store.head("locked").await.err(), store.get_range("locked", 0..1).await.err(), downloaded.err()]
+    };
+    for error in with_store((200, ""), S3Encryption::None, requests).await {
+        let error = error.expect("the key is missing");
+        assert!(error.kind == ErrorKind::Invalid && error.detail.contains("kms-keyid: old"), "{error}");
+    }
 }

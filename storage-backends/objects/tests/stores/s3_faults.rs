@@ -226,3 +226,17 @@ async fn wrong_credentials_and_missing_buckets_are_told_at_once() {
     assert_eq!((error.kind, error.effect, error.attempts), (ErrorKind::Invalid, Effect::None, 1));
     assert!(error.to_string().contains("NoSuchBucket"), "{error}");
 }
+
+#[tokio::test]
+async fn an_upload_that_the_store_has_aborted_is_not_a_missing_object() {
+    let Some(site) = site().await else { return };
+    // The store aborts the upload before its part, or before its completion.
+    for bytes in [1, options().part_bytes] {
+        let mut upload = site.store.background_upload("aborted", 0).await.expect("begun");
+        upload.write(pattern(1, bytes)).await.expect("accepted");
+        upload.drain().await.expect("sent");
+        site.direct.discard("aborted").await.expect("aborted");
+        let error = upload.finish().await.expect_err("the upload is gone");
+        assert!(error.kind == ErrorKind::Unavailable && error.detail.contains("NoSuchUpload"), "{error}");
+    }
+}

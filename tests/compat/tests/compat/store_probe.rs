@@ -93,10 +93,10 @@ fn strict_service() -> (String, Receiver<String>) {
     (endpoint, requests)
 }
 
-/// What a security token service answers.
+/// The response of a security token service. The keys have expired, so they serve for only one request.
 const KEYS: &str = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
     <AccessKeyId>exchanged</AccessKeyId><SecretAccessKey>secret</SecretAccessKey>\
-    <SessionToken>of-the-role</SessionToken><Expiration>2999-01-01T00:00:00Z</Expiration>\
+    <SessionToken>of-the-role</SessionToken><Expiration>2001-01-01T00:00:00Z</Expiration>\
     </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
 
 #[tokio::test]
@@ -152,6 +152,8 @@ async fn temporary_keys_are_shown_with_their_token() {
     let request = requests.recv().expect("it went on").to_lowercase();
     assert!(request.contains("credential=exchanged/"), "{request}");
     assert!(request.contains("x-amz-security-token: of-the-role"), "{request}");
+    let request = requests.recv().expect("the probe continued");
+    assert!(request.contains("WebIdentityToken="), "expired keys were not replaced: {request}");
 }
 
 #[tokio::test]
@@ -178,14 +180,12 @@ async fn hdfs_with_kerberos_is_probed_by_keytab_and_by_ticket_and_serves_a_node(
     assert!(said(&output).contains("store.hdfs.keytab"), "{}", said(&output));
 
     let cache = kdc.ticket_cache(30).expect("it can be had");
-    let of_cache = [
-        ("store.hdfs.config.dir", config.as_str()),
-        ("store.hdfs.principal", Kdc::USER),
-        ("store.hdfs.ticket.cache", &cache),
-    ];
+    let of_cache = [("store.hdfs.config.dir", config.as_str()), ("store.hdfs.ticket.cache", &cache)];
     let output = probe(&url, &of_cache, &environment).await;
     assert_usable(&output);
-    assert!(said(&output).contains("the ticket expires at 20"), "{}", said(&output));
+    for line in ["the ticket expires at 20", "permissions: 750 alice:", "erasure coding: none"] {
+        assert!(said(&output).contains(line), "{}", said(&output));
+    }
     tokio::time::sleep(Duration::from_secs(32)).await; // the life of the ticket, and the skew
     let output = probe(&url, &of_cache, &environment).await;
     assert_eq!(output.status.code(), Some(1), "{}", said(&output));

@@ -12,7 +12,7 @@ const SERVER: &str = "org.apache.hadoop.crypto.key.kms.server.KMSWebServer";
 /// The KMS does not decrypt keys for this user.
 pub(super) const DENIED_USER: &str = "outsider";
 
-/// A KMS without Kerberos that keeps its keys in a file.
+/// A KMS without Kerberos that keeps its keys in a file. Its delegation tokens expire within seconds.
 #[derive(Debug)]
 pub(super) struct Kms {
     pub(super) process: Process,
@@ -28,6 +28,7 @@ impl Kms {
             property("hadoop.kms.http.port", port),
             property("hadoop.kms.key.provider.uri", format!("jceks://file@{}", site.path("keys").display())),
             property("hadoop.kms.key.authorization.enable", false),
+            property("hadoop.kms.authentication.delegation-token.renew-interval.sec", 8),
         ];
         let acls = [property("hadoop.kms.blacklist.DECRYPT_EEK", DENIED_USER)];
         fs::write(conf.join("kms-site.xml"), xml(&server))

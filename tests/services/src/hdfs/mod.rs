@@ -1,7 +1,9 @@
 mod ha;
 mod kms;
+mod kms_front;
 mod site;
 
+use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use kms::Kms;
 use site::{NAMENODE, Site, property};
 
 pub use ha::HaHdfs;
+pub use kms_front::KmsFront;
 
 /// The startup timeout, with a wide margin for a busy machine.
 const READY: Duration = Duration::from_secs(180);
@@ -41,17 +44,22 @@ impl Hdfs {
     /// # Errors
     /// [`ServiceError::Missing`] if it is not installed.
     pub async fn start(datanodes: usize) -> Result<Self, ServiceError> {
-        Self::start_with(datanodes, None, false).await
+        Self::start_with(datanodes, None, false, &[]).await
     }
 
-    /// As [`Hdfs::start`], with a KMS and an encryption zone at the path `zone`. `core-site.xml` names the KMS.
+    /// As [`Hdfs::start`], with a KMS and an encryption zone at the path `zone`. `core-site.xml` names the KMS, and
+    /// `settings` are added to `hdfs-site.xml`.
     ///
     /// # Errors
     /// [`ServiceError::Missing`] if it is not installed.
-    pub async fn start_with_encryption_zone(datanodes: usize, zone: &str) -> Result<Self, ServiceError> {
+    pub async fn start_with_encryption_zone(
+        datanodes: usize,
+        zone: &str,
+        settings: &[(&str, &str)],
+    ) -> Result<Self, ServiceError> {
         const KEY: &str = "zone-key";
         Artifact::Kms.find()?;
-        let hdfs = Self::start_with(datanodes, None, true).await?;
+        let hdfs = Self::start_with(datanodes, None, true, settings).await?;
         let steps: [(&str, &[&str]); 3] = [
             ("org.apache.hadoop.crypto.key.KeyShell", &["create", KEY, "-size", "256"]),
             ("org.apache.hadoop.fs.FsShell", &["-mkdir", "-p", zone]),
@@ -75,17 +83,18 @@ impl Hdfs {
         kdc: &Kdc,
         protection: Protection,
     ) -> Result<Self, ServiceError> {
-        Self::start_with(datanodes, Some((kdc, protection)), false).await
+        Self::start_with(datanodes, Some((kdc, protection)), false, &[]).await
     }
 
     async fn start_with(
         datanodes: usize,
         kerberos: Option<(&Kdc, Protection)>,
         with_kms: bool,
+        settings: &[(&str, &str)],
     ) -> Result<Self, ServiceError> {
         let mut starts = 1;
         loop {
-            match Self::start_once(datanodes, kerberos, with_kms).await {
+            match Self::start_once(datanodes, kerberos, with_kms, settings).await {
                 Err(ServiceError::Ended { .. } | ServiceError::NotReady { .. }) if starts < STARTS => {
                     starts += 1;
                 }
@@ -98,6 +107,7 @@ impl Hdfs {
         datanodes: usize,
         kerberos: Option<(&Kdc, Protection)>,
         with_kms: bool,
+        settings: &[(&str, &str)],
     ) -> Result<Self, ServiceError> {
         let site = Site::new(kerberos.map(|(kdc, _)| kdc))?;
         let [rpc_port, http_port, kms_port] = free_ports();
@@ -115,6 +125,7 @@ impl Hdfs {
         if with_kms {
             core.push(property("hadoop.security.key.provider.path", kms::provider(kms_port)));
         }
+        hdfs.extend(settings.iter().map(|&(name, value)| property(name, value)));
         site.configure(core, hdfs)?;
         let kms = with_kms.then(|| Kms::start(&site, kms_port)).transpose()?;
         let mut format = site.java("-Xmx128m", NAMENODE);
@@ -148,6 +159,14 @@ impl Hdfs {
     /// The address of the KMS as `hadoop.security.key.provider.path` has it, if there is a KMS.
     pub fn key_provider(&self) -> Option<String> {
         self.kms.as_ref().map(|kms| kms::provider(kms.port))
+    }
+
+    /// Starts a proxy for the KMS.
+    ///
+    /// # Panics
+    /// If there is no KMS.
+    pub async fn kms_front(&self) -> KmsFront {
+        KmsFront::start(self.kms.as_ref().expect("a KMS").port).await
     }
 
     /// Kills the KMS, if there is one.
@@ -195,8 +214,44 @@ impl Hdfs {
 
     /// The replication factor of a file.
     pub async fn replication(&self, path: &str) -> Option<u32> {
+        self.status(path, "replication").await?.parse().ok()
+    }
+
+    /// A field of the status that WebHDFS reports for a path.
+    pub async fn status(&self, path: &str, field: &str) -> Option<String> {
         let status = http::get(self.http_port, &format!("/webhdfs/v1{path}?op=GETFILESTATUS")).await.ok()?;
-        status.body.split("\"replication\":").nth(1)?.split([',', '}']).next()?.parse().ok()
+        let (_, rest) = status.body.split_once(&format!("\"{field}\":"))?;
+        Some(rest.split([',', '}']).next()?.trim_matches('"').to_owned())
+    }
+
+    /// Runs a PUT operation of WebHDFS with its parameters, such as `MKDIRS&permission=700`, as the superuser.
+    ///
+    /// # Panics
+    /// If the operation fails.
+    pub async fn change(&self, path: &str, operation: &str) {
+        let user = self.status("/", "owner").await.expect("the NameNode responds");
+        let target = format!("/webhdfs/v1{path}?user.name={user}&op={operation}");
+        let response = http::request(([127, 0, 0, 1], self.http_port).into(), "PUT", &target, &[], "").await;
+        let response = response.expect("the NameNode responds");
+        assert_eq!(response.status, 200, "{target}: {}", response.body);
+    }
+
+    /// The bytes that each DataNode has sent to readers, according to its log.
+    pub fn sent_bytes(&self) -> Vec<usize> {
+        let bytes =
+            |line: &str| line.split_once(", op: HDFS_READ")?.0.rsplit(' ').next()?.parse::<usize>().ok();
+        let logs =
+            self.datanodes.iter().map(|datanode| fs::read_to_string(datanode.log()).unwrap_or_default());
+        logs.map(|log| log.lines().filter_map(bytes).sum()).collect()
+    }
+
+    /// The number of threads that serve write pipelines, on all DataNodes.
+    pub fn receiving_threads(&self) -> usize {
+        let processes =
+            self.datanodes.iter().flat_map(|datanode| fs::read_dir(format!("/proc/{}/task", datanode.id())));
+        let names =
+            processes.flatten().flatten().flat_map(|thread| fs::read_to_string(thread.path().join("comm")));
+        names.filter(|name| name.starts_with("PacketResponder")).count()
     }
 
     /// Whether there is such a file or directory.

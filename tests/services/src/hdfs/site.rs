@@ -64,6 +64,7 @@ impl Site {
         fs::write(
             conf.join("log4j.properties"),
             "log4j.rootLogger=INFO,c\n\
+             log4j.logger.org.apache.hadoop.hdfs.server.datanode.DataNode.clienttrace=DEBUG\n\
              log4j.appender.c=org.apache.log4j.ConsoleAppender\n\
              log4j.appender.c.target=System.err\n\
              log4j.appender.c.layout=org.apache.log4j.PatternLayout\n\

@@ -3,15 +3,22 @@
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use aquifer_runtime::Pool;
+use aquifer_runtime::{Pool, Random};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use hdfs_native::{Client, ClientBuilder, HdfsError};
 use parking_lot::Mutex;
-use tracing::warn;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+use tracing::{info, warn};
 
-use super::{kms, site};
+use super::kms;
+use super::layout::{Layout, LayoutClient};
+use super::site::{self, Properties};
 use crate::options::HdfsOptions;
 
 /// The NameNode timeout is an attempt's time limit divided by this, so that the attempt can report the cause.
@@ -25,12 +32,16 @@ const FAILOVERS: u32 = 9;
 /// The longest pause between two rounds of all NameNodes. The store's retries provide longer pauses.
 const FAILOVER_PAUSE: Duration = Duration::from_millis(200);
 const PROVIDER: &str = "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider";
+/// The time for closing an abandoned file. It exceeds the client's own wait for block reports.
+const CLEAN_UP_LIMIT: Duration = Duration::from_secs(30);
+/// Settings in Hadoop's files for which the NameNode's value applies instead.
+const DECIDED_BY_NAMENODE: [&str; 3] =
+    ["dfs.replication", "dfs.namenode.kerberos.principal", "hadoop.rpc.protection"];
 
 /// The successive clients of one HDFS cluster.
 ///
-/// `hdfs-native` waits for a NameNode as long as the connection is open. After the host loses power, that
-/// takes 15 minutes, although the standby has long taken over. A client is therefore discarded with its
-/// connections after a timeout.
+/// `hdfs-native` keeps waiting for a NameNode whose host has lost power, although the standby has taken over.
+/// A client is therefore discarded with its connections after a timeout, and also when its KMS token expires.
 #[derive(Debug)]
 pub(super) struct Clients {
     /// `service` or `host:port`.
@@ -54,8 +65,11 @@ impl Clients {
         authority: &str,
         options: &HdfsOptions,
         time_limit: Duration,
+        random: &Random,
     ) -> Result<Self, HdfsError> {
-        let first = connect(authority, options, time_limit, NameNodeOrder::Configured)?;
+        // A random start spreads the brokers over the hosts of the KMS.
+        let kms_host = random.next_u64() as usize;
+        let first = connect(authority, options, time_limit, NameNodeOrder::Configured, kms_host)?;
         Ok(Self {
             authority: authority.to_owned(),
             options: options.clone(),
@@ -67,42 +81,129 @@ impl Clients {
     /// The client to use now. To be kept for as long as something that it opened is used.
     pub(super) fn get(&self) -> Arc<Connected> {
         let mut current = self.current.lock();
-        if current.silent.load(Ordering::Relaxed) {
-            match connect(&self.authority, &self.options, self.time_limit, NameNodeOrder::Random) {
+        if current.is_retired.load(Ordering::Relaxed) {
+            let kms_host = current.kms_host.load(Ordering::Relaxed);
+            match connect(&self.authority, &self.options, self.time_limit, NameNodeOrder::Random, kms_host) {
                 Ok(next) => *current = Arc::new(next),
                 Err(error) => {
-                    warn!(%error, "HDFS is not responding, and a new connection could not be established");
+                    warn!(%error, "could not replace the HDFS client");
                 }
             }
         }
         Arc::clone(&current)
+    }
+
+    /// Runs a call that opens a file, and so may need the KMS. The call may be repeated, also concurrently. The returned client must
+    /// outlive the file.
+    pub(super) async fn with_key<'a, T>(
+        &self,
+        call: impl Fn(Client) -> BoxFuture<'a, Result<T, HdfsError>>,
+    ) -> Result<(T, Arc<Connected>), HdfsError> {
+        let mut may_retry = true;
+        loop {
+            let hdfs = self.get();
+            match hdfs.answer(hdfs.on_any_kms_host(&call)).await {
+                // Only a new client requests a new token.
+                Err(error) if may_retry && kms::is_token_rejected(&error) => {
+                    if !hdfs.is_retired.swap(true, Ordering::Relaxed) {
+                        info!(
+                            "the delegation token for the Hadoop KMS is no longer valid; requesting a new one"
+                        );
+                    }
+                    may_retry = false;
+                }
+                result => return result.map(|opened| (opened, Arc::clone(&hdfs))),
+            }
+        }
     }
 }
 
 /// A client with the threads that its connections live on.
 #[derive(Debug)]
 pub(super) struct Connected {
-    pub(super) client: Client,
+    /// One client for each host of the KMS, and at least one. A client with several hosts would use them in turn, and would wait
+    /// 30 s whenever it is a silent host's turn.
+    clients: Vec<Client>,
+    kms_providers: Vec<String>,
+    /// The index of the client in use.
+    kms_host: AtomicUsize,
+    layouts: LayoutClient,
+    handle: Handle,
     /// Dropping the last owner stops these threads and closes all connections.
     _threads: Pool,
-    patience: Duration,
-    /// Whether a call that opens or creates a file may also wait for a KMS.
-    has_kms: bool,
-    silent: AtomicBool,
+    time_limit: Duration,
+    /// Whether later calls get a new client.
+    is_retired: AtomicBool,
 }
 
 impl Connected {
+    pub(super) fn client(&self) -> &Client {
+        &self.clients[self.kms_host.load(Ordering::Relaxed)]
+    }
+
+    /// How long the client waits for a silent DataNode.
+    pub(super) fn datanode_limit(&self) -> Duration {
+        self.time_limit / DATANODE_PART
+    }
+
+    /// Returns `None` for a path with replication. After a timeout, the attempt has enough time to continue without the layout.
+    pub(super) async fn layout(&self, path: &str) -> Result<Option<Layout>, HdfsError> {
+        timeout(self.time_limit / NAMENODE_PART, Box::pin(self.layouts.query(path)))
+            .await
+            .map_err(io::Error::from)?
+    }
+
+    /// Runs `work` in the background. If it hangs, the client is replaced, which closes all its connections.
+    pub(super) fn clean_up(self: &Arc<Self>, work: BoxFuture<'static, ()>) {
+        let hdfs = Arc::clone(self);
+        self.handle.spawn(async move {
+            if timeout(CLEAN_UP_LIMIT, work).await.is_err() {
+                hdfs.is_retired.store(true, Ordering::Relaxed);
+            }
+        });
+    }
+
+    /// Adds a call through the next host whenever a host fails or is slow. The host that succeeds remains in use.
+    async fn on_any_kms_host<'a, T>(
+        &self,
+        call: &impl Fn(Client) -> BoxFuture<'a, Result<T, HdfsError>>,
+    ) -> Result<T, HdfsError> {
+        let (first, count) = (self.kms_host.load(Ordering::Relaxed), self.clients.len());
+        let head_start = self.time_limit / NAMENODE_PART / (count as u32 + 1);
+        let (mut untried, mut running) = (first..first + count, FuturesUnordered::new());
+        loop {
+            if let Some(host) = untried.next().map(|host| host % count) {
+                let opening = call(self.clients[host].clone());
+                running.push(async move { (host, opening.await) });
+            }
+            let Ok(Some((host, result))) = timeout(head_start, running.next()).await else { continue };
+            // An append conflicts with the same append through a slow host.
+            let may_succeed =
+                |error| kms::is_host_failure(error) || matches!(error, HdfsError::AlreadyExists(_));
+            if result.as_ref().is_err_and(may_succeed) && !(untried.is_empty() && running.is_empty()) {
+                continue;
+            }
+            if result.is_ok() && host != first && self.kms_host.swap(host, Ordering::Relaxed) != host {
+                let (from, to) = (&self.kms_providers[first], &self.kms_providers[host]);
+                warn!(%from, %to, "a host of the Hadoop KMS has failed or is slow; using another host");
+            }
+            return result;
+        }
+    }
+
     /// Waits for the answer to one call of a NameNode.
     pub(super) async fn answer<T>(
         &self,
         call: impl Future<Output = Result<T, HdfsError>>,
     ) -> Result<T, HdfsError> {
-        if let Ok(answer) = tokio::time::timeout(self.patience, call).await {
+        let limit = self.time_limit / NAMENODE_PART;
+        if let Ok(answer) = timeout(limit, call).await {
             return answer;
         }
-        self.silent.store(true, Ordering::Relaxed);
-        let subject = if self.has_kms { "the NameNode or the KMS has not" } else { "no NameNode" };
-        let silence = format!("{subject} responded within {:.1} s", self.patience.as_secs_f64());
+        self.is_retired.store(true, Ordering::Relaxed);
+        let subject =
+            if self.kms_providers.is_empty() { "no NameNode" } else { "the NameNode or the KMS has not" };
+        let silence = format!("{subject} responded within {:.1} s", limit.as_secs_f64());
         Err(HdfsError::IOError(io::Error::new(io::ErrorKind::TimedOut, silence)))
     }
 }
@@ -112,19 +213,48 @@ fn connect(
     options: &HdfsOptions,
     time_limit: Duration,
     order: NameNodeOrder,
+    kms_host: usize,
 ) -> Result<Connected, HdfsError> {
     let mut config = site::load(options.config_dir.as_deref()).map_err(HdfsError::InvalidArgument)?;
+    config.retain(|name, _| !DECIDED_BY_NAMENODE.contains(&name.as_str()));
+    config
+        .entry("ipc.client.fallback-to-simple-auth-allowed".to_owned())
+        .or_insert_with(|| "true".to_owned());
     config.extend(settings(authority, options, time_limit, order));
     site::check_namenodes(&config, authority).map_err(HdfsError::InvalidArgument)?;
-    let has_kms = kms::prepare(&mut config);
+    let kms_providers = kms::take_providers(&mut config);
     let threads = Pool::background("aquifer-hdfs-io")?;
+    let handle = threads.handle().expect("the pool has threads");
+    let client = |host: usize| {
+        let mut config = config.clone();
+        config
+            .extend(kms_providers.get(host).map(|provider| (kms::KEY_PROVIDER.to_owned(), provider.clone())));
+        build(authority, options, config, handle.clone())
+    };
+    let clients = (0..kms_providers.len().max(1)).map(client).collect::<Result<Vec<_>, _>>()?;
+    Ok(Connected {
+        kms_host: AtomicUsize::new(kms_host % clients.len()),
+        clients,
+        kms_providers,
+        layouts: LayoutClient::new(authority, options, config, handle.clone())?,
+        handle,
+        _threads: threads,
+        time_limit,
+        is_retired: AtomicBool::new(false),
+    })
+}
+
+fn build(
+    authority: &str,
+    options: &HdfsOptions,
+    config: Properties,
+    threads: Handle,
+) -> Result<Client, HdfsError> {
     let mut builder = ClientBuilder::new()
         .with_url(format!("hdfs://{authority}"))
         .with_config_dir(site::NO_DIRECTORY)
-        .with_config(config);
-    if let Some(handle) = threads.handle() {
-        builder = builder.with_io_runtime(handle);
-    }
+        .with_config(config)
+        .with_io_runtime(threads);
     if let Some(user) = &options.user {
         builder = builder.with_user(user);
     }
@@ -137,13 +267,7 @@ fn connect(
     if let Some(cache) = &options.ticket_cache {
         builder = builder.with_kerberos_cache(cache);
     }
-    Ok(Connected {
-        client: builder.build()?,
-        _threads: threads,
-        patience: time_limit / NAMENODE_PART,
-        has_kms,
-        silent: AtomicBool::new(false),
-    })
+    builder.build()
 }
 
 /// The client's settings, which override Hadoop's files. The user's settings override ours.

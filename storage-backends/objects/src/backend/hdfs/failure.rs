@@ -16,6 +16,7 @@ pub(super) fn failure(error: &HdfsError) -> AttemptError {
         HdfsError::BlocksNotFound(detail) => {
             AttemptError::none(ErrorKind::Unavailable, format!("no DataNode has a replica: {detail}"))
         }
+        HdfsError::PermissionDenied(message) => java("AccessControlException", message),
         HdfsError::AlreadyExists(_) => AttemptError::none(ErrorKind::AlreadyExists, ""),
         HdfsError::RPCError(class, message) | HdfsError::FatalRPCError(class, message) => {
             java(class, message)
@@ -37,7 +38,7 @@ pub(super) fn failure(error: &HdfsError) -> AttemptError {
                 ErrorKind::Denied,
                 // The remedy comes first, because GSSAPI's long message may be truncated.
                 format!(
-                    "Kerberos requires store.hdfs.principal and store.hdfs.keytab, or a ticket cache with an unexpired ticket: {error}"
+                    "Kerberos requires store.hdfs.principal and store.hdfs.keytab, or an unexpired ticket in store.hdfs.ticket.cache (the systemd unit hides /tmp): {error}"
                 ),
             )
         }

@@ -1,22 +1,48 @@
 //! Encryption zones. The client encrypts and decrypts each file with a key that Hadoop's KMS decrypts for it.
 
-use std::collections::BTreeMap;
+use hdfs_native::HdfsError;
 
+use super::site::Properties;
 use crate::error::{AttemptError, ErrorKind};
 
-/// The Hadoop setting that names the KMS. `hdfs-native` does not query the NameNode for it.
+/// The Hadoop setting that names the KMS. Without it, `hdfs-native` uses the KMS that the NameNode reports.
 pub(super) const KEY_PROVIDER: &str = "hadoop.security.key.provider.path";
+/// The Java exception for a delegation token that is expired or unknown.
+const INVALID_TOKEN: &str = "InvalidToken";
 
-/// Prepares the client's settings and this process for the KMS. Returns whether a KMS is configured.
-pub(super) fn prepare(config: &mut BTreeMap<String, String>) -> bool {
-    if !config.get(KEY_PROVIDER).is_some_and(|provider| provider.trim().starts_with("kms://")) {
-        // The client rejects other providers, such as a key store file, even if no file is in an encryption zone.
-        config.remove(KEY_PROVIDER);
-        return false;
-    }
+/// Removes the KMS from the client's settings, and returns a provider for each of its hosts.
+pub(super) fn take_providers(config: &mut Properties) -> Vec<String> {
     // The KMS client panics without a process-wide TLS provider, even for plain HTTP. An error means that one is installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    true
+    // The client rejects other providers, such as a key store file, even if no file is in an encryption zone.
+    let provider = config.remove(KEY_PROVIDER).filter(|provider| provider.trim().starts_with("kms://"));
+    provider.map(|provider| split_hosts(&provider).unwrap_or_else(|| vec![provider])).unwrap_or_default()
+}
+
+/// Splits `kms://https@one;two:9600/kms`. Returns `None` unless there are several hosts.
+fn split_hosts(provider: &str) -> Option<Vec<String>> {
+    let (scheme, rest) = provider.split_once('@')?;
+    let authority = rest.split('/').next()?;
+    let hosts = authority
+        .rsplit_once(':')
+        .filter(|(_, port)| !port.contains(';'))
+        .map_or(authority, |(hosts, _)| hosts);
+    let suffix = &rest[hosts.len()..];
+    let hosts = hosts.split(';').map(str::trim).filter(|host| !host.is_empty());
+    let providers: Vec<_> = hosts.map(|host| format!("{scheme}@{host}{suffix}")).collect();
+    (providers.len() > 1).then_some(providers)
+}
+
+/// Whether the KMS has rejected the client's delegation token, because the token has expired or the KMS has restarted. Hadoop
+/// responds with 403, but `hdfs-native` requests a new token only after a 401.
+pub(super) fn is_token_rejected(error: &HdfsError) -> bool {
+    matches!(error, HdfsError::OperationFailed(message) if message.contains(INVALID_TOKEN))
+}
+
+/// Whether another host of the KMS may succeed.
+pub(super) fn is_host_failure(error: &HdfsError) -> bool {
+    let HdfsError::OperationFailed(message) = error else { return false };
+    !is_token_rejected(error) && failure(message).is_some_and(|failure| failure.kind.is_transient())
 }
 
 /// Translates an error of the KMS client, which only its text identifies. The remedy comes first, because a long message is shortened.
@@ -35,6 +61,10 @@ pub(super) fn failure(message: &str) -> Option<AttemptError> {
         _ if message.starts_with("KMS rejected SPNEGO") => {
             (ErrorKind::Denied, "the Hadoop KMS rejected the Kerberos login")
         }
+        Some(_) if message.contains(INVALID_TOKEN) => (
+            ErrorKind::Unavailable,
+            "the Hadoop KMS rejected a new delegation token; check that its hosts share their tokens",
+        ),
         Some(401 | 403_u16) => {
             (ErrorKind::Denied, "grant this user DECRYPT_EEK on the zone's key in the Hadoop KMS")
         }

@@ -19,7 +19,7 @@ const MAX_INCLUDE_DEPTH: usize = 10;
 const MAX_SUBSTITUTIONS: usize = 20;
 const NAMENODES: &str = "dfs.ha.namenodes.";
 
-type Properties = BTreeMap<String, String>;
+pub(super) type Properties = BTreeMap<String, String>;
 
 /// Reads the files in `configured`, or else in the directory that Hadoop's environment variables name.
 ///
@@ -57,6 +57,14 @@ pub(super) fn check_namenodes(properties: &Properties, service: &str) -> Result<
         }
     }
     Ok(())
+}
+
+/// The addresses of the NameNodes of `service` or `host:port`. There is at least one.
+pub(super) fn namenodes(properties: &Properties, authority: &str) -> Vec<String> {
+    let ids = properties.get(&format!("{NAMENODES}{authority}")).into_iter().flat_map(|ids| ids.split(','));
+    let address = |id| properties.get(&format!("dfs.namenode.rpc-address.{authority}.{id}")).cloned();
+    let addresses: Vec<_> = ids.filter_map(address).collect();
+    if addresses.is_empty() { vec![authority.to_owned()] } else { addresses }
 }
 
 fn read_directory(directory: &Path, variable: &dyn Fn(&str) -> Option<String>) -> Result<Properties, String> {

@@ -1,4 +1,4 @@
-use std::fs;
+use std::{fs, io};
 
 /// A file of at least this size is not treated as a ticket cache.
 const MOST_BYTES: u64 = 1 << 20;
@@ -11,26 +11,38 @@ const FLAGS_BYTES: usize = 1 + 4;
 ///
 /// Reads a small local file.
 pub(super) fn end_ms(cache: &str) -> Option<i64> {
-    let path = cache.strip_prefix("FILE:").unwrap_or(cache);
-    if fs::metadata(path).ok()?.len() >= MOST_BYTES {
-        return None;
-    }
-    let end_s = end_of_ticket(&fs::read(path).ok()?)?;
+    let end_s = end_of_ticket(&read(cache).ok()?)?;
     Some(i64::from(end_s) * 1000)
+}
+
+/// The principal that a cache belongs to. `hdfs-native` does not accept a cache without it.
+pub(super) fn principal(cache: &str) -> Result<String, String> {
+    let owner = |file: Vec<u8>| Some(Reader::open(&file)?.1);
+    read(cache).and_then(|file| owner(file).ok_or_else(|| io::ErrorKind::InvalidData.into())).map_err(|error| {
+        format!(
+            "cannot read the principal from {cache}: {error}; create the cache with `kinit -c`, outside /tmp, which the systemd \
+             unit hides, or set store.hdfs.principal if the cache is not a file"
+        )
+    })
+}
+
+fn read(cache: &str) -> io::Result<Vec<u8>> {
+    let path = cache.strip_prefix("FILE:").unwrap_or(cache);
+    if fs::metadata(path)?.len() >= MOST_BYTES {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    fs::read(path)
 }
 
 /// The latest expiry of the ticket-granting tickets (`krbtgt/…`), in seconds since 1970.
 ///
 /// The layout is MIT's "credential cache file format": big-endian, every text and list with its length before it.
 fn end_of_ticket(file: &[u8]) -> Option<u32> {
-    let mut cache = Reader(file.strip_prefix(VERSION)?);
-    let header = cache.number(2)?;
-    cache.skip(header)?;
-    cache.principal()?; // whose cache it is
+    let (mut cache, _) = Reader::open(file)?;
     let mut latest = None;
     // A file that ends within a credential is still being written. Use the complete credentials.
     while let Some((service, end)) = cache.credential() {
-        if service == b"krbtgt" {
+        if service.starts_with("krbtgt/") {
             latest = latest.max(Some(end));
         }
     }
@@ -41,8 +53,17 @@ fn end_of_ticket(file: &[u8]) -> Option<u32> {
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
+    /// A reader at the first credential, and the principal of the cache.
+    fn open(file: &'a [u8]) -> Option<(Self, String)> {
+        let mut cache = Self(file.strip_prefix(VERSION)?);
+        let header = cache.number(2)?;
+        cache.skip(header)?;
+        let owner = cache.principal()?;
+        Some((cache, owner))
+    }
+
     /// The name of the service and the expiry of its ticket.
-    fn credential(&mut self) -> Option<(&'a [u8], u32)> {
+    fn credential(&mut self) -> Option<(String, u32)> {
         self.principal()?; // the client
         let service = self.principal()?;
         self.skip(2)?; // the key's type
@@ -62,17 +83,15 @@ impl<'a> Reader<'a> {
         Some((service, end))
     }
 
-    /// The first component of a principal.
-    fn principal(&mut self) -> Option<&'a [u8]> {
+    /// A principal as `name/instance@REALM`.
+    fn principal(&mut self) -> Option<String> {
         self.skip(4)?; // its kind
         let components = self.number(4)?;
-        self.text()?; // the realm
-        let mut first = None;
-        for _ in 0..components {
-            let component = self.text()?;
-            first.get_or_insert(component);
-        }
-        first
+        let realm = String::from_utf8_lossy(self.text()?);
+        let escaped =
+            |name| String::from_utf8_lossy(name).replace('\\', r"\\").replace('/', r"\/").replace('@', r"\@");
+        let names: Option<Vec<_>> = (0..components).map(|_| self.text().map(escaped)).collect();
+        Some(format!("{}@{realm}", names?.join("/")))
     }
 
     fn text(&mut self) -> Option<&'a [u8]> {
@@ -98,7 +117,10 @@ impl<'a> Reader<'a> {
 
 #[cfg(test)]
 mod tests {
+    use aquifer_runtime::{Clock, Random};
+
     use super::*;
+    use crate::StoreOptions;
 
     fn text(text: &[u8]) -> Vec<u8> {
         [&(text.len() as u32).to_be_bytes()[..], text].concat()
@@ -149,6 +171,19 @@ mod tests {
         assert_eq!(end_of_ticket(b"no cache at all"), None);
         // Lengths that exceed the input.
         assert_eq!(end_of_ticket(&[5, 4, 0, 0, 0, 0, 0, 1, 255, 255, 255, 255, 0, 0]), None);
+    }
+
+    #[tokio::test]
+    async fn a_store_opens_with_a_cache_and_without_a_principal() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let name = format!("FILE:{}", file.path().display());
+        let mut options = StoreOptions::default();
+        options.hdfs.ticket_cache = Some(name.clone());
+        let open = || crate::open("hdfs://127.0.0.1:1/a", &options, Clock::system(), Random::seeded(1));
+        assert!(open().await.expect_err("the cache is empty").to_string().contains("kinit -c"));
+        fs::write(&file, [VERSION, &[0, 0], &principal(&[b"a@b", b"host"])].concat()).expect("written");
+        assert_eq!(super::principal(&name).as_deref(), Ok(r"a\@b/host@REALM"));
+        open().await.expect("opened");
     }
 
     #[test]

@@ -61,6 +61,11 @@ pub(super) fn is_kms_code(code: &str) -> bool {
     code.starts_with("KMS.") || code.starts_with("kms:")
 }
 
+/// Whether an error concerns the encryption key. Ceph uses the codes of objects, such as `NoSuchKey`, so only its message differs.
+pub(super) fn is_key_error(http: &HttpFailure) -> bool {
+    is_kms_code(&http.code) || http.message.contains("retrieve the actual key")
+}
+
 /// Translates an error response that concerns encryption. The remedy comes first, because a long message is shortened.
 pub(crate) fn failure(http: &HttpFailure) -> Option<AttemptError> {
     let (kind, remedy) = match (http.status, http.code.as_str()) {
@@ -69,10 +74,10 @@ pub(crate) fn failure(http: &HttpFailure) -> Option<AttemptError> {
             ErrorKind::Invalid,
             "the store does not support this encryption; configure a KMS in the store, or change store.s3.encryption",
         ),
-        (401 | 403, code) if is_kms_code(code) || http.message.contains("kms:") => {
+        (401 | 403, _) if is_key_error(http) || http.message.contains("kms:") => {
             (ErrorKind::Denied, "allow these credentials to generate and decrypt data keys with the KMS key")
         }
-        (400 | 404, code) if is_kms_code(code) => (
+        (400 | 404, _) if is_key_error(http) => (
             ErrorKind::Invalid,
             "the store cannot use the KMS key; check store.s3.encryption.kms.key.id, and that the key exists and is enabled",
         ),

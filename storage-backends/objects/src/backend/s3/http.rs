@@ -12,7 +12,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 
-use super::encryption::is_kms_code;
+use super::encryption::{is_key_error, is_kms_code};
 use crate::backend::object::HttpFailure;
 
 /// The connection timeout.
@@ -98,13 +98,16 @@ impl HttpService for S3Http {
         // The response to a HEAD has no page, so MinIO repeats the code in a header.
         let kms_code = parts.headers.get("x-minio-error-code").and_then(|code| code.to_str().ok());
         let code = element(&page, "Code").or(kms_code.filter(|code| is_kms_code(code))).unwrap_or_default();
-        // `object_store` has its own error types for these two statuses. MinIO also responds with 404 if a
-        // KMS key is missing, which must not be mistaken for a missing object.
-        if status == 412 || (status == 404 && code != "NoSuchBucket" && !is_kms_code(code)) {
-            return Ok(HttpResponse::from_parts(parts, Bytes::new().into()));
-        }
         let message = element(&page, "Message").map_or_else(|| page.trim().to_owned(), str::to_owned);
         let failure = HttpFailure { status: status.as_u16(), code: code.to_owned(), message };
+        // `object_store` has error types for these two statuses. MinIO and Ceph also respond with 404 if a KMS key is missing, which
+        // must not be mistaken for a missing object.
+        if status == 412 || (status == 404 && code != "NoSuchBucket" && !is_key_error(&failure)) {
+            return Ok(HttpResponse::from_parts(
+                parts,
+                Bytes::from(format!("{} {}", failure.code, failure.message)).into(),
+            ));
+        }
         Err(HttpError::new(HttpErrorKind::Unknown, failure))
     }
 }

@@ -33,5 +33,7 @@ pub(crate) async fn a_prefix_is_of_whole_segments(subject: &Subject) {
             store.list(prefix).await.expect("it lists").into_iter().map(|object| object.key).collect();
         assert_eq!(listed, ["prefix/a/1"]);
     }
+    let later = store.list_after("prefix", Some("prefix/a/1")).await.expect("it lists");
+    assert!(later.iter().map(|object| &object.key).eq(["prefix/ab/2"]), "{later:?}");
     assert_eq!(store.list("prefix/none").await.expect("nothing is fine"), []);
 }

@@ -1,0 +1,231 @@
+//! Reads files. For any range of an erasure-coded file, `hdfs-native` transfers all stripes that the range touches, so such a file
+//! is read stripe by stripe.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures::{StreamExt, TryStreamExt, stream};
+use hdfs_native::file::FileReader;
+use parking_lot::Mutex;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+use tracing::debug;
+
+use super::client::{Clients, Connected};
+use super::failure::failure;
+use super::layout::Layout;
+use crate::backend::{Body, Chunks, Read, windows};
+use crate::error::{AttemptError, ErrorKind};
+
+/// A download reads a replicated file in windows of this size. With one read of the whole range, the client would buffer 100 packets
+/// (6.4 MiB), and an idle download would occupy a thread of the DataNode.
+const WINDOW_BYTES: u64 = 512 << 10;
+/// Range reads keep their most recent stripes, because a consumer's next read continues in the same stripe.
+const CACHE_BYTES: u64 = 128 << 20;
+/// The stripes that range reads transfer concurrently. The store's budget counts only the bytes that were requested.
+const STRIPES_IN_FLIGHT: usize = 32;
+/// The downloads that may read their whole range with one request, which buffers 100 packets for each data unit.
+const LONG_READS: usize = 4;
+/// After a replicated file, range reads assume replication for this long, which saves a NameNode request for each read.
+const LAYOUT_PAUSE: Duration = Duration::from_secs(10);
+
+/// A closed file that has been opened for reading.
+pub(super) struct OpenFile {
+    path: String,
+    reader: FileReader,
+    hdfs: Arc<Connected>,
+}
+
+impl OpenFile {
+    pub(super) async fn open(clients: &Clients, path: String) -> Result<Self, AttemptError> {
+        let name = path.as_str();
+        let opened = clients.with_key(|client| Box::pin(async move { client.read(name).await })).await;
+        let (reader, hdfs) = opened.map_err(|error| failure(&error).of_read())?;
+        Ok(Self { path, reader, hdfs })
+    }
+
+    fn size(&self) -> u64 {
+        self.reader.file_length() as u64
+    }
+
+    /// The layout only saves transfers, so a failed query does not fail the read.
+    async fn layout(&self) -> Option<Layout> {
+        let layout = self.hdfs.layout(&self.path).await;
+        layout
+            .inspect_err(|error| debug!(%error, "could not query the erasure coding policy of a file"))
+            .ok()?
+    }
+
+    /// The client panics on a range past the end.
+    fn stream(&self, range: &Range<u64>) -> Chunks {
+        let chunks = self.reader.read_range_stream(range.start as usize, (range.end - range.start) as usize);
+        chunks.map_err(|error| failure(&error).of_read()).boxed()
+    }
+
+    async fn read(&self, range: Range<u64>) -> Result<Bytes, AttemptError> {
+        join(self.stream(&range), range.end - range.start).await
+    }
+}
+
+async fn join(
+    mut chunks: stream::BoxStream<'_, Result<Bytes, AttemptError>>,
+    bytes: u64,
+) -> Result<Bytes, AttemptError> {
+    let mut joined = BytesMut::with_capacity(bytes as usize);
+    while let Some(chunk) = chunks.try_next().await? {
+        joined.extend_from_slice(&chunk);
+    }
+    if joined.len() as u64 != bytes {
+        return Err(AttemptError::none(
+            ErrorKind::Unavailable,
+            format!("received {} of {bytes} bytes", joined.len()),
+        ));
+    }
+    Ok(joined.freeze())
+}
+
+#[derive(Debug)]
+struct CachedStripe {
+    version: (u64, u64),
+    range: Range<u64>,
+    bytes: Arc<OnceCell<Bytes>>,
+}
+
+/// The state that all reads of a store share.
+#[derive(Debug)]
+pub(super) struct Readers {
+    /// The least recently used stripe comes first.
+    cache: Mutex<VecDeque<CachedStripe>>,
+    transfers: Semaphore,
+    long_reads: Arc<Semaphore>,
+    next_layout_query: Mutex<Instant>,
+}
+
+impl Readers {
+    pub(super) fn new() -> Self {
+        Self {
+            cache: Mutex::default(),
+            transfers: Semaphore::new(STRIPES_IN_FLIGHT),
+            long_reads: Arc::new(Semaphore::new(LONG_READS)),
+            next_layout_query: Mutex::new(Instant::now()),
+        }
+    }
+
+    pub(super) async fn read(
+        &self,
+        file: &OpenFile,
+        range: Option<Range<u64>>,
+    ) -> Result<Read, AttemptError> {
+        let object_size = file.size();
+        let range = range.unwrap_or(0..object_size);
+        if range.end > object_size {
+            return Ok(Read { bytes: Bytes::new(), object_size });
+        }
+        let is_partial = object_size - (range.end - range.start) > WINDOW_BYTES;
+        if is_partial && Instant::now() >= *self.next_layout_query.lock() {
+            if let Some(layout) = file.layout().await {
+                return Ok(Read { bytes: self.read_stripes(file, &layout, range).await?, object_size });
+            }
+            *self.next_layout_query.lock() = Instant::now() + LAYOUT_PAUSE;
+        }
+        Ok(Read { bytes: file.read(range).await?, object_size })
+    }
+
+    async fn read_stripes(
+        &self,
+        file: &OpenFile,
+        layout: &Layout,
+        range: Range<u64>,
+    ) -> Result<Bytes, AttemptError> {
+        let (stripe_bytes, Range { start, end }) = (layout.policy.stripe_bytes(), range);
+        let read = |index: u64| async move {
+            let stripe = index * stripe_bytes..file.size().min((index + 1) * stripe_bytes);
+            let wanted =
+                start.saturating_sub(stripe.start) as usize..(end.min(stripe.end) - stripe.start) as usize;
+            let cached = self.cached(layout.version, stripe.clone());
+            let transfer = || async move {
+                let _permit = self.transfers.acquire().await;
+                file.read(stripe).await
+            };
+            cached.get_or_try_init(transfer).await.map(|bytes| bytes.slice(wanted))
+        };
+        let pieces = stream::iter(start / stripe_bytes..end.div_ceil(stripe_bytes)).map(read);
+        // The copy keeps the caller from holding whole stripes in memory.
+        join(pieces.buffered(STRIPES_IN_FLIGHT).boxed(), end - start).await
+    }
+
+    /// The cache's entry for a stripe. Concurrent reads of the stripe share its transfer.
+    fn cached(&self, version: (u64, u64), range: Range<u64>) -> Arc<OnceCell<Bytes>> {
+        let mut cache = self.cache.lock();
+        let found = cache.iter().position(|stripe| stripe.version == version && stripe.range == range);
+        let bytes =
+            found.and_then(|index| cache.remove(index)).map(|stripe| stripe.bytes).unwrap_or_default();
+        cache.push_back(CachedStripe { version, range, bytes: Arc::clone(&bytes) });
+        // The minimum charge limits the number of entries.
+        let charge = |stripe: &CachedStripe| WINDOW_BYTES.max(stripe.range.end - stripe.range.start);
+        while cache.iter().map(charge).sum::<u64>() > CACHE_BYTES {
+            cache.pop_front();
+        }
+        bytes
+    }
+
+    pub(super) async fn download(&self, file: OpenFile, range: Range<u64>) -> Body {
+        let object_size = file.size();
+        let range = range.start.min(object_size)..range.end.min(object_size);
+        if object_size > WINDOW_BYTES
+            && let Some(layout) = file.layout().await
+        {
+            let download = StripedDownload {
+                file,
+                stripe_bytes: layout.policy.stripe_bytes(),
+                unread: range,
+                cells: stream::empty().boxed(),
+                long_reads: Arc::clone(&self.long_reads),
+                long_read: None,
+            };
+            return Body { chunks: stream::try_unfold(download, StripedDownload::next).boxed(), object_size };
+        }
+        let file = Arc::new(file);
+        let chunks = windows(range, WINDOW_BYTES, move |window| {
+            let file = Arc::clone(&file);
+            async move { file.read(window).await }
+        });
+        Body { chunks, object_size }
+    }
+}
+
+/// A download of an erasure-coded file, which normally buffers one stripe.
+struct StripedDownload {
+    file: OpenFile,
+    stripe_bytes: u64,
+    unread: Range<u64>,
+    /// The rest of the current request.
+    cells: Chunks,
+    long_reads: Arc<Semaphore>,
+    long_read: Option<OwnedSemaphorePermit>,
+}
+
+impl StripedDownload {
+    async fn next(mut self) -> Result<Option<(Bytes, Self)>, AttemptError> {
+        let mut cell = self.cells.try_next().await?;
+        if cell.is_none() && !self.unread.is_empty() {
+            let Range { start, mut end } = self.unread;
+            if self.long_read.is_none() {
+                end = end.min((start + 1).next_multiple_of(self.stripe_bytes));
+            }
+            let began = Instant::now();
+            self.cells = self.file.stream(&(start..end));
+            cell = self.cells.try_next().await?;
+            // The client remembers a silent DataNode only within a request, so it would wait again for every stripe.
+            if self.long_read.is_none() && began.elapsed() >= self.file.hdfs.datanode_limit() {
+                self.long_read = Arc::clone(&self.long_reads).try_acquire_owned().ok();
+            }
+        }
+        let Some(cell) = cell else { return Ok(None) };
+        self.unread.start += cell.len() as u64;
+        Ok(Some((cell, self)))
+    }
+}

@@ -1,0 +1,164 @@
+//! Writes a staged file, and releases its pipeline if the upload is abandoned.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_runtime::Backoff;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use hdfs_native::file::FileWriter;
+use hdfs_native::{HdfsError, WriteOptions};
+
+use super::client::{Clients, Connected};
+use super::{DIRECTORY_MODE, FILE_MODE, Files};
+
+/// The NameNode allocates a block only after the DataNodes have reported the block before the previous one. `hdfs-native` cannot
+/// repeat a rejected allocation, so one of its writers gets at most this many blocks.
+const BLOCKS_PER_WRITER: u64 = 2;
+/// An abandoned upload still sends up to this many bytes.
+const STEP_BYTES: u64 = 1 << 20;
+const APPEND_RETRIES: u32 = 8;
+const FIRST_APPEND_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_APPEND_PAUSE: Duration = Duration::from_secs(2);
+
+/// A call of the client's writer. It returns the writer if a pipeline may still be open.
+type Step = BoxFuture<'static, (Option<FileWriter>, Result<(), HdfsError>)>;
+
+/// An open file in the staging directory. It must be dropped after a call has failed or has been cancelled.
+pub(super) struct StagedFile {
+    pub(super) path: String,
+    hdfs: Arc<Connected>,
+    /// A call outlives its caller, because the pipeline of a cancelled call could never be closed.
+    step: Option<Step>,
+    written: u64,
+    /// The file is closed and opened again at each multiple of this size.
+    writer_bytes: u64,
+}
+
+impl StagedFile {
+    /// Creates a file for about `expected_bytes`.
+    pub(super) async fn create(
+        files: &Files,
+        key: &str,
+        replication: Option<u32>,
+        block_bytes: u64,
+        expected_bytes: u64,
+    ) -> Result<Self, HdfsError> {
+        let mut file = Self::create_empty(files, key, replication, block_bytes).await?;
+        if expected_bytes <= BLOCKS_PER_WRITER * block_bytes {
+            return Ok(file);
+        }
+        match file.hdfs.layout(&file.path).await {
+            Ok(None) => file.writer_bytes = BLOCKS_PER_WRITER * block_bytes,
+            // Hadoop before 3.3 cannot append to an erasure-coded file, so the file gets larger blocks instead.
+            Ok(Some(layout)) => {
+                let stripes = expected_bytes.div_ceil(BLOCKS_PER_WRITER * layout.policy.stripe_bytes());
+                let needed = stripes * layout.policy.cell_bytes;
+                if needed > block_bytes {
+                    file = Self::create_empty(files, key, replication, needed).await?;
+                }
+            }
+            // The upload succeeds with one writer unless the DataNodes report their blocks late.
+            Err(_) => {}
+        }
+        Ok(file)
+    }
+
+    async fn create_empty(
+        files: &Files,
+        key: &str,
+        replication: Option<u32>,
+        block_bytes: u64,
+    ) -> Result<Self, HdfsError> {
+        // A directory that the NameNode creates implicitly would inherit the permissions of its parent.
+        let options =
+            WriteOptions::default().permission(FILE_MODE).create_parent(false).block_size(block_bytes);
+        let options = &WriteOptions { replication, ..options };
+        let creating = files.clients.with_key(|client| {
+            Box::pin(async move {
+                let path = files.staged(key);
+                let mut created = client.create(&path, options).await;
+                if matches!(created, Err(HdfsError::FileNotFound(_))) {
+                    client.mkdirs(&files.staging(), DIRECTORY_MODE, true).await?;
+                    created = client.create(&path, options).await;
+                }
+                Ok((path, created?))
+            })
+        });
+        let ((path, writer), hdfs) = creating.await?;
+        Ok(Self { path, hdfs, step: Some(idle(writer)), written: 0, writer_bytes: u64::MAX })
+    }
+
+    pub(super) async fn write(&mut self, clients: &Clients, pieces: &[Bytes]) -> Result<(), HdfsError> {
+        for piece in pieces {
+            let mut rest = piece.clone();
+            while !rest.is_empty() {
+                let position = self.written % self.writer_bytes;
+                if position == 0 && self.written > 0 {
+                    self.reopen(clients).await?;
+                }
+                let length = STEP_BYTES.min(self.writer_bytes - position).min(rest.len() as u64);
+                let bytes = rest.split_to(length as usize);
+                self.run(|writer| Box::pin(write(writer, bytes))).await?;
+                self.written += length;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the DataNodes have reported the blocks.
+    pub(super) async fn close(&mut self) -> Result<(), HdfsError> {
+        self.run(|mut writer| Box::pin(async move { (None, writer.close().await) })).await
+    }
+
+    async fn reopen(&mut self, clients: &Clients) -> Result<(), HdfsError> {
+        self.close().await?;
+        let (path, mut retries) = (self.path.as_str(), 0..APPEND_RETRIES);
+        let mut backoff = Backoff::new(FIRST_APPEND_PAUSE, LONGEST_APPEND_PAUSE);
+        let (writer, hdfs) = loop {
+            match clients.with_key(|client| Box::pin(async move { client.append(path).await })).await {
+                // With `dfs.namenode.file.close.num-committed-allowed`, a file closes before its last block is reported.
+                Err(HdfsError::RPCError(class, _))
+                    if class.ends_with("RetriableException") && retries.next().is_some() => {}
+                appended => break appended?,
+            }
+            tokio::time::sleep(backoff.next_delay()).await;
+        };
+        (self.hdfs, self.step) = (hdfs, Some(idle(writer)));
+        Ok(())
+    }
+
+    async fn run(&mut self, call: impl FnOnce(FileWriter) -> Step) -> Result<(), HdfsError> {
+        let (writer, _) = self.step.take().expect("the file is open").await;
+        let (writer, result) = self.step.insert(call(writer.expect("the previous call succeeded"))).await;
+        self.step = writer.map(idle);
+        result
+    }
+}
+
+fn idle(writer: FileWriter) -> Step {
+    Box::pin(ready((Some(writer), Ok(()))))
+}
+
+async fn write(mut writer: FileWriter, bytes: Bytes) -> (Option<FileWriter>, Result<(), HdfsError>) {
+    let result = Box::pin(writer.write_bytes(bytes)).await.map(drop);
+    // A failed transfer leaves the other pipelines of an erasure-coded block open. Other errors occur before a pipeline is open.
+    let has_pipeline = matches!(result, Ok(()) | Err(HdfsError::DataTransferError(_)));
+    (has_pipeline.then_some(writer), result)
+}
+
+impl Drop for StagedFile {
+    /// A dropped `FileWriter` keeps sending heartbeats, so the DataNodes would never release its threads and its reserved space.
+    fn drop(&mut self) {
+        let Some(step) = self.step.take() else { return };
+        let (client, path) = (self.hdfs.client().clone(), std::mem::take(&mut self.path));
+        self.hdfs.clean_up(Box::pin(async move {
+            // After an error, the sweep deletes the file.
+            if let (Some(mut writer), _) = step.await {
+                let _ = Box::pin(writer.close()).await;
+            }
+            let _ = client.delete(&path, false).await;
+        }));
+    }
+}

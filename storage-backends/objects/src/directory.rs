@@ -1,0 +1,109 @@
+//! The permissions and the erasure coding policy of a store's directory on HDFS, and their consequences.
+
+use std::fmt;
+
+use futures::future::BoxFuture;
+
+use crate::probe::{Check, Outcome};
+use crate::store::Store;
+
+/// An erasure coding policy of HDFS.
+#[derive(Debug)]
+pub(crate) struct ErasureCoding {
+    /// In upper case, as in the name of the policy.
+    pub(crate) codec: String,
+    pub(crate) data_units: u64,
+    pub(crate) parity_units: u64,
+    pub(crate) cell_bytes: u64,
+}
+
+impl ErasureCoding {
+    pub(crate) fn stripe_bytes(&self) -> u64 {
+        self.data_units * self.cell_bytes
+    }
+}
+
+impl fmt::Display for ErasureCoding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}-{}-{}k", self.codec, self.data_units, self.parity_units, self.cell_bytes >> 10)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Directory {
+    pub(crate) path: String,
+    pub(crate) mode: u16,
+    /// `user:group`.
+    pub(crate) owner: String,
+    /// Whether every user can enter the directory and all its parents.
+    pub(crate) is_public: bool,
+    /// The policy of new files, or the reason why it is unknown.
+    pub(crate) erasure_coding: Result<Option<ErasureCoding>, String>,
+}
+
+impl Directory {
+    fn permissions_warning(&self) -> Option<String> {
+        self.is_public.then(|| {
+            format!(
+                "every HDFS user can access the store's directory, whose files contain records and SCRAM keys; run \
+                 `hdfs dfs -chmod o-rwx {}`",
+                self.path
+            )
+        })
+    }
+
+    /// `hdfs-native` computes the parity of the RS codec for every policy.
+    fn codec_warning(&self) -> Option<String> {
+        let policy = self.erasure_coding.as_ref().ok()?.as_ref().filter(|policy| policy.codec != "RS")?;
+        Some(format!(
+            "the erasure coding policy {policy} is not supported, and the loss of one DataNode would damage objects; use a \
+             directory with replication, or with a policy of the RS codec such as RS-6-3-1024k"
+        ))
+    }
+
+    fn checks(&self) -> Vec<Check> {
+        let permissions = Check {
+            name: format!("permissions: {:03o} {}", self.mode & 0o7777, self.owner),
+            outcome: self.permissions_warning().map_or(Outcome::Works, Outcome::Limited),
+        };
+        let (policy, outcome) = match &self.erasure_coding {
+            Ok(None) => ("none".to_owned(), Outcome::Works),
+            Ok(Some(policy)) => {
+                let cost = format!(
+                    "small reads transfer whole stripes of {} KiB, brokers need more memory, and a silent DataNode delays each \
+                     read of its blocks",
+                    policy.stripe_bytes() >> 10
+                );
+                (policy.to_string(), self.codec_warning().map_or(Outcome::Limited(cost), Outcome::Fails))
+            }
+            Err(reason) => {
+                ("unknown".to_owned(), Outcome::Limited(format!("could not query the policy: {reason}")))
+            }
+        };
+        vec![permissions, Check { name: format!("erasure coding: {policy}"), outcome }]
+    }
+}
+
+impl Store {
+    /// The settings of the store's directory or bucket that an operator should change. `None` if they cannot be queried.
+    pub fn warnings(&self) -> BoxFuture<'_, Option<Vec<String>>> {
+        Box::pin(async move {
+            let keeps_versions = self.keeps_versions().await.transpose().ok()? == Some(true);
+            let mut warnings = Vec::from_iter(keeps_versions.then(|| crate::VERSIONING_ADVICE.to_owned()));
+            if let Some(directory) = self.inner.backend.directory().await.ok()? {
+                warnings.extend(directory.permissions_warning().into_iter().chain(directory.codec_warning()));
+            }
+            Some(warnings)
+        })
+    }
+
+    pub(crate) async fn directory_checks(&self) -> Vec<Check> {
+        match self.inner.backend.directory().await {
+            Ok(directory) => directory.as_ref().map(Directory::checks).unwrap_or_default(),
+            Err(failure) => {
+                let outcome = Outcome::Limited(format!("could not query the directory: {}", failure.detail));
+                vec![Check { name: "permissions and erasure coding".to_owned(), outcome }]
+            }
+        }
+    }
+}
