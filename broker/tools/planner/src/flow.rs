@@ -151,6 +151,14 @@ impl Flow {
         }
         let range_bytes = rate * generations[generations.len() - 1].span / partitions;
         flow.requests_per_second.read += load.late_readers * total / range_bytes.min(READ_BYTES);
+        // A sequential read transfers half a stripe too much at each end, and a merge reads the last stripe for the index too.
+        let stripe_bytes = site.store.stripe_bytes;
+        let per_range = stripe_bytes.min(flow.object_bytes - range_bytes).max(0.0);
+        let sources = generations.iter().rev().skip(1);
+        let indexes: f64 = sources.map(|source| (stripe_bytes / 2.0 / source.bytes).min(1.0)).sum();
+        let excess = (load.late_readers * per_range / range_bytes + indexes) * total;
+        flow.store_read_bytes_per_second += excess;
+        flow.received_bytes_per_second += excess;
         flow.add_bookkeeping(site, brokers);
         flow
     }

@@ -28,6 +28,8 @@ const HDFS_DIRECTORY_ITEMS: f64 = 1_048_576.0;
 const OBJECTS_PER_DIRECTORY: f64 = 1000.0;
 /// The memory of a node with the default options and little metadata.
 const BASE_MEMORY_BYTES: f64 = 2.0 * GIB;
+/// The stripes of erasure-coded HDFS files in the sources of a merge, in concurrent reads and in their cache.
+const STRIPES_IN_MEMORY: f64 = 160.0;
 /// The memory that every node needs for an object.
 const MEMORY_PER_OBJECT: f64 = 400.0;
 /// The same for a written partition, which has about 50 ranges that are not sealed yet.
@@ -162,5 +164,5 @@ pub(crate) fn upload_scale(site: &Site, brokers: u32) -> f64 {
 pub(crate) fn memory_bytes(site: &Site, brokers: u32, flow: &Flow) -> f64 {
     let buffers = (upload_scale(site, brokers) - 1.0) * 5.0 * UPLOAD_BYTES_IN_FLIGHT;
     let metadata = flow.objects * MEMORY_PER_OBJECT + f64::from(site.load.partitions) * MEMORY_PER_PARTITION;
-    BASE_MEMORY_BYTES + buffers + metadata
+    BASE_MEMORY_BYTES + buffers + metadata + STRIPES_IN_MEMORY * site.store.stripe_bytes
 }

@@ -87,6 +87,8 @@ pub struct Store {
     pub kind: StoreKind,
     /// The raw bytes that it needs for one byte: 1.5 for 8+4 erasure coding, and 3 for three replicas.
     pub overhead: f64,
+    /// The unit in which brokers read from HDFS with erasure coding. It is 0 for other stores.
+    pub stripe_bytes: f64,
     /// The duration of one upload.
     pub put_seconds: f64,
     /// The share of the raw capacity that may be used. It applies to Kafka's disks too.

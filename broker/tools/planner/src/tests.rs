@@ -1,4 +1,4 @@
-use crate::units::{DAY, GIB, HOUR, TB};
+use crate::units::{DAY, GIB, HOUR, MIB, TB};
 use crate::{Host, Kafka, Load, Plan, Prices, Resource, Site, Store, StoreKind, System, Tuning};
 
 fn site(write_bytes_per_second: f64, days: f64, partitions: u32) -> Site {
@@ -21,7 +21,7 @@ fn site(write_bytes_per_second: f64, days: f64, partitions: u32) -> Site {
             drive_bytes_per_second: 2e9,
             drive_writes_per_day: 3.0,
         },
-        store: Store { kind: StoreKind::S3, overhead: 1.5, put_seconds: 0.5, fill: 0.8 },
+        store: Store { kind: StoreKind::S3, overhead: 1.5, stripe_bytes: 0.0, put_seconds: 0.5, fill: 0.8 },
         kafka: Kafka { replicas: 3.0, disk_bytes: 48.0 * TB, local_retention_seconds: 6.0 * HOUR },
         tuning: Tuning::default(),
         prices: None,
@@ -124,4 +124,18 @@ fn a_fast_broker_gets_larger_upload_budgets() {
             "store.offload.max.in.flight=16"
         ]
     );
+}
+
+#[test]
+fn erasure_coding_on_hdfs_multiplies_only_the_reads_of_small_partitions() {
+    let factor = |partitions| {
+        let mut site = site(1e8, 7.0, partitions);
+        (site.load.late_readers, site.brokers) = (1.0, Some(3));
+        let replicated = Plan::new(&site);
+        site.store.stripe_bytes = 6.0 * MIB;
+        let striped = Plan::new(&site);
+        assert!(striped.memory_bytes > replicated.memory_bytes);
+        striped.flow.store_read_bytes_per_second / replicated.flow.store_read_bytes_per_second
+    };
+    assert!((1.0..1.2).contains(&factor(30)) && factor(6000) > 4.0, "{} {}", factor(30), factor(6000));
 }

@@ -50,18 +50,19 @@ pub fn parse_rate(text: &str) -> Result<f64, String> {
     })
 }
 
-/// Parses `8+4` (data and parity parts) or `3` (replicas) into raw bytes per byte.
+/// Parses `8+4` (data and parity parts) or `3` (replicas) into raw bytes per byte, and the number of data parts if there are any.
 ///
 /// # Errors
 /// The text does not have this format.
-pub fn parse_redundancy(text: &str) -> Result<f64, String> {
+pub fn parse_redundancy(text: &str) -> Result<(f64, Option<f64>), String> {
     let number = |text| parse_number(text).ok();
     let overhead = match text.split_once('+') {
         Some((data, parity)) => number(data).zip(number(parity)).map(|(data, parity)| 1.0 + parity / data),
         None => number(text),
     };
     let expected = "expected data and parity parts, such as 8+4, or a number of replicas, such as 3";
-    overhead.filter(|overhead| (1.0..100.0).contains(overhead)).ok_or_else(|| expected.to_owned())
+    let overhead = overhead.filter(|overhead| (1.0..100.0).contains(overhead)).ok_or(expected)?;
+    Ok((overhead, text.split_once('+').and_then(|(data, _)| number(data))))
 }
 
 fn size_of(text: &str) -> Option<f64> {
@@ -127,8 +128,8 @@ mod tests {
         assert_eq!(parse_rate("100MB/s"), Ok(1e8));
         assert_eq!(parse_rate("8640GB/day"), Ok(1e8));
         assert_eq!(parse_rate("10Gbit"), Ok(1.25e9));
-        assert_eq!(parse_redundancy("8+4"), Ok(1.5));
-        assert_eq!(parse_redundancy("3"), Ok(3.0));
+        assert_eq!(parse_redundancy("8+4"), Ok((1.5, Some(8.0))));
+        assert_eq!(parse_redundancy("3"), Ok((3.0, None)));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aquifer_options::{BYTES, Value};
-use aquifer_planner::units::{parse_number, parse_rate, parse_redundancy, parse_size};
+use aquifer_planner::units::{MIB, parse_number, parse_rate, parse_redundancy, parse_size};
 use aquifer_planner::{Host, Kafka, Load, Prices, Site, Store, StoreKind, Tuning};
 use clap::{Args, ValueEnum, value_parser};
 
@@ -113,7 +113,7 @@ struct StoreArguments {
     store: Kind,
     /// Erasure coding as DATA+PARITY, or a number of replicas. Default: 3 for HDFS, otherwise 8+4.
     #[arg(long, value_name = "8+4|3", value_parser = parse_redundancy)]
-    redundancy: Option<f64>,
+    redundancy: Option<(f64, Option<f64>)>,
     /// Time that the store needs for one upload of 32 MiB.
     #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = parse_seconds)]
     put_time: f64,
@@ -234,8 +234,10 @@ impl StoreArguments {
             Kind::Hdfs => (StoreKind::Hdfs, 3.0),
             Kind::File => (StoreKind::File, 1.5),
         };
-        let overhead = self.redundancy.unwrap_or(overhead);
-        Store { kind, overhead, put_seconds: self.put_time, fill: f64::from(self.fill) / 100.0 }
+        let (overhead, data_parts) = self.redundancy.unwrap_or((overhead, None));
+        // The built-in policies of HDFS have cells of 1 MiB.
+        let stripe_bytes = data_parts.filter(|_| kind == StoreKind::Hdfs).unwrap_or(0.0) * MIB;
+        Store { kind, overhead, stripe_bytes, put_seconds: self.put_time, fill: f64::from(self.fill) / 100.0 }
     }
 }
 
