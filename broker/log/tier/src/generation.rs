@@ -35,6 +35,8 @@ const ACCEPTED: &str = "accepted-";
 const KEPT: u64 = 8;
 /// Maximum number of old generations that are deleted after a new one.
 const PRUNED_AT_ONCE: usize = 16;
+/// The periodic listings start this many generations before the confirmed one.
+const LISTED: u64 = 64;
 /// Some stores lose their last writes in a power cut. A store may lack this many generations after an outage if it lacks no object.
 const TOLERATED: u64 = 3;
 /// Number of the newest objects that are looked up. Concurrent uploads do not finish in the order of their ids.
@@ -62,8 +64,24 @@ struct Listing {
 
 impl Listing {
     async fn read(store: &Store) -> Result<Self, StoreError> {
+        Self::read_after(store, None).await
+    }
+
+    /// Omits the generations long before `known`, unless the store has only such generations up to `known`.
+    async fn read_near(store: &Store, known: Option<Generation>) -> Result<Self, StoreError> {
+        if let Some(known) = known.filter(|known| known.number > LISTED) {
+            let start = format!("{FOLDER}/{:020}", known.number - LISTED);
+            let listing = Self::read_after(store, Some(&start)).await?;
+            if listing.generations.first().is_some_and(|oldest| oldest.number <= known.number) {
+                return Ok(listing);
+            }
+        }
+        Self::read(store).await
+    }
+
+    async fn read_after(store: &Store, start: Option<&str>) -> Result<Self, StoreError> {
         let mut listing = Self::default();
-        for object in store.list(FOLDER).await? {
+        for object in store.list_after(FOLDER, start).await? {
             let name = object.key.rsplit('/').next().unwrap_or_default();
             if let Some(id) = name.strip_prefix(ACCEPTED).and_then(|id| id.parse().ok()) {
                 listing.accepted_below = listing.accepted_below.max(id);
@@ -155,8 +173,8 @@ impl StoreCheck<'_> {
         let generations_suffice = occasion == CheckReason::Routine && before.level() >= Level::GENERATIONS;
         let count = if generations_suffice { 0 } else { NEWEST_OBJECTS };
         let lookups = before.newest_stored().take(count).map(|object| self.if_missing(object));
-        let (listing, missing) =
-            try_join(Listing::read(self.store).err_into(), try_join_all(lookups)).await?;
+        let listing = Listing::read_near(self.store, before.generations().confirmed);
+        let (listing, missing) = try_join(listing.err_into(), try_join_all(lookups)).await?;
         let mut missing: Vec<_> = missing.into_iter().flatten().collect();
         missing.retain(|object| object.get() >= listing.accepted_below);
         if !missing.is_empty() || listing.supersedes(&self.metadata.image()) {
@@ -211,7 +229,7 @@ impl StoreCheck<'_> {
             return Ok(marker::is_current(store, &metadata.image()).await?);
         };
         store.create_empty(&key(generation)).await?;
-        let listed = Listing::read(store).await?.generations;
+        let listed = Listing::read_near(store, basis).await?.generations;
         let is_same_store = match basis {
             Some(basis) => listed.contains(&basis),
             None => marker::names_cluster(store, &metadata.image()).await?,

@@ -71,7 +71,13 @@ pub(crate) struct Journal<'a> {
 impl Journal<'_> {
     /// All points, oldest first.
     pub(crate) async fn list(self) -> std::result::Result<Vec<Entry>, StoreError> {
-        let listing = self.store.list(JOURNAL_FOLDER).await?;
+        self.list_from(None).await
+    }
+
+    /// The points from `oldest` on.
+    async fn list_from(self, oldest: Option<LogIndex>) -> std::result::Result<Vec<Entry>, StoreError> {
+        let start = oldest.map(|point| format!("{JOURNAL_FOLDER}/{:020}", point.get()));
+        let listing = self.store.list_after(JOURNAL_FOLDER, start.as_deref()).await?;
         let entries = listing
             .iter()
             .filter_map(|it| Some(Entry { name: Name::parse(&it.key)?, written_ms: it.modified_ms }));

@@ -40,13 +40,20 @@ struct Base {
 pub(crate) struct Writer<'a> {
     parts: &'a RecoveryParts,
     base: Option<Base>,
+    /// The last switch of the store before the previous listing, and the oldest listed point, at which the next listing starts.
+    listed: Option<(LogIndex, LogIndex)>,
     /// The newest published point, and since when this broker knows it.
     seen: (Option<Point>, Instant),
 }
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(parts: &'a RecoveryParts) -> Self {
-        Self { parts, base: None, seen: (parts.metadata.image().restore_point(), Instant::now()) }
+        Self {
+            parts,
+            base: None,
+            listed: None,
+            seen: (parts.metadata.image().restore_point(), Instant::now()),
+        }
     }
 
     pub(crate) async fn run(mut self) {
@@ -136,7 +143,10 @@ impl<'a> Writer<'a> {
             return Err(ABANDONED.into());
         }
 
-        let listing = journal.list().await?;
+        let switched_at = before.store_switched_at();
+        let oldest = self.listed.filter(|(switch, _)| *switch == switched_at).map(|(_, oldest)| oldest);
+        let listing = journal.list_from(oldest).await?;
+        self.listed = listing.first().map(|entry| (switched_at, entry.name.point.min(id)));
         let is_usable = |base: &&Base| {
             base.written.elapsed() < BASE_INTERVAL
                 && listing.iter().any(|it| it.name == Name::full(base.point))

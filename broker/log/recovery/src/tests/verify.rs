@@ -44,3 +44,15 @@ async fn a_missing_restore_point_is_reported() {
     let report = broker.verify(VerifyOptions::default()).await;
     assert_eq!(report.restore_point_problem, Some(format!("restore point {point} is missing")));
 }
+
+#[tokio::test(start_paused = true)]
+async fn periodic_listings_do_not_scan_more_delete_markers_as_the_cluster_ages() {
+    let broker = Broker::start().await;
+    let mut scanned = Vec::new();
+    for _ in 0..3 {
+        let before = broker.backends[0].traffic().scanned_markers;
+        tokio::time::sleep(std::time::Duration::from_secs(3600)).await;
+        scanned.push(broker.backends[0].traffic().scanned_markers - before);
+    }
+    assert!(scanned[1] > 0 && scanned[2] < scanned[1] * 11 / 10, "markers per hour: {scanned:?}");
+}
