@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_controller::{Duty, MAX_DELETES_PER_ROUND, Policy, due, folders_to_search};
-use aquifer_image::{Command, Image, ObjectState};
-use aquifer_objects::{Store, StoreError, VERSIONING_ADVICE};
+use aquifer_image::{Command, Image, ObjectState, StoreCopy};
+use aquifer_objects::{Store, StoreError};
 use aquifer_tier::cold::ColdReader;
 use aquifer_tier::{
     Context, JOURNAL_FOLDER, MaintenanceCounters, OBJECTS_PER_FOLDER, StoreAccess, fence, generation, marker,
@@ -35,7 +35,8 @@ pub(crate) async fn run(sweeper: Sweeper) -> Result<(), String> {
     let stop = sweeper.context.stop.clone();
     let sweeping = async {
         let mut next_leftovers = Instant::now() + sweeper.context.config.leftover_interval;
-        let mut keeps_versions = warn_of_versioning(&sweeper, false).await;
+        let mut warnings = Vec::new();
+        warn_of_settings(sweeper.access.store(), &mut warnings).await;
         loop {
             sleep(sweeper.context.config.sweep_interval).await;
             if !sweeper.access.fence.allows_deletion() {
@@ -50,13 +51,9 @@ pub(crate) async fn run(sweeper: Sweeper) -> Result<(), String> {
             round(&sweeper).await;
             if Instant::now() >= next_leftovers {
                 next_leftovers = Instant::now() + sweeper.context.config.leftover_interval;
-                keeps_versions = warn_of_versioning(&sweeper, keeps_versions).await;
-                // No upload in progress is older than the time limit of a prepared object.
-                let is_ours = |key: &str| {
-                    let is_bookkeeping =
-                        [generation::FOLDER, JOURNAL_FOLDER].iter().any(|it| key.starts_with(it));
-                    key == marker::MARKER || is_bookkeeping || object_of(key).is_some()
-                };
+                warn_of_settings(sweeper.access.store(), &mut warnings).await;
+                let is_ours =
+                    |key: &str| may_abort_upload(key, sweeper.context.metadata.image().store_copy());
                 if let Err(error) =
                     sweeper.access.store().sweep(sweeper.context.config.prepared_limit, is_ours).await
                 {
@@ -72,13 +69,23 @@ pub(crate) async fn run(sweeper: Sweeper) -> Result<(), String> {
     Ok(())
 }
 
-/// Warns if the bucket keeps deleted objects as versions, unless it `kept` them at the last check. Returns whether it does.
-async fn warn_of_versioning(sweeper: &Sweeper, kept: bool) -> bool {
-    let keeps = sweeper.access.store().keeps_versions().await.and_then(Result::ok).unwrap_or(kept);
-    if keeps && !kept {
-        warn!(store = sweeper.access.store().url(), "{VERSIONING_ADVICE}");
+/// Whether an upload that is older than the time limit of a prepared object may be aborted. Only the copy from another store can
+/// take that long, because its rate is limited.
+fn may_abort_upload(key: &str, copy: Option<&StoreCopy>) -> bool {
+    let is_uncopied = |object| {
+        copy.is_some_and(|copy| (copy.lanes[StoreCopy::lane_of(object)]..copy.end).contains(&object))
+    };
+    let is_bookkeeping = [generation::FOLDER, JOURNAL_FOLDER].iter().any(|it| key.starts_with(it));
+    key == marker::MARKER || is_bookkeeping || object_of(key).is_some_and(|object| !is_uncopied(object))
+}
+
+/// Logs the warnings about the store's settings that the previous check has not `logged`.
+async fn warn_of_settings(store: &Store, logged: &mut Vec<String>) {
+    let Some(warnings) = store.warnings().await else { return };
+    for warning in warnings.iter().filter(|warning| !logged.contains(warning)) {
+        warn!(store = store.url(), "{warning}");
     }
-    keeps
+    *logged = warnings;
 }
 
 /// Gives up objects that were prepared and never committed, which needs no store. Their copies in the spool are deleted then.
@@ -231,5 +238,22 @@ async fn delete_from_previous(previous: &Store, objects: &[ObjectId]) {
 async fn propose(sweeper: &Sweeper, command: Command) {
     if let Err(error) = sweeper.context.metadata.propose(command).await {
         debug!(%error, "could not record an object deletion in the metadata; retrying in the next round");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_image::COPY_LANES;
+    use aquifer_types::LogIndex;
+
+    use super::*;
+
+    #[test]
+    fn the_uploads_of_a_slow_copy_are_not_aborted() {
+        let lanes = vec![ObjectId(10); COPY_LANES];
+        let copy = StoreCopy { pass: LogIndex(1), end: ObjectId(20), lanes, bytes_per_second: 1 };
+        let aborted = |copy| [9, 10, 19, 20].map(|id| may_abort_upload(&object_key(ObjectId(id)), copy));
+        assert_eq!(aborted(Some(&copy)), [true, false, false, true]);
+        assert_eq!(aborted(None), [true; 4]);
     }
 }

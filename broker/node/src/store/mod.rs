@@ -182,7 +182,18 @@ async fn copy(arguments: &CopyArgs) -> Result<StoreReport> {
     let bar = Progress::bytes("copying", Some(0));
     let finished = follow_copy(&client, started, &bar).await;
     bar.end();
-    finished
+    let finished = finished?;
+    // Each broker skips the objects that the previous store has lost, so only the new store shows their total.
+    let verified: VerifyReport =
+        job(&client, "verify", &VerifyOptions::default(), |_| {}).await.map_err(|error| {
+            format!(
+                "the copy has ended, but its result could not be checked: {error}; run `aquifer store verify`"
+            )
+        })?;
+    match verified.totals.bad_objects {
+        0 => Ok(finished),
+        skipped => Err(text::skipped(skipped, &verified.store).into()),
+    }
 }
 
 /// Waits until the copy is complete, also across a restart of the broker.

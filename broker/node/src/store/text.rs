@@ -102,6 +102,15 @@ fn next_step(status: &StoreStatus) -> Option<String> {
     Some(next.to_owned())
 }
 
+/// The error of a copy after which the new store is incomplete.
+pub(super) fn skipped(count: u64, store: &str) -> String {
+    format!(
+        "the copy has ended, but {store} lacks {}; `aquifer store verify` lists them. Restore them in the previous store if they \
+         are missing there, and run `aquifer store copy --again`",
+        objects(count)
+    )
+}
+
 /// The consequence of `detach --accept-loss`.
 pub(super) fn loss(status: &StoreStatus) -> String {
     let other = status.other.as_deref().unwrap_or("the other store");

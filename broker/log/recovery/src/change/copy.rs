@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{COPY_LANES, Image, StoreCopy, StoreStep};
-use aquifer_objects::{Download, ErrorKind, Store, StoreError};
+use aquifer_objects::{Download, ErrorKind, Operation, Store, StoreError, Upload};
 use aquifer_runtime::RateLimiter;
 use aquifer_tier::{is_responsible, object_key};
 use aquifer_types::ObjectId;
@@ -170,7 +170,10 @@ impl Recovery {
         };
         match copied.await {
             // One lost object must not block all others. The store cannot be detached unnoticed while it is missing.
-            Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Truncated) => {
+            Err(error)
+                if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Truncated)
+                    && matches!(error.operation, Operation::Get | Operation::Head) =>
+            {
                 if self.parts.metadata.image().is_stored(object) {
                     warn!(%error, "could not copy an object; run `aquifer store verify` after the copy");
                 }
@@ -194,17 +197,32 @@ async fn transfer(
         return target.put_again(key, vec![first]).await;
     }
     let mut upload = target.background_upload(key, size).await?;
+    if let Err(error) = stream_rest(first, &mut download, &mut upload, size, limiter).await {
+        // The sweep spares the uploads of uncopied objects, so the parts of repeated attempts would accumulate.
+        let _ = upload.abort().await;
+        return Err(error);
+    }
+    upload.finish_again().await
+}
+
+async fn stream_rest(
+    first: Bytes,
+    download: &mut Download,
+    upload: &mut Upload,
+    size: u64,
+    limiter: &RateLimiter,
+) -> std::result::Result<(), StoreError> {
     upload.write(first).await?;
     while upload.size() < size {
         let bytes = CHUNK_BYTES.min(size - upload.size());
         let chunk = tokio::select! {
             biased;
             Err(error) = upload.drain() => return Err(error),
-            chunk = read(&mut download, bytes, limiter) => chunk?,
+            chunk = read(download, bytes, limiter) => chunk?,
         };
         upload.write(chunk).await?;
     }
-    upload.finish_again().await
+    Ok(())
 }
 
 async fn read(

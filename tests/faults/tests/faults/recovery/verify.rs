@@ -1,4 +1,4 @@
-//! `aquifer store verify` names the records of a missing or damaged object.
+//! `aquifer store verify` names the records of a missing or damaged object, and `aquifer store copy` counts such objects.
 
 use std::fs;
 use std::path::Path;
@@ -27,7 +27,10 @@ async fn expect_damage(cluster: &Cluster, command: &str, object: &Path) {
 async fn verify_names_the_offsets_of_missing_and_damaged_objects() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = dir.path().join("store");
-    let settings = [in_directory(&store), settings(&[("store.journal.interval.ms", "1000")])].concat();
+    let second = tempfile::tempdir().expect("a temporary directory");
+    let url = format!("file://{}", second.path().display());
+    let own = settings(&[("store.journal.interval.ms", "1000"), ("store.secondary.url", &url)]);
+    let settings = [in_directory(&store), own].concat();
     let cluster = start_cluster(dir.path(), &[1], &settings).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
     records.run("create events 1").await;
@@ -50,6 +53,14 @@ async fn verify_names_the_offsets_of_missing_and_damaged_objects() {
     cluster.run(1, "store verify").await.success();
     expect_damage(&cluster, "store verify --checksums", &object).await;
 
-    fs::write(&object, intact).expect("the object can be written");
+    fs::write(&object, &intact).expect("the object can be written");
     cluster.run(1, "store verify --checksums").await.success();
+
+    cluster.run(1, "store add").await.success();
+    cluster.run(1, "store switch").await.success();
+    fs::remove_file(&object).expect("the object can be deleted");
+    let text = cluster.run(1, "store copy").await.failure();
+    assert!(text.contains("lacks 1 object"), "{text}");
+    fs::write(&object, intact).expect("the object can be written");
+    cluster.run(1, "store copy --again").await.success();
 }
