@@ -109,7 +109,7 @@ impl StagedFile {
 
     /// Waits until the DataNodes have reported the blocks.
     pub(super) async fn close(&mut self) -> Result<(), HdfsError> {
-        self.run(|mut writer| Box::pin(async move { (None, writer.close().await) })).await
+        self.run(|mut writer| Box::pin(async move { (None, Box::pin(writer.close()).await) })).await
     }
 
     async fn reopen(&mut self, clients: &Clients) -> Result<(), HdfsError> {
