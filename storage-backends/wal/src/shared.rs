@@ -81,6 +81,8 @@ struct Queue<T> {
     fresh_bytes: u64,
     /// Bytes that are not in a frame yet: in `entries`, and taken by the writer.
     queued_bytes: u64,
+    /// Bytes that are reserved for records that may not be queued yet.
+    reserved_bytes: u64,
     /// The writer is woken once `fresh_bytes` reaches this.
     wake_at: u64,
     next_lsn: u64,
@@ -122,6 +124,7 @@ impl<T> Shared<T> {
                 entries: VecDeque::new(),
                 fresh_bytes: 0,
                 queued_bytes: 0,
+                reserved_bytes: 0,
                 wake_at: 1,
                 next_lsn,
                 closing: false,
@@ -155,7 +158,7 @@ impl<T> Shared<T> {
         }
     }
 
-    pub(crate) fn append(&self, record: Record, tag: T) -> Result<Lsn, AppendError> {
+    pub(crate) fn append(&self, record: Record, tag: T, reserved_bytes: u64) -> Result<Lsn, AppendError> {
         if record.payload.len() > Record::MAX_PAYLOAD {
             return Err(AppendError::TooLarge(record.payload.len()));
         }
@@ -165,7 +168,9 @@ impl<T> Shared<T> {
         if let Some(ended) = self.refuses(&queue) {
             return Err(ended);
         }
-        if let Some(full) = self.full(&queue, bytes) {
+        if bytes > reserved_bytes
+            && let Some(full) = self.full(&queue, queue.reserved_bytes + bytes - reserved_bytes)
+        {
             return Err(full);
         }
         queue.queued_bytes += bytes;
@@ -205,6 +210,20 @@ impl<T> Shared<T> {
     pub(crate) fn has_room(&self, bytes: u64) -> bool {
         let queue = self.queue();
         self.refuses(&queue).is_some() || self.full(&queue, bytes).is_none()
+    }
+
+    pub(crate) fn reserve(&self, bytes: u64) -> bool {
+        let mut queue = self.queue();
+        let reserved_bytes = queue.reserved_bytes + bytes;
+        let fits = self.refuses(&queue).is_some() || self.full(&queue, reserved_bytes).is_none();
+        if fits {
+            queue.reserved_bytes = reserved_bytes;
+        }
+        fits
+    }
+
+    pub(crate) fn release(&self, bytes: u64) {
+        self.queue().reserved_bytes -= bytes;
     }
 
     pub(crate) fn has_long_queue(&self) -> bool {

@@ -91,7 +91,25 @@ impl<T: Send + 'static> Wal<T> {
     ///
     /// The record becomes durable later, see [`committed`](Self::committed).
     pub fn append(&self, record: Record, tag: T) -> Result<Lsn, AppendError> {
-        self.shared.append(record, tag)
+        self.append_reserved(record, tag, 0)
+    }
+
+    /// Queues a record for which the caller has [reserved](Self::reserve) `reserved_bytes`. Only the excess needs free space.
+    pub fn append_reserved(&self, record: Record, tag: T, reserved_bytes: u64) -> Result<Lsn, AppendError> {
+        self.shared.append(record, tag, reserved_bytes)
+    }
+
+    /// Reserves space until [`release`](Self::release) is called. Returns false if the log is full.
+    ///
+    /// The reservation stays valid if the free space shrinks, as it does in a new segment until a mirror grants its window.
+    #[must_use]
+    pub fn reserve(&self, bytes: u64) -> bool {
+        self.shared.reserve(bytes)
+    }
+
+    /// Ends a reservation, whether or not its records were appended.
+    pub fn release(&self, bytes: u64) {
+        self.shared.release(bytes);
     }
 
     /// Whether there is space for records of this many bytes in all, with [`Record::OVERHEAD`] for each: in the files, on the mirrors,

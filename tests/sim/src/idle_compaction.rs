@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{CreateTopic, MovePartition, MovePartitions};
-use aquifer_partition::{AbortedTransaction, Acks, AppendRequest, Partition, ReadRequest, filler};
-use aquifer_record::{BatchBuilder, BatchHeader, Compression, EndMarker, NewRecord, Origin, Records};
+use aquifer_partition::{AbortedTransaction, AppendRequest, Partition, ReadRequest, filler};
+use aquifer_record::{BatchBuilder, BatchHeader, Compression, EndMarker, NewRecord, Records};
 use aquifer_types::TopicId;
 use bytes::{Bytes, BytesMut};
 use tokio::time::{Instant, sleep, timeout};
@@ -126,11 +126,8 @@ where
 /// Appends a batch that is safe to repeat, and returns its offset.
 async fn append(process: Arc<Process>, partition: Arc<Partition>, batch: BytesMut) -> Result<i64, String> {
     let request = AppendRequest {
-        origin: Origin::Client,
-        acks: Acks::All,
-        zstd_allowed: true,
-        buffer_bytes: 0,
         admitted: Some(process.partitions.verification_guard().into()),
+        ..AppendRequest::client()
     };
     let appended = partition.append(batch, &request).map_err(|error| error.to_string())?;
     appended.ticket.wait().await.map_err(|error| error.to_string())?;

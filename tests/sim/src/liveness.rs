@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::CreateTopic;
-use aquifer_partition::{Acks, AppendError, AppendRequest};
-use aquifer_record::{BatchBuilder, Compression, NewRecord, Origin};
+use aquifer_partition::{AppendError, AppendRequest};
+use aquifer_record::{BatchBuilder, Compression, NewRecord};
 use aquifer_types::{NodeId, TopicId};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
@@ -120,13 +120,7 @@ async fn probe(world: &World, index: i32) -> bool {
 
 /// Retries while the broker leads the partition and refuses for lack of space or copies.
 async fn write(process: &Process, topic: TopicId, index: i32) -> bool {
-    let request = AppendRequest {
-        origin: Origin::Client,
-        acks: Acks::All,
-        zstd_allowed: true,
-        buffer_bytes: 0,
-        admitted: None,
-    };
+    let request = AppendRequest::client();
     while let Ok(partition) = process.partitions.get(topic, index) {
         let mut batch = BatchBuilder::new(Compression::None);
         batch.push(NewRecord { timestamp_ms: NOON_MS, value: Some(b"probe"), ..NewRecord::default() });

@@ -65,12 +65,19 @@ pub struct AppendRequest {
     /// Size of the buffer that the batch is a slice of and keeps alive; 0 if it has one of its own. A small slice of a
     /// large buffer is copied rather than pinning it in the cache.
     pub buffer_bytes: usize,
+    /// The space in the WAL that the caller has [reserved](crate::Partitions::room) for the batch.
+    pub reserved_bytes: usize,
     /// The coordinator's confirmation that the batch belongs to an open transaction. Without it, the batch
     /// cannot begin a transaction in this partition.
     pub admitted: Option<Admitted>,
 }
 
 impl AppendRequest {
+    /// Returns the request for a batch that a client writes with `acks=all`.
+    pub fn client() -> Self {
+        Self { origin: Origin::Client, ..Self::coordinator() }
+    }
+
     /// Returns the request for a batch that a coordinator writes.
     pub fn coordinator() -> Self {
         Self {
@@ -78,6 +85,7 @@ impl AppendRequest {
             acks: Acks::All,
             zstd_allowed: true,
             buffer_bytes: 0,
+            reserved_bytes: 0,
             admitted: None,
         }
     }
@@ -420,7 +428,8 @@ impl Partition {
             payload: header.summed(bytes.freeze()),
         };
         self.watchers.appending((base_offset, end), size, turn);
-        let lsn = match self.stream.append(appended, request.buffer_bytes.max(size)) {
+        let buffer_bytes = request.buffer_bytes.max(size);
+        let lsn = match self.stream.append_reserved(appended, buffer_bytes, request.reserved_bytes) {
             Ok(lsn) => lsn,
             Err(error) => {
                 self.watchers.refused(base_offset, turn);

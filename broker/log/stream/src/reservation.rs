@@ -17,12 +17,15 @@ impl Reservation {
     pub(crate) fn new(shared: &Arc<Shared>, bytes: u64) -> Option<Self> {
         let gauges = &shared.gauges;
         let others = gauges.reserved_bytes.fetch_add(bytes, Ordering::AcqRel);
-        let reservation = Self { shared: Arc::clone(shared), bytes };
         let reserved = others + bytes;
         // While nothing else waits for the store, a request may exceed the limit. Otherwise a large one would wait for ever.
         let alone = others + gauges.unoffloaded_bytes.load(Ordering::Relaxed) == 0;
         let percent = shared.fill_percent(if alone { 0 } else { reserved });
-        (percent < REFUSE_PERCENT && shared.wal.has_room(reserved)).then_some(reservation)
+        if percent < REFUSE_PERCENT && shared.wal.reserve(bytes) {
+            return Some(Self { shared: Arc::clone(shared), bytes });
+        }
+        gauges.reserved_bytes.fetch_sub(bytes, Ordering::AcqRel);
+        None
     }
 }
 
@@ -30,5 +33,6 @@ impl Drop for Reservation {
     fn drop(&mut self) {
         // The appends were counted before, so that their bytes are never missing from the sum.
         self.shared.gauges.reserved_bytes.fetch_sub(self.bytes, Ordering::AcqRel);
+        self.shared.wal.release(self.bytes);
     }
 }

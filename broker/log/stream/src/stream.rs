@@ -311,6 +311,17 @@ impl Stream {
     /// # Panics
     /// If the batch does not continue the stream, as that would lose records.
     pub fn append(&self, batch: Batch, buffer_bytes: usize) -> Result<Lsn, AppendError> {
+        self.append_reserved(batch, buffer_bytes, 0)
+    }
+
+    /// [Appends](Self::append) a batch for which the caller holds `reserved_bytes` of a [`Reservation`](crate::Reservation). A batch
+    /// within that size never fails with [`AppendError::Full`].
+    pub fn append_reserved(
+        &self,
+        batch: Batch,
+        buffer_bytes: usize,
+        reserved_bytes: usize,
+    ) -> Result<Lsn, AppendError> {
         let Stream(inner) = self;
         let shared = &inner.shared;
         let bytes = batch.payload.len() as u64;
@@ -320,7 +331,7 @@ impl Stream {
             return Err(AppendError::Closed(inner.data));
         }
         assert!(batch.first == log.cache.end() && batch.first < batch.end, "appends are contiguous");
-        if !shared.fits(bytes) {
+        if bytes > reserved_bytes as u64 && !shared.fits(bytes) {
             return Err(self.full());
         }
         // Mark the stream dirty before the WAL assigns an LSN, so that a concurrent trim of the WAL sees the
@@ -333,7 +344,8 @@ impl Stream {
             payload: batch.payload.clone(),
         };
         let tag = Committed { stream: Arc::clone(inner), end: batch.end };
-        let lsn = match shared.wal.append(record, tag) {
+        let reserved_in_wal = if reserved_bytes == 0 { 0 } else { reserved_bytes + Record::OVERHEAD };
+        let lsn = match shared.wal.append_reserved(record, tag, reserved_in_wal as u64) {
             Ok(lsn) => lsn,
             Err(error) => {
                 inner.unmark_dirty(&mut log);

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use aquifer_client::ProposeError;
 use aquifer_image::{CreateTopic, DeleteTopic, Image};
-use aquifer_partition::{Acks, AppendRequest, OffsetSpec, Partition, ReadError, ReadRequest};
-use aquifer_record::{BatchBuilder, Compression, NewRecord, Origin, Records};
+use aquifer_partition::{AppendRequest, OffsetSpec, Partition, ReadError, ReadRequest};
+use aquifer_record::{BatchBuilder, Compression, NewRecord, Records};
 use aquifer_types::{StreamId, TopicId};
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -155,13 +155,7 @@ impl Archivist {
             batch.push(NewRecord { timestamp_ms, value: Some(&value), ..NewRecord::default() });
             let batch = batch.build();
             let offset = self.on_leader(|_, partition| async move {
-                let request = AppendRequest {
-                    origin: Origin::Client,
-                    acks: Acks::All,
-                    zstd_allowed: true,
-                    buffer_bytes: 0,
-                    admitted: None,
-                };
+                let request = AppendRequest::client();
                 let appended = partition.append(batch, &request).ok()?;
                 appended.ticket.wait().await.ok()?;
                 Some(appended.base_offset)

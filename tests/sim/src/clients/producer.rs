@@ -2,8 +2,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{AllocateProducerIds, Outcome};
-use aquifer_partition::{Acks, AppendError, AppendRequest, LookupError, Unsettled};
-use aquifer_record::{BatchBuilder, Compression, NewRecord, Origin};
+use aquifer_partition::{AppendError, AppendRequest, LookupError, Unsettled};
+use aquifer_record::{BatchBuilder, Compression, NewRecord};
 use aquifer_types::{NodeId, ProducerId};
 use bytes::BytesMut;
 use tokio::sync::watch;
@@ -233,13 +233,7 @@ async fn append(
         let _ = timeout(HOLD_LIMIT, process.partitions.appendable(topic, index)).await;
     }
     let partition = process.partitions.get_for_append(topic, index).map_err(Refusal::Lookup)?;
-    let request = AppendRequest {
-        origin: Origin::Client,
-        acks: Acks::All,
-        zstd_allowed: true,
-        buffer_bytes: 0,
-        admitted: None,
-    };
+    let request = AppendRequest::client();
     let leader_epoch = partition.leader_epoch();
     let refused = |error| Refusal::Append(error, leader_epoch);
     let appended = partition.append(batch, &request).map_err(refused)?;

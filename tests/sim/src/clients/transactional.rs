@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use aquifer_coordinator::partition_for;
 use aquifer_image::{CreateTopic, Image};
-use aquifer_partition::{Acks, Admitted, AppendError, AppendRequest, LookupError, Unsettled};
-use aquifer_record::{BatchBuilder, Compression, NewRecord, Origin};
+use aquifer_partition::{Admitted, AppendError, AppendRequest, LookupError, Unsettled};
+use aquifer_record::{BatchBuilder, Compression, NewRecord};
 use aquifer_transactions::{
     Partitions, Producer as Identity, Protocol, TRANSACTIONS_TOPIC, TransactionError,
 };
@@ -367,10 +367,7 @@ async fn append(
     }
     let request = AppendRequest {
         admitted: Some(Admitted { at: admitted, own_epoch: joins }),
-        origin: Origin::Client,
-        acks: Acks::All,
-        zstd_allowed: true,
-        buffer_bytes: 0,
+        ..AppendRequest::client()
     };
     let appended = partition.append(batch, &request).map_err(Refusal::Append)?;
     appended.ticket.wait().await.map_err(Refusal::Unsettled)

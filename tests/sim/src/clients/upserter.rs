@@ -3,8 +3,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::CreateTopic;
-use aquifer_partition::{Acks, AppendRequest, LookupError, ReadRequest};
-use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord, Origin, Records};
+use aquifer_partition::{AppendRequest, LookupError, ReadRequest};
+use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord, Records};
 use aquifer_types::TopicId;
 use bytes::BytesMut;
 use tokio::sync::watch;
@@ -103,13 +103,7 @@ impl Upserter {
 /// Imitates the Produce handler for one batch with acks=all.
 async fn append(process: Arc<Process>, batch: BytesMut) -> Result<(), Refusal> {
     let partition = process.partitions.get_by_name(PRICES, 0).map_err(Refusal::Lookup)?;
-    let request = AppendRequest {
-        origin: Origin::Client,
-        acks: Acks::All,
-        zstd_allowed: true,
-        buffer_bytes: 0,
-        admitted: None,
-    };
+    let request = AppendRequest::client();
     let appended = partition.append(batch, &request).map_err(Refusal::other)?;
     appended.ticket.wait().await.map_err(Refusal::other)
 }

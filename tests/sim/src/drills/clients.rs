@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aquifer_partition::{AppendRequest, Partition, ReadRequest};
-use aquifer_record::{BatchBuilder, Compression, NewRecord, Origin, Records};
+use aquifer_record::{BatchBuilder, Compression, NewRecord, Records};
 use aquifer_types::LogIndex;
 use tokio::time::timeout;
 
@@ -107,7 +107,7 @@ impl Clients {
             builder.push(NewRecord { timestamp_ms: NOON_MS, value: Some(&value), ..NewRecord::default() });
         }
         let append = async |partition: Arc<Partition>| {
-            let request = AppendRequest { origin: Origin::Client, ..AppendRequest::coordinator() };
+            let request = AppendRequest::client();
             let appended = partition.append(builder.build(), &request).ok()?;
             appended.ticket.wait().await.ok().map(|()| appended.base_offset)
         };

@@ -9,7 +9,6 @@ use aquifer_partition::config::{ConfigSources, TopicConfig};
 use aquifer_partition::{AppendError, AppendRequest, Partitions};
 use aquifer_peer::codec::Raw;
 use aquifer_peer::{Declined, Listener, Rpc, channels};
-use aquifer_record::Origin;
 use aquifer_types::{NodeId, TopicId};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::time::timeout;
@@ -146,7 +145,7 @@ async fn append_here(
         let room = partitions.room(1, batch.len()).await;
         let partition = partitions.get(topic, index).map_err(|error| Transient(error.to_string()))?;
         // The topic's rules and `min.insync.replicas` apply as they do to a producer.
-        let request = AppendRequest { origin: Origin::Client, ..AppendRequest::coordinator() };
+        let request = AppendRequest { reserved_bytes: batch.len(), ..AppendRequest::client() };
         let appended = partition.append(batch, &request).map_err(|error| match error {
             AppendError::Batch(error) => {
                 Permanent(format!("the dead-letter topic rejected the batch: {error}"))

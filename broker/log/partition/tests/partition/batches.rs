@@ -3,22 +3,14 @@
 use std::collections::BTreeSet;
 
 use aquifer_partition::{Acks, AppendError, AppendRequest, Appended, Partition, Partitions, ReadRequest};
-use aquifer_record::{
-    BatchBuilder, BatchHeader, Batches, Compression, EndMarker, NewRecord, Origin, Records,
-};
+use aquifer_record::{BatchBuilder, BatchHeader, Batches, Compression, EndMarker, NewRecord, Records};
 use bytes::BytesMut;
 
 use crate::machine::{Node, START_MS};
 
 /// A producer's request with acks=all.
 pub(crate) fn request() -> AppendRequest {
-    AppendRequest {
-        origin: Origin::Client,
-        acks: Acks::All,
-        zstd_allowed: true,
-        buffer_bytes: 0,
-        admitted: None,
-    }
+    AppendRequest::client()
 }
 
 /// A producer's request with acks=1.

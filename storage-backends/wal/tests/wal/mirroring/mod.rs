@@ -5,4 +5,5 @@ mod cluster;
 mod histories;
 mod link;
 mod read_back;
+mod reservations;
 mod rolls;

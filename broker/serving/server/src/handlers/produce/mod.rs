@@ -129,7 +129,7 @@ fn admit(call: Call, mut request: ProduceRequest, targets: Vec<Target>, mut dive
         && let Some(_room) = partitions.take_room(batches, bytes)
     {
         call.peer.set_starved(false);
-        return append(call, request, targets, diverted, None);
+        return append(call, request, targets, diverted, None, true);
     }
     call.context.metrics.held_requests.add(usize::from(is_early));
     Answer::Held(Box::pin(async move {
@@ -146,7 +146,7 @@ fn admit(call: Call, mut request: ProduceRequest, targets: Vec<Target>, mut dive
             None => None,
         };
         let partitions = &call.context.services.partitions;
-        let _room = match leads_any(&call, &request, &targets) {
+        let room = match leads_any(&call, &request, &targets) {
             true => {
                 let room = timeout_at(until, partitions.room(batches, bytes)).await.ok();
                 call.peer.set_starved(room.is_none());
@@ -160,7 +160,7 @@ fn admit(call: Call, mut request: ProduceRequest, targets: Vec<Target>, mut dive
         };
         // A move may have begun during the waits.
         diverted.take_from(&call, &mut request, &targets);
-        append(call, request, targets, diverted, verified.as_ref())
+        append(call, request, targets, diverted, verified.as_ref(), room.is_some())
     }))
 }
 
@@ -251,6 +251,7 @@ fn append(
     targets: Vec<Target>,
     diverted: Diverted,
     verified: Option<&Verified>,
+    is_reserved: bool,
 ) -> Answer {
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
     // A batch that is nearly its whole frame may keep the frame's allocation.
@@ -260,7 +261,8 @@ fn append(
         (true, (2.., bytes)) => bytes,
         (true, _) => 0,
     };
-    let Outcomes { mut topics, ticket } = append_all(&call, request, targets, buffer_bytes, verified);
+    let Outcomes { mut topics, ticket } =
+        append_all(&call, request, targets, buffer_bytes, verified, is_reserved);
     call.charge(Quota::Produced, call.frame_bytes as f64);
     let pause = pause(&call, &topics).max(call.pause());
     if diverted.is_empty() && acks == 0 {
@@ -342,6 +344,7 @@ fn append_request(version: i16, acks: i16, buffer_bytes: usize) -> AppendRequest
         acks: if acks == -1 { Acks::All } else { Acks::Leader },
         zstd_allowed: version >= ZSTD_FROM,
         buffer_bytes,
+        reserved_bytes: 0,
         admitted: None,
     }
 }
@@ -356,6 +359,7 @@ fn append_all(
     targets: Vec<Target>,
     buffer_bytes: usize,
     verified: Option<&Verified>,
+    is_reserved: bool,
 ) -> Outcomes {
     let append = append_request(call.version, request.acks, buffer_bytes);
     let mut ticket: Option<CommitTicket> = None;
@@ -367,7 +371,8 @@ fn append_all(
                 Ok(WritableTopic { id, .. }) => {
                     match verified.and_then(|verified| verified.get(*id, index)).transpose() {
                         Ok(admitted) => {
-                            let append = AppendRequest { admitted, ..append };
+                            let reserved_bytes = if is_reserved { records.len() } else { 0 };
+                            let append = AppendRequest { admitted, reserved_bytes, ..append };
                             append_one(call, &topic.key, *id, index, records, &append)
                         }
                         Err(failure) => {
