@@ -120,6 +120,7 @@ fn permission(deny: bool) -> AclPermission {
 
 /// The selected ACLs. Warns about other ACLs that apply to the same requests.
 async fn find(client: &Client, rules: &AclArgs) -> Result<Vec<Acl>, Box<dyn Error>> {
+    warn_about_asterisks(rules.names());
     let pattern = rules.pattern_type().unwrap_or(PatternType::Any);
     let all = client.acls(&AclFilter::default()).await?;
     let (selected, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|acl| rules.selects(acl, pattern));
@@ -133,6 +134,7 @@ async fn find(client: &Client, rules: &AclArgs) -> Result<Vec<Acl>, Box<dyn Erro
 
 async fn create(client: &Client, connect: &ConnectionArgs, acls: &[Acl], dry_run: bool) -> Outcome {
     let present = BTreeSet::from_iter(client.acls(&AclFilter::default()).await?);
+    warn_about_asterisks(acls.iter().flat_map(|acl| [&*acl.name, &*acl.principal]));
     warn_about_principal_types(acls);
     let outcome = |acl: &Acl| match (present.contains(acl), dry_run) {
         (true, _) => change(acl, false, "already exists"),
@@ -174,6 +176,7 @@ async fn delete(
                 .into(),
         );
     }
+    warn_about_asterisks(rules.names());
     let pattern = rules.pattern_type_to_delete();
     // After a preview, only the listed ACLs may be deleted. Otherwise the cluster applies the filters, because the broker's list
     // may lack a new ACL.
@@ -210,6 +213,16 @@ async fn delete(
         changes.push(Ok(Change::new("", false, "no matching ACLs".to_owned())));
     }
     Ok(connect.say_changes(changes)?)
+}
+
+/// Other commands expand topic patterns, but a deny ACL for `secret-*` denies nothing.
+fn warn_about_asterisks<'a>(names: impl IntoIterator<Item = &'a str>) {
+    let patterns: BTreeSet<_> =
+        names.into_iter().filter(|name| name.contains('*') && !matches!(*name, "*" | "User:*")).collect();
+    warn_about(
+        "in ACLs, `*` is a wildcard only as the whole name, so these names are not patterns (see `aquifer acl create --prefixed`)",
+        &Vec::from_iter(patterns),
+    );
 }
 
 fn warn_about_principal_types(acls: &[Acl]) {

@@ -84,6 +84,11 @@ impl AclArgs {
         named.chain(self.cluster.then_some((AclResource::Cluster, CLUSTER))).collect()
     }
 
+    /// The names of the resources and of the principals.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.resources().into_iter().map(|(_, name)| name).chain(self.principal.iter().map(String::as_str))
+    }
+
     /// The pattern type, if a flag sets it.
     pub(super) fn pattern_type(&self) -> Option<PatternType> {
         self.pattern_type.or(self.prefixed.then_some(PatternType::Prefixed))

@@ -124,6 +124,13 @@ async fn acls(line: &Line) {
     assert!(readers.contains("denied   User:eve") && !readers.contains("allowed  User:eve"), "{readers}");
     assert!(line.target.is_kafka() || readers.contains("allowed  User:ANONYMOUS"), "{readers}");
 
+    for command in ["list", "who-can read", "delete --dry-run"] {
+        line.prints(&format!("acl {command} --topic job-*"), "are not patterns").await;
+    }
+    let pattern = r#"{"acls": [{"principal": "User:*", "operations": ["read"], "topic": "job-*"}]}"#;
+    let warning = line.check("acl import - --dry-run", pattern, 0, "are not patterns").await.err;
+    assert!(warning.contains("job-*") && !warning.contains("User:*"), "{warning}");
+
     let exported = line.prints("acl export", "").await;
     line.prints("acl delete --principal User:bob --topic job", "'job' (prefixed)").await;
     line.prints("acl delete --operation read --dry-run", "would delete").await;
