@@ -262,6 +262,10 @@ impl fmt::Display for ForceReport {
         writeln!(f, "\nAll brokers are fenced and must restart.")?;
         writeln!(
             f,
+            "Producers whose records are lost can fail with OUT_OF_ORDER_SEQUENCE_NUMBER, and must then restart too."
+        )?;
+        writeln!(
+            f,
             "The other voters must come back with an EMPTY metadata.dir, but must KEEP their wal.dir if it survives."
         )?;
         self.write_warnings(f)
@@ -312,6 +316,7 @@ mod tests {
             vec![aquifer_recovery::OtherPoint { point: LogIndex(7), history: 0, is_newer: true, ahead }];
         assert!(report.find_refusals(false).concat().contains("restore point 7 has 90 offsets"));
         assert!(report.find_refusals(true).is_empty());
+        assert!(report.to_string().contains("OUT_OF_ORDER_SEQUENCE_NUMBER"));
         for expected in ["orders-0: offsets 10 to 99", "Recommended: `aquifer restore --point 7`", "Warning"]
         {
             assert!(report.to_string().contains(expected), "'{expected}' is not in:\n{report}");

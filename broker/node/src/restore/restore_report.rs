@@ -130,10 +130,11 @@ impl RestoreReport {
     fn write_comparison(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for OtherPoint { point, history, is_newer, ahead } in &self.other_points {
             let age = if *is_newer { "newer" } else { "older" };
-            writeln!(
-                f,
-                "Warning: the {age} restore point {point} of history {history} has changes that this point lacks."
-            )?;
+            let difference = match ahead.is_empty() {
+                true => "has no higher offsets than this point, but may have other records or metadata.",
+                false => "has records that this point lacks:",
+            };
+            writeln!(f, "Warning: the {age} restore point {point} of history {history} {difference}")?;
             write!(f, "{}", Ranges(ahead))?;
         }
         let Some(OtherPoint { point, ahead, .. }) = self.other_points.iter().find(|it| it.is_newer) else {
@@ -149,8 +150,11 @@ impl RestoreReport {
                     Ranges(gaps)
                 )?;
                 let best = match Ranges(gaps).offsets() < Ranges(ahead).offsets() {
-                    true => "the newer point, which loses fewer offsets, but can tear transactions",
-                    false => "the older point",
+                    true => format!(
+                        "the newer point, which loses fewer offsets, but can tear transactions. Select it with \
+                         --point {point} --accept-missing"
+                    ),
+                    false => format!("the older point {}", self.point),
                 };
                 writeln!(f, "Recommended, if the missing objects cannot be copied back: {best}.")
             }
@@ -158,11 +162,19 @@ impl RestoreReport {
     }
 
     fn write_warnings(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for SkippedPoint { point, reason, .. } in self.skipped.iter().take(SHOWN) {
+        // One missing object usually affects many consecutive points.
+        let by_reason = self.skipped.chunk_by(|one, other| one.reason == other.reason);
+        let mut shown = 0;
+        for points in by_reason.take(SHOWN) {
+            let SkippedPoint { point, reason, .. } = &points[0];
             writeln!(f, "Warning: the newer restore point {point} was skipped: {reason}")?;
+            if points.len() > 1 {
+                writeln!(f, "  and {} for the same reason", Counted(points.len() - 1, "earlier point"))?;
+            }
+            shown += points.len();
         }
-        if self.skipped.len() > SHOWN {
-            writeln!(f, "  and {} more; --json lists all", self.skipped.len() - SHOWN)?;
+        if self.skipped.len() > shown {
+            writeln!(f, "  and {} more; --json lists all", self.skipped.len() - shown)?;
         }
         self.write_comparison(f)?;
         if let Some(history) = self.superseded_by {
@@ -230,7 +242,7 @@ impl fmt::Display for RestoreReport {
             "\nWrites after the restore point are lost. Partition pins and reassignments are dropped."
         )?;
         self.write_warnings(f)?;
-        write!(f, "\nThis command restores exactly this point:\n  {}", self.command)
+        write!(f, "\nThis command restores exactly point {}:\n  {}", self.point, self.command)
     }
 }
 
@@ -293,6 +305,18 @@ mod tests {
     }
 
     #[test]
+    fn warnings_neither_repeat_a_reason_nor_claim_an_unknown_loss() {
+        let skipped =
+            |point| SkippedPoint { point: LogIndex(point), reason: "damaged".to_owned(), gaps: None };
+        let abandoned = OtherPoint { point: LogIndex(9), history: 4, is_newer: false, ahead: Vec::new() };
+        let skipped = (80..110).rev().map(skipped).collect();
+        let text = RestoreReport { skipped, other_points: vec![abandoned], ..report() }.to_string();
+        assert_eq!(text.matches("damaged").count(), 1, "{text}");
+        assert!(text.contains("29 earlier points") && !text.contains("--json"), "{text}");
+        assert!(text.contains("history 4 has no higher offsets") && !text.contains("lacks"), "{text}");
+    }
+
+    #[test]
     fn the_text_warns_of_skipped_points_missing_objects_and_a_running_cluster() {
         let text = RestoreReport {
             skipped: vec![SkippedPoint {
@@ -322,6 +346,8 @@ mod tests {
             "orders-0: offsets 7 to 9",
             "orders-0: offsets 40 to 59",
             "the newer point, which loses fewer offsets",
+            "--point 90 --accept-missing",
+            "restores exactly point 77",
             "began history 25 without this point",
             "changing to another store",
             "wrote to this store 4s ago and may still be running",
