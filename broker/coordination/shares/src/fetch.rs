@@ -14,7 +14,7 @@ use crate::{AcquireLimits, AcquiredRange, DeliveryRules, ShareError};
 
 /// For how long records are acquired after the share coordinator has confirmed the window. Every stored acknowledgement is a
 /// confirmation. A leader that is cut off thus stops delivering before another broker takes over.
-const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(1);
+pub(crate) const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(1);
 /// How often a window is confirmed while it has nothing to deliver to waiting members, so that they notice a reset of their offsets.
 const IDLE_CONFIRMATION_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the share coordinator is expected to take for a load or a confirmation.

@@ -10,6 +10,7 @@ use futures::stream::FuturesOrdered;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{debug, warn};
 
+use crate::fetch::CONFIRMATION_LIFETIME;
 use crate::share_partition::Phase;
 use crate::shares::Inner;
 use crate::window::{Changes, Window};
@@ -215,7 +216,11 @@ impl Owner<'_> {
         let mut state = self.share.state.lock();
         let was_awaited = state.awaited_since.is_some();
         if state.joins == joins {
-            (state.confirmed_at, state.awaited_since) = (state.confirmed_at.max(Some(at)), None);
+            state.confirmed_at = state.confirmed_at.max(Some(at));
+            // If an expired confirmation ended the wait, fetches would expect each further one promptly, and delay their other partitions.
+            if at.elapsed() < CONFIRMATION_LIFETIME {
+                state.awaited_since = None;
+            }
         }
         if was_awaited {
             self.share.fetches.send_replace(());

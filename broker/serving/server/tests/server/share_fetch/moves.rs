@@ -189,9 +189,11 @@ async fn no_record_returns_after_an_answered_acknowledgement_while_the_partition
     queue.node.stop().await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_delayed_confirmation_does_not_let_a_replaced_leader_deliver() {
-    const DELAY: Duration = Duration::from_millis(700);
+/// A network delay with which a round trip takes longer than a confirmation is valid.
+const DELAY: Duration = Duration::from_millis(700);
+
+/// A queue of four records, a leader that is not its share coordinator, and the network between the two.
+async fn remote_coordinator() -> (Queue, Node, SimulatedNetwork) {
     let (store, network) = (open_store("memory://").await, SimulatedNetwork::new(Random::seeded(1)));
     let setup = || Setup { store: Some(store.clone()), network: Some(network.clone()), ..Setup::default() };
     let mut queue = Queue::start_as(setup(), 1).await;
@@ -202,6 +204,12 @@ async fn a_delayed_confirmation_does_not_let_a_replaced_leader_deliver() {
         vec![MovePartition { topic: TopicId(queue.topic), index: 0, to: Some(NodeId(2)), replicas: None }];
     queue.node.metadata.propose(MovePartitions { moves }).await.expect("the move is valid");
     sleep(Duration::from_secs(1)).await;
+    (queue, leader, network)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_confirmation_does_not_let_a_replaced_leader_deliver() {
+    let (queue, leader, network) = remote_coordinator().await;
     let mut a = Consumer::new(&leader, queue.topic, "a");
     assert_eq!(a.fetch(2).await, [(0, 1, 1)]);
 
@@ -215,6 +223,27 @@ async fn a_delayed_confirmation_does_not_let_a_replaced_leader_deliver() {
     assert_eq!(join(a.acknowledge(0, 1, ACCEPT), replacing).await.0, 0);
     sleep(DELAY).await;
     assert_eq!(a.fetch(2).await, []);
+    leader.stop().await;
+    queue.node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn fetches_wait_only_once_for_a_share_coordinator_whose_confirmations_arrive_expired() {
+    let (queue, leader, network) = remote_coordinator().await;
+    let mut a = Consumer::new(&leader, queue.topic, "a");
+    assert_eq!(a.fetch(2).await, [(0, 1, 1)]);
+    network.set_delay(DELAY, DELAY);
+    sleep(2 * DELAY).await;
+    assert_eq!(a.fetch(2).await, []);
+    for _ in 0..10 {
+        sleep(DELAY).await;
+        let began = Instant::now();
+        assert_eq!(a.fetch(2).await, []);
+        assert!(began.elapsed() < Duration::from_millis(50), "other partitions would wait as long");
+    }
+    network.set_delay(Duration::ZERO, Duration::ZERO);
+    sleep(4 * DELAY).await;
+    assert_eq!(a.fetch(2).await, [(2, 3, 1)]);
     leader.stop().await;
     queue.node.stop().await;
 }
