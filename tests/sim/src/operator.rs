@@ -30,6 +30,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(15);
 /// The time limit of an action after the faults have ended.
 const CALM_LIMIT: Duration = Duration::from_secs(60);
+/// How long brokers that have returned may take to copy the excerpts that they have missed.
+const EXCERPT_COPY_LIMIT: Duration = Duration::from_secs(2);
 
 /// Whether an action is required to complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,22 +193,28 @@ async fn lose(world: &World, machine: &Machine, loss: Loss) {
         wal: loss.wal && world.scenario.wal_mode != WalMode::Local,
         metadata: loss.metadata && machine.controller,
     };
-    let voters = world.leader().map_or(Vec::new(), |leader| leader.status().voters);
-    let replaceable = !loss.metadata || voters.len() > 2 && voters.contains(&machine.node);
-    if machine.is_off() || loss == Loss::default() || !replaceable || only_there(world, machine) {
+    if !is_replaceable(world, machine, loss) {
         return;
     }
-    if loss.wal && !parked_have_their_copies(world) {
-        return event!(world.trace, "node {} keeps its disks: parked objects lack copies", machine.node);
-    }
-    // Once another broker serves, that broker must have fetched the excerpts.
-    let is_alone = world.processes().all(|process| process.node == machine.node);
+    // No broker can copy an excerpt while only its holder serves. The loss then follows the return of the others, whether or not they
+    // have copied the excerpt.
+    let is_alone = || world.processes().all(|process| process.node == machine.node);
     if loss.wal
-        && is_alone
         && world.scenario.outage.is_some()
+        && is_alone()
         && has_sole_excerpt(&world.spools(), machine.node)
     {
-        return event!(world.trace, "node {} keeps its disks: no broker can copy its excerpts", machine.node);
+        event!(
+            world.trace,
+            "node {} has the only excerpt, and loses its disks when the others serve",
+            machine.node
+        );
+        eventually(world, || world.mended.is_cancelled() || (world.outage().is_calm && all_serve(world)))
+            .await;
+        sleep(EXCERPT_COPY_LIMIT).await;
+        if is_alone() || !is_replaceable(world, machine, loss) {
+            return;
+        }
     }
     let lost = [machine.wal_disk().1, machine.mirror_disk().1];
     let losses = machine.losses();
@@ -221,6 +229,25 @@ async fn lose(world: &World, machine: &Machine, loss: Loss) {
         votes_again(world, machine).await;
     }
     event!(world.trace, "node {} is replaced: {loss:?}", machine.node);
+}
+
+/// Whether the cluster promises to survive this loss with all records.
+fn is_replaceable(world: &World, machine: &Machine, loss: Loss) -> bool {
+    let voters = world.leader().map_or(Vec::new(), |leader| leader.status().voters);
+    let keeps_quorum = !loss.metadata || voters.len() > 2 && voters.contains(&machine.node);
+    if machine.is_off() || loss == Loss::default() || !keeps_quorum || only_there(world, machine) {
+        return false;
+    }
+    if loss.wal && !parked_have_their_copies(world) {
+        event!(world.trace, "node {} keeps its disks: parked objects lack copies", machine.node);
+        return false;
+    }
+    true
+}
+
+/// Whether every machine that is switched on serves.
+pub(crate) fn all_serve(world: &World) -> bool {
+    world.machines.values().all(|machine| machine.is_off() || machine.process().is_some())
 }
 
 /// Damages files in a spool, always on the same machine within a run. The damage may stay undetected, so it

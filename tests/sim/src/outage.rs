@@ -178,7 +178,7 @@ async fn goes_on(world: &Arc<World>) -> Result<(), String> {
 }
 
 fn is_settled(world: &World) -> Result<(), String> {
-    if world.machines.values().any(|machine| !machine.is_off() && machine.process().is_none()) {
+    if !operator::all_serve(world) {
         return Err("a node has not started".to_owned());
     }
     match operator::is_done(world) {
