@@ -142,14 +142,24 @@ async fn create(client: &Client, connect: &ConnectionArgs, acls: &[Acl], dry_run
         (false, false) => change(acl, true, "created"),
     };
     let mut changes = Vec::new();
-    for chunk in acls.chunks(ACLS_PER_REQUEST) {
+    let mut lacks_denial = false;
+    let by_permission = acls.chunk_by(|one, other| one.permission == other.permission);
+    for chunk in by_permission.flat_map(|acls| acls.chunks(ACLS_PER_REQUEST)) {
+        let denies = chunk[0].permission == AclPermission::Deny;
+        if lacks_denial && !denies {
+            warn(
+                "no allow ACL was created, because a deny ACL was rejected; correct it and repeat the import",
+            );
+            break;
+        }
         if dry_run {
             changes.extend(chunk.iter().map(outcome).map(Ok));
             continue;
         }
         match client.create_each_acl(chunk).await {
             Ok(results) => {
-                changes.extend(chunk.iter().zip(results).map(|(acl, result)| result.map(|()| outcome(acl))))
+                lacks_denial |= denies && results.iter().any(Result::is_err);
+                changes.extend(chunk.iter().zip(results).map(|(acl, result)| result.map(|()| outcome(acl))));
             }
             Err(error) => {
                 changes.push(Err(error));

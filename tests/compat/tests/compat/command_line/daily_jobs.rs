@@ -137,6 +137,8 @@ async fn acls(line: &Line) {
     assert_eq!(line.prints("acl export", "").await, exported);
     line.change("acl delete --topic job-copy --pattern-type match").await;
     line.check("acl import - --dry-run", &exported, 0, "would create").await;
+    let with_invalid_denial = exported.replace("job-copy", "");
+    line.check("acl import -", &with_invalid_denial, 1, "no allow ACL was created").await;
     assert_eq!(line.column("acl list", "permission").await, json!(["deny"]));
     line.check("acl import -", &exported, 0, "created: allow User:bob").await;
     line.until_applied().await;
