@@ -143,6 +143,14 @@ run(async (page, errors) => {
     await fill({ name: "orders" });
     await press("Search");
     assert.deepEqual((await rows()).map((row) => row[4]), ["ord prefix", "ord prefix"]);
+    await open("acls/new");
+    await fill({ principal: "User:eve", name: "orders" });
+    await page.check("[name=operation][value=all]");
+    await press("Create");
+    for (const [operation, expected] of [["read", ["read", "all"]], ["describe", ["read", "write", "all"]]]) {
+      await open(`acls?name=orders&operation=${operation}`);
+      assert.deepEqual((await rows()).map((row) => row[2]), expected, `the ACLs that allow ${operation}`);
+    }
   }
 
   async function quotas() {

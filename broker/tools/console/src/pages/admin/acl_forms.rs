@@ -180,17 +180,7 @@ pub(super) fn confirm(context: &PageContext<'_>) -> Result<Page, PageError> {
 pub(super) async fn delete(context: &PageContext<'_>) -> Result<Outcome, PageError> {
     let acl = addressed(&context.query).ok_or(PageError::Unknown)?;
     let done = format!("Deleted the ACL: {}.", sentence(&acl));
-    // A field that is absent from a filter matches everything, so every field is set.
-    let filter = AclFilter {
-        resource: Some(acl.resource),
-        name: Some(acl.name),
-        pattern: Some(acl.pattern),
-        principal: Some(acl.principal),
-        host: Some(acl.host),
-        operation: Some(acl.operation),
-        permission: Some(acl.permission),
-    };
-    let result = match context.client.delete_acls(&[filter]).await {
+    let result = match context.client.delete_acls(&[AclFilter::from(&acl)]).await {
         Ok(deleted) if deleted.is_empty() => Err("Nothing was deleted: the ACL does not exist.".to_owned()),
         other => other.map(drop).map_err(|error| error.to_string()),
     };

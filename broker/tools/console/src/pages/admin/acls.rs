@@ -23,7 +23,6 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
     let query = &context.query;
     let filter = AclFilter {
         resource: query.read("resource"),
-        operation: query.read("operation"),
         permission: query.read("permission"),
         ..AclFilter::default()
     };
@@ -33,7 +32,8 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
     };
     let may_change = may_change(context, AclOperation::Alter).await?;
     let (principal, name) = (query.text("principal").trim(), query.text("name").trim());
-    acls.retain(|acl| matches(acl, principal, name));
+    let operation = query.read("operation");
+    acls.retain(|acl| matches(acl, principal, name, operation));
     let sorting =
         Sorting::requested(query, if may_change { &COLUMNS[..] } else { &COLUMNS[..6] }, "principal");
     sorting.sort(&mut acls);
@@ -58,22 +58,19 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
             (sorting.pages(&pagination, "acls", &kept))
         }
         p.faint {
-            "A search also finds the wildcard and prefixed ACLs that apply to a name. A deny ACL overrides every allow ACL. "
-            "ACLs do not restrict super users."
+            "A search also finds the wildcard and prefixed ACLs that apply to a name, and the ACLs that imply an operation. "
+            "A deny ACL overrides every allow ACL. ACLs do not restrict super users."
         }
         @if !may_change { (read_only(context, "Changing ACLs", "Alter")) }
     };
     Ok(Page { title: "ACLs".to_owned(), section: Section::Acls, body })
 }
 
-/// Whether an ACL contains the searched texts, or applies to them through a wildcard or a prefix.
-fn matches(acl: &Acl, principal: &str, name: &str) -> bool {
-    let covers_name = match acl.pattern {
-        AclPattern::Literal => acl.name == "*",
-        AclPattern::Prefixed => name.starts_with(&acl.name),
-    };
-    (acl.principal.contains(principal) || acl.principal == "User:*")
-        && (acl.name.contains(name) || covers_name)
+/// Whether an ACL contains the searched texts or applies to them through a wildcard or a prefix, and applies to the operation.
+fn matches(acl: &Acl, principal: &str, name: &str, operation: Option<AclOperation>) -> bool {
+    (acl.principal.contains(principal) || acl.covers_principal(principal))
+        && (acl.name.contains(name) || acl.covers_name(name))
+        && operation.is_none_or(|operation| acl.covers_operation(operation))
 }
 
 fn row(acl: &Acl, may_change: bool) -> Markup {
@@ -107,9 +104,9 @@ mod tests {
             operation: AclOperation::Read,
             permission: AclPermission::Allow,
         };
-        assert!(matches(&acl("User:*", "*", AclPattern::Literal), "ann", "orders"));
-        assert!(matches(&acl("User:ann", "ord", AclPattern::Prefixed), "ann", "orders"));
-        assert!(!matches(&acl("User:ann", "ord", AclPattern::Literal), "ann", "orders"));
-        assert!(!matches(&acl("User:bob", "orders", AclPattern::Literal), "ann", ""));
+        assert!(matches(&acl("User:*", "*", AclPattern::Literal), "ann", "orders", None));
+        assert!(matches(&acl("User:ann", "ord", AclPattern::Prefixed), "ann", "orders", None));
+        assert!(!matches(&acl("User:ann", "ord", AclPattern::Literal), "ann", "orders", None));
+        assert!(!matches(&acl("User:bob", "orders", AclPattern::Literal), "ann", "", None));
     }
 }
