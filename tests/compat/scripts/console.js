@@ -2,7 +2,7 @@
 // usage: node console.js MODULES URL PICTURES [USER PASSWORD]
 "use strict";
 const assert = require("node:assert/strict");
-const { url, user, password, kind, look, run } = require("./console_browser.js");
+const { LIMIT_MS, url, user, password, kind, look, run } = require("./console_browser.js");
 
 async function walk(page, told) {
   const [open, seen] = [[`${url}/console/`], new Set()];
@@ -20,9 +20,17 @@ async function walk(page, told) {
 async function point(page) {
   await page.goto(`${url}/console/performance`);
   await page.waitForSelector('.line[d^="M"]', { state: "attached" });
-  const { x, y, width, height } = await page.locator(".plot").first().boundingBox();
-  await page.mouse.move(x + width * 0.99, y + height / 2);
-  assert.match(await page.textContent(".tooltip"), /produced [\d.]+ \S*B\/s/);
+  // A refresh of the page replaces the chart and its tooltip, and a busy node may not have a recent sample yet.
+  const deadline = Date.now() + LIMIT_MS;
+  let tooltip;
+  while (tooltip === undefined) {
+    assert.ok(Date.now() < deadline, "the chart shows no tooltip");
+    const { x, y, width, height } = await page.evaluate(() => document.querySelector(".plot").getBoundingClientRect().toJSON());
+    await page.mouse.move(0, 0);
+    await page.mouse.move(x + width * 0.99, y + height / 2);
+    [tooltip] = await page.locator(".tooltip").allTextContents();
+  }
+  assert.match(tooltip, /produced [\d.]+ \S*B\/s/);
   await page.mouse.move(0, 0);
   assert.equal(await page.locator(".tooltip").count(), 0);
 }

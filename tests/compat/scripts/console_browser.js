@@ -22,6 +22,7 @@ function kind(address) {
 }
 
 async function look(page, address, told) {
+  console.log(`checking ${address}`);
   const answer = await page.goto(address);
   assert.equal(answer.status(), 200, address);
   const name = kind(address).replace(/^\/console\/?/, "").replace(/[^a-z]+/g, "-") || "overview";
@@ -59,4 +60,4 @@ async function run(test) {
   }
 }
 
-module.exports = { url, pictures, user, password, kind, look, run };
+module.exports = { LIMIT_MS, url, pictures, user, password, kind, look, run };

@@ -9,21 +9,40 @@ topic `ledger` were aborted in the meantime.
 import sys
 import time
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient
 
-from talk import check, messages, say, told_already
+from talk import check, messages, say, told_already, until
 from topics import create_topics
 
 BOOTSTRAP, TRANSACTIONAL_ID = sys.argv[1:]
 CONFIG = {"bootstrap.servers": BOOTSTRAP}
+COORDINATOR_NOT_READY = {
+    KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
+    KafkaError.COORDINATOR_NOT_AVAILABLE,
+    KafkaError.NOT_COORDINATOR,
+}
 
 
 def commit_offsets(admin: AdminClient, group: str, topic: str, offset: int) -> None:
     partitions = [TopicPartition(topic, index, offset) for index in range(3)]
     request = ConsumerGroupTopicPartitions(group, partitions)
-    for future in admin.alter_consumer_group_offsets([request]).values():
-        future.result(60)
+
+    # The first request can precede the coordinator. librdkafka reports that per partition, without a retry.
+    def is_committed() -> bool:
+        result = admin.alter_consumer_group_offsets([request])[group].result(60)
+        errors = {partition.error.code() for partition in result.topic_partitions if partition.error}
+        check(errors <= COORDINATOR_NOT_READY, group, errors)
+        return not errors
+
+    until(is_committed, f"the offsets of {group} are committed")
 
 
 def fill(producer: Producer) -> None:

@@ -1,22 +1,22 @@
 //! The web console in a real browser, with names and records that attempt HTML injection.
 
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use aquifer_compat::{LIMIT, Node, Script, Target, aquifer, script};
 use aquifer_services::{Artifact, free_port, http, or_skip};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::time::timeout;
 
 /// Markup that would run a script if a page did not escape it.
 const ATTACK: &str = "<img src=x onerror=\"window.attacked=1\"></td><script>window.attacked=2</script>";
 
 /// Runs an `aquifer` command, which must succeed.
 async fn command(words: &[&str], input: &str) {
-    use tokio::io::AsyncWriteExt as _;
     let mut command = tokio::process::Command::new(aquifer());
-    command.args(words).stdin(std::process::Stdio::piped()).kill_on_drop(true);
+    command.args(words).stdin(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().expect("it starts");
     child.stdin.take().expect("it is piped").write_all(input.as_bytes()).await.expect("it listens");
-    let ended =
-        tokio::time::timeout(LIMIT, child.wait()).await.expect("it ends").expect("a child is waited for");
+    let ended = timeout(LIMIT, child.wait()).await.expect("it ends").expect("a child is waited for");
     assert!(ended.success(), "{words:?}");
 }
 
@@ -43,11 +43,19 @@ async fn browse(name: &str, url: &str, login: &[&str]) -> Option<Vec<String>> {
     let pictures = std::env::var_os("AQUIFER_SCREENSHOTS").unwrap_or_default();
     let mut node = tokio::process::Command::new("node");
     node.arg(script(name)).arg(modules).arg(url).arg(&pictures).args(login);
-    let output = node.kill_on_drop(true).output();
-    let output = tokio::time::timeout(LIMIT * 2, output).await.expect("it ends").expect("it starts");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
-    Some(said.lines().filter_map(|line| line.strip_prefix("seen ")).map(str::to_owned).collect())
+    let mut child = node.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
+    let mut lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+    let mut said = Vec::<String>::new();
+    // The limit applies to each page, because the total time grows with the number of pages and with the machine's load.
+    loop {
+        let next = timeout(LIMIT * 2, lines.next_line()).await;
+        let next = next.unwrap_or_else(|_| panic!("{name} makes no progress after {:?}", said.last()));
+        let Some(line) = next.expect("it prints text") else { break };
+        said.push(line);
+    }
+    let status = timeout(LIMIT, child.wait()).await.expect("it ends").expect("a child is waited for");
+    assert!(status.success(), "{name} failed after {:?}", said.last());
+    Some(said.iter().filter_map(|line| line.strip_prefix("seen ")).map(str::to_owned).collect())
 }
 
 #[tokio::test]
