@@ -3,8 +3,6 @@
 mod plan;
 mod reassign;
 
-use std::error::Error;
-
 use aquifer_kafka_client::{Client, ClientError, PartitionResults, Reassigned, TopicPartition};
 use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
@@ -40,7 +38,13 @@ enum PartitionCommand {
     /// List the reassignments that are in progress.
     Moves,
     /// Cancel reassignments that are in progress, and restore the previous replicas.
-    Cancel(Scope),
+    Cancel {
+        #[command(flatten)]
+        scope: Scope,
+        /// Show the changes without making them.
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Make the first replica of each partition its leader.
     Elect {
         #[command(flatten)]
@@ -52,6 +56,9 @@ enum PartitionCommand {
         /// Do not ask for confirmation.
         #[arg(long, requires = "unclean")]
         yes: bool,
+        /// Show the changes without making them.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -93,39 +100,46 @@ async fn execute(client: &Client, arguments: &PartitionArguments) -> Outcome {
             connect.say(&moves, listed(&moves));
             Ok(())
         }
-        PartitionCommand::Cancel(scope) => {
-            let results = cancel(client, scope).await?;
-            let done = |partition: &TopicPartition| format!("cancelled the reassignment of {partition}");
-            let unneeded =
-                (ResponseError::NoReassignmentInProgress, "no selected partition is being reassigned");
-            report(connect, results, done, unneeded)
-        }
-        PartitionCommand::Elect { scope, unclean, yes } => {
+        PartitionCommand::Cancel { scope, dry_run } => cancel(client, connect, scope, *dry_run).await,
+        PartitionCommand::Elect { scope, unclean, yes, dry_run } => {
             let mut selected = selection::resolve_or_all(client, &scope.topics, true).await?;
             selected.retain(|_, it| {
                 it.leader.is_none() || (!unclean && it.leader != it.replicas.first().copied())
             });
-            if *unclean && !selected.is_empty() {
+            let (partitions, unneeded) =
+                (selection::partitions(selected), "no selected partition needs an election");
+            if *dry_run {
+                return preview(connect, &partitions, "request an election for", unneeded);
+            }
+            if *unclean && !partitions.is_empty() {
                 confirm(*yes, "an unclean election loses the records that the new leader does not have")?;
             }
-            let results = client.elect_leaders(&selection::partitions(selected), *unclean).await?;
+            let results = client.elect_leaders(&partitions, *unclean).await?;
             let done = |partition: &TopicPartition| format!("elected a new leader for {partition}");
-            report(
-                connect,
-                results,
-                done,
-                (ResponseError::ElectionNotNeeded, "no selected partition needs an election"),
-            )
+            report(connect, results, done, (ResponseError::ElectionNotNeeded, unneeded))
         }
     }
 }
 
-async fn cancel(client: &Client, scope: &Scope) -> Result<PartitionResults<()>, Box<dyn Error>> {
+async fn cancel(client: &Client, connect: &ConnectionArgs, scope: &Scope, dry_run: bool) -> Outcome {
     let selected = selection::resolve(client, &scope.topics).await?;
     let moving = client.reassignments().await?.into_iter().map(|it| it.partition);
-    let targets: Vec<_> =
-        moving.filter(|it| scope.all || selected.contains_key(it)).map(|it| (it, None)).collect();
-    Ok(client.reassign(&targets).await?)
+    let moving: Vec<_> = moving.filter(|it| scope.all || selected.contains_key(it)).collect();
+    let unneeded = "no selected partition is being reassigned";
+    if dry_run {
+        return preview(connect, &moving, "cancel the reassignment of", unneeded);
+    }
+    let targets: Vec<_> = moving.into_iter().map(|it| (it, None)).collect();
+    let results = client.reassign(&targets).await?;
+    let done = |partition: &TopicPartition| format!("cancelled the reassignment of {partition}");
+    report(connect, results, done, (ResponseError::NoReassignmentInProgress, unneeded))
+}
+
+/// Prints the outcome of a dry run, which is `unneeded` if there are no partitions.
+fn preview(connect: &ConnectionArgs, partitions: &[TopicPartition], action: &str, unneeded: &str) -> Outcome {
+    let planned = partitions.iter().map(|it| Change::planned(&it.to_string(), &format!("{action} {it}")));
+    let nothing = partitions.is_empty().then(|| Change::new("partitions", false, unneeded.to_owned()));
+    Ok(connect.say_changes(planned.chain(nothing).map(Ok))?)
 }
 
 /// Prints the changed partitions. `unneeded` has the error that means "nothing to do", and the message if that applies to all.

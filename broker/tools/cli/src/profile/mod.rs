@@ -72,6 +72,9 @@ enum ProfileCommand {
         /// Do not fail if the profile does not exist.
         #[arg(long)]
         if_exists: bool,
+        /// Show the changes without making them.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -121,7 +124,7 @@ pub fn run(arguments: &ProfileArguments) -> Outcome {
             change
         }
         ProfileCommand::Use { name, .. } => set_current(&store, name.as_deref())?,
-        ProfileCommand::Delete { name, if_exists } => delete(&store, name, *if_exists)?,
+        ProfileCommand::Delete { name, if_exists, dry_run } => delete(&store, name, *if_exists, *dry_run)?,
     };
     arguments
         .print(&Changes { changed: change.changed, changes: std::slice::from_ref(&change) }, &change.message)
@@ -207,11 +210,14 @@ fn set_current(store: &ProfileStore, name: Option<&str>) -> Result<Change, Strin
     Ok(Change::new(name.unwrap_or_default(), changed, message))
 }
 
-fn delete(store: &ProfileStore, name: &str, if_exists: bool) -> Result<Change, String> {
+fn delete(store: &ProfileStore, name: &str, if_exists: bool, dry_run: bool) -> Result<Change, String> {
     if if_exists && !store.path(name)?.exists() {
         return Ok(Change::new(name, false, format!("profile '{name}' does not exist")));
     }
     let path = store.find(name)?;
+    if dry_run {
+        return Ok(Change::planned(name, &format!("delete profile '{name}' in {}", path.display())));
+    }
     fs::remove_file(&path).map_err(|error| failed("delete", &path, &error))?;
     let mut message = format!("deleted profile '{name}'");
     if store.current()?.as_deref() == Some(name) {

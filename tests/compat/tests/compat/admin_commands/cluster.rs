@@ -33,6 +33,7 @@ async fn partitions_move_and_a_stall_is_measured_in_a_cluster() {
     cli.fails("partition move events:0 --to 3 --execute --timeout 1s", "1 partition still moving").await;
     assert_eq!(column(&cli.json("partition moves").await, "target"), json!([[3]]));
     assert!(!cli.changes("partition cancel events:1").await);
+    cli.until_prints("partition cancel --all --dry-run", "would cancel the reassignment of events-0").await;
     assert!(cli.changes("partition cancel events:0").await);
     cli.until_prints("partition moves", "no reassignments").await;
     let sizes = cli.run("topic sizes --by broker", "").await;
@@ -49,6 +50,7 @@ async fn moves_and_elections(cli: &Cli) {
 
     let second = cli.json("partition move events --to 1,2 --execute").await;
     assert_eq!(column(&second["moves"], "leader"), json!([2, 2, 2]), "a leader among the new replicas stays");
+    cli.until_prints("partition elect events:0 --dry-run", "would request an election for events-0").await;
     assert!(cli.changes("partition elect events:0").await);
     let leaders = async || column(&cli.json("topic describe events").await[0]["partitions"], "leader");
     assert_eq!(leaders().await, json!([1, 2, 2]));

@@ -93,6 +93,8 @@ async fn selection(home: &Path, open: &str, tls: &str) {
         with_variable(home, ("AQUIFER_PROFILE", "test"), "topic list --profile prod").await.success();
     assert!(listed.stdout.contains("orders"), "{listed:?}");
 
+    let planned = aquifer(home, "profile delete prod --dry-run").await.success();
+    assert!(planned.stdout.contains("would delete profile 'prod'"), "{planned:?}");
     let deleted = aquifer(home, "profile delete prod").await.success();
     assert!(deleted.stdout.contains("there is no current profile"), "{deleted:?}");
     aquifer(home, "profile delete prod --if-exists").await.success();
