@@ -129,7 +129,7 @@ impl CopyTable {
     ) -> Result<(), MirrorError> {
         let limit = self.config.window_bytes();
         let Some(copy) = self.copies.get_mut(&segment) else { return Err(MirrorError::NotOpen { segment }) };
-        if let Some(Seal { epoch, .. }) = copy.seal.filter(|_| !copy.unreadable) {
+        if let Some(Seal { epoch, .. }) = copy.seal.filter(|seal| seal.epoch != DISCARDED_EPOCH) {
             return Err(MirrorError::Sealed { segment, epoch });
         }
         if !copy.open {
@@ -233,12 +233,13 @@ impl CopyTable {
         (copy.damage, copy.unreadable, copy.open) = (Some(damage), true, false);
         // Closing the channel ends the link, so that even an idle owner rolls to a new segment.
         copy.progress = watch::Sender::new(Progress::default());
+        // The owner of a sealed copy is dead, so this copy may be the last one, and the disk may return it after a restart.
+        if copy.seal.is_some() {
+            return;
+        }
         // If the log rejects the mark, the frames stay until the segment is released.
         if let Ok(place) = append(segment, Entry::Seal { segment, owner: NO_OWNER, epoch: DISCARDED_EPOCH }) {
-            copy.owner = NO_OWNER;
-            if let Some(old) = copy.seal.replace(Seal { epoch: DISCARDED_EPOCH, place }) {
-                self.needed.remove(&old.place);
-            }
+            (copy.owner, copy.seal) = (NO_OWNER, Some(Seal { epoch: DISCARDED_EPOCH, place }));
             self.needed.insert(place, LogEntry::Seal(segment));
         }
     }

@@ -266,6 +266,20 @@ async fn damage_that_a_rewrite_finds_ends_the_copy_permanently_and_does_not_bloc
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_copy_that_a_takeover_could_not_read_is_kept_until_the_disk_works_again() {
+    let (host, frames) = (Host::new(small()).await, frames_of(1, 5, 5_000).await);
+    host.store(1, &frames).await;
+    let (file, position) = host.find(&frames[2]);
+    host.disk.rot(&file, position + 1_000, 1);
+    assert!(matches!(host.take_over(1).await, Err(MirrorError::Abstains { .. })));
+    host.settle().await;
+    host.disk.crash();
+    host.disk.overwrite(&file, position, &frames[2]);
+    let host = Host::on(host.disk.clone(), small()).await;
+    assert!(host.take_over(1).await.expect("intact") == untrimmed(&frames));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_closed_log_is_not_reported_as_damage() {
     let (host, frames) = (Host::new(small()).await, frames_of(1, 5, 5_000).await);
     host.store(1, &frames).await;
