@@ -132,4 +132,11 @@ mod tests {
         let aborted = AbortedTransaction { producer_id: 9, first_offset: 0, last_offset: 1 };
         assert_eq!(state.aborted().select(0, 5).in_memory().unwrap(), [aborted]);
     }
+
+    #[test]
+    fn a_gap_may_begin_before_the_checkpoint() {
+        let mut state = State::restore(Checkpoint { cut: 3, ..Checkpoint::default() }, 0, 100);
+        state.replay(&Replayed::parse(&lost_filler(1..5)[0]).unwrap(), 0).unwrap();
+        assert_eq!(state.end(), 5);
+    }
 }

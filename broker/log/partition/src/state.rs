@@ -110,13 +110,14 @@ impl State {
         if header.end_offset() <= self.end {
             return Ok(());
         }
-        if header.base_offset < self.end {
+        // A gap replaces whole ranges, so a surviving checkpoint can be in its middle.
+        if header.base_offset < self.end && !is_lost(header) {
             let reason = format!("the batch spans the checkpoint offset {}", self.end);
             return Err(OpenError::Replay { offset: header.base_offset.unsigned_abs(), reason });
         }
         self.skip_to(header.base_offset, now_ms);
         if is_lost(header) {
-            self.abort_open(header.base_offset);
+            self.abort_open(self.end);
             self.skip_to(header.end_offset(), now_ms);
             return Ok(());
         }
