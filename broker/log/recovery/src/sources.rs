@@ -43,6 +43,8 @@ pub(crate) struct Sources {
     tips: BTreeMap<u64, (Name, Image)>,
     secret: Option<Secret>,
     base: Option<(LogIndex, Image)>,
+    /// The last whole image that was unreadable, and the reason. Without the secret, each of its deltas would download it again.
+    unreadable_base: Option<(LogIndex, String)>,
 }
 
 impl Sources {
@@ -82,11 +84,20 @@ impl Sources {
         if let Some((_, image)) = self.tips.values().find(|(tip, _)| *tip == name) {
             return Ok(Ok(image.clone()));
         }
+        if let Some((_, reason)) = self.unreadable_base.as_ref().filter(|(base, _)| name.base == Some(*base))
+        {
+            return Ok(Err(reason.clone()));
+        }
         let journal = Journal { store, secret: self.secret.as_ref() };
         match Box::pin(journal.load(name, &mut self.base)).await {
             // An outage says nothing about the point, so it must not lead to an older one.
             Err(RecoveryError::Store(error)) if error.kind != ErrorKind::NotFound => Err(error.into()),
-            loaded => Ok(loaded.map_err(|error| error.to_string())),
+            Err(error) => {
+                self.unreadable_base =
+                    name.base.filter(|_| self.base.is_none()).map(|base| (base, error.to_string()));
+                Ok(Err(error.to_string()))
+            }
+            Ok(image) => Ok(Ok(image)),
         }
     }
 

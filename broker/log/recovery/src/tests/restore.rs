@@ -76,6 +76,23 @@ async fn a_damaged_point_is_skipped_but_a_store_failure_is_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unreadable_image_is_not_downloaded_again_for_each_of_its_deltas() {
+    let broker = Broker::start().await;
+    // A delta is written only if it is much smaller than the image.
+    for _ in 0..30 {
+        broker.upload().await;
+    }
+    let base = broker.next_point().await;
+    for _ in 0..10 {
+        broker.next_point().await;
+    }
+    broker.damage(&broker.point_key(base), 0).await;
+    let before = broker.backends[0].traffic().gets;
+    assert_fails(broker.plan(RestoreOptions::default()).await, "10 older points cannot be used");
+    assert!(broker.backends[0].traffic().gets - before < 10);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restore_fences_the_old_cluster_skips_offsets_and_becomes_the_newest_point() {
     let broker = Broker::start().await;
     broker.write().await;
