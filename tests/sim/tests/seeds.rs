@@ -21,6 +21,13 @@ fn the_same_seed_gives_the_same_run_to_the_last_line() {
 }
 
 #[test]
+fn the_same_seed_gives_the_same_drill() {
+    let [first, again] = [(); 2].map(|()| simulate(&["--drills", "--replay", "21"]));
+    assert_eq!(first.lines().zip(again.lines()).find(|(one, other)| one != other), None);
+    assert!(first.ends_with("fine\n") && first.len() == again.len(), "{first}");
+}
+
+#[test]
 fn a_replay_of_a_share_group_equals_the_run_without_a_log() {
     assert_eq!(Scenario::new(14, None).group.map(|plan| plan.kind), Some(GroupType::Share));
     let [run, replay] = ["--one", "--replay"].map(|mode| simulate(&[mode, "14"]));

@@ -29,6 +29,8 @@ pub(super) struct Clients {
     /// The leader epoch of the last batch that the consumer has read.
     epoch: Option<i32>,
     consumed: BTreeSet<RecordId>,
+    /// The offsets below `position` at which the consumer has received a record.
+    received: BTreeSet<i64>,
 }
 
 impl Clients {
@@ -66,10 +68,11 @@ impl Clients {
                 ));
             }
         }
-        // The survivor's WAL can end with records that a takeover had dropped, and whose offsets were then reused.
+        // The survivor's WAL can end with records that a takeover had dropped, and whose offsets were then reused. Leader epochs
+        // cannot show this, as after an unclean election in Kafka.
         for (offset, record) in log.records.range(..self.position) {
             let is_from_wal = printed.revives_records && printed.covers(index, offset.unsigned_abs(), false);
-            if is_from_wal && !self.acknowledged.contains_key(offset) {
+            if is_from_wal && self.received.contains(offset) && !self.acknowledged.contains_key(offset) {
                 self.consumed.insert(record.id);
             }
         }
@@ -135,9 +138,12 @@ impl Clients {
             );
         }
         self.position = valid;
+        self.received.split_off(&valid);
         for (_, header, batch) in classify(result.records, Vec::new()).ok()? {
-            let records = Records::new(&batch).ok()?.flatten().filter(|record| record.offset >= valid);
-            self.consumed.extend(records.filter_map(|record| RecordId::parse(&record.value?)));
+            for record in Records::new(&batch).ok()?.flatten().filter(|record| record.offset >= valid) {
+                self.received.insert(record.offset);
+                self.consumed.extend(record.value.and_then(|value| RecordId::parse(&value)));
+            }
             (self.position, self.epoch) = (header.end_offset(), Some(header.partition_leader_epoch));
         }
         Some(result.high_watermark)
