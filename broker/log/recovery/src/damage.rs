@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use aquifer_format::{Batch, ObjectWriter, Origin, StreamKind as Kind};
-use aquifer_image::{CommittedRange, Image, Manifest, ObjectState, Salvage, Share, StreamKind};
+use aquifer_image::{
+    CommittedRange, Image, Manifest, ManifestSplit, ObjectState, Salvage, Share, StreamKind,
+};
 use aquifer_objects::Store;
 use aquifer_stream::Filler;
 use aquifer_tier::manifest::codec::decode_manifest;
-use aquifer_tier::manifest::{read_from_any, rebuild};
+use aquifer_tier::manifest::{read_from_any, rebuild, splits};
 use aquifer_tier::object_key;
 use aquifer_tier::put::STREAMS_PER_OBJECT;
 use aquifer_types::{ObjectId, StreamId};
@@ -46,6 +48,8 @@ struct Gap {
 pub(crate) struct Damage {
     gaps: BTreeMap<StreamId, Vec<Gap>>,
     salvage: Salvage,
+    /// Unseals the affected ranges in a running cluster.
+    pub(crate) splits: Vec<ManifestSplit>,
 }
 
 impl Damage {
@@ -133,6 +137,8 @@ impl Damage {
         let Some(ranges) = ranges else {
             return self.lose(image, stream, summary.first..summary.end, summary.max_timestamp_ms);
         };
+        let is_rebuilt = bad.contains(&manifest.block.object);
+        self.splits.extend(splits(&ranges, |range| is_rebuilt || bad.contains(&range.object)));
         for range in ranges {
             if bad.contains(&range.object) {
                 self.lose(image, stream, range.first..range.end, range.max_timestamp_ms);

@@ -1,4 +1,4 @@
-//! Abandons spooled objects whose copies are all lost, at an operator's request.
+//! Abandons objects that the store or all their spools have lost, at an operator's request.
 //!
 //! Offsets do not change. Batches without records replace the lost batches, so that consumers read past the
 //! gap. State that survives in an excerpt is kept. A lost checkpoint becomes an empty one, and its partition
@@ -68,30 +68,51 @@ impl Streams {
             let tier = self.tier();
             check_unlisted(tier).await;
             find_stored(tier, whose).await?;
-            let mut given_up = Vec::new();
-            loop {
-                let image = tier.context.metadata.image();
-                let runs = first_runs(&image, &lost(tier, &image, whose));
-                if runs.is_empty() {
-                    return Ok(given_up);
-                }
-                let (mut batches, mut gaps) = (Vec::new(), Vec::new());
-                for run in &runs {
-                    batches.extend(substitute(tier, &image, run, filler, &mut gaps).await);
-                }
-                replace(&tier.access, &image, &runs, batches).await?;
-                for lost in gaps {
-                    let LostRecords { topic, partition, offsets } = &lost;
-                    warn!(
-                        topic,
-                        partition,
-                        ?offsets,
-                        "accepted data loss: discarded records whose only replicas were in a lost spool"
-                    );
-                    given_up.push(lost);
-                }
-            }
+            let select = |image: &Image| lost(tier, image, whose);
+            replace_with_gaps(tier, &select, filler, "whose only replicas were in a lost spool").await
         })
+    }
+
+    /// Abandons the unsealed ranges of objects that the store has lost.
+    ///
+    /// # Errors
+    /// As for [`give_up`](Self::give_up).
+    pub fn give_up_missing(
+        &self,
+        objects: BTreeSet<ObjectId>,
+        filler: Filler,
+    ) -> BoxFuture<'_, Result<Vec<LostRecords>, String>> {
+        Box::pin(async move {
+            replace_with_gaps(self.tier(), &|_| objects.clone(), filler, "that the object store has lost")
+                .await
+        })
+    }
+}
+
+/// Replaces the listed ranges of the selected objects, and returns their records.
+async fn replace_with_gaps(
+    tier: &Tier,
+    select: &(dyn Fn(&Image) -> BTreeSet<ObjectId> + Sync),
+    filler: Filler,
+    cause: &str,
+) -> Result<Vec<LostRecords>, String> {
+    let mut given_up = Vec::new();
+    loop {
+        let image = tier.context.metadata.image();
+        let runs = first_runs(&image, &select(&image));
+        if runs.is_empty() {
+            return Ok(given_up);
+        }
+        let (mut batches, mut gaps) = (Vec::new(), Vec::new());
+        for run in &runs {
+            batches.extend(substitute(tier, &image, run, filler, &mut gaps).await);
+        }
+        replace(&tier.access, &image, &runs, batches).await?;
+        for lost in gaps {
+            let LostRecords { topic, partition, offsets } = &lost;
+            warn!(topic, partition, ?offsets, "accepted data loss: discarded records {cause}");
+            given_up.push(lost);
+        }
     }
 }
 

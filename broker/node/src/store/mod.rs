@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use aquifer_admin::{
-    AdminClient, ChangeStep, JobState, StoreReport, VerifyOptions, VerifyProgress, VerifyReport,
+    AdminClient, ChangeStep, Gap, JobState, StoreReport, VerifyOptions, VerifyProgress, VerifyReport,
 };
 use aquifer_cli::{Progress, confirm};
 use aquifer_options::{Kind, Value};
@@ -73,6 +73,12 @@ pub(crate) struct Verify {
     /// Limit the reads of --checksums to this many bytes per second, such as 50MiB. Default: no limit.
     #[arg(long, value_name = "BYTES", value_parser = rate)]
     rate: Option<u64>,
+    /// Replace missing objects with permanent gaps, so that consumers continue and all partitions open. Their records are lost.
+    #[arg(long, conflicts_with = "checksums")]
+    accept_loss: bool,
+    /// Do not ask for confirmation of --accept-loss.
+    #[arg(long, requires = "accept_loss")]
+    yes: bool,
     #[command(flatten)]
     broker: BrokerArgs,
 }
@@ -155,13 +161,26 @@ async fn job<T: DeserializeOwned>(
     }
 }
 
-async fn verify(Verify { checksums, rate, broker }: &Verify) -> Result<ExitCode> {
+async fn verify(Verify { checksums, rate, accept_loss, yes, broker }: &Verify) -> Result<ExitCode> {
     let client = broker.client()?;
     let options = VerifyOptions { checksums: *checksums, bytes_per_second: *rate };
     let bar = Progress::bytes("verifying", Some(0));
     let report = job(&client, "verify", &options, |it| bar.set(it.checked_bytes, it.bytes)).await;
     bar.end();
-    let report: VerifyReport = report?;
+    let mut report: VerifyReport = report?;
+    if *accept_loss && report.totals.bad_objects > 0 {
+        text::damage(&report).iter().for_each(|line| note(line));
+        confirm(
+            *yes,
+            "the records of the missing objects will be lost, even if the objects are copied back later",
+        )?;
+        let keys: Vec<_> = report.bad_objects.iter().map(|bad| &bad.key).collect();
+        let gaps: Vec<Gap> = job(&client, "accept-loss", &keys, |_| {}).await?;
+        for Gap { topic, partition, first, last } in gaps {
+            note(&format!("discarded {topic}-{partition}: offsets {first} to {last}"));
+        }
+        report = job(&client, "verify", &options, |_| {}).await?;
+    }
     // The report matters even if the broker has stopped since, and the status only selects the advice.
     let status = status(&client).await.ok().map(|report| report.status);
     broker.print(&report, &text::verified(&report, *checksums, status.as_ref()));

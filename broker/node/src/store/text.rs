@@ -147,14 +147,7 @@ pub(super) fn verified(report: &VerifyReport, checksums: bool, status: Option<&S
         }));
     }
     if totals.bad_objects > 0 {
-        lines.push(format!("missing or damaged: {}", objects(totals.bad_objects)));
-        let bad = report.bad_objects.iter().map(|bad| format!("{}: {}", bad.key, bad.problem));
-        push_list(&mut lines, bad, totals.bad_objects);
-        if !report.affected.is_empty() {
-            lines.push("affected partitions:".to_owned());
-            let total = report.affected.len() as u64 + report.unlisted_ranges;
-            push_list(&mut lines, report.affected.iter().map(affected), total);
-        }
+        lines.extend(damage(report));
         let remedy = match status.is_some_and(|status| status.copy.is_some()) {
             true => {
                 "do not detach the other store. Delete any damaged object from the current store, run `aquifer store copy --again`"
@@ -162,12 +155,28 @@ pub(super) fn verified(report: &VerifyReport, checksums: bool, status: Option<&S
             false => "restore these objects under the same keys from a backup or a replica of the store",
         };
         lines.push(format!("next: {remedy}, and verify again"));
+        lines.push(
+            "if they are lost permanently, see docs/operate/recovery.md#skipping-lost-records".to_owned(),
+        );
     }
     if let Some(problem) = &report.restore_point_problem {
         lines.push(format!("the newest restore point cannot be read: {problem}"));
         lines.push("next: check that all brokers have the same store.journal.secret, and verify again after the next restore point".to_owned());
     }
     lines.join("\n")
+}
+
+/// The lines that list the bad objects and their records.
+pub(super) fn damage(report: &VerifyReport) -> Vec<String> {
+    let mut lines = vec![format!("missing or damaged: {}", objects(report.totals.bad_objects))];
+    let bad = report.bad_objects.iter().map(|bad| format!("{}: {}", bad.key, bad.problem));
+    push_list(&mut lines, bad, report.totals.bad_objects);
+    if !report.affected.is_empty() {
+        lines.push("affected partitions:".to_owned());
+        let total = report.affected.len() as u64 + report.unlisted_ranges;
+        push_list(&mut lines, report.affected.iter().map(affected), total);
+    }
+    lines
 }
 
 fn push_list(lines: &mut Vec<String>, items: impl Iterator<Item = String>, total: u64) {

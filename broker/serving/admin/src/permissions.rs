@@ -34,7 +34,7 @@ pub(super) fn required<'a>(method: &Method, path: &'a str) -> Option<Required<'a
             "POST",
             ["nodes", _, "drain" | "resume" | "decommission" | "accept-loss"]
             | ["balance", "pause" | "resume"]
-            | ["store", "jobs", "step" | "verify"],
+            | ["store", "jobs", "step" | "verify" | "accept-loss"],
         ) => (Alter, None),
         ("POST", ["topics", topic, "unpin"]) => (Alter, Some((Describe, *topic))),
         ("POST", ["topics", topic, "undelete" | "purge"]) => (Alter, Some((Delete, *topic))),

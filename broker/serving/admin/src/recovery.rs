@@ -57,6 +57,12 @@ pub struct Gap {
     pub last: u64,
 }
 
+impl From<LostRecords> for Gap {
+    fn from(LostRecords { topic, partition, offsets }: LostRecords) -> Self {
+        Self { topic, partition, first: offsets.start, last: offsets.end - 1 }
+    }
+}
+
 /// The offset at which a partition resumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResumeOffset {
@@ -128,17 +134,11 @@ pub(crate) async fn accept_loss(
         Some(streams) => streams.give_up(LostSpool::Of(node), aquifer_partition::filler).await?,
         None => Vec::new(),
     };
-    let gap = |LostRecords { topic, partition, offsets }| Gap {
-        topic,
-        partition,
-        first: offsets.start,
-        last: offsets.end - 1,
-    };
     let goes_on = |(topic, partition, offset)| ResumeOffset { topic, partition, offset };
     Ok(LossReport {
         node,
         given_up: taken.given_up.iter().map(ToString::to_string).collect(),
         partitions: goes_on_at.into_iter().map(goes_on).collect(),
-        gaps: lost.into_iter().map(gap).collect(),
+        gaps: lost.into_iter().map(Gap::from).collect(),
     })
 }

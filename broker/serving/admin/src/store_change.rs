@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::jobs::Jobs;
+use super::jobs::{Jobs, Work};
 use super::open_broker::{OpenBroker, ServingBroker};
-use super::{Call, Reply, Router};
+use super::{Call, Gap, Reply, Router};
 
 /// Requests below this path start jobs. A job that changes the cluster records its own audit event, when its result is known.
 pub(super) const JOBS: &str = "/v1/store/jobs/";
@@ -90,6 +90,8 @@ pub(super) fn routes(router: Router, broker: &OpenBroker, jobs: Jobs, audit: &Au
         std::future::ready(Reply::from(polling.jobs.poll(call.parameter("job").unwrap_or_default())))
     };
     let step = move |call: Call| std::future::ready(Reply::from(stepping.start_step(call)));
+    let accepting = admin.clone();
+    let accept_loss = move |call: Call| std::future::ready(Reply::from(accepting.accept_loss(call)));
     let verify = move |call: Call| {
         let admin = admin.clone();
         async move { Reply::from(admin.start_verification(call).await) }
@@ -99,6 +101,7 @@ pub(super) fn routes(router: Router, broker: &OpenBroker, jobs: Jobs, audit: &Au
         .route(Method::GET, "/v1/store/progress", status)
         .route(Method::POST, "/v1/store/jobs/step", step)
         .route(Method::POST, "/v1/store/jobs/verify", verify)
+        .route(Method::POST, "/v1/store/jobs/accept-loss", accept_loss)
         .route(Method::GET, "/v1/store/jobs/{job}/progress", poll)
 }
 
@@ -110,10 +113,29 @@ struct StoreAdmin {
 
 impl StoreAdmin {
     fn start_step(&self, call: Call) -> Result<String, String> {
-        let (step, broker, audit): (ChangeStep, _, _) = (call.json()?, self.broker.get(), self.audit.clone());
+        let (step, broker): (ChangeStep, _) = (call.json()?, self.broker.get());
+        self.start_audited(call, step.audited(), Box::pin(async move { perform(&*broker?, step).await }))
+    }
+
+    fn accept_loss(&self, call: Call) -> Result<String, String> {
+        let (keys, broker): (Vec<String>, _) = (call.json()?, self.broker.get());
+        let details = format!("objects={}", keys.len());
+        let work = async move {
+            let lost = broker?.recovery.accept_loss(&keys, aquifer_partition::lost_filler).await;
+            encoded(&lost.map_err(|error| error.to_string())?.into_iter().map(Gap::from).collect::<Vec<_>>())
+        };
+        self.start_audited(call, ("accept-loss", details), Box::pin(work))
+    }
+
+    fn start_audited(
+        &self,
+        call: Call,
+        (action, details): (&'static str, String),
+        work: Work,
+    ) -> Result<String, String> {
+        let audit = self.audit.clone();
         self.jobs.start(Box::pin(async move {
-            let result = async { perform(&*broker?, step).await }.await;
-            let (action, details) = step.audited();
+            let result = work.await;
             audit.record(|| Event {
                 kind: Kind::Change,
                 actor: call.actor,

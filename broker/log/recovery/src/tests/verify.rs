@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::broker::{BATCH_BYTES, Broker, TOPIC};
+use super::broker::{BATCH_BYTES, Broker, TOPIC, batch};
 use crate::{AffectedRange, VerifyOptions};
 
 fn affected(first: u64, last: u64) -> AffectedRange {
@@ -22,6 +22,24 @@ async fn a_listing_finds_missing_objects_and_checksums_also_find_damaged_ones() 
     let read = broker.verify(VerifyOptions { checksums: true, bytes_per_second: None }).await;
     assert_eq!(read.bad_objects.iter().map(|bad| &bad.key).collect::<Vec<_>>(), [&missing, &damaged]);
     assert_eq!(read.affected, [affected(0, 19)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_accepted_loss_discards_only_the_named_objects_that_are_still_missing() {
+    let broker = Broker::start().await;
+    let [missing, damaged, unnamed] = [broker.upload().await, broker.upload().await, broker.upload().await];
+    let intact = broker.upload().await;
+    broker.backends[0].remove(&missing);
+    broker.backends[0].remove(&unnamed);
+    broker.damage(&damaged, BATCH_BYTES / 2).await;
+    let accept = async |keys: &[String]| broker.recovery.accept_loss(keys, |it| vec![batch(it, 0)]).await;
+
+    let lost = accept(&[missing, damaged, intact]).await.unwrap();
+    assert_eq!((lost.len(), lost[0].offsets.clone()), (1, 0..10));
+    assert_eq!(broker.verify(VerifyOptions::default()).await.affected, [affected(20, 29)]);
+
+    broker.backends[0].remove("cluster");
+    assert!(accept(&[unnamed]).await.is_err(), "the store may not be mounted");
 }
 
 #[tokio::test(start_paused = true)]

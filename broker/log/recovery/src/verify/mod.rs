@@ -1,5 +1,6 @@
 //! Checks that the store has every object that the cluster needs, while the cluster is serving.
 
+mod accept_loss;
 mod checksums;
 
 use std::collections::BTreeMap;

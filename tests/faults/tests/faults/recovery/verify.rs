@@ -31,7 +31,7 @@ async fn verify_names_the_offsets_of_missing_and_damaged_objects() {
     let url = format!("file://{}", second.path().display());
     let own = settings(&[("store.journal.interval.ms", "1000"), ("store.secondary.url", &url)]);
     let settings = [in_directory(&store), own].concat();
-    let cluster = start_cluster(dir.path(), &[1], &settings).await;
+    let mut cluster = start_cluster(dir.path(), &[1], &settings).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
     records.run("create events 1").await;
     for write in ["before 0 100", "victim 0 1", "after 0 100"] {
@@ -61,6 +61,19 @@ async fn verify_names_the_offsets_of_missing_and_damaged_objects() {
     fs::remove_file(&object).expect("the object can be deleted");
     let text = cluster.run(1, "store copy").await.failure();
     assert!(text.contains("lacks 1 object"), "{text}");
+    let text = cluster.run(1, "store verify --accept-loss --yes").await.failure();
+    assert!(text.contains("the previous store may have the objects"), "{text}");
     fs::write(&object, intact).expect("the object can be written");
     cluster.run(1, "store copy --again").await.success();
+
+    cluster.run(1, "store detach").await.success();
+    let copied = second.path().join(object.strip_prefix(&store).expect("the object is in the store"));
+    fs::remove_file(copied).expect("the object can be deleted");
+    let text = cluster.run(1, "store verify --accept-loss").await.failure();
+    assert!(text.contains("events-0: offsets 100 to 100") && text.contains("add --yes"), "{text}");
+    cluster.run(1, "store verify --accept-loss --yes").await.success();
+    // The broker's memory may still have the lost record.
+    cluster.kill(&[1]);
+    cluster.start_nodes(&[1]).await;
+    assert_eq!(records.run("read events").await, "0=before:0..100 101=after:0..100");
 }
