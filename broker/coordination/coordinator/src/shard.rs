@@ -40,9 +40,9 @@ pub trait Shard: Sized + Send + 'static {
     /// Replays a transaction marker. The transaction's records may no longer be in the log.
     fn replay_end(&mut self, _producer_id: i64, _commit: bool, _now: Now) {}
 
-    /// The cluster was restored to the records replayed so far, and has lost later ones that clients may know. Every load calls this at
-    /// the same position, until a checkpoint has replaced these records.
-    fn replay_restore(&mut self, _now: Now) {}
+    /// A restore or a forced quorum followed the records replayed so far, and may have lost writes that clients know. Every load calls
+    /// this at the same position, until a checkpoint has replaced these records.
+    fn replay_recovery(&mut self, _now: Now) {}
 
     /// Called after the whole log has been read, to start the timers. `topics` is the image from before the
     /// load.

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aquifer_image::Image;
 use aquifer_partition::{Partition, ReadError, ReadRequest};
 use aquifer_record::{BatchError, Batches, EndMarker, Records};
 use aquifer_runtime::Clock;
@@ -22,6 +21,9 @@ const READ_BYTES: usize = 1024 * 1024;
 /// limited because a broker may load all partitions of the topic together.
 const READS_AT_ONCE: usize = 16;
 const BEGINNING_BYTES: usize = 64 * 1024;
+/// A rise of the leader epoch by this much marks a restore or a forced quorum in the log. Both skip twice as many epochs, but a
+/// recovered WAL may have used some of them. If a partition moves this often without a write, its groups merely rebalance.
+const RECOVERY_EPOCHS: i32 = 5_000;
 
 #[derive(Debug, Error)]
 pub(super) enum LoadError {
@@ -40,17 +42,14 @@ pub(super) enum LoadError {
 pub(super) async fn load<S: Shard>(
     state: &mut State<S>,
     partition: &Arc<Partition>,
-    image: &Image,
     clock: &Clock,
     inbox: &mut Inbox<S>,
 ) -> Result<usize, LoadError> {
     let started = Instant::now();
-    let metadata = image.partition(partition.id().topic_id, partition.id().index);
-    let restored_epoch = metadata.and_then(|metadata| image.restored_epoch(metadata)).map(|epoch| epoch.0);
     let mut loading = Loading {
         state,
         clock,
-        restored_epoch,
+        leader_epoch: None,
         offset: partition.log_start_offset(),
         bytes: 0,
         open: BTreeSet::new(),
@@ -81,8 +80,8 @@ pub(super) async fn load<S: Shard>(
 struct Loading<'a, S> {
     state: &'a mut State<S>,
     clock: &'a Clock,
-    /// The first leader epoch after the last restore, until the replay has reached it.
-    restored_epoch: Option<i32>,
+    /// The leader epoch of the last replayed batch.
+    leader_epoch: Option<i32>,
     /// The next offset to replay.
     offset: i64,
     /// The size of the records replayed so far.
@@ -115,13 +114,14 @@ impl<S: Shard> Loading<'_, S> {
             }
         }
         self.abort_unmarked(partition);
-        self.reach_epoch(i32::MAX);
+        self.reach_epoch(partition.leader_epoch());
         Ok(end - start)
     }
 
     fn reach_epoch(&mut self, leader_epoch: i32) {
-        if self.restored_epoch.take_if(|restored| *restored <= leader_epoch).is_some() {
-            self.state.shard.replay_restore(self.now());
+        let previous = self.leader_epoch.replace(leader_epoch);
+        if previous.is_some_and(|previous| leader_epoch.saturating_sub(previous) >= RECOVERY_EPOCHS) {
+            self.state.shard.replay_recovery(self.now());
         }
     }
 

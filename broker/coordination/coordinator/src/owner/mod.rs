@@ -109,8 +109,7 @@ impl<S: Shard> Owner<S> {
     /// Reads the partition and sets `loaded`, then serves until the node stops, or until the mailbox is closed, or the log is dead.
     pub(crate) async fn run(mut self, loaded: Arc<AtomicBool>) {
         let stopping = self.stopping.clone();
-        let loading =
-            load::load(&mut self.state, self.log.partition(), &self.seen, &self.clock, &mut self.inbox);
+        let loading = load::load(&mut self.state, self.log.partition(), &self.clock, &mut self.inbox);
         match stopping.run_until_cancelled(loading).await {
             Some(Ok(bytes)) => self.log.loaded(bytes),
             Some(Err(error)) => {

@@ -44,6 +44,13 @@ fn check<K: RecordKey, V: RecordValue>(record: &LogRecord) -> Result<(), SchemaE
     })
 }
 
+/// The types of the records that create a member.
+const MEMBER_TYPES: [i16; 3] = [
+    ConsumerGroupMemberMetadataKey::TYPE,
+    ShareGroupMemberMetadataKey::TYPE,
+    StreamsGroupMemberMetadataKey::TYPE,
+];
+
 /// The order of repairs. Their write can also end after any record, and no prefix may give a unit a second owner.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum RepairOrder {
@@ -58,11 +65,6 @@ enum RepairOrder {
 
 impl RepairOrder {
     fn of(record: &LogRecord) -> Self {
-        const MEMBER_TYPES: [i16; 3] = [
-            ConsumerGroupMemberMetadataKey::TYPE,
-            ShareGroupMemberMetadataKey::TYPE,
-            StreamsGroupMemberMetadataKey::TYPE,
-        ];
         if crate::schema::is_classic_key(&record.key) {
             Self::Classic
         } else if record.value.is_none() {
@@ -128,9 +130,16 @@ impl StoredRecords {
         self.bytes = 0;
     }
 
-    /// Like [`discard`](Self::discard), for the records of one type.
-    pub(crate) fn discard_type(&mut self, id: i16) {
-        let keys: Vec<_> = self.of_type(id).map(|(key, _)| key.clone()).collect();
+    /// Whether the member that a key names exists. The keys of one member differ only in their type.
+    pub(crate) fn has_member_of(&self, key: &[u8]) -> bool {
+        let with_type = |id: &i16| [&id.to_be_bytes()[..], &key[size_of::<i16>()..]].concat();
+        MEMBER_TYPES.iter().any(|id| self.values.contains_key(with_type(id).as_slice()))
+    }
+
+    /// Like [`discard`](Self::discard), for the selected keys of one type.
+    pub(crate) fn discard_where(&mut self, id: i16, is_selected: impl Fn(&Self, &[u8]) -> bool) {
+        let keys: Vec<_> =
+            self.of_type(id).map(|(key, _)| key).filter(|key| is_selected(self, key)).cloned().collect();
         for key in keys {
             self.apply(LogRecord { key: key.clone(), value: None });
             self.doubt(key);

@@ -107,7 +107,7 @@ impl Shard for GroupShard {
         self.end_transaction(producer_id, commit, now.durable, now);
     }
 
-    fn replay_restore(&mut self, now: Now) {
+    fn replay_recovery(&mut self, now: Now) {
         self.groups.values_mut().for_each(|group| group.forget_members(now));
     }
 

@@ -167,7 +167,12 @@ impl Scene {
 
     /// The cluster is restored to the present log.
     pub(crate) fn restore(&mut self) {
-        self.restored_at = Some(self.log.len());
+        self.restore_at(self.log.len());
+    }
+
+    /// The cluster was restored when the log had this length.
+    pub(crate) fn restore_at(&mut self, length: usize) {
+        self.restored_at = Some(length);
         self.topics.restore();
         self.restart();
     }
@@ -186,7 +191,7 @@ impl Scene {
                 }
             }
             if self.restored_at == Some(at) {
-                self.shard.replay_restore(now);
+                self.shard.replay_recovery(now);
             }
             if let Some(record) = self.log.get(at) {
                 assert_eq!(self.shard.replay(record, now), Ok(Replayed::Known));

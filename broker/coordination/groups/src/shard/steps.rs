@@ -211,6 +211,9 @@ impl GroupShard {
         if group.classic().is_some_and(|state| state.written.is_some()) {
             group.stored.discard();
         } else {
+            if step.image.recoveries() > 0 {
+                group.forget_orphaned_assignments();
+            }
             group.membership = Membership::load(&group.stored, &step);
         }
         self.background_step(group_id, now, |group, step| {

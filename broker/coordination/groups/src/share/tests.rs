@@ -257,6 +257,9 @@ fn a_restore_fences_all_members() {
         scene.log.truncate(kept_records);
         scene.restore();
         assert_eq!(beat(&mut scene, "a", epoch, None).err(), Some(GroupError::UnknownMemberId));
-        assert!(join(&mut scene, "a").expect("joined").0.member_epoch > epoch + 100);
+        let new_epoch = join(&mut scene, "a").expect("joined").0.member_epoch;
+        assert!(new_epoch > epoch + 100);
+        scene.restart();
+        assert_eq!(beat(&mut scene, "a", new_epoch, None).err(), None);
     }
 }

@@ -192,6 +192,17 @@ impl Machine {
         aquifer_quorum::create_in_memory(&self.metadata, NODE, "", &image).expect("created");
     }
 
+    /// Kills the node, and makes it the only voter of a new quorum.
+    pub(crate) async fn force_quorum(&mut self, node: Node) {
+        let metadata = node.metadata.clone();
+        node.kill().await;
+        self.crash();
+        let mut image = Image::clone(&metadata.image());
+        image.survive(None);
+        self.metadata = MemoryStorage::new();
+        aquifer_quorum::create_in_memory(&self.metadata, NODE, "", &image).expect("created");
+    }
+
     /// Cuts the power.
     pub(crate) fn crash(&self) {
         self.disk.crash();

@@ -106,3 +106,21 @@ fn a_restore_fences_all_members_and_their_epochs() {
         assert_eq!(again.heartbeat(&mut scene), Ok((epoch, 3)), "a new member survives the next load");
     }
 }
+
+#[test]
+fn a_member_that_an_earlier_release_kept_in_a_restore_leaves_no_assignment() {
+    let mut scene = scene();
+    let mut kept = Client::joined("kept", &mut scene);
+    let restored_at = scene.log.len();
+    let mut new = Client::joined("new", &mut scene);
+    for _ in 0..2 {
+        kept.heartbeat(&mut scene).expect("a member");
+    }
+    assert!(scene.log[restored_at..].iter().any(|record| record.key.ends_with(b"kept")));
+    scene.restore_at(restored_at);
+
+    assert_eq!(kept.heartbeat(&mut scene), Err(GroupError::UnknownMemberId));
+    new.heartbeat(&mut scene).expect("it joined after the restore");
+    let newest: std::collections::BTreeMap<_, _> = scene.log.iter().map(|it| (&it.key, &it.value)).collect();
+    assert!(newest.iter().all(|(key, value)| value.is_none() || !key.ends_with(b"kept")), "{newest:?}");
+}

@@ -306,6 +306,9 @@ fn a_restore_fences_all_members() {
         application.scene.restore();
         assert_eq!(offsets(&mut application, Some(("a", epoch))), Ok(0));
         assert_eq!(application.send(heartbeat("a", epoch)).err(), Some(GroupError::UnknownMemberId));
-        assert!(application.send(join("a")).expect("joined").member_epoch > epoch + 100);
+        let new_epoch = application.send(join("a")).expect("joined").member_epoch;
+        assert!(new_epoch > epoch + 100);
+        application.scene.restart();
+        assert_eq!(application.send(heartbeat("a", new_epoch)).err(), None);
     }
 }
