@@ -163,8 +163,14 @@ public final class Transfers {
     }
 
     private static void rewind(KafkaConsumer<String, String> consumer) {
-        consumer.committed(consumer.assignment())
-                .forEach((partition, committed) -> consumer.seek(partition, committed == null ? 0 : committed.offset()));
+        consumer.committed(consumer.assignment()).forEach((partition, committed) -> {
+            try {
+                consumer.seek(partition, committed == null ? 0 : committed.offset());
+            } catch (IllegalStateException lost) {
+                // A fenced member of a consumer group loses its partitions in the background. They restart at their committed offsets.
+                System.err.println("cannot rewind: " + lost);
+            }
+        });
     }
 
     private static String number(String order) {

@@ -38,6 +38,8 @@ COMMON = {"bootstrap.servers": BOOTSTRAP, "reconnect.backoff.max.ms": 500, "log_
 Record = tuple[int, int, str]
 
 is_ordering = True
+# How often the producer has served its delivery reports.
+polls = 0
 permitted_errors: set[str] = set()
 # The numbers of the orders that have failed with such an error.
 rejected: set[int] = set()
@@ -63,6 +65,7 @@ def on_delivery(error: KafkaError | None, message: Message) -> None:
 
 def produce() -> None:
     """Order N goes to partition N modulo the number of partitions."""
+    global polls
     producer = Producer(COMMON | {"enable.idempotence": True, "message.timeout.ms": 600_000})
     number, pause = 0, threading.Event()
     while is_ordering:
@@ -75,6 +78,7 @@ def produce() -> None:
             if error.args[0].name() not in permitted_errors:
                 errors.append(error.args[0])
         producer.poll(0)
+        polls += 1
         pause.wait(PACE_S)
     producer.flush()
 
@@ -121,6 +125,13 @@ def run(count: int) -> None:
         return [partitions[partition] for partition in range(PARTITIONS)]
 
     until(lambda: errors or min(counts()) >= count, lambda: f"acknowledged orders: {counts()}")
+
+
+def count_acknowledged() -> int:
+    """Includes the acknowledgements that have arrived, but whose delivery reports are still queued."""
+    before = polls
+    until(lambda: polls >= before + 2, "the producer does not poll")
+    return len(acknowledged)
 
 
 def check_orders(orders: list[Record], ends: list[int], restored_at: int) -> int:
@@ -203,7 +214,7 @@ def main() -> None:
         elif command == "deleting":
             permitted_errors.update(("_UNKNOWN_TOPIC", "_UNKNOWN_PARTITION", "UNKNOWN_TOPIC_OR_PART"))
         elif command == "restored":
-            restored_at = len(acknowledged)
+            restored_at = count_acknowledged()
             ends = [int(end) for end in arguments]
             restored_ends.update(orders=ends[:PARTITIONS], ledger=ends[PARTITIONS:])
         else:
