@@ -22,6 +22,7 @@ use crate::epochs::Epochs;
 use crate::error::AppendError;
 use crate::partition::{AppendRequest, Partition, PlacedBatch};
 use crate::producers::{Producer, Producers};
+use crate::progress::TransactionStep;
 
 /// The pause before retrying an abort marker that the WAL rejected.
 const ABORT_PAUSE: Duration = Duration::from_millis(200);
@@ -105,10 +106,11 @@ impl Partition {
             let header = BatchHeader::parse(&bytes)?;
             // Under version 0 of the transaction protocol, a marker has the epoch of its transaction.
             let place = state.plan_end(&marker, 0)?;
+            let first_offset = if let TransactionStep::End(first) = place.turn { Some(first) } else { None };
             let batch = PlacedBatch { place, header, marker: Some((marker, self.next_moment())), bytes };
             self.append_placed(state, batch, &AppendRequest::coordinator(), now_ms)?;
             info!(
-                topic = %self.id().topic, partition = self.id().index, producer = marker.producer_id,
+                topic = %self.id().topic, partition = self.id().index, producer = marker.producer_id, first_offset,
                 "aborted a transaction that was open when the topic was deleted"
             );
         }
