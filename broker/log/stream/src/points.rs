@@ -20,6 +20,10 @@ use crate::signals::{CutRequest, Signals};
 
 /// The longest pause of the coordinators. If a broker is slower, the point is abandoned.
 const HOLD_LIMIT: Duration = Duration::from_secs(1);
+/// After this many attempts without a new point, the pause may be longer, or an overloaded cluster would never get one. These
+/// attempts take longer than the default session of a broker that does not respond at all.
+const BRIEF_ATTEMPTS: u64 = 6;
+const EXTENDED_HOLD_LIMIT: Duration = Duration::from_secs(5);
 
 impl Stream {
     /// Waits while a restore point is being cut, and delays the next one until the guard is dropped. A coordinator holds the guard
@@ -39,6 +43,7 @@ pub(crate) struct Participant {
 pub(crate) async fn run(participant: Participant) -> Result<(), Infallible> {
     let taking_part = async {
         let (mut changes, mut last) = (participant.context.metadata.changes(), LogIndex(0));
+        let (mut published, mut attempts) = (None, 0);
         loop {
             let asked = |image: &Image| {
                 let open = image.open_point().filter(|open| open.point.id > last)?;
@@ -49,12 +54,16 @@ pub(crate) async fn run(participant: Participant) -> Result<(), Infallible> {
             let found = changes.wait_for(|image| asked(image).is_some()).await.ok().and_then(|it| asked(&it));
             let Some(id) = found else { return std::future::pending().await };
             last = id;
+            let newest = participant.context.metadata.image().restore_point();
+            attempts = if newest == published { attempts + 1 } else { 1 };
+            published = newest;
+            let limit = if attempts <= BRIEF_ATTEMPTS { HOLD_LIMIT } else { EXTENDED_HOLD_LIMIT };
             let is_replaced = |image: &Arc<Image>| image.open_point().is_none_or(|open| open.point.id != id);
             let replaced = async { drop(changes.wait_for(is_replaced).await) };
             let result = tokio::select! {
                 biased;
                 () = replaced => Ok(()),
-                result = take_part(&participant, id) => result,
+                result = take_part(&participant, id, limit) => result,
             };
             if let Err(reason) = result {
                 debug!(point = %id, reason, "abandoning a restore point");
@@ -67,7 +76,7 @@ pub(crate) async fn run(participant: Participant) -> Result<(), Infallible> {
     Ok(())
 }
 
-async fn take_part(participant: &Participant, id: LogIndex) -> Result<(), String> {
+async fn take_part(participant: &Participant, id: LogIndex, limit: Duration) -> Result<(), String> {
     let (committed, commit) = oneshot::channel();
     let holding = async {
         let _paused = participant.signals.coordinator_gate.write().await;
@@ -79,8 +88,8 @@ async fn take_part(participant: &Participant, id: LogIndex) -> Result<(), String
         let trims = participant.context.metadata.image().applied();
         reach_together(participant, id, Stage::Cut).await.map(|()| trims)
     };
-    let late = |_| format!("not all brokers responded within {HOLD_LIMIT:?}");
-    let trims = timeout(HOLD_LIMIT, holding).await.map_err(late)??;
+    let late = |_| format!("not all brokers responded within {limit:?}");
+    let trims = timeout(limit, holding).await.map_err(late)??;
     let commits = commit.await.map_err(|_| "the upload was cancelled")?;
     propose(participant, PointStep::Reached(id, Stage::Uploaded(Boundary { trims, commits }))).await
 }

@@ -150,6 +150,18 @@ impl Broker {
         self.image().restore_point().unwrap().id
     }
 
+    /// Responds late to the next attempt at a restore point, and returns whether the attempt succeeds.
+    pub(super) async fn delay_point(&self, delay: Duration) -> bool {
+        let permit = self.partition.0.coordinator_permit().await;
+        let before = self.image().restore_point();
+        self.wait_for(|image| image.open_point().is_some()).await;
+        let ended = || self.wait_for(|image| image.open_point().is_none());
+        let _ = timeout(delay, ended()).await;
+        drop(permit);
+        ended().await;
+        self.image().restore_point() != before
+    }
+
     pub(super) async fn plan(&self, options: RestoreOptions) -> Result<RestorePlan> {
         RestorePlan::new(self.recovery.parts.streams.stores(), options).await
     }

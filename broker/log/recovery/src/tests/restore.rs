@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use aquifer_image::Image;
 use aquifer_objects::StoreFaults;
 use aquifer_stream::Filler;
@@ -38,6 +40,14 @@ async fn a_point_contains_the_records_in_the_wal_and_no_later_ones() {
     assert_eq!((newest.point.id, broker.end_in(&newest.image)), (second, 20));
     assert_eq!(broker.end_in(&at(Some(first)).await.unwrap().image), 10);
     assert_fails(at(Some(LogIndex(u64::MAX))).await, "its newest restore point is");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_broker_gets_more_time_only_after_repeated_attempts_at_a_point() {
+    let broker = Broker::start().await;
+    for attempt in 1..=14 {
+        assert_eq!(broker.delay_point(Duration::from_secs(3)).await, attempt % 7 == 0, "attempt {attempt}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
