@@ -26,6 +26,12 @@ pub(crate) fn settings(pairs: &[(&str, &str)]) -> Settings {
     pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
+/// Keeps records in the WALs of all three nodes. With fewer required copies, a busy machine would make a broker drop a slow mirror
+/// and upload its WAL.
+pub(crate) fn only_in_wals() -> Settings {
+    settings(&[("store.offload.interval.ms", "3600000"), ("wal.min.copies", "3")])
+}
+
 /// Sends a signal to a child process of the test.
 pub(crate) fn signal(name: &str, process: u32) {
     let sent = std::process::Command::new("kill").args([name, &process.to_string()]).status();

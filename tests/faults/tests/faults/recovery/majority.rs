@@ -5,7 +5,7 @@ use aquifer_harness::until;
 use tokio::time::Instant;
 
 use super::clients::{Bank, until_random_moment};
-use super::cluster::{settings, signal, start_cluster};
+use super::cluster::{only_in_wals, settings, signal, start_cluster};
 use super::records::Records;
 use super::stores::{in_directory, objects_with};
 
@@ -15,8 +15,8 @@ async fn recover_with(survivor: u16) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = dir.path().join("store");
     // The records stay in the WALs, so only the survivor's WAL and its mirrors can provide them.
-    let settings = [in_directory(&store), settings(&[("store.offload.interval.ms", "3600000")])].concat();
-    let mut cluster = start_cluster(dir.path(), &NODES, &settings).await;
+    let initial = [in_directory(&store), only_in_wals()].concat();
+    let mut cluster = start_cluster(dir.path(), &NODES, &initial).await;
     cluster.until_voters(&NODES).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
     let Some(mut bank) = Bank::open(&cluster).await else { return };
@@ -45,6 +45,7 @@ async fn recover_with(survivor: u16) {
     assert_eq!(plan["voters"].as_array().map(Vec::len), Some(NODES.len()), "{plan}");
     let done = cluster.json(survivor, "quorum force --yes").await;
     assert_eq!(done["last_entry"], plan["last_entry"], "a dry run changes nothing");
+    cluster.configure(&[initial, settings(&[("wal.min.copies", "2")])].concat());
     cluster.start_nodes(&NODES).await;
     load.run_everywhere(50).await;
     let continued = start.elapsed();

@@ -6,7 +6,7 @@ use aquifer_harness::{Cluster, until};
 use tokio::time::sleep;
 
 use super::clients::{Bank, until_random_moment};
-use super::cluster::{settings, start_cluster};
+use super::cluster::{only_in_wals, settings, start_cluster};
 use super::records::Records;
 use super::stores::{in_directory, objects_with};
 
@@ -33,7 +33,7 @@ async fn until_topics(records: &mut Records, names: &str) {
 async fn undelete_brings_back_records_from_the_wal_and_offsets() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = dir.path().join("store");
-    let settings = [in_directory(&store), settings(&[("store.offload.interval.ms", "3600000")])].concat();
+    let settings = [in_directory(&store), only_in_wals()].concat();
     let mut cluster = start_cluster(dir.path(), &NODES, &settings).await;
     let Some(mut records) = Records::connect(&cluster).await else { return };
     for topic in ["events", "reused"] {
