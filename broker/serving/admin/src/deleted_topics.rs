@@ -128,7 +128,11 @@ fn find<'a>(image: &'a Image, call: &Call, id: &str) -> Result<&'a DeletedTopic,
 
 /// Another broker may have deleted the topic a moment ago.
 async fn current_image(broker: &ServingBroker) -> Result<Arc<Image>, String> {
-    broker.metadata.catch_up(CATCH_UP_LIMIT).await.map_err(|behind| behind.to_string())?;
+    if let Err(behind) = broker.metadata.catch_up(CATCH_UP_LIMIT).await {
+        // An election, or one late response of a busy leader, must not fail the command.
+        let current = Box::pin(broker.metadata.wait_until_current());
+        tokio::time::timeout(CATCH_UP_LIMIT, current).await.map_err(|_| behind.to_string())?;
+    }
     Ok(broker.metadata.image())
 }
 
