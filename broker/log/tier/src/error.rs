@@ -160,9 +160,9 @@ pub enum UnusableStore {
     #[error(
         "the object store '{store}' has generation {found}, which this cluster did not write (its metadata \
          is at generation {known}): metadata.dir is a copy or a backup, or a copy of it has taken over the \
-         store. If `aquifer restore` or `aquifer quorum force` was run, move the contents of this node's \
+         store. To join a cluster that `aquifer restore` or `aquifer quorum force` has created, move the contents of this node's \
          metadata.dir away. Two clusters that share a store delete each other's objects. To test a backup, use a copy \
-         of the store. To restore a backup, stop all nodes of the other cluster permanently, then start \
+         of the store. To restore a backup or abandon a restore, keep metadata.dir, stop all nodes of the other cluster permanently, then start \
          once with store.accept.state={state}"
     )]
     Superseded {
