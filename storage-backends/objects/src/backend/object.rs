@@ -111,19 +111,24 @@ fn http_failure(http: &HttpFailure) -> AttemptError {
 
 fn transport_failure(http: &HttpError, detail: &str) -> AttemptError {
     match http.kind() {
-        HttpErrorKind::Connect if is_untrusted(http) => AttemptError::none(ErrorKind::Untrusted, detail),
-        HttpErrorKind::Connect => {
-            AttemptError::none(ErrorKind::Unavailable, format!("cannot connect: {detail}"))
-        }
+        HttpErrorKind::Connect => connect_failure(http, detail),
         HttpErrorKind::Timeout => AttemptError::unknown(ErrorKind::Timeout, detail),
         _ => AttemptError::unknown(ErrorKind::Unavailable, detail),
     }
 }
 
-/// Whether the handshake failed because of the peer's certificate, which a retry cannot fix.
-fn is_untrusted(error: &HttpError) -> bool {
-    let mut io_errors = chain(error).filter_map(|error| error.downcast_ref::<io::Error>());
-    io_errors.any(|error| matches!(tls_error(error), Some(rustls::Error::InvalidCertificate(_))))
+fn connect_failure(error: &HttpError, detail: &str) -> AttemptError {
+    let advice = match chain(error).find_map(|error| tls_error(error.downcast_ref()?)) {
+        // A retry cannot fix the peer's certificate.
+        Some(rustls::Error::InvalidCertificate(_)) => {
+            return AttemptError::none(ErrorKind::Untrusted, detail);
+        }
+        Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
+            "; store.s3.endpoint begins with https, but its port does not use TLS"
+        }
+        _ => "",
+    };
+    AttemptError::none(ErrorKind::Unavailable, format!("cannot connect: {detail}{advice}"))
 }
 
 /// Extracts the TLS error from nested I/O errors, which do not expose it as their source.
