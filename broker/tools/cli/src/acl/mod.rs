@@ -95,10 +95,10 @@ pub async fn run(arguments: &AclArguments) -> Result<(), Box<dyn Error>> {
             connect.say(&found, listed(&found));
         }
         AclCommand::Create { rules, deny } => {
-            create(&client, connect, &rules.acls(permission(*deny))?, false).await?
+            create(&client, connect, &rules.acls(permission(*deny))?, false).await?;
         }
         AclCommand::Delete { rules, deny, safeguards } => {
-            delete(&client, connect, rules, permission(*deny), *safeguards).await?
+            delete(&client, connect, rules, permission(*deny), *safeguards).await?;
         }
         AclCommand::WhoCan(query) => who_can::show(&client, connect, query).await?,
         AclCommand::Export(rules) => {

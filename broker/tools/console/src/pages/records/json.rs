@@ -71,7 +71,7 @@ pub(super) fn readable(text: &str) -> Cow<'_, str> {
     replace_escapes(text, |output, character, escape| match character {
         '"' | '\\' => output.extend(['\\', character]),
         '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}' => {
-            output.push_str(escape)
+            output.push_str(escape);
         }
         _ if character.is_control() => output.push_str(escape),
         _ => output.push(character),
