@@ -71,6 +71,7 @@ node_options() {
   # The byte order mark makes the node read the file as UTF-8.
   printf '\357\273\277'
   cat "$chart/aquifer.properties"
+  [ ! -d "$secrets/options" ] || cat "$secrets/options/aquifer.properties"
   echo "node.id=$id"
   advertised_listeners
   case $POD_IP in

@@ -112,20 +112,37 @@ ssl.truststore.location=/etc/aquifer-secrets/tls/ca.crt
 {{- toJson $options }}
 {{- end }}
 
-{{/* The files of the ConfigMap that do not depend on the number of pods. */}}
-{{- define "aquifer.files" -}}
+{{/* The options that all nodes share, one on each line. */}}
+{{- define "aquifer.options" -}}
 {{- $options := deepCopy (.Values.config | default dict) }}
 {{- if .Values.sasl.existingSecret }}
 {{- $options = merge $options (dict
       "sasl.enabled.mechanisms" "SCRAM-SHA-256,SCRAM-SHA-512"
       "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer") }}
 {{- $_ := set $options "super.users" (list (printf "User:%s" .Values.sasl.admin) (get $options "super.users") | compact | join ";") }}
-{{- end -}}
+{{- end }}
+{{- include "aquifer.derivedOptions" . }}
+{{- /* toJson keeps large numbers out of scientific notation. */}}
+{{- range $name, $value := $options }}
+{{ $name }}={{ if kindIs "string" $value }}{{ $value | replace "\\" "\\\\" | replace "\n" "\\n" }}{{ else }}{{ toJson $value }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The lines of aquifer.options that are stored in a Secret: secret options, also those of plug-ins, and URLs with a password. */}}
+{{- define "aquifer.privateOptions" -}}
+{{- $names := concat (.Files.Lines "files/secret-options.txt" | compact) (list "password" "secret") }}
+{{- $pattern := printf `^[^=]*(%s)=|://[^/@\s]*:[^/@\s]+@` (join "|" $names | replace "." "\\.") }}
+{{- range include "aquifer.options" . | splitList "\n" }}
+{{- if regexMatch $pattern (replace "store.secondary." "store." .) }}{{ println . }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The files of the ConfigMap that do not depend on the number of pods. */}}
+{{- define "aquifer.files" -}}
+{{- $private := include "aquifer.privateOptions" . | splitList "\n" -}}
 aquifer.properties: |
-  {{- include "aquifer.derivedOptions" . | nindent 2 }}
-  {{- /* toJson keeps large numbers out of scientific notation. */}}
-  {{- range $name, $value := $options }}
-  {{ $name }}={{ if kindIs "string" $value }}{{ $value | replace "\\" "\\\\" | replace "\n" "\\n" }}{{ else }}{{ toJson $value }}{{ end }}
+  {{- range include "aquifer.options" . | splitList "\n" }}
+  {{- if not (has . $private) }}{{ nindent 2 . }}{{ end }}
   {{- end }}
 client.properties: |
   security.protocol={{ include "aquifer.protocol" . }}

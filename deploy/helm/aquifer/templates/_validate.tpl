@@ -9,7 +9,6 @@
 {{- include "aquifer.validateStore" . }}
 {{- include "aquifer.validateListeners" . }}
 {{- include "aquifer.validateOptions" . }}
-{{- include "aquifer.validateSecrets" . }}
 {{- end }}
 
 {{- define "aquifer.validateSize" -}}
@@ -42,7 +41,9 @@
 {{- end }}
 {{- end }}
 {{- $restarts := ne (dig "metadata" "annotations" "aquifer/rollout" "" .) (include "aquifer.rolloutChecksum" $) }}
-{{- if and $restarts (eq $.Values.updateStrategy "RollingUpdate") }}
+{{- /* The upgrade of a healthy cluster needs no permission to read pods. currentReplicas omits terminating pods. */}}
+{{- $healthy := min (dig "status" "readyReplicas" 0 .) (dig "status" "currentReplicas" 0 .) }}
+{{- if and $restarts (lt $healthy (int64 .spec.replicas)) (eq $.Values.updateStrategy "RollingUpdate") }}
 {{- include "aquifer.validateRollout" $ }}
 {{- end }}
 {{- end }}
@@ -92,12 +93,14 @@
 {{- if and (or .Values.tls.http .Values.tls.keystoreKey .Values.tls.clientSecret) (not .Values.tls.existingSecret) }}
 {{- fail "tls.http, tls.keystoreKey and tls.clientSecret need tls.existingSecret" }}
 {{- end }}
+{{- /* An exception from mutual TLS for the external listener is deliberate, so it only causes a warning in the notes. */}}
+{{- $mutualTls := and .Values.tls.existingSecret (eq (get .Values.config "ssl.client.auth" | toString) "required") }}
 {{- with .Values.external }}
 {{- if not .enabled }}
 {{- if or .host .hosts .annotations .sourceRanges (ne .type "NodePort") }}
 {{- fail "the values under external have no effect: set external.enabled=true, or remove them" }}
 {{- end }}
-{{- else if not (or $.Values.sasl.existingSecret .allowUnauthenticated (include "aquifer.requiresCertificate" (list $.Values "external"))) }}
+{{- else if not (or $.Values.sasl.existingSecret .allowUnauthenticated $mutualTls (include "aquifer.requiresCertificate" (list $.Values "external"))) }}
 {{- fail "the external listener would accept every client: set sasl.existingSecret, or tls.existingSecret with ssl.client.auth=required for that listener, or external.allowUnauthenticated=true" }}
 {{- else if and .host .hosts }}
 {{- fail "set only one of external.host and external.hosts" }}
@@ -126,30 +129,12 @@
 {{- fail (printf "the chart sets the option %s itself: remove it from config and secretConfig, and use the chart's values" .) }}
 {{- end }}
 {{- end }}
-{{- range $name := keys .Values.config }}
+{{- range $name, $value := .Values.config }}
 {{- if hasKey $.Values.secretConfig $name }}
 {{- fail (printf "the option %s is set in both config and secretConfig: remove one of them" $name) }}
 {{- end }}
-{{- end }}
-{{- end }}
-
-{{- define "aquifer.validateSecrets" -}}
-{{- /* The two words also cover the options of Kafka's plug-ins, which the node ignores. */}}
-{{- $secrets := concat (.Files.Lines "files/secret-options.txt" | compact) (list "password" "secret") }}
-{{- $secrets = without $secrets "ssl.keystore.certificate.chain" "ssl.truststore.certificates" }}
-{{- $pattern := printf "(%s)$" (join "|" $secrets | replace "." "\\.") }}
-{{- range $name, $value := merge (dict "store.url" .Values.store.url "store.s3.endpoint" .Values.store.s3.endpoint) .Values.config }}
-{{- $text := toString $value }}
-{{- $literal := regexReplaceAll `\$\{[^}]+:[^}]+\}` $text "" }}
-{{- if regexMatch `://[^/@\s]*:[^/@\s]+@` $literal }}
-{{- fail (printf "the URL in %s contains a password, and would be stored in a ConfigMap: use secretConfig for the credentials" $name) }}
-{{- end }}
-{{- if regexMatch $pattern (replace "store.secondary." "store." $name) }}
-{{- $hasPassword := regexMatch `(?i)(password|secret|\buser_[^\s=]+)["']?\s*=\s*("[^"]|'[^']|[^\s"',;\]])` $literal }}
-{{- /* A JAAS configuration for Kerberos or OAuth need not contain a secret. */}}
-{{- if or $hasPassword (and (eq $literal $text) (not (hasSuffix "sasl.jaas.config" $name))) }}
-{{- fail (printf "the option %s is a secret, and config is stored in a ConfigMap: use secretConfig" $name) }}
-{{- end }}
+{{- if and (regexMatch "(password|secret|secret\\.key|keystore\\.key|first\\.users)$" $name) (not (contains "${" (toString $value))) }}
+{{- fail (printf "the option %s is a secret, which does not belong in the chart's values: use secretConfig" $name) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- $name := include "aquifer.name" . }}
+{{- $private := include "aquifer.privateOptions" . }}
 {{- $scheme := ternary "HTTPS" "HTTP" .Values.tls.http }}
 {{- $addresses := pick .Values.external "enabled" "type" "firstNodePort" "port" "host" "hosts" -}}
 apiVersion: apps/v1
@@ -26,7 +27,7 @@ spec:
       labels:
         {{- merge (include "aquifer.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
-        checksum/config: {{ print (include "aquifer.files" .) (toJson $addresses) | sha256sum | quote }}
+        checksum/config: {{ print (include "aquifer.files" .) $private (toJson $addresses) | sha256sum | quote }}
         kubectl.kubernetes.io/default-container: aquifer
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
@@ -94,6 +95,9 @@ spec:
             {{- end }}
             {{- if .Values.sasl.existingSecret }}
             - {name: users, mountPath: /etc/aquifer-secrets/users, readOnly: true}
+            {{- end }}
+            {{- if $private }}
+            - {name: private-options, mountPath: /etc/aquifer-secrets/options, readOnly: true}
             {{- end }}
             {{- if .Values.tls.clientSecret }}
             - {name: client-tls, mountPath: /etc/aquifer-secrets/client, readOnly: true}
@@ -184,6 +188,9 @@ spec:
               - {key: {{ quote . }}, path: ca.crt}
               {{- end }}
         {{- end }}{{ end }}
+        {{- if $private }}
+        - {name: private-options, secret: {secretName: {{ $name }}-private-options, defaultMode: 288}}
+        {{- end }}
         {{- with .Values.tls.clientSecret }}
         - name: client-tls
           secret:

@@ -30,28 +30,23 @@ const INVALID: &[(&str, &str)] = &[
     (r"config.node\.id=7", "the chart sets the option node.id itself"),
     (r"config.wal\.dir=/a", "the chart sets the option wal.dir itself"),
     (r"config.http\.password=a", "use secretConfig"),
-    (r"config.http\.password=a${b", "use secretConfig"),
     (r"config.store\.secondary\.s3\.secret\.key=a", "use secretConfig"),
-    (r"config.console\.schema\.registry\.basic\.auth\.user\.info=a:b", "use secretConfig"),
-    (r"config.console\.schema\.registry\.url=https://a:b@registry", "contains a password"),
-    (
-        r#"config.listener\.name\.client\.plain\.sasl\.jaas\.config=M required user_a="b";"#,
-        "use secretConfig",
-    ),
-    (r#"config.sasl\.jaas\.config=M required user_a="${env:A}" user_b=c;"#, "use secretConfig"),
     (r"sasl.existingSecret=,tls.existingSecret=,config.ssl\.client\.auth=required", "accept every client"),
-    (
-        r"sasl.existingSecret=,config.ssl\.client\.auth=required,config.listener\.name\.external\.ssl\.client\.auth=none",
-        "accept every client",
-    ),
 ];
 
 /// Changes to the example `secured`, and a part of the objects that each change renders.
 const VALID: &[(&str, &str)] = &[
-    (r"config.http\.password=${env:A}", "http.password=${env:A}"),
-    (r#"config.sasl\.jaas\.config=M required user_a="${env:A}";"#, "user_a="),
-    (r#"config.sasl\.jaas\.config=M required storeKey=true keyTab="/a";"#, "keyTab="),
-    (r"config.ssl\.truststore\.certificates=public", "certificates=public"),
+    (r"config.http\.password=${env:A}", "name: aquifer-private-options"),
+    (r"config.console\.schema\.registry\.basic\.auth\.user\.info=a:hidden", "name: aquifer-private-options"),
+    (r"config.console\.schema\.registry\.url=https://a:hidden@registry", "name: aquifer-private-options"),
+    (
+        r#"config.listener\.name\.client\.plain\.sasl\.jaas\.config=M required user_a="hidden";"#,
+        "name: aquifer-private-options",
+    ),
+    (
+        r"sasl.existingSecret=,config.ssl\.client\.auth=required,config.listener\.name\.external\.ssl\.client\.auth=none",
+        "EXTERNAL:SSL",
+    ),
     (r"sasl.existingSecret=,config.listener\.name\.external\.ssl\.client\.auth=required", "EXTERNAL:SSL"),
     (r"config.listener\.name\.client\.ssl\.client\.auth=required", "keystore.pem\n    sasl.mechanism="),
 ];
@@ -66,7 +61,7 @@ fn only_invalid_values_fail_with_a_message() {
     }
     for (change, part) in VALID {
         let rendered = run(helm(&directories, "template aquifer", "secured").args(["--set", change]));
-        assert!(rendered.contains(part), "{change}: {rendered}");
+        assert!(rendered.contains(part) && !rendered.contains("hidden"), "{change}: {rendered}");
     }
     let rendered = run(&mut helm(&directories, "template aquifer --set=store.url=s3://a/b", "openshift"));
     for id in ["runAsUser", "runAsGroup", "fsGroup"] {

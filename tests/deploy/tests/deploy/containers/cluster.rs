@@ -267,6 +267,8 @@ impl Site {
             "--set=tls.existingSecret=server,tls.keystoreKey=keystore.pem,tls.clientSecret=client",
             r"--set=config.ssl\.client\.auth=required,podSecurityContext.runAsGroup=0",
             "--set=podSecurityContext.runAsUser=1000660000,podSecurityContext.fsGroup=1000660000",
+            r"--set=config.console\.schema\.registry\.basic\.auth\.user\.info=a:hidden",
+            r"--set=config.console\.schema\.registry\.url=http://127.0.0.1:1",
         ]);
         run(install.arg(r"--set=internalTls.existingSecret=internal,config.wal\.size=512MiB"));
         self.pods.push(self.kubelet.start(&Objects::read(&self.api), "trial-aquifer", 0));
@@ -274,6 +276,7 @@ impl Site {
         let pod = self.pods.last_mut().expect("it was added");
         pod.wait_for("readinessProbe");
         run(&mut pod.node.exec(&["aquifer", "topic", "create", "trial"]));
+        assert!(run(&mut pod.node.exec(&["cat", "/etc/aquifer/aquifer.properties"])).contains("=a:hidden\n"));
         run(&mut pod.pre_stop());
         pod.node.stop();
     }
