@@ -67,12 +67,14 @@ impl Listing {
         Self::read_after(store, None).await
     }
 
-    /// Omits the generations long before `known`, unless the store has only such generations up to `known`.
+    /// Omits the generations long before `known`, unless the store has only such generations up to `known`, or their deletion has
+    /// fallen behind.
     async fn read_near(store: &Store, known: Option<Generation>) -> Result<Self, StoreError> {
         if let Some(known) = known.filter(|known| known.number > LISTED) {
             let start = format!("{FOLDER}/{:020}", known.number - LISTED);
             let listing = Self::read_after(store, Some(&start)).await?;
-            if listing.generations.first().is_some_and(|oldest| oldest.number <= known.number) {
+            let recent = known.number - LISTED / 2..=known.number;
+            if listing.generations.first().is_some_and(|oldest| recent.contains(&oldest.number)) {
                 return Ok(listing);
             }
         }
@@ -313,4 +315,24 @@ pub fn accept_store_state<'a>(
             Err(error) => warn!(%error, accepted, "store.accept.state was not applied"),
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
+    use aquifer_runtime::{Clock, Random};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn generations_whose_deletion_has_fallen_behind_are_still_listed() {
+        let (clock, _) = Clock::simulated(0);
+        let backend = SimulatedStore::new(1, StoreFaults::default(), clock.clone());
+        let (store, _) = backend.attach(&StoreOptions::default(), clock, Random::seeded(1));
+        let all: Vec<_> = (1..2 * LISTED).map(|number| Generation { number, token: Uuid::nil() }).collect();
+        for generation in &all {
+            write_generation(&store, *generation).await.expect("written");
+        }
+        assert_eq!(Listing::read_near(&store, all.last().copied()).await.expect("listed").generations, all);
+    }
 }
