@@ -157,6 +157,8 @@ def migrate() -> None:
     until_silent(last_check)
     move_groups(*blocks("Moving the consumers"))
     run(stop)
+    # MirrorMaker may have overwritten the offsets between its own read and write of them.
+    run("translate kafka aquifer billing")
     check(not run(unchanged), "Kafka has new records")
     check(re.fullmatch(r"tight 0: \d+ bytes exceed 100\n", run(sizes)), "only one copy exceeds its limit")
 
