@@ -18,6 +18,11 @@ pub(crate) struct ErasureCoding {
 }
 
 impl ErasureCoding {
+    /// `hdfs-native` computes the parity of the RS codec for every policy.
+    pub(crate) fn is_supported(&self) -> bool {
+        self.codec == "RS"
+    }
+
     pub(crate) fn stripe_bytes(&self) -> u64 {
         self.data_units * self.cell_bytes
     }
@@ -39,6 +44,8 @@ pub(crate) struct Directory {
     pub(crate) is_public: bool,
     /// The policy of new files, or the reason why it is unknown.
     pub(crate) erasure_coding: Result<Option<ErasureCoding>, String>,
+    /// The policy of the directory itself, if new files must not use it.
+    pub(crate) unsupported_policy: Option<ErasureCoding>,
 }
 
 impl Directory {
@@ -52,12 +59,11 @@ impl Directory {
         })
     }
 
-    /// `hdfs-native` computes the parity of the RS codec for every policy.
     fn codec_warning(&self) -> Option<String> {
-        let policy = self.erasure_coding.as_ref().ok()?.as_ref().filter(|policy| policy.codec != "RS")?;
+        let policy = self.unsupported_policy.as_ref()?;
         Some(format!(
-            "the erasure coding policy {policy} is not supported, and the loss of one DataNode would damage objects; use a \
-             directory with replication, or with a policy of the RS codec such as RS-6-3-1024k"
+            "new files do not use the directory's unsupported erasure coding policy {policy}, but the loss of one DataNode would \
+             damage the files of Aquifer 0.3.0 and earlier; see docs/operate/stores.md#erasure-coding"
         ))
     }
 
@@ -74,12 +80,13 @@ impl Directory {
                      read of its blocks",
                     policy.stripe_bytes() >> 10
                 );
-                (policy.to_string(), self.codec_warning().map_or(Outcome::Limited(cost), Outcome::Fails))
+                (policy.to_string(), Outcome::Limited(cost))
             }
             Err(reason) => {
                 ("unknown".to_owned(), Outcome::Limited(format!("could not query the policy: {reason}")))
             }
         };
+        let outcome = self.codec_warning().map_or(outcome, Outcome::Limited);
         vec![permissions, Check { name: format!("erasure coding: {policy}"), outcome }]
     }
 }

@@ -151,7 +151,7 @@ options! {
         /// a cache in `/tmp`.
         pub ticket_cache: Option<String> = ours("store.hdfs.ticket.cache", Kind::Text),
         /// The Hadoop KMS for a store in an encryption zone, such as `kms://https@kms1;kms2:9600/kms`. Default:
-        /// `hadoop.security.key.provider.path` in the Hadoop configuration files, otherwise the KMS that the NameNode reports.
+        /// `hadoop.security.key.provider.path` in the Hadoop configuration files.
         pub key_provider: Option<String> = ours("store.hdfs.key.provider", Kind::Text),
     } and {
         /// Hadoop client settings that win over the files, such as `dfs.client.use.datanode.hostname`.

@@ -2,6 +2,7 @@ mod client;
 mod failure;
 mod kms;
 mod layout;
+mod modes;
 mod reader;
 mod replication;
 mod site;
@@ -40,9 +41,6 @@ const MIB: u64 = 1 << 20;
 /// Larger objects get several blocks. HDFS charges a whole block to the quota while the block is written, needs that much free space
 /// on one volume of each DataNode, and repairs and balances whole blocks.
 const MAX_BLOCK_BYTES: u64 = 256 * MIB;
-/// Files contain records and SCRAM keys, so other users have no access. The client also applies the site's umask.
-const FILE_MODE: u32 = 0o640;
-const DIRECTORY_MODE: u32 = 0o750;
 
 /// A store in an HDFS directory. Each attempt writes and closes a new file in `.uploads/`, and renames it to
 /// its key, which fails if the key exists. Readers therefore never see an open file, a failed pipeline leaves
@@ -166,7 +164,7 @@ impl Files {
             // HDFS does not create the directories of a rename's target; we do when they turn out to be missing.
             Err(error) if failure(&error).kind == ErrorKind::NotFound => {
                 let directory = path.rsplit_once('/').map_or("/", |(directory, _)| directory);
-                let created = hdfs.answer(hdfs.client().mkdirs(directory, DIRECTORY_MODE, true)).await;
+                let created = hdfs.answer(hdfs.client().mkdirs(directory, hdfs.modes.directory, true)).await;
                 created.map_err(|error| failure(&error))?;
                 rename().await.map_err(|error| failure(&error))?;
             }
@@ -254,13 +252,8 @@ fn before_rename(error: &HdfsError) -> AttemptError {
 
 /// The same for the transfer of a file's data. The NameNode takes part in it, and its rejections say nothing about DataNodes.
 fn in_transfer(error: &HdfsError) -> AttemptError {
-    let in_transfer = !matches!(
-        error,
-        HdfsError::RPCError(..)
-            | HdfsError::FatalRPCError(..)
-            | HdfsError::FileNotFound(_)
-            | HdfsError::PermissionDenied(_)
-    );
+    let in_transfer =
+        !matches!(error, HdfsError::RPCError(..) | HdfsError::FatalRPCError(..) | HdfsError::FileNotFound(_));
     AttemptError { in_transfer, ..before_rename(error) }
 }
 
@@ -396,7 +389,9 @@ impl Backend for HdfsBackend {
         // A file keeps the policy of the directory in which it was created.
         let layout = hdfs.layout(&self.files.staging()).await.map_err(|error| failure(&error).detail);
         let erasure_coding = layout.map(|layout| layout.map(|layout| layout.policy));
+        let inherited = hdfs.layout(&path).await.ok().flatten().map(|layout| layout.policy);
         Ok(Some(Directory {
+            unsupported_policy: inherited.filter(|policy| !policy.is_supported()),
             path,
             mode: permission,
             owner: format!("{owner}:{group}"),

@@ -208,9 +208,13 @@ async fn an_hdfs_encryption_zone_conforms_and_kms_errors_name_a_remedy() {
     run(&Subject::open(&url("/outer/zone/suite"), &with(named), 10, Orphans::All).await).await;
 
     let denied = HdfsOptions { user: Some(Hdfs::USER_DENIED_BY_KMS.to_owned()), ..from_files.clone() };
-    let store = open_store(&in_zone, &with(denied)).await;
-    for error in [put_error(&store).await, store.get("secret/small").await.expect_err("no key")] {
-        assert_not_retried(&error, ErrorKind::Denied, "DECRYPT_EEK");
+    for (options, kind, remedy) in [
+        (HdfsOptions::default(), ErrorKind::Invalid, "set store.hdfs.key.provider"),
+        (denied, ErrorKind::Denied, "DECRYPT_EEK"),
+    ] {
+        let store = open_store(&in_zone, &with(options)).await;
+        assert_not_retried(&put_error(&store).await, kind, remedy);
+        assert_not_retried(&store.get("secret/small").await.expect_err("no key"), kind, remedy);
     }
 
     hdfs.kill_kms();

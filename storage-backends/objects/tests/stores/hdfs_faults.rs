@@ -155,23 +155,28 @@ async fn a_folder_goes_once_it_is_empty() {
     store.put_new("data/1/a", vec![pattern(1, 10)]).await.expect("it comes back by itself");
 }
 
-/// A call blocks while the NameNode is down, and resumes when the NameNode returns.
+/// A call blocks while the NameNode is down, and resumes when the NameNode returns. After a restart of the whole cluster, the
+/// DataNodes reject the earlier block tokens and data transfer keys, as they do after their expiry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_namenode_that_restarts_is_waited_for_within_limits() {
-    let Some(mut hdfs) = or_skip(Hdfs::start(1).await) else { return };
+    let Some(mut hdfs) = or_skip(Hdfs::start_with_encrypted_transfers(1).await) else { return };
     let brief = RetryLimits { attempts: 2, ..RetryLimits::default() };
     let impatient = open_hdfs(&hdfs, &with_limits(Duration::from_secs(2), brief)).await;
     // The default attempts can be used up in 10 s, and a JVM takes longer to start on a busy machine.
     let timed = RetryLimits { attempts: 100, ..RetryLimits::default() };
     let patient = open_hdfs(&hdfs, &with_limits(Duration::from_secs(15), timed)).await;
     patient.put_new("before", vec![pattern(1, MIB)]).await.expect("all is well");
+    let reader = open_hdfs(&hdfs, &with_limits(Duration::from_secs(15), timed)).await;
+    reader.get("before").await.expect("the reader has a key of its own");
     hdfs.kill_namenode();
+    hdfs.kill_datanode(0);
     let error = impatient.head("before").await.expect_err("nobody is there");
     assert!(matches!(error.kind, ErrorKind::Timeout | ErrorKind::Unavailable), "{error}");
     assert_eq!(error.attempts, 2);
     hdfs.start_namenode().expect("it starts");
+    hdfs.start_datanode(0).expect("it starts");
     patient.put_new("after", vec![pattern(2, MIB)]).await.expect("it waits for the NameNode");
-    assert!(patient.get("before").await.expect("it is there") == pattern(1, MIB));
+    assert!(reader.get("before").await.expect("it is there") == pattern(1, MIB));
 }
 
 /// Permanent errors, such as permission and quota errors, are not retried. Their Java stack traces are

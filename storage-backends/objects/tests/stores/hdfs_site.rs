@@ -47,7 +47,8 @@ impl Site {
 
     /// A store without Hadoop's files, and so with the default umask.
     async fn open_with_defaults(&self, path: &str) -> Store {
-        open_store(&self.url(path), &options()).await
+        let hdfs = HdfsOptions { key_provider: self.hdfs.key_provider(), ..HdfsOptions::default() };
+        open_store(&self.url(path), &StoreOptions { hdfs, ..options() }).await
     }
 
     fn url(&self, path: &str) -> String {
@@ -108,8 +109,10 @@ async fn hdfs_works_as_sites_configure_it() {
     idle.read(1).await.expect("the download has begun");
     let (expiry, retries) = (Instant::now() + BLOCK_TOKEN_LIFETIME, store.metrics().retries);
 
+    Box::pin(datanodes_sync_every_block(&site)).await;
     Box::pin(abandoned_uploads_release_their_pipelines(&site)).await;
     Box::pin(other_users_have_no_access(&site)).await;
+    Box::pin(files_are_replicated_instead_of_getting_the_wrong_parity(&site)).await;
     Box::pin(the_probe_reports_the_erasure_coding_policy(&site)).await;
     Box::pin(uploads_of_many_blocks_wait_for_block_reports(&site)).await;
     Box::pin(a_silent_kms_host_is_avoided_and_expired_tokens_are_replaced(&site)).await;
@@ -120,8 +123,16 @@ async fn hdfs_works_as_sites_configure_it() {
     assert!(store.metrics().retries > retries, "the block token has not expired");
 }
 
-async fn abandoned_uploads_release_their_pipelines(site: &Site) {
+/// The only earlier block has three replicas.
+async fn datanodes_sync_every_block(site: &Site) {
     site.set_policy("/coded", "RS-3-2-1024k").await;
+    let store = site.open_with_defaults("/coded").await;
+    store.put_new("synced", vec![site.content.slice(..3 * MIB)]).await.expect("written");
+    until("the DataNodes report their syncs", async || site.hdfs.syncs().await >= Some(3 + 5)).await;
+    store.delete("synced").await.expect("deleted");
+}
+
+async fn abandoned_uploads_release_their_pipelines(site: &Site) {
     for (path, is_writing) in [("/replicated", false), ("/replicated", true), ("/coded", true)] {
         let store = site.open_with_defaults(path).await;
         let mut upload = store.background_upload("abandoned", 64 * MIB as u64).await.expect("begun");
@@ -160,12 +171,22 @@ async fn other_users_have_no_access(site: &Site) {
     assert!(store.warnings().await.expect("queried")[0].contains("-chmod o-rwx /private/store"));
 }
 
+async fn files_are_replicated_instead_of_getting_the_wrong_parity(site: &Site) {
+    for (path, policy) in [("/xor", "XOR-2-1-1024k"), ("/legacy", "RS-LEGACY-6-3-1024k")] {
+        site.set_policy(path, policy).await;
+        let (store, content) = (site.open(path).await, site.content.slice(..100));
+        store.put_new("data/object", vec![content.clone()]).await.expect("written");
+        assert_eq!(site.hdfs.replication(&format!("{path}/data/object")).await, Some(3));
+        assert_eq!(store.get("data/object").await.expect("read"), content);
+        assert!(store.warnings().await.expect("queried")[0].contains(policy));
+    }
+}
+
 async fn the_probe_reports_the_erasure_coding_policy(site: &Site) {
-    site.set_policy("/xor", "XOR-2-1-1024k").await;
     for (path, lines) in [
         ("/private/store", ["limited  permissions: 755 ", "ok       erasure coding: none"]),
         ("/coded/inherited", ["ok       permissions: 700 ", "limited  erasure coding: RS-3-2-1024k"]),
-        ("/xor", ["FAILS    erasure coding: XOR-2-1-1024k", "cannot use this store"]),
+        ("/xor", ["limited  erasure coding: none", "XOR-2-1-1024k"]),
     ] {
         let report = try_out(&site.open(path).await).await.to_string();
         assert!(lines.iter().all(|line| report.contains(line)), "{report}");
@@ -186,6 +207,8 @@ async fn uploads_of_many_blocks_wait_for_block_reports(site: &Site) {
 async fn a_silent_kms_host_is_avoided_and_expired_tokens_are_replaced(site: &Site) {
     let (store, content) = (site.open("/zone/keys").await, site.content.slice(..100));
     store.put_new("first", vec![content.clone()]).await.expect("written");
+    // A slow first login reaches both hosts, but this request reaches only the host in use.
+    store.get("first").await.expect("read");
     site.kms.silence_last_host();
     store.put_new("second", vec![content.clone()]).await.expect("written through the other host");
 
@@ -205,16 +228,24 @@ async fn a_silent_kms_host_is_avoided_and_expired_tokens_are_replaced(site: &Sit
 }
 
 async fn erasure_coded_objects_are_read_once_and_without_a_datanode(site: &Site) {
-    site.set_policy("/zone/coded", "RS-3-2-1024k").await;
     let store = site.open("/zone/coded").await;
+    store.put_new("replicated", vec![site.content.slice(..MIB)]).await.expect("written");
+    site.set_policy("/zone/coded", "RS-3-2-1024k").await;
     store.put_new("object", vec![site.content.clone()]).await.expect("written");
-    site.assert_read_once(site.consume(&store, site.content.len())).await;
+    site.assert_read_once(async {
+        // A file from before the change of the policy must not turn off the cache.
+        for key in ["object", "replicated"] {
+            store.get_range(key, 0..1).await.expect("read");
+        }
+        site.consume(&store, site.content.len()).await;
+    })
+    .await;
     let began = Instant::now();
     let busiest = site.assert_read_once(site.download(&store)).await;
     let control = began.elapsed();
 
     site.hdfs.freeze_datanode(busiest).expect("frozen");
-    // This store has no stripes in its cache, and uses the KMS that the NameNode reports.
+    // This store has no stripes in its cache.
     let (store, began) = (site.open_with_defaults("/zone/coded").await, Instant::now());
     tokio::join!(site.download(&store), site.consume(&store, 4 * MIB));
     let one_wait = options().time_limit / 4;

@@ -47,6 +47,19 @@ impl Hdfs {
         Self::start_with(datanodes, None, false, &[]).await
     }
 
+    /// As [`Hdfs::start`], with DataNodes that require a block token and a data transfer key.
+    ///
+    /// # Errors
+    /// [`ServiceError::Missing`] if it is not installed.
+    pub async fn start_with_encrypted_transfers(datanodes: usize) -> Result<Self, ServiceError> {
+        let settings = [
+            ("dfs.block.access.token.enable", "true"),
+            ("dfs.encrypt.data.transfer", "true"),
+            ("dfs.encrypt.data.transfer.cipher.suites", "AES/CTR/NoPadding"),
+        ];
+        Self::start_with(datanodes, None, false, &settings).await
+    }
+
     /// As [`Hdfs::start`], with a KMS and an encryption zone at the path `zone`. `core-site.xml` names the KMS, and
     /// `settings` are added to `hdfs-site.xml`.
     ///
@@ -243,6 +256,22 @@ impl Hdfs {
         let logs =
             self.datanodes.iter().map(|datanode| fs::read_to_string(datanode.log()).unwrap_or_default());
         logs.map(|log| log.lines().filter_map(bytes).sum()).collect()
+    }
+
+    /// How often the DataNodes have synced a block at a client's request. Their metrics lag by some seconds.
+    pub async fn syncs(&self) -> Option<u32> {
+        let number_after = |text: &str, label: &str| {
+            text.rsplit_once(label)?.1.split([',', '\n']).next()?.parse::<u32>().ok()
+        };
+        let mut total = 0;
+        for datanode in &self.datanodes {
+            let log = fs::read_to_string(datanode.log()).ok()?;
+            let port = number_after(&log, "Listening HTTP traffic on /127.0.0.1:")?.try_into().ok()?;
+            let metrics =
+                http::get(port, "/jmx?qry=Hadoop:service=DataNode,name=DataNodeActivity*").await.ok()?;
+            total += number_after(&metrics.body, "\"FsyncCount\" : ")?;
+        }
+        Some(total)
     }
 
     /// The number of threads that serve write pipelines, on all DataNodes.

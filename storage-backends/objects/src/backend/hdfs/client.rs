@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use aquifer_runtime::{Pool, Random};
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt};
+use hadoop_native::HadoopError;
 use hdfs_native::{Client, ClientBuilder, HdfsError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -18,6 +19,7 @@ use tracing::{info, warn};
 
 use super::kms;
 use super::layout::{Layout, LayoutClient};
+use super::modes::Modes;
 use super::site::{self, Properties};
 use crate::options::HdfsOptions;
 
@@ -35,13 +37,13 @@ const PROVIDER: &str = "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFail
 /// The time for closing an abandoned file. It exceeds the client's own wait for block reports.
 const CLEAN_UP_LIMIT: Duration = Duration::from_secs(30);
 /// Settings in Hadoop's files for which the NameNode's value applies instead.
-const DECIDED_BY_NAMENODE: [&str; 3] =
-    ["dfs.replication", "dfs.namenode.kerberos.principal", "hadoop.rpc.protection"];
+const DECIDED_BY_NAMENODE: [&str; 2] = ["dfs.namenode.kerberos.principal", "hadoop.rpc.protection"];
 
 /// The successive clients of one HDFS cluster.
 ///
 /// `hdfs-native` keeps waiting for a NameNode whose host has lost power, although the standby has taken over.
-/// A client is therefore discarded with its connections after a timeout, and also when its KMS token expires.
+/// A client is therefore discarded with its connections after a timeout, and also when its KMS token or its data transfer key
+/// is rejected.
 #[derive(Debug)]
 pub(super) struct Clients {
     /// `service` or `host:port`.
@@ -128,6 +130,7 @@ pub(super) struct Connected {
     /// The index of the client in use.
     kms_host: AtomicUsize,
     layouts: LayoutClient,
+    pub(super) modes: Modes,
     handle: Handle,
     /// Dropping the last owner stops these threads and closes all connections.
     _threads: Pool,
@@ -148,9 +151,22 @@ impl Connected {
 
     /// Returns `None` for a path with replication. After a timeout, the attempt has enough time to continue without the layout.
     pub(super) async fn layout(&self, path: &str) -> Result<Option<Layout>, HdfsError> {
-        timeout(self.time_limit / NAMENODE_PART, Box::pin(self.layouts.query(path)))
-            .await
-            .map_err(io::Error::from)?
+        self.answer(Box::pin(self.layouts.query(path)).map_err(|error| layout_error(&error))).await
+    }
+
+    /// Makes HDFS replicate the files that are created in `directory` from now on.
+    pub(super) async fn replicate(&self, directory: &str) -> Result<(), HdfsError> {
+        self.answer(Box::pin(self.layouts.replicate(directory)).map_err(|error| layout_error(&error))).await
+    }
+
+    /// The error for a transfer that has panicked, as `hdfs-native` does when a DataNode rejects the SASL handshake. The client is
+    /// replaced, because it would keep a rejected data transfer key for hours.
+    pub(super) fn after_panic(&self) -> HdfsError {
+        self.is_retired.store(true, Ordering::Relaxed);
+        HdfsError::OperationFailed(
+            "a DataNode has probably rejected a block token or a data transfer key; if this persists, check the DataNodes' logs and clocks"
+                .to_owned(),
+        )
     }
 
     /// Runs `work` in the background. If it hangs, the client is replaced, which closes all its connections.
@@ -208,6 +224,10 @@ impl Connected {
     }
 }
 
+fn layout_error(error: &HadoopError) -> HdfsError {
+    HdfsError::OperationFailed(error.to_string())
+}
+
 fn connect(
     authority: &str,
     options: &HdfsOptions,
@@ -236,7 +256,9 @@ fn connect(
         kms_host: AtomicUsize::new(kms_host % clients.len()),
         clients,
         kms_providers,
-        layouts: LayoutClient::new(authority, options, config, handle.clone())?,
+        modes: Modes::of(&config),
+        layouts: LayoutClient::new(authority, options, config, handle.clone())
+            .map_err(|error| layout_error(&error))?,
         handle,
         _threads: threads,
         time_limit,

@@ -16,7 +16,6 @@ pub(super) fn failure(error: &HdfsError) -> AttemptError {
         HdfsError::BlocksNotFound(detail) => {
             AttemptError::none(ErrorKind::Unavailable, format!("no DataNode has a replica: {detail}"))
         }
-        HdfsError::PermissionDenied(message) => java("AccessControlException", message),
         HdfsError::AlreadyExists(_) => AttemptError::none(ErrorKind::AlreadyExists, ""),
         HdfsError::RPCError(class, message) | HdfsError::FatalRPCError(class, message) => {
             java(class, message)

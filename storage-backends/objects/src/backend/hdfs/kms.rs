@@ -5,7 +5,7 @@ use hdfs_native::HdfsError;
 use super::site::Properties;
 use crate::error::{AttemptError, ErrorKind};
 
-/// The Hadoop setting that names the KMS. Without it, `hdfs-native` uses the KMS that the NameNode reports.
+/// The Hadoop setting that names the KMS.
 pub(super) const KEY_PROVIDER: &str = "hadoop.security.key.provider.path";
 /// The Java exception for a delegation token that is expired or unknown.
 const INVALID_TOKEN: &str = "InvalidToken";

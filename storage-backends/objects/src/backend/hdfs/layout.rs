@@ -1,12 +1,12 @@
-//! Queries the NameNode for the erasure coding policy of a path, which `hdfs-native` does not expose.
+//! Queries and sets the erasure coding policy of a path, which `hdfs-native` does not expose.
 
 use std::sync::Arc;
 
 use futures::future::select_ok;
+use hadoop_native::HadoopError;
 use hadoop_native::config::Configuration;
 use hadoop_native::rpc::{RpcCallError, RpcConnection, RpcConnectionSettings};
 use hadoop_native::security::{ClientAuth, KerberosCredentials, KerberosServerPrincipal};
-use hdfs_native::HdfsError;
 use prost::Message;
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
@@ -14,6 +14,9 @@ use tokio::sync::Mutex;
 use super::site::{self, Properties};
 use crate::directory::ErasureCoding;
 use crate::options::HdfsOptions;
+
+/// The name and the codec of the policy that turns off an inherited erasure coding.
+const REPLICATION: &str = "replication";
 
 /// The layout of an erasure-coded file, or of the new files in a directory.
 #[derive(Debug)]
@@ -41,7 +44,7 @@ impl LayoutClient {
         options: &HdfsOptions,
         config: Properties,
         threads: Handle,
-    ) -> Result<Self, HdfsError> {
+    ) -> Result<Self, HadoopError> {
         let keytab = options.keytab.as_ref().map(|keytab| keytab.to_string_lossy().into_owned());
         let kerberos =
             KerberosCredentials::new(options.principal.clone(), keytab, options.ticket_cache.clone())?;
@@ -60,7 +63,7 @@ impl LayoutClient {
     }
 
     /// Returns `None` for a path with replication.
-    pub(super) async fn query(&self, path: &str) -> Result<Option<Layout>, HdfsError> {
+    pub(super) async fn query(&self, path: &str) -> Result<Option<Layout>, HadoopError> {
         let known = self.active.lock().await.clone();
         if let Some(connection) = &known
             && let Ok(layout) = request(connection, path).await
@@ -81,11 +84,19 @@ impl LayoutClient {
         Ok(layout)
     }
 
+    pub(super) async fn replicate(&self, directory: &str) -> Result<(), HadoopError> {
+        self.query(directory).await?;
+        let connection = self.active.lock().await.clone().expect("the query has connected");
+        let request = SetPolicyRequest { path: directory.to_owned(), policy: REPLICATION.to_owned() };
+        let request = request.encode_length_delimited_to_vec();
+        connection.call("setErasureCodingPolicy", &request).await.map(drop).map_err(RpcCallError::into_error)
+    }
+
     async fn connect(
         &self,
         address: &str,
         path: &str,
-    ) -> Result<(RpcConnection<()>, Option<Layout>), HdfsError> {
+    ) -> Result<(RpcConnection<()>, Option<Layout>), HadoopError> {
         let pattern = self.config.get("dfs.namenode.kerberos.principal.pattern").unwrap_or("*");
         let settings = RpcConnectionSettings {
             protocol: "org.apache.hadoop.hdfs.protocol.ClientProtocol",
@@ -103,15 +114,25 @@ impl LayoutClient {
     }
 }
 
-async fn request(connection: &RpcConnection<()>, path: &str) -> Result<Option<Layout>, HdfsError> {
+async fn request(connection: &RpcConnection<()>, path: &str) -> Result<Option<Layout>, HadoopError> {
     let request = FileInfoRequest { path: path.to_owned() }.encode_length_delimited_to_vec();
     let response = connection.call("getFileInfo", &request).await.map_err(RpcCallError::into_error)?;
     let Status { modified_ms, inode, policy } =
         FileInfoResponse::decode_length_delimited(response)?.status.unwrap_or_default();
+    let policy =
+        policy.filter(|policy| policy.schema.as_ref().is_none_or(|schema| schema.codec != REPLICATION));
     policy.map(|policy| Ok(Layout { policy: policy.resolve()?, version: (inode, modified_ms) })).transpose()
 }
 
-// The fields of Hadoop's `ClientNamenodeProtocol.proto` and `hdfs.proto` that the query needs.
+// The fields of Hadoop's `ClientNamenodeProtocol.proto`, `erasurecoding.proto` and `hdfs.proto` that these calls need.
+
+#[derive(Message)]
+struct SetPolicyRequest {
+    #[prost(string, tag = "1")]
+    path: String,
+    #[prost(string, tag = "2")]
+    policy: String,
+}
 
 #[derive(Message)]
 struct FileInfoRequest {
@@ -157,7 +178,7 @@ struct Schema {
 
 impl Policy {
     /// The NameNode sends only the id of a built-in policy.
-    fn resolve(&self) -> Result<ErasureCoding, HdfsError> {
+    fn resolve(&self) -> Result<ErasureCoding, HadoopError> {
         const MIB: u32 = 1 << 20;
         let (codec, data_units, parity_units, cell_bytes) = match (&self.schema, self.id) {
             (Some(schema), _) if schema.data_units > 0 && self.cell_bytes > 0 => {
@@ -168,7 +189,9 @@ impl Policy {
             (None, 3) => ("rs-legacy", 6, 3, MIB),
             (None, 4) => ("xor", 2, 1, MIB),
             (None, 5) => ("rs", 10, 4, MIB),
-            (_, id) => return Err(HdfsError::UnsupportedErasureCodingPolicy(format!("with the id {id}"))),
+            (_, id) => {
+                return Err(HadoopError::OperationFailed(format!("unknown erasure coding policy {id}")));
+            }
         };
         let [data_units, parity_units, cell_bytes] = [data_units, parity_units, cell_bytes].map(u64::from);
         Ok(ErasureCoding { codec: codec.to_uppercase(), data_units, parity_units, cell_bytes })

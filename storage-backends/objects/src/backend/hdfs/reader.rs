@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ const CACHE_BYTES: u64 = 128 << 20;
 const STRIPES_IN_FLIGHT: usize = 32;
 /// The downloads that may read their whole range with one request, which buffers 100 packets for each data unit.
 const LONG_READS: usize = 4;
-/// After a replicated file, range reads assume replication for this long, which saves a NameNode request for each read.
+/// Until they find an erasure-coded file, range reads query the layout only this often, which saves a NameNode request for each read.
 const LAYOUT_PAUSE: Duration = Duration::from_secs(10);
 
 /// A closed file that has been opened for reading.
@@ -62,6 +63,9 @@ impl OpenFile {
     /// The client panics on a range past the end.
     fn stream(&self, range: &Range<u64>) -> Chunks {
         let chunks = self.reader.read_range_stream(range.start as usize, (range.end - range.start) as usize);
+        let hdfs = Arc::clone(&self.hdfs);
+        let chunks = AssertUnwindSafe(chunks).catch_unwind();
+        let chunks = chunks.map(move |chunk| chunk.unwrap_or_else(|_| Err(hdfs.after_panic())));
         chunks.map_err(|error| failure(&error).of_read()).boxed()
     }
 
@@ -101,7 +105,8 @@ pub(super) struct Readers {
     cache: Mutex<VecDeque<CachedStripe>>,
     transfers: Semaphore,
     long_reads: Arc<Semaphore>,
-    next_layout_query: Mutex<Instant>,
+    /// `None` once an erasure-coded file has been found. Older or newer files of the same store can be replicated.
+    next_layout_query: Mutex<Option<Instant>>,
 }
 
 impl Readers {
@@ -110,7 +115,7 @@ impl Readers {
             cache: Mutex::default(),
             transfers: Semaphore::new(STRIPES_IN_FLIGHT),
             long_reads: Arc::new(Semaphore::new(LONG_READS)),
-            next_layout_query: Mutex::new(Instant::now()),
+            next_layout_query: Mutex::new(Some(Instant::now())),
         }
     }
 
@@ -125,13 +130,28 @@ impl Readers {
             return Ok(Read { bytes: Bytes::new(), object_size });
         }
         let is_partial = object_size - (range.end - range.start) > WINDOW_BYTES;
-        if is_partial && Instant::now() >= *self.next_layout_query.lock() {
-            if let Some(layout) = file.layout().await {
-                return Ok(Read { bytes: self.read_stripes(file, &layout, range).await?, object_size });
-            }
-            *self.next_layout_query.lock() = Instant::now() + LAYOUT_PAUSE;
+        let bytes = match self.layout(file).await {
+            Some(layout) if is_partial => self.read_stripes(file, &layout, range).await,
+            Some(_) => self.transfer(file, range).await,
+            None => file.read(range).await,
+        };
+        Ok(Read { bytes: bytes?, object_size })
+    }
+
+    async fn layout(&self, file: &OpenFile) -> Option<Layout> {
+        if self.next_layout_query.lock().is_some_and(|next| Instant::now() < next) {
+            return None;
         }
-        Ok(Read { bytes: file.read(range).await?, object_size })
+        let layout = file.layout().await;
+        let mut next = self.next_layout_query.lock();
+        *next = (next.is_some() && layout.is_none()).then(|| Instant::now() + LAYOUT_PAUSE);
+        layout
+    }
+
+    /// Reads from an erasure-coded file. The client allocates a whole stripe even for a file of a few bytes.
+    async fn transfer(&self, file: &OpenFile, range: Range<u64>) -> Result<Bytes, AttemptError> {
+        let _permit = self.transfers.acquire().await;
+        file.read(range).await
     }
 
     async fn read_stripes(
@@ -146,11 +166,7 @@ impl Readers {
             let wanted =
                 start.saturating_sub(stripe.start) as usize..(end.min(stripe.end) - stripe.start) as usize;
             let cached = self.cached(layout.version, stripe.clone());
-            let transfer = || async move {
-                let _permit = self.transfers.acquire().await;
-                file.read(stripe).await
-            };
-            cached.get_or_try_init(transfer).await.map(|bytes| bytes.slice(wanted))
+            cached.get_or_try_init(|| self.transfer(file, stripe)).await.map(|bytes| bytes.slice(wanted))
         };
         let pieces = stream::iter(start / stripe_bytes..end.div_ceil(stripe_bytes)).map(read);
         // The copy keeps the caller from holding whole stripes in memory.

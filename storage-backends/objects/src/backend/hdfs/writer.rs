@@ -1,17 +1,22 @@
 //! Writes a staged file, and releases its pipeline if the upload is abandoned.
 
 use std::future::ready;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::Backoff;
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use hdfs_native::file::FileWriter;
 use hdfs_native::{HdfsError, WriteOptions};
+use tracing::warn;
 
+use super::Files;
 use super::client::{Clients, Connected};
-use super::{DIRECTORY_MODE, FILE_MODE, Files};
+use super::failure::failure;
+use crate::error::ErrorKind;
 
 /// The NameNode allocates a block only after the DataNodes have reported the block before the previous one. `hdfs-native` cannot
 /// repeat a rejected allocation, so one of its writers gets at most this many blocks.
@@ -46,10 +51,24 @@ impl StagedFile {
         expected_bytes: u64,
     ) -> Result<Self, HdfsError> {
         let mut file = Self::create_empty(files, key, replication, block_bytes).await?;
+        if expected_bytes == 0 {
+            return Ok(file);
+        }
+        let mut layout = file.hdfs.layout(&file.path).await;
+        if let Ok(Some(unsupported)) = &layout
+            && !unsupported.policy.is_supported()
+        {
+            // A file keeps its layout when it is renamed, so the staging directory decides for the whole store.
+            let directory = files.staging();
+            file.hdfs.replicate(&directory).await?;
+            warn!(directory, policy = %unsupported.policy, "the erasure coding policy is not supported; new files are replicated instead");
+            file = Self::create_empty(files, key, replication, block_bytes).await?;
+            layout = Ok(None);
+        }
         if expected_bytes <= BLOCKS_PER_WRITER * block_bytes {
             return Ok(file);
         }
-        match file.hdfs.layout(&file.path).await {
+        match layout {
             Ok(None) => file.writer_bytes = BLOCKS_PER_WRITER * block_bytes,
             // Hadoop before 3.3 cannot append to an erasure-coded file, so the file gets larger blocks instead.
             Ok(Some(layout)) => {
@@ -71,16 +90,17 @@ impl StagedFile {
         replication: Option<u32>,
         block_bytes: u64,
     ) -> Result<Self, HdfsError> {
+        let modes = files.clients.get().modes;
         // A directory that the NameNode creates implicitly would inherit the permissions of its parent.
         let options =
-            WriteOptions::default().permission(FILE_MODE).create_parent(false).block_size(block_bytes);
+            WriteOptions::default().permission(modes.file).create_parent(false).block_size(block_bytes);
         let options = &WriteOptions { replication, ..options };
         let creating = files.clients.with_key(|client| {
             Box::pin(async move {
                 let path = files.staged(key);
                 let mut created = client.create(&path, options).await;
-                if matches!(created, Err(HdfsError::FileNotFound(_))) {
-                    client.mkdirs(&files.staging(), DIRECTORY_MODE, true).await?;
+                if created.as_ref().is_err_and(|error| failure(error).kind == ErrorKind::NotFound) {
+                    client.mkdirs(&files.staging(), modes.directory, true).await?;
                     created = client.create(&path, options).await;
                 }
                 Ok((path, created?))
@@ -131,7 +151,10 @@ impl StagedFile {
 
     async fn run(&mut self, call: impl FnOnce(FileWriter) -> Step) -> Result<(), HdfsError> {
         let (writer, _) = self.step.take().expect("the file is open").await;
-        let (writer, result) = self.step.insert(call(writer.expect("the previous call succeeded"))).await;
+        let hdfs = Arc::clone(&self.hdfs);
+        let step = AssertUnwindSafe(call(writer.expect("the previous call succeeded"))).catch_unwind();
+        let step = step.map(move |ended| ended.unwrap_or_else(|_| (None, Err(hdfs.after_panic()))));
+        let (writer, result) = self.step.insert(Box::pin(step)).await;
         self.step = writer.map(idle);
         result
     }
