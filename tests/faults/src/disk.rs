@@ -200,12 +200,9 @@ impl FailingDisk {
         }
         fs::remove_file(filler(&self.base)).expect("it was broken");
         for layer in &mut self.layers {
-            // Repair the filesystem after the error, as a boot would.
-            let checked = Command::new("e2fsck").arg("-fy").arg(&layer.image).output();
-            assert!(
-                checked.is_ok_and(|output| output.status.code() < Some(4)),
-                "the filesystem can be mended"
-            );
+            // Only a pass without repairs exits with 0, and shows that the filesystem is consistent.
+            let check = || run(Command::new("e2fsck").arg("-fy").arg(&layer.image));
+            check().or_else(|_| check()).or_else(|_| check()).expect("the filesystem can be repaired");
             layer.mount().expect("it was mounted before");
         }
     }
