@@ -89,8 +89,25 @@ impl Partition {
                 Ok(FoundOffset { offset, timestamp_ms: -1, leader_epoch: self.epoch_at(offset) })
             }
             OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => Ok(FoundOffset::NONE),
-            OffsetSpec::MaxTimestamp => self.by_largest_timestamp(limit).await,
-            OffsetSpec::Timestamp(timestamp_ms) => self.by_timestamp(timestamp_ms, limit).await,
+            OffsetSpec::MaxTimestamp => self.despite_deletions(|| self.by_largest_timestamp(limit)).await,
+            OffsetSpec::Timestamp(timestamp_ms) => {
+                self.despite_deletions(|| self.by_timestamp(timestamp_ms, limit)).await
+            }
+        }
+    }
+
+    /// Repeats a lookup that may have failed because retention or `DeleteRecords` removed its batch meanwhile.
+    async fn despite_deletions<F>(&self, look_up: impl Fn() -> F) -> Result<FoundOffset, ReadError>
+    where
+        F: Future<Output = Result<FoundOffset, ReadError>>,
+    {
+        loop {
+            let start = self.log_start_offset();
+            match look_up().await {
+                Ok(FoundOffset::NONE) | Err(ReadError::OutOfRange { .. })
+                    if self.log_start_offset() > start => {}
+                result => return result,
+            }
         }
     }
 

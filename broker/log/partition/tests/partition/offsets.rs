@@ -2,6 +2,7 @@
 
 use aquifer_partition::{FoundOffset, OffsetSpec, Partition, ReadError};
 use aquifer_record::Compression;
+use futures::FutureExt;
 
 use crate::batches::{produce, timed};
 use crate::machine::{Machine, START_MS};
@@ -69,4 +70,26 @@ async fn a_time_in_a_deleted_part_of_a_batch_gives_the_next_record_that_is_there
     assert_eq!(find(&partition, START_MS + 40).await, (2, START_MS + 60));
     assert_eq!(find(&partition, START_MS).await, (1, START_MS + 10));
     assert_eq!(find(&partition, -2).await, (1, -1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_whose_batch_is_deleted_meanwhile_finds_a_remaining_record() {
+    for timestamp in [START_MS, -3] {
+        let machine = Machine::new(22).await;
+        let node = machine.start().await;
+        let partition = node.create("t", 1, &[]).await;
+        for delta in [30, 20, 10] {
+            produce(&partition, timed(Compression::None, &[START_MS + delta])).await.unwrap();
+        }
+        node.streams.flush().await.unwrap();
+        drop(partition);
+        machine.kill(node).await;
+
+        let node = machine.start().await;
+        let partition = node.get("t");
+        let mut lookup = Box::pin(find(&partition, timestamp));
+        assert!(lookup.as_mut().now_or_never().is_none(), "the lookup waits for the store");
+        partition.delete_records(2).await.unwrap();
+        assert_eq!(lookup.await, (2, START_MS + 10));
+    }
 }
