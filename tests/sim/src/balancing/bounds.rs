@@ -73,20 +73,6 @@ impl<'a> Phase<'a> {
         })
     }
 
-    /// From `seconds` after the event, at most one round has moved partitions, and only because the traffic of a whole `period`
-    /// before it was out of balance.
-    pub(super) fn only_corrects_after(&self, seconds: u64, period: Duration, brokers: &[NodeId]) -> Checked {
-        let moves = self.traffic.ledger().moves_since(self.began + Duration::from_secs(seconds));
-        let Some(&Move { at, partition }) = moves.first() else { return Ok(()) };
-        let span = at.saturating_sub(period)..at;
-        let led = self.traffic.ledger().led(span.clone());
-        let balance = self.within("traffic", &span, &self.ratios(&led, brokers), TROUGH..=PEAK);
-        self.require(balance.is_err(), || {
-            format!("partition {partition} moved although the averages were even")
-        })?;
-        self.at_rest_after((at + IN_FLIGHT - self.began).as_secs())
-    }
-
     /// From `seconds` after the event, no partition has moved and each of the brokers has acknowledged its share of their traffic.
     pub(super) fn balanced_after(&self, seconds: u64, brokers: &[NodeId]) -> Checked {
         self.windows(seconds).try_for_each(|span| {

@@ -115,7 +115,7 @@ impl Script<'_> {
         first.waited_at_most(WAIT_LIMIT)
     }
 
-    /// The balancer may follow the first waves, but may then only correct the imbalance that this has left.
+    /// The balancer may follow the first waves, but must then stop.
     async fn waves(&self) -> Checked {
         let (phase, period) = (self.phase("waves"), (20 + self.world.random.below(70)) as f64);
         let leaders = self.traffic.ledger().leaders.clone();
@@ -126,7 +126,7 @@ impl Script<'_> {
             wait(1).await;
         }
         phase.moved_at_most(self.partitions, 3)?;
-        phase.only_corrects_after(150, Duration::from_secs_f64(period), &self.brokers)?;
+        phase.at_rest_after(150)?;
         phase.waited_at_most(WAIT_LIMIT)
     }
 
