@@ -32,6 +32,10 @@ const NEARLY_LASTING_MS: u64 = 46_000;
 /// How long the averages must be uneven.
 const DRIFT_MS: u64 = 60_000;
 
+/// Steps that follow the crests of waves leave the averages uneven. For this time after the last step in a row, one round may correct
+/// a drift of half the usual duration, between two crests.
+const SETTLING_MS: u64 = 90_000;
+
 /// How long a partition stays after a move for load. Only a step that cannot be corrected otherwise moves it sooner.
 const REST_MS: u64 = 300_000;
 
@@ -64,6 +68,7 @@ pub(super) struct Pacing {
     /// When a step was last followed or refused.
     last_step_ms: u64,
     correct_until_ms: u64,
+    settle_until_ms: u64,
     /// The brokers that are out of balance in all samples.
     stepping: Spells,
     /// The brokers whose averages are out of balance.
@@ -99,7 +104,8 @@ impl Pacing {
             || view.averages.iter().any(|it| it.outside(Band::TOLERATED_BRIEFLY).is_some());
         // The averages lag behind a step that will soon count as lasting, and would correct only a part of it.
         let is_watched = (NEARLY_LASTING_MS..LASTING_STEP_MS).contains(&step_ms);
-        let is_drift = drift_ms >= DRIFT_MS && is_worthwhile && !is_watched;
+        let is_settling = now_ms < self.settle_until_ms && drift_ms >= DRIFT_MS / 2 && step_ms == 0;
+        let is_drift = is_settling || (drift_ms >= DRIFT_MS && is_worthwhile && !is_watched);
         if !is_step && !is_drift {
             self.obstacle = None;
             return None;
@@ -115,7 +121,7 @@ impl Pacing {
             }
             (self.last_step_ms, obstacle) = (now_ms, Obstacle::Unsteady);
         }
-        if is_drift && let Some(round) = self.for_drift(image, loads, &view) {
+        if is_drift && let Some(round) = self.for_drift(image, loads, &view, is_settling) {
             return Some(round);
         }
         (self.obstacle, self.replan_at_ms) = (Some(obstacle), now_ms + REPLAN_MS);
@@ -135,6 +141,8 @@ impl Pacing {
             self.correct_until_ms = if may_correct { now_ms + CORRECTION_MS } else { 0 };
             self.last_step_ms = now_ms;
         }
+        let is_last_step = round.cause == Cause::Step && self.steps == STEPS_IN_A_ROW;
+        self.settle_until_ms = if is_last_step { now_ms + SETTLING_MS } else { 0 };
     }
 
     /// The best plan for the recent load, if it is worth its moves. It prefers partitions that are not resting.
@@ -167,12 +175,12 @@ impl Pacing {
         helps.then(|| Round { cause: Cause::Step, transfers, before: view.recent.clone() })
     }
 
-    /// The averages remember load that has ended, so the plan must help with the recent load too.
-    fn for_drift(&self, image: &Image, loads: &Loads, view: &View) -> Option<Round> {
+    /// The averages remember load that has ended, so the plan must help with the recent load too, except between two crests.
+    fn for_drift(&self, image: &Image, loads: &Loads, view: &View, is_settling: bool) -> Option<Round> {
         let is_rested = |key| !self.moved.contains_key(&key);
         let transfers = by_load::plan(image, loads, Period::Average, &view.averages, is_rested);
         let helps = gain(&view.averages, &transfers, loads, Period::Average) >= SMALLEST_GAIN
-            && gain(&view.recent, &transfers, loads, Period::Recent) > MINUTE_GAIN;
+            && (is_settling || gain(&view.recent, &transfers, loads, Period::Recent) > MINUTE_GAIN);
         helps.then(|| Round { cause: Cause::Drift, transfers, before: view.averages.clone() })
     }
 }

@@ -132,18 +132,31 @@ fn waves_are_followed_only_a_few_times() {
     }
 }
 
+/// Returns the times of the moves, and the highest average load afterwards.
+fn with_waves(period: u64, random: u64, seconds: u64) -> (Vec<u64>, f64) {
+    let mut world = World { noise: 0.08, random, ..World::spread(3, 24) };
+    let rates: Vec<f64> = (0..24).map(|_| 25.0 + 50.0 * world.random()).collect();
+    let rate = |index: i32| rates[index.unsigned_abs() as usize];
+    world.run(20, |_, index| rate(index));
+    let moves = world.run(seconds, |second, index| {
+        rate(index) * (1.0 + 0.8 * (TAU * (second as f64 / period as f64 + f64::from(index % 3) / 3.0)).sin())
+    });
+    (moves, world.peak(rate))
+}
+
 #[test]
 fn an_imbalance_that_rounds_at_the_crests_of_waves_have_left_is_corrected() {
     for period in 20..90 {
-        let mut world = World { noise: 0.08, random: period, ..World::spread(3, 24) };
-        let rates: Vec<f64> = (0..24).map(|_| 25.0 + 50.0 * world.random()).collect();
-        let rate = |index: i32| rates[index.unsigned_abs() as usize];
-        world.run(20, |_, index| rate(index));
-        world.run(400, |second, index| {
-            rate(index)
-                * (1.0 + 0.8 * (TAU * (second as f64 / period as f64 + f64::from(index % 3) / 3.0)).sin())
-        });
-        assert!(world.peak(rate) <= 1.25, "period {period}: {:?}", world.ratios(rate));
+        let (_, peak) = with_waves(period, period, 400);
+        assert!(peak <= 1.25, "period {period}: {peak}");
+    }
+}
+
+#[test]
+fn the_imbalance_after_the_last_step_in_a_row_is_corrected_promptly() {
+    for (period, random) in [(75, 56), (83, 64), (87, 278), (89, 280)] {
+        let (moves, _) = with_waves(period, random, 240);
+        assert!(moves.iter().all(|at| *at <= 150), "period {period}: {moves:?}");
     }
 }
 
