@@ -1,4 +1,4 @@
-//! Wakes a transactional librdkafka producer that has stopped looking for its group coordinator (librdkafka issue 5511).
+//! Helps librdkafka clients that would stop looking for their group coordinator (librdkafka issue 5511).
 //!
 //! `send_offsets_to_transaction` stalls beyond its timeout if three lookups of the coordinator fail, or if librdkafka has discarded its
 //! handle of the cached coordinator. It discards the handle of a broker that leaves the metadata, and all handles when all brokers are
@@ -6,6 +6,8 @@
 //!
 //! The broker therefore closes a connection that is silent between AddOffsetsToTxn and EndTxn, or after a failed lookup. The client
 //! reconnects, and its transaction is unaffected, also if the producer was merely busy.
+//!
+//! An admin client stalls in the same way, but its requests do not reveal it. [`StallWatch::broker_list_delay`] removes one cause.
 
 use std::future::pending;
 use std::time::Duration;
@@ -24,6 +26,10 @@ use crate::view;
 const SILENCE: Duration = Duration::from_secs(3);
 /// How long librdkafka caches an unused coordinator by default. An earlier change of the brokers cannot cause a stall.
 const CACHE_LIFETIME: Duration = Duration::from_secs(15 * 60);
+/// Clients reconnect within this time. By default, librdkafka waits at most 10 s between attempts.
+const RECONNECTION_PERIOD: Duration = Duration::from_secs(30);
+/// How long librdkafka may need to send a pending lookup on a new connection.
+const LOOKUP_DELAY: Duration = Duration::from_millis(10);
 
 /// What the requests of one connection reveal about a stall.
 #[derive(Debug, Default)]
@@ -33,6 +39,7 @@ pub(crate) struct StallWatch(Mutex<Client>);
 struct Client {
     is_librdkafka: bool,
     is_transactional: bool,
+    has_listed_brokers: bool,
     /// The partition of `__consumer_offsets` whose leader the client needs.
     awaited: Option<Key>,
 }
@@ -46,6 +53,17 @@ impl StallWatch {
 
     pub(crate) fn set_transactional(&self) {
         self.0.lock().is_transactional = true;
+    }
+
+    /// How long to hold back a Metadata response that lists only the brokers.
+    ///
+    /// librdkafka closes its bootstrap connection when it reads the first such response, and does not reliably repeat a coordinator
+    /// lookup that it has sent in the meantime. The delay lets both responses leave in one write.
+    pub(crate) fn broker_list_delay(&self, moves: &MoveHistory) -> Option<Duration> {
+        let mut client = self.0.lock();
+        let is_first = !std::mem::replace(&mut client.has_listed_brokers, true);
+        (client.is_librdkafka && is_first && moves.since_brokers_changed() < RECONNECTION_PERIOD)
+            .then_some(LOOKUP_DELAY)
     }
 
     /// The client needs the coordinator of this group next.

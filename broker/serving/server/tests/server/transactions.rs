@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aquifer_access::{Authorizer, Operation, Requester, Resource};
 use aquifer_record::Batches;
+use futures::FutureExt;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
@@ -374,11 +375,16 @@ async fn a_transactional_produce_authorizes_each_resource_once() {
     node.stop().await;
 }
 
-/// Whether the broker closes a connection that is silent after AddOffsetsToTxn. The transaction must commit in either case.
-async fn is_woken(node: &Node, software: &str) -> bool {
+async fn connect_as(node: &Node, software: &str) -> Client {
     let mut client = node.client();
     let versions = ApiVersionsRequest::default().with_client_software_name(text(software));
     client.call(3, &versions.with_client_software_version(text("2.16.0"))).await;
+    client
+}
+
+/// Whether the broker closes a connection that is silent after AddOffsetsToTxn. The transaction must commit in either case.
+async fn is_woken(node: &Node, software: &str) -> bool {
+    let mut client = connect_as(node, software).await;
     let producer = init(&mut client).await;
     let request = AddOffsetsToTxnRequest::default()
         .with_transactional_id(id())
@@ -402,5 +408,31 @@ async fn librdkafka_is_woken_if_it_stalls_after_a_change_of_the_brokers() {
     assert!(!is_woken(&node, "librdkafka").await);
     node.metadata.propose(crate::reassignments::registration(2).starting()).await.expect("registers");
     assert!(is_woken(&node, "confluent-kafka-go").await);
+    node.stop().await;
+}
+
+/// Whether the list of brokers is held back, and then arrives together with the response to a later coordinator lookup.
+async fn waits_for_a_lookup(client: &mut Client) -> bool {
+    let brokers = client.send(12, &MetadataRequest::default().with_topics(Some(Vec::new()))).await;
+    if tokio::time::timeout(Duration::from_millis(5), client.reply()).await.is_ok() {
+        return false;
+    }
+    let lookup = client.send(2, &FindCoordinatorRequest::default().with_key(text("g"))).await;
+    assert_eq!(client.receive::<MetadataRequest>(12, brokers).await.brokers.len(), 1);
+    let found = client.receive::<FindCoordinatorRequest>(2, lookup).now_or_never();
+    assert_eq!(found.map(|response| response.error_code), Some(0));
+    true
+}
+
+#[tokio::test(start_paused = true)]
+async fn librdkafka_gets_its_coordinator_before_it_closes_its_bootstrap_connection() {
+    let node = Node::start().await;
+    node.client().call(2, &FindCoordinatorRequest::default().with_key(text("g"))).await;
+    let mut client = connect_as(&node, "librdkafka").await;
+    assert!(waits_for_a_lookup(&mut client).await);
+    assert!(!waits_for_a_lookup(&mut client).await);
+    assert!(!waits_for_a_lookup(&mut connect_as(&node, "apache-kafka-java").await).await);
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert!(!waits_for_a_lookup(&mut connect_as(&node, "librdkafka").await).await);
     node.stop().await;
 }

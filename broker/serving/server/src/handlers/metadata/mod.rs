@@ -4,16 +4,19 @@ mod all_topics;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aquifer_access::{Operation, Resource};
 use aquifer_image::{Image, Topic, check_topic_name};
 use aquifer_types::{NodeId, TopicId};
+use futures::FutureExt;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
+use tokio::time::sleep;
 use tracing::info;
 use uuid::Uuid;
 
@@ -39,6 +42,12 @@ pub(super) fn handle(mut call: Call) -> Answer {
         Ok(request) => request,
         Err(refusal) => return Answer::Ready(Err(refusal)),
     };
+    if !wants_all(&call, &request)
+        && request.topics.as_ref().is_some_and(Vec::is_empty)
+        && let Some(delay) = call.peer.stall_watch().broker_list_delay(&call.context.moves)
+    {
+        return Answer::Held(Box::pin(delayed(Arc::new(call), request, delay)));
+    }
     let partitions = partitions(&call, &request);
     let memory = &call.context.requests;
     // After a restart, thousands of clients request metadata concurrently, and some read slowly. Large replies therefore queue,
@@ -65,6 +74,13 @@ pub(super) fn handle(mut call: Call) -> Answer {
         Ok(reply)
     });
     if detached { Answer::Detached(answer) } else { Answer::Later(answer) }
+}
+
+/// Sends the response after `delay`. The connection handles further requests in the meantime.
+async fn delayed(call: Arc<Call>, request: MetadataRequest, delay: Duration) -> Answer {
+    let reply = call.reply(&answer(&call, request).await);
+    let pause = reply.as_ref().map_or(Duration::ZERO, |reply| reply.pause);
+    Answer::Pipelined { reply: sleep(delay).map(|()| reply).boxed(), pause }
 }
 
 /// Copies or drops the fields that refer to the frame, so that the frame can be freed. Returns the request's remaining size.
