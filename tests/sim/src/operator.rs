@@ -197,8 +197,9 @@ async fn lose(world: &World, machine: &Machine, loss: Loss) {
         return;
     }
     // No broker can copy an excerpt while only its holder serves. The loss then follows the return of the others, whether or not they
-    // have copied the excerpt.
-    let is_alone = || world.processes().all(|process| process.node == machine.node);
+    // have copied the excerpt. A stopping broker that has left the cluster no longer serves.
+    let is_alone =
+        || world.processes().all(|it| it.node == machine.node || !it.metadata.image().is_live(it.node));
     if loss.wal
         && world.scenario.outage.is_some()
         && is_alone()
