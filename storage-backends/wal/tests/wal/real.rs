@@ -22,7 +22,8 @@ async fn goes_around_its_ring_and_comes_back(engine: Engine) {
     let (recovered, wal, tasks) = begin(directory.path(), 1).await;
     assert!(recovered.segments.is_empty());
     // Three times the capacity, several records in flight at any time.
-    for tag in 0..240 {
+    // The frame of the last record makes the last trim durable.
+    for tag in 0..=240 {
         let lsn = wal.append(record(tag, 100_000), tag).expect("appended");
         if tag % 8 == 7 {
             wal.committed(lsn).await.expect("durable");
@@ -32,7 +33,7 @@ async fn goes_around_its_ring_and_comes_back(engine: Engine) {
     drop(wal);
     tasks.shutdown(std::time::Duration::from_secs(60)).await.expect("ends");
     let (recovered, wal, tasks) = begin(directory.path(), 2).await;
-    assert_eq!(tags(&recovered), [239]);
+    assert_eq!(tags(&recovered), [239, 240]);
     assert_eq!(recovered.segments[0].records[0].1, record(239, 100_000));
     wal.close().await.expect("closes");
     tasks.shutdown(std::time::Duration::from_secs(60)).await.expect("ends");
