@@ -43,6 +43,11 @@ async fn minio_conforms() {
         let url = if unsigned_payload { "s3://bucket/some/prefix" } else { "s3://bucket" };
         let many = if unsigned_payload { 30 } else { 1100 };
         run(&Subject::open(url, &options, many, Orphans::All).await).await;
+
+        let s3 = S3Options { endpoint: Some(minio.endpoint().replace("http:", "https:")), ..options.s3 };
+        let store = open_store(url, &StoreOptions { s3, ..options }).await;
+        let error = store.head_once("key").await.expect_err("the port has no TLS");
+        assert!(error.to_string().contains("its port does not use TLS"), "{error}");
     }
 }
 
