@@ -24,8 +24,9 @@ async fn a_group_survives(strategy: &str) {
     script.tell("go on").await;
     script.expect("restart with committed offsets", LIMIT).await;
     node.stop().await;
-    node.start_again().await;
+    // The admin call waits through the restart. If it began after the client had reconnected, librdkafka 2.16 would send no request.
     script.tell("go on").await;
+    node.start_again().await;
     script.finish(LIMIT).await;
     node.stop().await;
 }
