@@ -59,10 +59,12 @@ impl StallWatch {
     ///
     /// librdkafka closes its bootstrap connection when it reads the first such response, and does not reliably repeat a coordinator
     /// lookup that it has sent in the meantime. The delay lets both responses leave in one write.
+    ///
+    /// The delay can cost a new idempotent producer up to a second, so it applies only while clients return to a restarted broker.
     pub(crate) fn broker_list_delay(&self, moves: &MoveHistory) -> Option<Duration> {
         let mut client = self.0.lock();
         let is_first = !std::mem::replace(&mut client.has_listed_brokers, true);
-        (client.is_librdkafka && is_first && moves.since_brokers_changed() < RECONNECTION_PERIOD)
+        (client.is_librdkafka && is_first && moves.since_start_with_groups()? < RECONNECTION_PERIOD)
             .then_some(LOOKUP_DELAY)
     }
 

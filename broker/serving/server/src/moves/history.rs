@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_coordinator::OFFSETS_TOPIC;
 use aquifer_image::Image;
 use aquifer_runtime::CancellationToken;
 use aquifer_types::NodeId;
@@ -40,12 +41,14 @@ pub(crate) struct RecentMoves {
     arrived: HashMap<Key, Instant>,
     backlogs: HashMap<Key, Backlog>,
     brokers_changed: Instant,
+    started_with_groups: Option<Instant>,
 }
 
 impl MoveHistory {
     pub(crate) fn new(node: NodeId, image: Arc<Image>) -> Self {
         let (departed, arrived, backlogs) = Default::default();
         Self(RwLock::new(RecentMoves {
+            started_with_groups: image.topic_by_name(OFFSETS_TOPIC).map(|_| Instant::now()),
             node,
             image,
             departed,
@@ -58,6 +61,11 @@ impl MoveHistory {
     /// The time since a broker last joined, left or changed its state.
     pub(crate) fn since_brokers_changed(&self) -> Duration {
         self.0.read().brokers_changed.elapsed()
+    }
+
+    /// The time since this broker started, if the cluster already had group coordinators then.
+    pub(crate) fn since_start_with_groups(&self) -> Option<Duration> {
+        self.0.read().started_with_groups.map(|at| at.elapsed())
     }
 
     /// Records moves when they happen, until `stopping` is cancelled.

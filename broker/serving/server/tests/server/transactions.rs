@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use aquifer_access::{Authorizer, Operation, Requester, Resource};
 use aquifer_record::Batches;
+use aquifer_server::ServerConfig;
+use aquifer_types::NodeId;
 use futures::FutureExt;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -17,7 +19,7 @@ use kafka_protocol::messages::*;
 use uuid::Uuid;
 
 use crate::client::{Client, fetch, produce, text, topic, transactional_batch};
-use crate::node::{Node, Setup};
+use crate::node::{Node, Setup, open_store};
 
 /// Versions that a client sends.
 #[derive(Clone, Copy)]
@@ -418,7 +420,7 @@ async fn waits_for_a_lookup(client: &mut Client) -> bool {
         return false;
     }
     let lookup = client.send(2, &FindCoordinatorRequest::default().with_key(text("g"))).await;
-    assert_eq!(client.receive::<MetadataRequest>(12, brokers).await.brokers.len(), 1);
+    assert_eq!(client.receive::<MetadataRequest>(12, brokers).await.brokers.len(), 2);
     let found = client.receive::<FindCoordinatorRequest>(2, lookup).now_or_never();
     assert_eq!(found.map(|response| response.error_code), Some(0));
     true
@@ -426,8 +428,12 @@ async fn waits_for_a_lookup(client: &mut Client) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn librdkafka_gets_its_coordinator_before_it_closes_its_bootstrap_connection() {
-    let node = Node::start().await;
-    node.client().call(2, &FindCoordinatorRequest::default().with_key(text("g"))).await;
+    let store = Some(open_store("memory://").await);
+    let founder = Node::start_as(Setup { store: store.clone(), ..Setup::default() }).await;
+    founder.client().call(2, &FindCoordinatorRequest::default().with_key(text("g"))).await;
+    let (config, cluster) = (ServerConfig::new(NodeId(2)), Some(founder.metadata.clone()));
+    let node = Node::start_as(Setup { store, config, cluster, ..Setup::default() }).await;
+    assert!(!waits_for_a_lookup(&mut connect_as(&founder, "librdkafka").await).await);
     let mut client = connect_as(&node, "librdkafka").await;
     assert!(waits_for_a_lookup(&mut client).await);
     assert!(!waits_for_a_lookup(&mut client).await);
@@ -435,4 +441,5 @@ async fn librdkafka_gets_its_coordinator_before_it_closes_its_bootstrap_connecti
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert!(!waits_for_a_lookup(&mut connect_as(&node, "librdkafka").await).await);
     node.stop().await;
+    founder.stop().await;
 }
