@@ -10,7 +10,9 @@ use crate::machine::{IDENTITY, record, tags};
 
 async fn goes_around_its_ring_and_comes_back(engine: Engine) {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    let config = WalConfig { capacity_bytes: 8 << 20, ..WalConfig::default() };
+    // The log writes a closing frame, which announces the last trim, only if no idle frame has followed the last record.
+    let idle_frame = std::time::Duration::from_secs(600);
+    let config = WalConfig { capacity_bytes: 8 << 20, idle_frame, ..WalConfig::default() };
     let begin = async |path: &Path, segment: u64| {
         let disk = aquifer_disk::open(path, &DiskOptions { engine }).await.expect("the disk opens");
         let mut opened = aquifer_wal::open(config.clone(), disk, IDENTITY).await.expect("the log opens");
@@ -22,8 +24,7 @@ async fn goes_around_its_ring_and_comes_back(engine: Engine) {
     let (recovered, wal, tasks) = begin(directory.path(), 1).await;
     assert!(recovered.segments.is_empty());
     // Three times the capacity, several records in flight at any time.
-    // The frame of the last record makes the last trim durable.
-    for tag in 0..=240 {
+    for tag in 0..240 {
         let lsn = wal.append(record(tag, 100_000), tag).expect("appended");
         if tag % 8 == 7 {
             wal.committed(lsn).await.expect("durable");
@@ -33,7 +34,7 @@ async fn goes_around_its_ring_and_comes_back(engine: Engine) {
     drop(wal);
     tasks.shutdown(std::time::Duration::from_secs(60)).await.expect("ends");
     let (recovered, wal, tasks) = begin(directory.path(), 2).await;
-    assert_eq!(tags(&recovered), [239, 240]);
+    assert_eq!(tags(&recovered), [239]);
     assert_eq!(recovered.segments[0].records[0].1, record(239, 100_000));
     wal.close().await.expect("closes");
     tasks.shutdown(std::time::Duration::from_secs(60)).await.expect("ends");
