@@ -69,8 +69,10 @@ impl Level {
     pub const GROUPS: Self = Self(9);
     /// Restore points, the grace period of deleted topics, and changes of the object store.
     pub const RECOVERY: Self = Self(10);
+    /// Packed commands, batch headers in objects, and nested folders in the store.
+    pub const THROUGHPUT: Self = Self(11);
     /// The highest level, at which new clusters start.
-    pub const NEWEST: Self = Self::RECOVERY;
+    pub const NEWEST: Self = Self::THROUGHPUT;
 }
 
 impl Command {
