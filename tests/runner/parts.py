@@ -73,12 +73,12 @@ EXTENDED = [
     ),
     Part(
         "upgrade",
-        "a rolling upgrade from a released commit",
+        "rolling upgrades from released commits",
         tests="package(aquifer-compat) and test(/^upgrade::|of_the_previous_release/)",
         installs="released kafka",
-        # It guards records. It is outside the standard tier only because it builds a second binary.
+        # It guards records. It is outside the standard tier only because it builds the released binaries.
         always_due=True,
-        minutes=3,
+        minutes=6,
     ),
     *DEPLOY,
     Part(

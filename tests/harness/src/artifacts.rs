@@ -104,8 +104,8 @@ fn compile(jars: &str, source: &Path) -> PathBuf {
     classes
 }
 
-/// The `aquifer` binary of the newest release. Returns `None` and reports a skip if it is not installed.
+/// The `aquifer` binary of a released commit. Returns `None` and reports a skip if it is not installed.
 #[must_use]
-pub fn released() -> Option<PathBuf> {
-    or_skip(Artifact::Released.find())
+pub fn released(commit: &'static str) -> Option<PathBuf> {
+    or_skip(Artifact::Released(commit).find())
 }

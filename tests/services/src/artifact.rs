@@ -12,7 +12,6 @@ const KAFKA: &str = "kafka/4.4.0";
 const BROWSER: &str = "browser/complete-1.65.2-4.14.1";
 const APPLICATIONS: &str = "applications/4.3.1";
 const STREAMS: &str = "streams/4.4.0";
-const RELEASED: &str = "released/e404473/aquifer";
 /// The paths of libfaketime on Debian, by architecture.
 const FAKETIME: [&str; 2] = [
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1",
@@ -77,8 +76,8 @@ pub enum Artifact {
     Nfpm,
     /// The directory with Helm, the Kubernetes API server and the packages of the container image.
     Containers,
-    /// The `aquifer` binary of the release from which upgrades are tested.
-    Released,
+    /// The `aquifer` binary of a released commit from which upgrades are tested.
+    Released(&'static str),
 }
 
 impl fmt::Display for Artifact {
@@ -107,7 +106,7 @@ impl fmt::Display for Artifact {
             Artifact::Containers => "the container and Kubernetes tools",
             Artifact::Glibc => "glibc 2.28",
             Artifact::RpmHosts => "a root with dnf for systemd-nspawn",
-            Artifact::Released => "the released aquifer binary",
+            Artifact::Released(_) => "the released aquifer binary",
         })
     }
 }
@@ -138,7 +137,7 @@ impl Artifact {
             Artifact::Containers => "containers",
             Artifact::Glibc => "glibc",
             Artifact::RpmHosts => "rpmhosts",
-            Artifact::Released => "released",
+            Artifact::Released(_) => "released",
         }
     }
 
@@ -183,7 +182,7 @@ impl Artifact {
             Artifact::Glibc => file(cache.join("glibc/complete"))
                 .map(|_| cache.join(format!("glibc/{}-conda-linux-gnu/sysroot", std::env::consts::ARCH))),
             Artifact::RpmHosts => file(cache.join("rpmhosts/complete")).map(|_| cache.join("rpmhosts/root")),
-            Artifact::Released => file(cache.join(RELEASED)),
+            Artifact::Released(commit) => file(cache.join(format!("released/{commit}/aquifer"))),
         };
         found.ok_or(ServiceError::Missing(self))
     }

@@ -118,7 +118,7 @@ async fn brokers_of_the_previous_release_are_charted_or_reported_as_missing() {
     if Target::chosen().skip_if_kafka() {
         return;
     }
-    let Some(released) = released() else { return };
+    let Some(released) = released("e404473") else { return };
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start_from(&released, dir.path(), 3, &[]).await;
     cli(&cluster, "topic create orders --partitions 3").await;

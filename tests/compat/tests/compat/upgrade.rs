@@ -15,12 +15,13 @@ const NODES: u16 = 3;
 const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
 /// Part of the advice in the error of a command that needs a higher level.
 const RAISE: &str = "upgrade --feature aquifer.version=";
-/// The newest `aquifer.version` that the released binary supports.
-const RELEASED_LEVEL: u16 = 5;
+/// The levels of `aquifer.version` that enable manifests and the pause of balancing.
+const MANIFESTS_LEVEL: u16 = 7;
+const PAUSE_LEVEL: u16 = 8;
 
 /// Options of both releases. With them, each part that `history.py` writes becomes an object.
 const OPTIONS: [&str; 2] = ["store.offload.bytes=1MiB", "store.delete.delay.ms=1000"];
-/// Options that only this release knows. The topic of `moves.py` has no size limit, so its ranges stay too small to be sealed.
+/// Options that only the new binary receives. The topic of `moves.py` has no size limit, so its ranges stay too small to be sealed.
 const MERGE_OPTIONS: [&str; 4] = [
     "--set=store.merge.min.uploads=2",
     "--set=store.merge.age.ms=1000",
@@ -120,12 +121,22 @@ async fn until_levels(
 }
 
 #[tokio::test]
-async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised() {
+async fn nodes_of_0_2_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised() {
+    Box::pin(upgrade_from("e404473", 5)).await;
+}
+
+#[tokio::test]
+async fn nodes_of_0_3_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised() {
+    Box::pin(upgrade_from("cb0ca156", 10)).await;
+}
+
+/// `released_level` is the highest `aquifer.version` that `commit` supports.
+async fn upgrade_from(commit: &'static str, released_level: u16) {
     if Target::chosen().skip_if_kafka() {
         // This test applies only to Aquifer.
         return;
     }
-    let (Some(old), Some(mut tools)) = (released(), JavaTools::start().await) else { return };
+    let (Some(old), Some(mut tools)) = (released(commit), JavaTools::start().await) else { return };
     let new = aquifer();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start_from(&old, dir.path(), NODES, &OPTIONS).await;
@@ -145,27 +156,33 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     clients.expect("going", LIMIT).await;
 
     replace(&mut cluster, 1, &new, &mut clients).await;
-    // Either release may be the active controller now.
-    let (code, said) = cluster.admin_command(1, &["balance", "pause"]).await;
-    assert!(code == 1 && (said.contains("runs an older release") || said.contains(RAISE)), "{said}");
+    if released_level < PAUSE_LEVEL {
+        // Either release may be the active controller now.
+        let (code, said) = cluster.admin_command(1, &["balance", "pause"]).await;
+        assert!(code == 1 && (said.contains("runs an older release") || said.contains(RAISE)), "{said}");
+    }
     replace(&mut cluster, 2, &new, &mut clients).await;
     // Roll one node back, and upgrade it again.
     replace(&mut cluster, 2, &old, &mut clients).await;
     replace(&mut cluster, 2, &new, &mut clients).await;
 
     let first = bootstrap.split(',').next().expect("an address").to_owned();
-    let (present, newest) = until_levels(&mut tools, &first, |_, supported| supported > RELEASED_LEVEL).await;
-    assert_eq!(present, RELEASED_LEVEL, "an upgrade does not raise the level");
+    let (present, newest) = until_levels(&mut tools, &first, |_, supported| supported > released_level).await;
+    assert_eq!(present, released_level, "an upgrade does not raise the level");
     let asked = format!("aquifer.version={newest}");
     let raise = ["--bootstrap-server", &first, "upgrade", "--feature", &asked];
     let said = tools.run(FEATURES, &raise).await.failed();
-    assert!(said.contains(&format!("Broker 3 only supports versions 1 to {RELEASED_LEVEL}")), "{said}");
+    assert!(said.contains(&format!("Broker 3 only supports versions 1 to {released_level}")), "{said}");
     replace(&mut cluster, 3, &new, &mut clients).await;
-    let (code, said) = cluster.admin_command(1, &["balance", "pause"]).await;
-    assert!(code == 1 && said.contains(RAISE), "{said}");
+    if released_level < PAUSE_LEVEL {
+        let (code, said) = cluster.admin_command(1, &["balance", "pause"]).await;
+        assert!(code == 1 && said.contains(RAISE), "{said}");
+    }
     tools.run(FEATURES, &[&raise[..], &["--dry-run"]].concat()).await.ok();
-    assert_eq!(levels(&mut tools, &first).await.0, RELEASED_LEVEL, "a dry run changes nothing");
-    assert_eq!(manifests(&cluster).await, 0, "the released binary cannot read manifests");
+    assert_eq!(levels(&mut tools, &first).await.0, released_level, "a dry run changes nothing");
+    if released_level < MANIFESTS_LEVEL {
+        assert_eq!(manifests(&cluster).await, 0, "the released binary cannot read manifests");
+    }
     tools.run(FEATURES, &raise).await.ok();
     until_levels(&mut tools, &first, |finalized, _| finalized == newest).await;
     tools.run(FEATURES, &["--bootstrap-server", &first, "upgrade", "--release-version", "4.4"]).await.ok();
@@ -177,9 +194,17 @@ async fn nodes_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised
     cluster.launch(3, &with(&old, &command));
     let said = cluster.until_ended(3).await;
     // The released binary fails either when it decodes a newer command, or when it applies the new level.
-    let unsupported =
-        format!("supports aquifer.version 1 to {RELEASED_LEVEL}, and the cluster is at {newest}");
-    let refusals = ["written by a later release of aquifer", unsupported.as_str()];
+    let supports = format!("supports aquifer.version 1 to {released_level}");
+    let refusals = match released_level {
+        5 => [
+            "written by a later release of aquifer".to_owned(),
+            format!("{supports}, and the cluster is at {newest}"),
+        ],
+        _ => [
+            "run the later release of aquifer".to_owned(),
+            format!("{supports}, but the cluster is at level {newest}"),
+        ],
+    };
     assert!(refusals.iter().any(|refusal| said.contains(refusal)), "{said}");
     cluster.start_again(3, &command).await;
     more(&mut clients).await;
