@@ -250,6 +250,9 @@ pub struct Commit {
     /// The size of the object's index and footer, so that one request can fetch both; 0 if it is unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub index_bytes: u32,
+    /// Whether the object was written from a WAL, and not by a merge. Known from [`Level::THROUGHPUT`](crate::Level::THROUGHPUT) on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_upload: bool,
 }
 
 /// Some of the live ranges of an object.

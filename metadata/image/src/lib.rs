@@ -35,6 +35,7 @@ mod image;
 mod limits;
 mod manifests;
 mod names;
+mod object_ids;
 mod outcome;
 mod packed;
 mod points;
@@ -67,6 +68,7 @@ pub use manifests::{Extent, Head, Manifest, ManifestBlock, Summary};
 pub use names::{
     INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, SHARE_STATE_TOPIC, check_topic_name, is_internal,
 };
+pub use object_ids::{NESTED_OBJECTS, OBJECTS_PER_FOLDER};
 pub use points::{Boundary, OpenPoint, Point, Stage};
 pub use recovery::{Restore, Restored};
 pub use rejection::Rejection;

@@ -121,6 +121,9 @@ pub(crate) enum ObjectRow {
     Committed(i64, u64, u64, u32, u64, u64, u64, u64),
     #[serde(rename = "O")]
     Other(ObjectState),
+    /// As `Committed`, for an [upload](Commit::is_upload).
+    #[serde(rename = "U")]
+    Uploaded(i64, u64, u64, u32, u64, u64, u64, u64),
 }
 
 impl Packable for ObjectState {
@@ -128,8 +131,9 @@ impl Packable for ObjectState {
     type Row = (i64, ObjectRow);
 
     fn pack(&self, id: &ObjectId, previous: &mut Previous) -> Self::Row {
+        let variant = |is_upload| if is_upload { ObjectRow::Uploaded } else { ObjectRow::Committed };
         let row = match *self {
-            Self::Committed { commit, live_ranges, live_bytes, sealed } => ObjectRow::Committed(
+            Self::Committed { commit, live_ranges, live_bytes, sealed } => variant(commit.is_upload)(
                 previous.time.pack(commit.at_ms.cast_unsigned()),
                 commit.size_bytes,
                 commit.fingerprint,
@@ -145,19 +149,12 @@ impl Packable for ObjectState {
     }
 
     fn unpack((id, row): Self::Row, previous: &mut Previous) -> (ObjectId, Self) {
+        let is_upload = matches!(row, ObjectRow::Uploaded(..));
         let state = match row {
-            ObjectRow::Committed(
-                time,
-                size_bytes,
-                fingerprint,
-                index_bytes,
-                live_ranges,
-                live_bytes,
-                ranges,
-                bytes,
-            ) => {
+            ObjectRow::Committed(time, size, fingerprint, index, live_ranges, live_bytes, ranges, bytes)
+            | ObjectRow::Uploaded(time, size, fingerprint, index, live_ranges, live_bytes, ranges, bytes) => {
                 let at_ms = previous.time.unpack(time).cast_signed();
-                let commit = Commit { at_ms, size_bytes, fingerprint, index_bytes };
+                let commit = Commit { at_ms, size_bytes: size, fingerprint, index_bytes: index, is_upload };
                 let sealed =
                     Share { ranges: live_ranges.wrapping_sub(ranges), bytes: live_bytes.wrapping_sub(bytes) };
                 Self::Committed { commit, live_ranges, live_bytes, sealed }

@@ -21,7 +21,7 @@ use crate::{
 /// Log indexes are also broker epochs and the ids of WAL segments and restore points.
 const SKIPPED_ENTRIES: u64 = 1 << 32;
 const SKIPPED_STREAMS: u64 = 1 << 24;
-/// The search for orphaned objects lists one folder for each thousand of these ids.
+/// The search for orphaned objects lists two folders for each thousand of these ids.
 const SKIPPED_OBJECTS: u64 = 1_000_000;
 const SKIPPED_PRODUCERS: i64 = 1 << 32;
 const SKIPPED_LEADER_EPOCHS: i32 = 10_000;
@@ -90,7 +90,8 @@ impl Image {
         let times = u64::from(recoveries);
         self.applied = self.applied.max(LogIndex(other.applied.get() + times * SKIPPED_ENTRIES));
         self.next_stream = self.next_stream.max(other.next_stream + times * SKIPPED_STREAMS);
-        self.next_object = self.next_object.max(other.next_object + times * SKIPPED_OBJECTS);
+        let serial = other.next_object_serial() + times * SKIPPED_OBJECTS;
+        self.set_next_object_serial(self.next_object_serial().max(serial));
         self.next_producer =
             self.next_producer.max(other.next_producer + i64::from(recoveries) * SKIPPED_PRODUCERS);
         let epoch =
@@ -185,7 +186,8 @@ impl Image {
     fn skip_lost_ids(&mut self, newest: &Image) {
         self.applied = LogIndex(self.applied.max(newest.applied).get() + SKIPPED_ENTRIES);
         self.next_stream = self.next_stream.max(newest.next_stream) + SKIPPED_STREAMS;
-        self.next_object = self.next_object.max(newest.next_object) + SKIPPED_OBJECTS;
+        let serial = self.next_object_serial().max(newest.next_object_serial());
+        self.set_next_object_serial(serial + SKIPPED_OBJECTS);
         self.next_producer = self.next_producer.max(newest.next_producer) + SKIPPED_PRODUCERS;
         (self.changed.topics, self.changed.brokers) = (self.applied, self.applied);
     }

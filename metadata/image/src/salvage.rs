@@ -25,8 +25,10 @@ impl Image {
     /// Replaces manifests and ranges, and marks the objects that are then unreferenced. No restore point protects these objects.
     pub fn salvage(&mut self, salvage: &Salvage, now_ms: i64) {
         for &size_bytes in &salvage.object_sizes {
-            let (commit, sealed) =
-                (Commit { at_ms: now_ms, size_bytes, fingerprint: 0, index_bytes: 0 }, Share::default());
+            let (commit, sealed) = (
+                Commit { at_ms: now_ms, size_bytes, fingerprint: 0, index_bytes: 0, is_upload: false },
+                Share::default(),
+            );
             let state = ObjectState::Committed { commit, live_ranges: 0, live_bytes: 0, sealed };
             self.objects.insert(ObjectId(self.next_object), state);
             self.next_object += 1;

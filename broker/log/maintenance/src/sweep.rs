@@ -1,16 +1,17 @@
 //! Deletes unreferenced objects. `aquifer-controller` decides which objects are due, and which broker deletes them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_controller::{Duty, MAX_DELETES_PER_ROUND, Policy, due, folders_to_search};
-use aquifer_image::{Command, Image, ObjectState, StoreCopy};
+use aquifer_image::{Command, Image, OBJECTS_PER_FOLDER, ObjectState, StoreCopy};
 use aquifer_objects::{Store, StoreError};
 use aquifer_tier::cold::ColdReader;
 use aquifer_tier::{
-    Context, JOURNAL_FOLDER, MaintenanceCounters, OBJECTS_PER_FOLDER, StoreAccess, fence, generation, marker,
-    object_folder, object_key, object_of, outage,
+    Context, JOURNAL_FOLDER, MaintenanceCounters, ObjectFolder, StoreAccess, fence, generation, marker,
+    object_key, object_of, outage,
 };
 use aquifer_types::ObjectId;
 use futures::StreamExt;
@@ -132,22 +133,24 @@ async fn delete_marked(sweeper: &Sweeper, objects: Vec<ObjectId>) -> usize {
     // If several brokers empty a folder together, the one whose entry is applied last finds it unused.
     let image = sweeper.context.metadata.image();
     deleted.retain(|object| image.object(*object).is_none());
-    let mut folders: Vec<_> = deleted.iter().map(|object| object.get() / OBJECTS_PER_FOLDER).collect();
-    folders.sort_unstable();
-    folders.dedup();
-    for folder in folders.into_iter().filter(|folder| is_unused_folder(&image, *folder)) {
-        if let Err(error) = sweeper.access.store().remove_empty_folder(&object_folder(folder)).await {
-            debug!(%error, "could not remove an empty folder; the search for orphaned objects will retry");
-            break;
-        }
+    let folders = deleted.iter().copied().map(ObjectFolder::of).collect();
+    if let Err(error) = remove_unused_folders(sweeper, &image, folders).await {
+        debug!(%error, "could not remove an empty folder; the search for orphaned objects will retry");
     }
     deleted.len()
 }
 
-/// Whether all ids of a folder have been assigned and removed again, so that no object will be written to it.
-fn is_unused_folder(image: &Image, folder: u64) -> bool {
-    let mut ids = folder * OBJECTS_PER_FOLDER..(folder + 1) * OBJECTS_PER_FOLDER;
-    ids.end <= image.next_object().get() && ids.all(|id| image.object(ObjectId(id)).is_none())
+/// Removes those of the folders and their parents to which no object will be written any more.
+async fn remove_unused_folders(
+    sweeper: &Sweeper,
+    image: &Image,
+    folders: BTreeSet<ObjectFolder>,
+) -> Result<(), StoreError> {
+    let unused: BTreeSet<_> = folders.into_iter().flat_map(|folder| folder.unused_ancestry(image)).collect();
+    for folder in unused {
+        sweeper.access.store().remove_empty_folder(&folder.key()).await?;
+    }
+    Ok(())
 }
 
 /// Deletes objects that the metadata does not know, in this broker's share of the folders. A PUT may take effect after its object was
@@ -163,21 +166,32 @@ async fn remove_orphans(sweeper: &Sweeper) -> Result<(), StoreError> {
     let known = image.next_object().get();
     let interval_ms = sweeper.context.config.leftover_interval.as_millis().max(1) as u64;
     let search = sweeper.context.clock.wall_ms().unsigned_abs() / interval_ms;
-    for folder in folders_to_search(&image, sweeper.context.node, known.div_ceil(OBJECTS_PER_FOLDER), search)
-    {
-        let stored = sweeper.access.store().list(&object_folder(folder)).await?;
+    let count = image.next_object_serial().div_ceil(OBJECTS_PER_FOLDER);
+    // The image does not record at which serial number the nested folders began.
+    let folders: Vec<_> = folders_to_search(&image, sweeper.context.node, count, search)
+        .into_iter()
+        .flat_map(|number| ObjectFolder::of_serial(number * OBJECTS_PER_FOLDER))
+        .filter(|folder| folder.ids().start < known)
+        .collect();
+    let mut empty = BTreeSet::new();
+    for folder in folders {
+        let stored = sweeper.access.store().list(&folder.key()).await?;
         let ids = stored.iter().filter_map(|object| object_of(&object.key));
         let strays: Vec<_> = ids.filter(|id| id.get() < known && image.object(*id).is_none()).collect();
         if !strays.is_empty() {
             let deleted = delete(sweeper, strays).await.len();
-            info!(deleted, folder, "deleted orphaned objects that the metadata no longer references");
+            info!(
+                deleted,
+                folder = folder.key(),
+                "deleted orphaned objects that the metadata no longer references"
+            );
             sweeper.counters.objects_deleted.fetch_add(deleted as u64, Ordering::Relaxed);
         }
-        if stored.is_empty() && is_unused_folder(&image, folder) {
-            sweeper.access.store().remove_empty_folder(&object_folder(folder)).await?;
+        if stored.is_empty() {
+            empty.insert(folder);
         }
     }
-    Ok(())
+    remove_unused_folders(sweeper, &image, empty).await
 }
 
 /// Deletes objects from a store that has just passed a check: in any other store, these ids may name objects that are needed. Returns

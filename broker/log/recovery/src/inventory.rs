@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_objects::{Store, StoreError};
-use aquifer_tier::{OBJECTS_PER_FOLDER, object_folder, object_of};
+use aquifer_tier::{ObjectFolder, object_of};
 use aquifer_types::ObjectId;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
@@ -36,7 +36,7 @@ impl Found<'_> {
 
 /// Groups objects, which are sorted by id and have their sizes, by their folder.
 pub(crate) fn folders(objects: &[(ObjectId, u64)]) -> Vec<Folder> {
-    objects.chunk_by(|a, b| folder_of(a.0) == folder_of(b.0)).map(<[_]>::to_vec).collect()
+    objects.chunk_by(|a, b| ObjectFolder::of(a.0) == ObjectFolder::of(b.0)).map(<[_]>::to_vec).collect()
 }
 
 /// Looks for the objects of each folder. A store is asked only for the folders of which the stores before it lack something.
@@ -64,7 +64,7 @@ async fn find_in_folder<'a>(stores: &[&'a Store], objects: Folder) -> Result<Vec
         objects.into_iter().map(|(object, size)| Found { object, size, listed: None }).collect();
     for &store in stores {
         let Some(lacking) = found.iter().find(|it| it.listed.is_none()).map(|it| it.object) else { break };
-        let listing = store.list(&object_folder(folder_of(lacking))).await?;
+        let listing = store.list(&ObjectFolder::of(lacking).key()).await?;
         let sizes: BTreeMap<_, _> =
             listing.iter().filter_map(|it| Some((object_of(&it.key)?, it.size))).collect();
         for object in &mut found {
@@ -72,8 +72,4 @@ async fn find_in_folder<'a>(stores: &[&'a Store], objects: Folder) -> Result<Vec
         }
     }
     Ok(found)
-}
-
-fn folder_of(object: ObjectId) -> u64 {
-    object.get() / OBJECTS_PER_FOLDER
 }

@@ -8,7 +8,7 @@ use aquifer_stream::{Filler, StoreSet};
 use aquifer_tier::generation::{fence_other_clusters, newest_generation, write_note};
 use aquifer_tier::history::{self, Position};
 use aquifer_tier::marker::Marker;
-use aquifer_tier::{OBJECTS_PER_FOLDER, object_folder, object_of};
+use aquifer_tier::{ObjectFolder, object_of};
 use aquifer_types::ObjectId;
 use futures::future::BoxFuture;
 use serde::Serialize;
@@ -75,12 +75,11 @@ impl ForcePlan {
             let stores = available_stores(stores, image).await?;
             let (store, sources) = (stores[0], Sources::read(&stores, secret).await?);
             let generation = newest_generation(store).await?.map_or(0, |(generation, _)| generation.number);
-            let listing = store.list(&object_folder(image.next_object().get() / OBJECTS_PER_FOLDER)).await?;
             let has_left_store = exists(store, SWITCHED).await? || exists(store, DETACHED).await?;
             let unreadable = sources.unreadable.clone().filter(|(point, _)| *point > image.applied());
             let mut comparison = Comparison {
                 generations_behind: generation.saturating_sub(image.generations().reserved_number()),
-                has_unknown_objects: listing.iter().any(|it| object_of(&it.key) >= Some(image.next_object())),
+                has_unknown_objects: has_unknown_objects(store, image).await?,
                 has_left_store,
                 newer_points: sources.compare(image).into_iter().filter(|it| it.is_newer).collect(),
                 unreadable_point: unreadable.map(|(_, reason)| reason),
@@ -130,6 +129,17 @@ impl ForcePlan {
             Ok(image)
         })
     }
+}
+
+/// Whether the store has objects with the ids that the image would assign next. The lost entries may have begun the nested folders.
+async fn has_unknown_objects(store: &Store, image: &Image) -> Result<bool> {
+    for folder in ObjectFolder::of_serial(image.next_object_serial()) {
+        let listing = store.list(&folder.key()).await?;
+        if listing.iter().any(|it| object_of(&it.key) >= Some(image.next_object())) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The image's current store, followed by the cluster's other store if that one is configured and responds.

@@ -37,7 +37,7 @@ pub use access::{Fence, StoreAccess};
 pub use config::{Durability, StreamsConfig};
 pub use context::{Context, is_responsible};
 pub use error::{DamagedObject, ReadError, UnusableStore};
-pub use keys::{JOURNAL_FOLDER, OBJECTS_PER_FOLDER, object_folder, object_key, object_of};
+pub use keys::{JOURNAL_FOLDER, ObjectFolder, object_key, object_of};
 pub use location::RangeLocation;
 pub use merge_policy::{Class, MergePolicy, Period};
 pub use merge_queue::MergeQueue;

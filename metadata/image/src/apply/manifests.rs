@@ -25,7 +25,7 @@ pub(super) fn seal(image: &mut Image, command: &SealRanges) -> Result<Outcome, R
     let CommitStatus::New { deadline_ms } = standing else { return Ok(Outcome::Done) };
     check_manifests(command)?;
 
-    let commit = Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes: 0 };
+    let commit = Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes: 0, is_upload: false };
     objects::enter(image, object, deadline_ms, commit);
     // This reference keeps the object committed while one of its manifests replaces another.
     *counts(image, object).0 += 1;

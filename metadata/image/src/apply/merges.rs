@@ -26,7 +26,7 @@ pub(super) fn merge(image: &mut Image, command: &MergeRanges) -> Result<Outcome,
         image,
         object,
         deadline_ms,
-        Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes },
+        Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes, is_upload: false },
     );
     for range in ranges {
         replace(image, command, *range);

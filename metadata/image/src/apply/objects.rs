@@ -46,7 +46,7 @@ pub(super) fn prepare(image: &mut Image, command: &PrepareObjects) -> Result<Out
         image.objects.insert(id, ObjectState::Prepared { node, broker_epoch, deadline_ms });
         image.prepared.insert((deadline_ms, id));
     }
-    image.next_object = next;
+    image.set_next_object_serial(image.next_object_serial() + u64::from(command.count));
     Ok(Outcome::ObjectsPrepared { first: ObjectId(first), count: command.count })
 }
 
@@ -114,11 +114,12 @@ pub(super) fn standing(
 /// Makes the ranges of a checked commit part of their streams.
 pub(super) fn carry_out(image: &mut Image, command: &CommitObject, deadline_ms: i64) {
     let CommitObject { object, size_bytes, now_ms, index_bytes, .. } = *command;
+    let is_upload = image.level() >= Level::THROUGHPUT;
     enter(
         image,
         object,
         deadline_ms,
-        Commit { at_ms: now_ms, size_bytes, fingerprint: fingerprint_of(command), index_bytes },
+        Commit { at_ms: now_ms, size_bytes, fingerprint: fingerprint_of(command), index_bytes, is_upload },
     );
     for range in &command.ranges {
         add_range(image, object, range, now_ms);

@@ -93,3 +93,29 @@ fn a_delta_is_as_small_as_the_change_and_rebuilds_the_image() {
     *delta.last_mut().unwrap() ^= 1;
     assert!(matches!(decode_delta(&delta, &base), Err(DecodeError::Damaged { .. })));
 }
+
+#[test]
+fn a_cluster_that_has_lost_the_jump_to_nested_folders_reuses_no_id() {
+    let raise = |cluster: &mut Cluster, Level(level)| {
+        let (feature, change) = (features::AQUIFER_VERSION.to_owned(), FeatureChange::Upgrade);
+        cluster.ok(UpdateFeatures { updates: vec![FeatureUpdate { feature, level, change }] });
+    };
+    let mut cluster = Cluster { image: Image::new() };
+    let features = vec![(features::AQUIFER_VERSION.to_owned(), Level::RECOVERY.0)];
+    cluster.ok(Bootstrap { features, ..Bootstrap::new(CLUSTER) });
+    cluster.ok(register(NODE, 1));
+    let broker_epoch = cluster.epoch(NODE);
+    cluster.ok(PrepareObjects { node: NODE, broker_epoch, count: 1_500, now_ms: 0, time_limit_ms: 100 });
+    let point = cluster.image.clone();
+    raise(&mut cluster, Level::THROUGHPUT);
+    assert_eq!([cluster.prepare().get(), cluster.prepare().get()], [1_501, NESTED_OBJECTS + 1_502]);
+
+    for newest in [&point, &cluster.image] {
+        let mut again = Cluster { image: restored(&point, newest, &[NODE.get()]) };
+        again.ok(register(NODE, 2));
+        assert!(again.prepare().get() < NESTED_OBJECTS, "older releases must find the object");
+        raise(&mut again, Level::THROUGHPUT);
+        again.prepare();
+        assert!(again.prepare() > cluster.image.next_object());
+    }
+}

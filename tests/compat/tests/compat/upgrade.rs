@@ -42,10 +42,14 @@ fn with(binary: &Path, command: &Command) -> Command {
 
 /// The files of the objects in a `file://` store that have at least 512 KiB.
 fn large_objects(store: &Path) -> Vec<PathBuf> {
-    let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
-    let files = entries(store.join("data")).flat_map(|folder| entries(folder.path()));
-    let large = files.filter(|file| file.metadata().is_ok_and(|file| file.len() >= 512 << 10));
-    large.map(|file| file.path()).collect()
+    let (mut large, mut paths) = (Vec::new(), vec![store.join("data")]);
+    while let Some(path) = paths.pop() {
+        paths.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
+        if path.metadata().is_ok_and(|file| file.is_file() && file.len() >= 512 << 10) {
+            large.push(path);
+        }
+    }
+    large
 }
 
 /// The highest number of manifests that a node reports.

@@ -283,25 +283,34 @@ async fn a_folder_goes_when_its_objects_have_gone_and_no_more_can_come() {
     let owner = node.open(topic, 0).await;
     owner.write(10, 1_000).await;
     node.streams.flush().await.expect("flushed");
-    let folder = |number: u64| directory.path().join(aquifer_tier::object_folder(number));
-    assert!(folder(0).exists());
-    // Allocate object ids beyond the first folder, and never use them.
+    let exists = |folder: &str| directory.path().join("data").join(folder).exists();
+    assert!(exists("00000000000000000"));
     let (broker, broker_epoch) = node.streams.registration();
-    for _ in 0..11 {
-        let now_ms = world.clock.wall_ms();
-        let prepare = PrepareObjects { node: broker, broker_epoch, count: 100, now_ms, time_limit_ms: 1_000 };
-        node.metadata.propose(prepare).await.expect("prepared");
-    }
-    owner.write(10, 1_000).await;
-    node.streams.flush().await.expect("flushed");
-    owner.stream.trim(15).await.expect("trimmed");
-    // Prepared objects expire, and are deleted later.
-    for _ in 0..2 {
-        world.hand.advance(600_000);
+    for (old, new) in [("00000000000000000", "1000/000/001"), ("1000/000/001", "1000/000/002")] {
+        // Allocate object ids beyond the folder, and never use them.
+        for _ in 0..11 {
+            let now_ms = world.clock.wall_ms();
+            let prepare =
+                PrepareObjects { node: broker, broker_epoch, count: 100, now_ms, time_limit_ms: 1_000 };
+            node.metadata.propose(prepare).await.expect("prepared");
+        }
+        let late =
+            aquifer_tier::object_key(aquifer_types::ObjectId(node.metadata.image().next_object().get() - 1));
+        owner.write(10, 1_000).await;
+        node.streams.flush().await.expect("flushed");
+        owner.stream.trim(owner.stream.end() - 5).await.expect("trimmed");
+        // Prepared objects expire, and are deleted later.
+        for _ in 0..2 {
+            world.hand.advance(600_000);
+            tokio::time::sleep(Duration::from_secs(100)).await;
+        }
+        assert!(!exists(old) && exists(new));
+        world.store.create_empty(&late).await.expect("put");
         tokio::time::sleep(Duration::from_secs(100)).await;
+        assert!(!world.objects().await.contains(&late), "orphans are found in nested folders");
+        node.empty_caches();
+        owner.check_all(10_000).await;
     }
-    assert!(!folder(0).exists() && folder(1).exists());
-    owner.check_all(10_000).await;
     world.stop(node).await;
 }
 
