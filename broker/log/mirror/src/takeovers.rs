@@ -244,7 +244,9 @@ impl<C: Copies + 'static> Task<C> {
 
 /// Fenced brokers that have to be taken over.
 fn dead(image: &Image) -> impl Iterator<Item = NodeId> {
-    image.brokers().map(|broker| broker.node).filter(|owner| dead_now(image, *owner))
+    // This runs for every image, and `dead_now` visits all segments.
+    let fenced = image.brokers().filter(|broker| !broker.is_live());
+    fenced.map(|broker| broker.node).filter(|owner| dead_now(image, *owner))
 }
 
 fn dead_now(image: &Image, owner: NodeId) -> bool {
