@@ -1,30 +1,23 @@
 //! Chooses the next leaders for all partitions of a broker that leaves, is degraded or has failed.
 
-use std::collections::BTreeMap;
-
 use aquifer_image::{Broker, Image, MAX_MOVES_PER_COMMAND};
 use aquifer_types::{NodeId, TopicId};
-use serde::{Deserialize, Serialize};
 
 use crate::PartitionKey;
-use crate::balance::NEGLIGIBLE_LOAD;
-use crate::placement::{InternalTopics, is_healthy_taker, takers};
-
-/// A summary of the cluster's load. The active controller sends it to all brokers, because any of them may perform a takeover, and
-/// the controller may be the node that has failed. An empty digest makes placement follow the number of partitions.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct LoadDigest {
-    pub(crate) brokers: BTreeMap<NodeId, f64>,
-    /// The largest partitions. The other partitions of a broker are assumed to have equal parts of its remaining load.
-    pub(crate) partitions: BTreeMap<PartitionKey, f64>,
-}
+use crate::digest::LoadDigest;
+use crate::placement::{is_healthy_taker, takers};
+use crate::receivers::Receivers;
 
 /// The next leaders for the partitions of a live broker, apart from those that are already moving to a broker that can take them.
 /// The result fits into one command, and is empty if no other broker can lead.
 ///
 /// A broker that leaves gives up everything, to degraded brokers if there are no others. A broker that is only degraded keeps the
 /// pinned partitions that have no other healthy replica.
-pub(crate) fn evacuate(image: &Image, node: NodeId, digest: &LoadDigest) -> Vec<(PartitionKey, NodeId)> {
+pub(crate) fn evacuate(
+    image: &Image,
+    node: NodeId,
+    digest: impl FnOnce() -> LoadDigest,
+) -> Vec<(PartitionKey, NodeId)> {
     let must_leave = image.broker(node).is_none_or(|broker| broker.leaving.is_some());
     let is_healthy = |node: &NodeId| image.broker(*node).is_some_and(|it| is_healthy_taker(image, it));
     let stays = |&(topic, index): &PartitionKey| {
@@ -35,7 +28,11 @@ pub(crate) fn evacuate(image: &Image, node: NodeId, digest: &LoadDigest) -> Vec<
         must_leave || image.assigned_replicas(topic, index).is_none_or(|nodes| nodes.iter().any(is_healthy))
     };
     let partitions = image.led_by(node).filter(stays).filter(may_leave).take(MAX_MOVES_PER_COMMAND);
-    let mut moves = distribute(image, node, partitions, digest);
+    let mut partitions = partitions.peekable();
+    if partitions.peek().is_none() {
+        return Vec::new();
+    }
+    let mut moves = distribute(image, node, partitions, &digest());
     moves.retain(|(_, to)| must_leave || is_healthy(to));
     moves
 }
@@ -46,79 +43,39 @@ pub fn successors(image: &Image, owner: NodeId, digest: &LoadDigest) -> Vec<(Top
     moves.into_iter().map(|((topic, index), to)| (topic, index, to)).collect()
 }
 
-/// What a broker leads, including the partitions that are on their way to it.
-struct Receiver {
-    node: NodeId,
-    weight: f64,
-    load: f64,
-    internal_partitions: usize,
-    other_partitions: usize,
-}
-
-impl Receiver {
-    fn add(&mut self, is_internal: bool, load: f64) {
-        self.load += load;
-        *(if is_internal { &mut self.internal_partitions } else { &mut self.other_partitions }) += 1;
-    }
-
-    /// How full the broker would be with one more partition. Coordinators and idle partitions are spread by their number.
-    fn fill_with(&self, is_internal: bool, load: f64) -> f64 {
-        let fill = match is_internal {
-            true => (self.internal_partitions + 1) as f64,
-            false if load < 1.0 => (self.other_partitions + 1) as f64,
-            false => self.load + load,
-        };
-        fill / self.weight
-    }
-}
-
 /// Pinned partitions go to their first replica that can lead. Then each other partition, the largest first, goes to the broker that
-/// is the least full with it.
+/// is the least full with it, and may lead more of its topic.
 fn distribute(
     image: &Image,
     owner: NodeId,
     partitions: impl Iterator<Item = PartitionKey>,
     digest: &LoadDigest,
 ) -> Vec<(PartitionKey, NodeId)> {
-    let internal = InternalTopics::of(image);
-    let mut receivers = receivers(image, owner, digest, &internal);
-    let load_of = estimator(image, owner, digest);
+    let mut receivers = receivers(image, owner, digest);
+    let load_of = digest.partition_loads(image, owner);
     let mut partitions: Vec<_> =
         partitions.map(|key| (key, load_of(key), pinned_leader(image, owner, key))).collect();
     partitions.sort_by(|a, b| b.2.is_some().cmp(&a.2.is_some()).then(b.1.total_cmp(&a.1)));
 
     let mut moves = Vec::with_capacity(partitions.len());
     for (key, load, pinned) in partitions {
-        let is_internal = internal.contains(key.0);
-        let fill = |receiver: &Receiver| receiver.fill_with(is_internal, load);
-        let eligible =
-            receivers.iter_mut().filter(|receiver| pinned.is_none_or(|node| node == receiver.node));
-        let receiver = eligible.min_by(|a, b| fill(a).total_cmp(&fill(b)));
-        moves.extend(pinned.or(receiver.as_ref().map(|receiver| receiver.node)).map(|to| (key, to)));
-        if let Some(receiver) = receiver {
-            receiver.add(is_internal, load);
+        if let Some(to) = pinned.or_else(|| receivers.choose(key.0, load)) {
+            receivers.add(to, key.0, load, 1);
+            moves.push((key, to));
         }
     }
     moves.sort_unstable();
     moves
 }
 
-fn receivers(image: &Image, owner: NodeId, digest: &LoadDigest, internal: &InternalTopics) -> Vec<Receiver> {
-    let coordinators = internal.leaders(image);
-    let receiver = |broker: &Broker| {
-        let (node, weight) = (broker.node, f64::from(broker.weight()));
-        let load = digest.brokers.get(&node).copied().unwrap_or(0.0);
-        let internal_partitions = coordinators.get(&node).copied().unwrap_or(0);
-        let other_partitions = image.led_count(node) - internal_partitions;
-        Receiver { node, weight, load, internal_partitions, other_partitions }
-    };
-    let mut receivers: Vec<Receiver> = takers(image, Some(owner)).into_iter().map(receiver).collect();
-    for ((topic, _), to) in image.moving() {
-        if let Ok(at) = receivers.binary_search_by_key(&to, |receiver| receiver.node) {
-            receivers[at].add(internal.contains(topic), 0.0);
-        }
+/// Unstable brokers receive nothing, unless they are the majority and the others could be overloaded.
+fn receivers<'a>(image: &'a Image, owner: NodeId, digest: &LoadDigest) -> Receivers<'a> {
+    let mut brokers = takers(image, Some(owner));
+    if 2 * brokers.iter().filter(|broker| digest.is_unstable(broker.node)).count() <= brokers.len() {
+        brokers.retain(|broker| !digest.is_unstable(broker.node));
     }
-    receivers
+    let load_of = digest.broker_loads(image);
+    Receivers::new(image, brokers.into_iter().map(|broker| (broker, load_of(broker))))
 }
 
 /// The first assigned replica that is healthy, or else the first that is in service.
@@ -126,16 +83,6 @@ fn pinned_leader(image: &Image, owner: NodeId, (topic, index): PartitionKey) -> 
     let replicas = image.assigned_replicas(topic, index)?.iter().filter(|node| **node != owner);
     let able = replicas.filter_map(|node| image.broker(*node)).filter(|broker| broker.takes_more());
     able.min_by_key(|broker| image.degraded(broker.node).is_some()).map(|broker| broker.node)
-}
-
-/// Estimates the load of each partition of `owner`. If its whole load is negligible, all of them count as idle.
-fn estimator(image: &Image, owner: NodeId, digest: &LoadDigest) -> impl Fn(PartitionKey) -> f64 {
-    let total = digest.brokers.get(&owner).copied().filter(|load| *load >= NEGLIGIBLE_LOAD);
-    let listed: Vec<f64> =
-        image.led_by(owner).filter_map(|key| digest.partitions.get(&key).copied()).collect();
-    let unlisted = (image.led_count(owner) - listed.len()).max(1);
-    let each = total.map(|total| (total - listed.iter().sum::<f64>()).max(0.0) / unlisted as f64);
-    move |key| each.map_or(0.0, |each| digest.partitions.get(&key).copied().unwrap_or(each))
 }
 
 #[cfg(test)]
@@ -155,7 +102,7 @@ mod tests {
     /// Drains broker 1, requests its moves, and returns their targets.
     fn drain(image: &mut Image) -> Vec<u32> {
         apply(image, DrainBroker { node: NodeId(1), for_good: false });
-        let moves = evacuate(image, NodeId(1), &LoadDigest::default());
+        let moves = evacuate(image, NodeId(1), LoadDigest::default);
         let request = |&((topic, index), to)| MovePartition { topic, index, to: Some(to), replicas: None };
         apply(image, MovePartitions { moves: moves.iter().map(request).collect() });
         moves.iter().map(|(_, to)| to.get()).collect()
@@ -197,7 +144,7 @@ mod tests {
         let (mut image, _) = with_topic(2, &[1]);
         fence(&mut image, 2);
         assert_eq!(drain(&mut image), [0; 0]);
-        assert_eq!(evacuate(&image, NodeId(2), &LoadDigest::default()), [], "it leads nothing");
+        assert_eq!(evacuate(&image, NodeId(2), LoadDigest::default), [], "it leads nothing");
     }
 
     #[test]
@@ -246,7 +193,7 @@ mod tests {
         pin(&mut image, topic, 0..1, &[1]);
         pin(&mut image, topic, 1..2, &[1, 3]);
         degrade(&mut image, 1);
-        let moves = evacuate(&image, NodeId(1), &LoadDigest::default());
+        let moves = evacuate(&image, NodeId(1), LoadDigest::default);
         assert_eq!(moves, [((topic, 1), NodeId(3)), ((topic, 2), NodeId(2))]);
     }
 }

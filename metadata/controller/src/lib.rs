@@ -14,22 +14,26 @@
 //! ```
 
 mod balance;
+mod digest;
 mod duties;
 mod evacuation;
 mod health;
 mod liveness;
 mod mirrors;
 mod placement;
+mod receivers;
 mod report;
+mod spread;
 mod stopping;
 
 pub use balance::{Balancer, MirrorSwap, Round, SAMPLE_INTERVAL_MS};
+pub use digest::LoadDigest;
 pub use duties::{Duty, MAX_DELETES_PER_ROUND, Policy, due, folders_to_search, next_due_ms};
-pub use evacuation::{LoadDigest, successors};
+pub use evacuation::successors;
 pub use health::Health;
 pub use liveness::Liveness;
 pub use mirrors::{MIRROR_SLOTS, may_mirror, mirror_brokers, mirrors, mirrors_at_least, racks};
-pub use placement::{PlaceError, place};
+pub use placement::{PlaceError, place, place_more};
 pub use report::{LoadReport, Usage, Vitals};
 pub use stopping::{Hazard, Voters, stop_hazards};
 

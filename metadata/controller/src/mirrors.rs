@@ -43,7 +43,7 @@ pub fn mirrors_at_least(
     count: usize,
     without: &[NodeId],
 ) -> Vec<SegmentMember> {
-    let (loads, scarce) = (loads(image, owner), scarce_racks(image));
+    let (loads, scarce) = (loads(image, Some(owner)), scarce_racks(image));
     let load = |broker: &Broker| loads.get(&broker.node).copied().unwrap_or_default();
     let mut candidates: Vec<_> =
         mirror_brokers(image, owner).filter(|broker| !without.contains(&broker.node)).collect();
@@ -71,33 +71,46 @@ pub fn mirrors_at_least(
     chosen
 }
 
-/// Whether the owner of an open segment can continue with `joining` as a mirror in place of `leaving`. The copies must remain in as
-/// many racks, and every mirror must keep a free slot, which it needs whenever one of its owners rolls a segment.
-pub(crate) fn may_replace(image: &Image, segment: &Segment, leaving: NodeId, joining: NodeId) -> bool {
-    let present = || segment.members.iter().map(|member| member.node).chain([segment.owner]);
-    let kept = || present().filter(|node| *node != leaving);
-    if present().any(|node| node == joining) || !segment.members.iter().all(|it| may_mirror(image, it)) {
-        return false;
-    }
-    let spread = racks(image, kept().chain([joining]));
-    let rack = image.broker(joining).and_then(|broker| broker.rack.as_deref());
-    let wastes_slot = spread == racks(image, kept()) && scarce_racks(image).contains(&rack);
-
-    let loads = loads(image, segment.owner);
-    let load = |node| loads.get(&node).copied().unwrap_or_default();
-    spread >= racks(image, present())
-        && !wastes_slot
-        && load(joining).open + 1 < MIRROR_SLOTS
-        && kept().all(|node| node == segment.owner || !load(node).is_full())
+/// The use of all mirror slots, against which many replacements can be checked cheaply.
+pub(crate) struct Slots<'a> {
+    image: &'a Image,
+    loads: BTreeMap<NodeId, Load>,
+    scarce: BTreeSet<Option<&'a str>>,
 }
 
-fn loads(image: &Image, owner: NodeId) -> BTreeMap<NodeId, Load> {
+impl<'a> Slots<'a> {
+    pub(crate) fn of(image: &'a Image) -> Self {
+        Self { image, loads: loads(image, None), scarce: scarce_racks(image) }
+    }
+
+    /// Whether the owner of an open segment can continue with `joining` as a mirror in place of `leaving`. The copies must remain in
+    /// as many racks, and every mirror must keep a free slot, which it needs whenever one of its owners rolls a segment.
+    pub(crate) fn may_replace(&self, segment: &Segment, leaving: NodeId, joining: NodeId) -> bool {
+        let image = self.image;
+        let present = || segment.members.iter().map(|member| member.node).chain([segment.owner]);
+        let kept = || present().filter(|node| *node != leaving);
+        let open = |node| self.loads.get(&node).map_or(0, |load| load.open);
+        let is_possible = open(joining) + 1 < MIRROR_SLOTS
+            && kept().all(|node| node == segment.owner || open(node) < MIRROR_SLOTS)
+            && present().all(|node| node != joining)
+            && segment.members.iter().all(|it| may_mirror(image, it));
+        if !is_possible {
+            return false;
+        }
+        let spread = racks(image, kept().chain([joining]));
+        let rack = image.broker(joining).and_then(|broker| broker.rack.as_deref());
+        let wastes_slot = self.scarce.contains(&rack) && spread == racks(image, kept());
+        spread >= racks(image, present()) && !wastes_slot
+    }
+}
+
+fn loads(image: &Image, owner: Option<NodeId>) -> BTreeMap<NodeId, Load> {
     let mut loads = BTreeMap::<NodeId, Load>::new();
     for segment in image.segments() {
         // A copy on a disk that was replaced occupies nothing.
         for member in segment.members.iter().filter(|member| may_mirror(image, member)) {
             let load = loads.entry(member.node).or_default();
-            match segment.state == SegmentState::Open && segment.owner != owner {
+            match segment.state == SegmentState::Open && Some(segment.owner) != owner {
                 true => load.open += 1,
                 false => load.closed += 1,
             }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use aquifer_image::{Broker, INTERNAL_TOPICS, Image, MAX_PARTITIONS_PER_TOPIC};
 use aquifer_types::{NodeId, TopicId};
 
+use crate::spread::limit;
+
 /// Partitions cannot be placed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PlaceError {
@@ -24,6 +26,23 @@ pub enum PlaceError {
 /// Leaders for `count` new partitions. Their load is unknown, so they go round the brokers in proportion to the weights, beginning
 /// with the broker that leads the fewest. A broker with few partitions gets no more than others, because its partitions may be busy.
 pub fn place(image: &Image, count: usize) -> Result<Vec<NodeId>, PlaceError> {
+    place_beside(image, &[], count)
+}
+
+/// Like [`place`], for further partitions of a topic. It skips the brokers that would exceed twice their share of that topic.
+pub fn place_more(image: &Image, topic: TopicId, count: usize) -> Result<Vec<NodeId>, PlaceError> {
+    let leaders = image.partitions_of(topic).filter_map(|(_, it)| it.moving.map(|it| it.to).or(it.leader));
+    place_beside(image, &leaders.collect::<Vec<_>>(), count)
+}
+
+struct Candidate {
+    node: NodeId,
+    weight: u64,
+    placed: u64,
+    room: u64,
+}
+
+fn place_beside(image: &Image, leaders: &[NodeId], count: usize) -> Result<Vec<NodeId>, PlaceError> {
     if count > MAX_PARTITIONS_PER_TOPIC {
         return Err(PlaceError::TooMany { count });
     }
@@ -35,13 +54,20 @@ pub fn place(image: &Image, count: usize) -> Result<Vec<NodeId>, PlaceError> {
     };
     brokers.sort_by(|a, b| fill(a).total_cmp(&fill(b)));
 
-    let mut placed: Vec<(&Broker, u64)> = brokers.into_iter().map(|broker| (broker, 0)).collect();
+    let all_weights = brokers.iter().map(|broker| u64::from(broker.weight())).sum();
+    let candidate = |broker: &Broker| {
+        let (node, weight) = (broker.node, u64::from(broker.weight()));
+        let led = leaders.iter().filter(|leader| **leader == node).count() as u64;
+        let room = limit((leaders.len() + count) as u64, weight, all_weights).saturating_sub(led);
+        Candidate { node, weight, placed: 0, room }
+    };
+    let mut candidates: Vec<_> = brokers.into_iter().map(candidate).collect();
     let mut next = || {
-        let scaled = |count: u64, other: &Broker| count * u64::from(other.weight());
-        let least = placed.iter_mut().min_by(|a, b| scaled(a.1, b.0).cmp(&scaled(b.1, a.0)));
-        let (broker, count) = least.ok_or(PlaceError::NoBroker)?;
-        *count += 1;
-        Ok(broker.node)
+        let open = candidates.iter_mut().filter(|it| it.placed < it.room);
+        let least = open.min_by(|a, b| (a.placed * b.weight).cmp(&(b.placed * a.weight)));
+        let least = least.ok_or(PlaceError::NoBroker)?;
+        least.placed += 1;
+        Ok(least.node)
     };
     (0..count).map(|_| next()).collect()
 }
@@ -176,6 +202,15 @@ pub(crate) mod tests {
         let mut image = cluster_of(3);
         create(&mut image, "busy", &[1, 1, 3]);
         assert_eq!(nodes(place(&image, 4)), [2, 3, 1, 2]);
+    }
+
+    #[test]
+    fn further_partitions_skip_a_broker_with_twice_its_share_of_the_topic() {
+        let mut image = cluster_of(4);
+        create(&mut image, "other", &[2, 3, 4].repeat(10));
+        let topic = create(&mut image, "t", &[1, 1]);
+        assert_eq!(nodes(place_more(&image, topic, 2)), [2, 3]);
+        assert_eq!(nodes(place_more(&image, topic, 3)), [1, 2, 3]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aquifer_controller::{LoadReport, SAMPLE_INTERVAL_MS};
 use aquifer_heartbeat::Port;
-use aquifer_image::{Level, MarkDegraded};
+use aquifer_image::MarkDegraded;
 use aquifer_peer::RpcError;
 use aquifer_quorum::Quorum;
 use aquifer_types::NodeId;
@@ -61,14 +61,12 @@ impl Sampler {
 
     /// Asks all brokers for their reports, if this node is the active controller.
     async fn collect_reports(&mut self) -> Option<BTreeMap<NodeId, LoadReport>> {
-        let (image, digest) =
-            self.balancer.with(|balancer, image, _| (image.clone(), balancer.digest(image)))?;
+        let (image, digests) =
+            self.balancer.with(|balancer, image, _| (image.clone(), balancer.digests(image)))?;
         // A controller that is not a broker does not follow the brokers' addresses.
         self.port.learn_addresses(&image);
-        let digest = LOAD.encode(&digest);
-        let reporting = image.brokers().filter(|broker| broker.serves() && broker.supports(Level::BALANCING));
-        for node in reporting.map(|broker| broker.node).filter(|node| self.called.insert(*node)) {
-            let (peers, digest) = (self.port.peers.clone(), digest.clone());
+        for (node, digest) in digests.into_iter().filter(|(node, _)| self.called.insert(*node)) {
+            let (peers, digest) = (self.port.peers.clone(), LOAD.encode(&digest));
             let call = async move { (node, LOAD.call_encoded(&peers, node, digest, CALL_LIMIT).await) };
             self.calls.push(call.boxed());
         }

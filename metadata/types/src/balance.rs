@@ -72,6 +72,8 @@ pub struct BrokerLoad {
     pub in_service: bool,
     /// Why the broker is marked as degraded, if it is.
     pub degraded: Option<Symptom>,
+    /// Why the other brokers are balanced without this one, if they are. Earlier releases omit the field.
+    pub excluded: Option<Exclusion>,
     /// The number of partitions that it leads.
     pub partitions: usize,
     /// How many of these are pinned by a manual assignment.
@@ -101,6 +103,28 @@ impl fmt::Display for Symptom {
         f.pad(match self {
             Self::SlowDisk => "slow disk",
             Self::Stalls => "stalls",
+        })
+    }
+}
+
+/// The reason why a broker neither gives nor receives partitions for balance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Exclusion {
+    /// It has restarted repeatedly.
+    Unstable,
+    /// It does not report its load.
+    Silent,
+    /// It has just entered service, during a long series of changes.
+    Settling,
+}
+
+impl fmt::Display for Exclusion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Unstable => "unstable",
+            Self::Silent => "silent",
+            Self::Settling => "settling",
         })
     }
 }
@@ -186,7 +210,7 @@ pub enum MoveSubject {
 pub enum MoveReason {
     /// Evens out the load.
     Load,
-    /// Evens out the number of partitions.
+    /// Evens out the number of partitions, of all topics or of one.
     Count,
     /// Evens out the work of mirroring.
     Mirroring,

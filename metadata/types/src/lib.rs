@@ -21,8 +21,8 @@ mod escape;
 mod number;
 
 pub use balance::{
-    BalancePlan, BalanceState, BalanceStatus, BrokerLoad, BrokerVitals, LoadSample, Move, MoveReason,
-    MoveSubject, PartitionLoad, PlannedBroker, Rates, RecentMove, Symptom,
+    BalancePlan, BalanceState, BalanceStatus, BrokerLoad, BrokerVitals, Exclusion, LoadSample, Move,
+    MoveReason, MoveSubject, PartitionLoad, PlannedBroker, Rates, RecentMove, Symptom,
 };
 pub use base64_uuid::{ClusterId, DiskId, InvalidId, StoreId, TopicId};
 pub use counted::Counted;

@@ -74,6 +74,7 @@ fn notes(broker: &BrokerLoad, is_measured: bool) -> String {
     let stalled = broker.vitals.map_or(0.0, |vitals| vitals.stalled_fraction);
     let notes = [
         broker.degraded.map(|symptom| format!("DEGRADED ({symptom})")),
+        broker.excluded.map(|reason| format!("EXCLUDED ({reason})")),
         (!broker.in_service).then(|| "not in service".to_owned()),
         (is_measured && broker.in_service && broker.rates.is_none()).then(|| "no load report".to_owned()),
         (stalled >= NOTABLE_STALLS).then(|| format!("stalled {:.0} % of the time", stalled * 100.0)),
@@ -239,6 +240,13 @@ Recent moves:
 5 min ago  WAL mirror of broker 1     3   2       0 B/s  degraded: slow
 ";
         assert_eq!(status(&from_value(shown).expect("a status")), expected);
+    }
+
+    #[test]
+    fn an_excluded_broker_is_marked() {
+        let mut unstable = broker(1, 0.0);
+        unstable["excluded"] = json!("unstable");
+        assert_eq!(notes(&from_value(unstable).expect("a broker"), true), "EXCLUDED (unstable)");
     }
 
     #[test]

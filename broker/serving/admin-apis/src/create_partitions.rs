@@ -1,7 +1,7 @@
 //! CreatePartitions: adds partitions to existing topics, with one result for each topic.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_controller::place;
+use aquifer_controller::place_more;
 use aquifer_coordinator::OFFSETS_TOPIC;
 use aquifer_image::CreatePartitions;
 use aquifer_server::handler::{
@@ -83,7 +83,7 @@ async fn one(call: &Call, asked: &CreatePartitionsTopic, validate_only: bool) ->
     image.check_partition_capacity(&topic.name, more)?;
     let (leaders, replicas) = match &asked.assignments {
         None => {
-            let leaders = place(&image, more)?;
+            let leaders = place_more(&image, topic.id, more)?;
             // As in Kafka, new partitions get as many replicas as the first partition. A reassignment may have changed that number.
             let factor = image.assigned_replicas(topic.id, 0).map(<[_]>::len);
             let factor = factor.filter(|factor| i16::try_from(*factor) != Ok(topic.replication_factor));

@@ -11,6 +11,7 @@ use super::round::Transfer;
 use super::shares::{Band, Mobility, NEGLIGIBLE_LOAD, Standing, shift};
 use crate::PartitionKey;
 use crate::placement::InternalTopics;
+use crate::spread::Spread;
 
 /// The maximum number of partitions that move in one round to even out the counts.
 pub(super) const MOST_MOVES: usize = 1_000;
@@ -25,7 +26,7 @@ const LIGHT_LOAD: f64 = NEGLIGIBLE_LOAD / 20.0;
 /// fair count, and two more.
 const TOLERATED_GAP: f64 = 0.5;
 
-/// Some clients rebalance their group when its coordinator moves. Internal topics are therefore spread only if one broker leads
+/// Some clients rebalance their group when its coordinator moves. Internal topics are therefore evened out only if one broker leads
 /// this multiple of its share of their partitions.
 const CROWDED: f64 = 2.5;
 
@@ -41,41 +42,44 @@ pub(super) fn plan(
     let coordinated = |node| coordinators.get(&node).copied().unwrap_or(0);
 
     let mut counts = Counts::new(image, standings, |node| image.led_count(node) - coordinated(node));
-    planned.iter().for_each(|transfer| counts.record(transfer.from, transfer.to));
+    planned.iter().filter(|it| !internal.contains(it.key.0)).for_each(|transfer| counts.record(transfer));
     let taken: BTreeSet<PartitionKey> = planned.iter().map(|transfer| transfer.key).collect();
-    let mut transfers = counts.even_out(image, |key| mobility.allows(key) && !taken.contains(&key), load_of);
+    counts.even_out(image, |key| mobility.allows(key) && !taken.contains(&key), load_of)
+}
 
-    let counts = Counts::new(image, standings, coordinated);
-    if counts.is_crowded() {
-        let is_free =
-            |(topic, index)| internal.contains(topic) && image.assigned_replicas(topic, index).is_none();
-        transfers.extend(counts.even_out(image, is_free, |_, _| 0.0));
-    }
-    transfers
+/// Plans the moves that even out the partitions of internal topics, if one broker leads far too many.
+pub(super) fn coordinators(image: &Image, standings: &[Standing]) -> Vec<Transfer> {
+    let internal = InternalTopics::of(image);
+    let coordinators = internal.leaders(image);
+    let counts = Counts::new(image, standings, |node| coordinators.get(&node).copied().unwrap_or(0));
+    let is_free =
+        |(topic, index)| internal.contains(topic) && image.assigned_replicas(topic, index).is_none();
+    if counts.is_crowded() { counts.even_out(image, is_free, |_, _| 0.0) } else { Vec::new() }
 }
 
 /// How many partitions of one kind each broker leads. All vectors follow the order of `standings`.
-struct Counts {
+struct Counts<'a> {
+    spread: Spread<'a>,
     standings: Vec<Standing>,
     fair: Vec<f64>,
     surplus: Vec<f64>,
 }
 
-impl Counts {
-    fn new(image: &Image, standings: &[Standing], count: impl Fn(NodeId) -> usize) -> Self {
+impl<'a> Counts<'a> {
+    fn new(image: &'a Image, standings: &[Standing], count: impl Fn(NodeId) -> usize) -> Self {
         let nodes = || standings.iter().map(|standing| standing.node);
         let weight = |node| image.broker(node).map_or(0.0, |broker| f64::from(broker.weight()));
         let per_weight = nodes().map(&count).sum::<usize>() as f64 / nodes().map(weight).sum::<f64>();
         let fair: Vec<f64> = nodes().map(|node| per_weight * weight(node)).collect();
         let surplus = nodes().zip(&fair).map(|(node, fair)| count(node) as f64 - fair).collect();
-        Self { standings: standings.to_vec(), fair, surplus }
+        Self { spread: Spread::new(image, nodes()), standings: standings.to_vec(), fair, surplus }
     }
 
-    fn record(&mut self, from: NodeId, to: NodeId) {
-        for (node, change) in [(from, -1.0), (to, 1.0)] {
-            if let Ok(at) = self.standings.binary_search_by_key(&node, |standing| standing.node) {
-                self.surplus[at] += change;
-            }
+    fn record(&mut self, transfer: &Transfer) {
+        if let Some((from, to)) = self.spread.position(transfer.from).zip(self.spread.position(transfer.to)) {
+            self.surplus[from] -= 1.0;
+            self.surplus[to] += 1.0;
+            self.spread.shift(transfer.key.0, from, to);
         }
     }
 
@@ -94,7 +98,7 @@ impl Counts {
         may_move: impl Fn(PartitionKey) -> bool,
         load_of: impl Fn(NodeId, PartitionKey) -> f64,
     ) -> Vec<Transfer> {
-        let (mut transfers, mut stocks) = (Vec::new(), BTreeMap::<usize, Stock>::new());
+        let (mut transfers, mut stocks) = (Vec::new(), BTreeMap::new());
         let mut order: Vec<usize> = (0..self.standings.len()).collect();
         let mut satisfied = BTreeSet::new();
         while transfers.len() < MOST_MOVES {
@@ -102,25 +106,32 @@ impl Counts {
             let Some(to) = order.iter().copied().find(|to| !satisfied.contains(to)) else { break };
             let mut donors = order.iter().rev().copied().take_while(|from| self.is_uneven(*from, to));
             let found = donors.find_map(|from| {
-                for at in [from, to] {
-                    let node = self.standings[at].node;
-                    stocks.entry(at).or_insert_with(|| Stock::of(image, node, &may_move, &load_of));
-                }
-                let choice = stocks[&from].choose(&stocks[&to], |load| self.may_take(from, to, load))?;
-                Some((from, choice))
+                let node = self.standings[from].node;
+                let stock = stocks.entry(from).or_insert_with(|| stock(image, node, &may_move, &load_of));
+                let choice = self.choose(stock, from, to)?;
+                Some((from, stock.remove(choice)))
             });
-            let Some((from, choice)) = found else {
+            let Some((from, (key, load))) = found else {
                 satisfied.insert(to);
                 continue;
             };
-            let (key, load) = stocks.get_mut(&from).expect("it was chosen from").take(choice);
-            stocks.entry(to).and_modify(|stock| *stock.of_topic.entry(key.0).or_default() += 1);
             let (from, to) = (self.standings[from].node, self.standings[to].node);
-            self.record(from, to);
+            let transfer = Transfer { key, from, to, load, reason: MoveReason::Count, is_for_topic: false };
+            self.record(&transfer);
             shift(&mut self.standings, from, to, load);
-            transfers.push(Transfer { key, from, to, load, reason: MoveReason::Count });
+            transfers.push(transfer);
         }
         transfers
+    }
+
+    /// The position of a light partition of the topic that is spread worst between the two brokers.
+    fn choose(&self, stock: &[(PartitionKey, f64)], from: usize, to: usize) -> Option<usize> {
+        let topic = |at: &usize| stock[*at].0.0;
+        let led = |broker, at: &usize| self.spread.led(broker, topic(at)).cast_signed();
+        let lightest = (0..stock.len()).rev().filter(|at| self.spread.has_room(to, topic(at))).take(CHOICES);
+        lightest
+            .filter(|at| self.may_take(from, to, stock[*at].1))
+            .min_by_key(|at| led(to, at) - led(from, at))
     }
 
     /// Whether a partition with this load may move. Where the load matters, a partition with traffic does not move for a small
@@ -137,45 +148,21 @@ impl Counts {
     }
 }
 
-/// The partitions that a broker can give away.
-struct Stock {
-    /// The lightest ones are last. Among equally light ones, those of the topics of which the broker leads the most are last.
-    partitions: Vec<(PartitionKey, f64)>,
-    of_topic: BTreeMap<TopicId, i64>,
-}
-
-impl Stock {
-    fn of(
-        image: &Image,
-        node: NodeId,
-        may_move: impl Fn(PartitionKey) -> bool,
-        load_of: impl Fn(NodeId, PartitionKey) -> f64,
-    ) -> Self {
-        let mut of_topic = BTreeMap::new();
-        let ranked = image.led_by(node).filter(|key| may_move(*key)).map(|key| {
-            let rank = of_topic.entry(key.0).or_default();
-            *rank += 1;
-            (key, load_of(node, key), *rank)
-        });
-        let mut ranked: Vec<(PartitionKey, f64, i64)> = ranked.collect();
-        let class = |load: f64| (load / LIGHT_LOAD).ceil() as u64;
-        ranked.sort_by_key(|(_, load, rank)| (Reverse(class(*load)), *rank));
-        Self { partitions: ranked.into_iter().map(|(key, load, _)| (key, load)).collect(), of_topic }
-    }
-
-    /// The position of a light partition of the topic that is spread worst between this broker and the receiver.
-    fn choose(&self, receiver: &Self, is_allowed: impl Fn(f64) -> bool) -> Option<usize> {
-        let led = |stock: &Self, topic| stock.of_topic.get(&topic).copied().unwrap_or(0);
-        let lightest = self.partitions.len().saturating_sub(CHOICES)..self.partitions.len();
-        lightest.filter(|at| is_allowed(self.partitions[*at].1)).max_by_key(|at| {
-            let (topic, _) = self.partitions[*at].0;
-            led(self, topic) - led(receiver, topic)
-        })
-    }
-
-    fn take(&mut self, at: usize) -> (PartitionKey, f64) {
-        let (key, load) = self.partitions.remove(at);
-        *self.of_topic.entry(key.0).or_default() -= 1;
-        (key, load)
-    }
+/// The partitions that a broker can give away. The lightest ones are last. Among equally light ones, those of the topics of which the
+/// broker leads the most are last.
+fn stock(
+    image: &Image,
+    node: NodeId,
+    may_move: impl Fn(PartitionKey) -> bool,
+    load_of: impl Fn(NodeId, PartitionKey) -> f64,
+) -> Vec<(PartitionKey, f64)> {
+    let mut of_topic = BTreeMap::<TopicId, u32>::new();
+    let ranked = image.led_by(node).filter(|key| may_move(*key)).map(|key| {
+        let (rank, load) = (of_topic.entry(key.0).or_default(), load_of(node, key));
+        *rank += 1;
+        (key, load, (Reverse((load / LIGHT_LOAD).ceil() as u64), *rank))
+    });
+    let mut ranked: Vec<_> = ranked.collect();
+    ranked.sort_by_key(|(.., order)| *order);
+    ranked.into_iter().map(|(key, load, _)| (key, load)).collect()
 }

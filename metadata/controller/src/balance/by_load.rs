@@ -3,6 +3,11 @@
 //! The planner repeatedly takes the largest suitable partition from the most loaded broker to the least loaded one. If every
 //! partition of that broker is too large for all others, it *displaces*: it moves one nevertheless, and passes smaller partitions of
 //! the receiver on. A swap is the simplest displacement. No partition moves twice in one plan.
+//!
+//! No move takes a broker past its [limit](crate::spread) of a topic. A broker at that limit can still *exchange* a light partition of
+//! the topic for a busy one.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_image::{Image, MAX_MOVES_PER_COMMAND};
 use aquifer_types::MoveReason;
@@ -11,6 +16,7 @@ use super::loads::{Loads, Period};
 use super::round::Transfer;
 use super::shares::{Band, Mobility, Standing};
 use crate::PartitionKey;
+use crate::spread::Spread;
 
 /// A move may take a broker past its share by this fraction of the share.
 const OVERSHOOT: f64 = 0.05;
@@ -29,6 +35,12 @@ const MOST_MOVES_PER_GAP: f64 = 50.0;
 
 /// A broker in the donor's rack receives a partition if its ratio is at most this much above the lowest one.
 const RACK_PREFERENCE: f64 = 0.1;
+
+/// The number of partitions of about the right size among which one is sought whose topic the receiver has room for.
+const CHOICES: usize = 32;
+
+/// The number of times that one plan searches a receiver's partitions for an exchange.
+const MOST_EXCHANGES: usize = 200;
 
 /// Plans at most one command of moves. `may_move` restricts the partitions further.
 pub(super) fn plan(
@@ -50,7 +62,18 @@ pub(super) fn plan(
         let rack = image.broker(standing.node).and_then(|broker| broker.rack.as_deref());
         Bin { load: standing.counted(), share: standing.share, rack, items }
     };
-    let mut planner = Planner { bins: standings.iter().map(bin).collect(), steps: Vec::new() };
+    let movable = |at: usize| {
+        let node = standings[at].node;
+        let keys = image.led_by(node).filter(|key| mobility.allows(*key) && may_move(*key));
+        keys.map(|key| Item { key, load: loads.partition(node, key, period) }).collect()
+    };
+    let mut planner = Planner {
+        bins: standings.iter().map(bin).collect(),
+        spread: Spread::new(image, standings.iter().map(|standing| standing.node)),
+        movable: &movable,
+        exchanges: 0,
+        steps: Vec::new(),
+    };
     planner.run();
 
     let transfer = |step: &Step| Transfer {
@@ -59,6 +82,7 @@ pub(super) fn plan(
         to: standings[step.to].node,
         load: step.item.load,
         reason: MoveReason::Load,
+        is_for_topic: false,
     };
     planner.steps.iter().take(MAX_MOVES_PER_COMMAND).map(transfer).collect()
 }
@@ -90,6 +114,11 @@ impl Bin<'_> {
         self.load / self.share
     }
 
+    /// The load whose move would give both brokers the same ratio.
+    fn equalizing(&self, receiver: &Self) -> f64 {
+        (self.ratio() - receiver.ratio()) / (1.0 / self.share + 1.0 / receiver.share)
+    }
+
     /// The number of items of at most this load.
     fn up_to(&self, load: f64) -> usize {
         self.items.partition_point(|item| item.load <= load)
@@ -117,6 +146,10 @@ struct Step {
 
 struct Planner<'a> {
     bins: Vec<Bin<'a>>,
+    spread: Spread<'a>,
+    /// Lists the partitions of a bin that could move at the start of the plan, including the idle ones.
+    movable: &'a dyn Fn(usize) -> Vec<Item>,
+    exchanges: usize,
     steps: Vec<Step>,
 }
 
@@ -127,7 +160,7 @@ impl Planner<'_> {
             let ratio = |at: &usize| self.bins[donors[*at]].ratio();
             let Some(at) = (0..donors.len()).max_by(|a, b| ratio(a).total_cmp(&ratio(b))) else { return };
             let from = donors[at];
-            if !self.give(from, f64::INFINITY) && !self.displace(from) {
+            if !self.give(from, f64::INFINITY) && !self.displace(from) && !self.exchange(from) {
                 donors.remove(at);
             }
         }
@@ -137,7 +170,7 @@ impl Planner<'_> {
     fn give(&mut self, from: usize, largest: f64) -> bool {
         let choice = |to: usize| Some((self.choose(from, to, largest)?, to));
         // With unequal weights, a partition may fit a broker other than the least loaded one.
-        let any = || self.least_loaded(|to| choice(to).is_some()).and_then(choice);
+        let any = || self.least_loaded_first().into_iter().find_map(choice);
         let Some((item, to)) = self.preferred_receiver(from).and_then(choice).or_else(any) else {
             return false;
         };
@@ -157,6 +190,12 @@ impl Planner<'_> {
         self.least_loaded(|to| to != from && is_near(&self.bins[to])).or(Some(least))
     }
 
+    fn least_loaded_first(&self) -> Vec<usize> {
+        let mut order: Vec<usize> = (0..self.bins.len()).collect();
+        order.sort_by(|a, b| self.bins[*a].ratio().total_cmp(&self.bins[*b].ratio()));
+        order
+    }
+
     fn least_loaded(&self, is_eligible: impl Fn(usize) -> bool) -> Option<usize> {
         let ratios = (0..self.bins.len()).filter(|at| is_eligible(*at)).map(|at| (at, self.bins[at].ratio()));
         ratios.min_by(|a, b| a.1.total_cmp(&b.1)).map(|(at, _)| at)
@@ -172,15 +211,15 @@ impl Planner<'_> {
         }
         let excess = donor.load - donor.share * (1.0 - OVERSHOOT);
         let room = receiver.share * (1.0 + OVERSHOOT) - receiver.load;
-        let equalizing = (donor.ratio() - receiver.ratio()) / (1.0 / donor.share + 1.0 / receiver.share);
-        let wanted = if excess > 0.0 && room > 0.0 { excess.min(room) } else { equalizing };
+        let wanted = if excess > 0.0 && room > 0.0 { excess.min(room) } else { donor.equalizing(receiver) };
 
         let fits = |item: &Item| {
             item.load <= largest && improves(item.load, donor.ratio(), receiver.load, receiver.share)
         };
         let (fitting, within) = (donor.items.partition_point(fits), donor.up_to(wanted));
-        let smaller = within.min(fitting).checked_sub(1);
-        let larger = (within < fitting).then_some(within);
+        let has_room = |at: &usize| self.spread.has_room(to, donor.items[*at].key.0);
+        let smaller = (0..within.min(fitting)).rev().take(CHOICES).find(has_room);
+        let larger = (within..fitting).take(CHOICES).find(has_room);
         let is_worthwhile = |at: &usize| donor.items[*at].load * MOST_MOVES_PER_GAP >= wanted;
         smaller.filter(is_worthwhile).or(larger).or(smaller)
     }
@@ -194,9 +233,10 @@ impl Planner<'_> {
         }
         let limit = donor.ratio() - SMALLEST_GAP;
         let item = donor.up_to(donor.load - donor.share).saturating_sub(1);
-        let load = donor.items[item].load;
+        let Item { key: (topic, _), load } = donor.items[item];
         let outcome = |to: usize| (self.bins[to].ratio_after_displacement(load), self.bins[to].ratio(), to);
-        let outcomes = (0..self.bins.len()).filter(|to| *to != from).map(outcome);
+        let outcomes =
+            (0..self.bins.len()).filter(|to| *to != from && self.spread.has_room(*to, topic)).map(outcome);
         let best = outcomes.min_by(|a, b| a.0.total_cmp(&b.0).then(a.1.total_cmp(&b.1)));
         let Some((_, _, to)) = best.filter(|(after, ..)| *after <= limit) else { return false };
 
@@ -210,8 +250,61 @@ impl Planner<'_> {
         is_gain
     }
 
+    /// Exchanges a partition for a lighter one of the same topic, with a broker that has room for more load but not for that topic.
+    fn exchange(&mut self, from: usize) -> bool {
+        for to in self.least_loaded_first() {
+            let (donor, receiver) = (&self.bins[from], &self.bins[to]);
+            let is_needed = donor.ratio() > DISPLACE_ABOVE || receiver.ratio() < Band::TOLERATED.low;
+            if !is_needed
+                || receiver.ratio() >= Band::TARGET.low.min(donor.ratio())
+                || self.exchanges == MOST_EXCHANGES
+            {
+                break;
+            }
+            if donor.items.iter().rev().take(CHOICES).all(|item| self.spread.has_room(to, item.key.0)) {
+                continue;
+            }
+            self.exchanges += 1;
+            if let Some((item, light)) = self.choose_pair(from, to) {
+                self.transfer(from, item, to);
+                self.bins[to].items.retain(|item| item.key != light.key);
+                self.record(light, to, from);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The position of the donor's partition, and the receiver's partition, whose exchange brings the two brokers closest together.
+    fn choose_pair(&self, from: usize, to: usize) -> Option<(usize, Item)> {
+        let (donor, receiver) = (&self.bins[from], &self.bins[to]);
+        let gone: BTreeSet<_> = self.steps.iter().filter(|it| it.from == to).map(|it| it.item.key).collect();
+        let mut lightest = BTreeMap::new();
+        for item in (self.movable)(to).into_iter().filter(|item| !gone.contains(&item.key)) {
+            let light = lightest.entry(item.key.0).or_insert(item);
+            if item.load < light.load {
+                *light = item;
+            }
+        }
+        let wanted = donor.equalizing(receiver);
+        let pairs = donor.items.iter().enumerate().filter_map(|(at, item)| {
+            let light = *lightest.get(&item.key.0)?;
+            let net = item.load - light.load;
+            let helps = light.load <= item.load * DISPLACED_SIZE
+                && net * MOST_MOVES_PER_GAP >= wanted
+                && improves(net, donor.ratio(), receiver.load, receiver.share);
+            helps.then_some((at, light, (net - wanted).abs()))
+        });
+        pairs.min_by(|a, b| a.2.total_cmp(&b.2)).map(|(at, light, _)| (at, light))
+    }
+
     fn transfer(&mut self, from: usize, item: usize, to: usize) {
         let item = self.bins[from].items.remove(item);
+        self.record(item, from, to);
+    }
+
+    fn record(&mut self, item: Item, from: usize, to: usize) {
+        self.spread.shift(item.key.0, from, to);
         self.bins[from].load -= item.load;
         self.bins[to].load += item.load;
         self.steps.push(Step { item, from, to });
@@ -220,6 +313,7 @@ impl Planner<'_> {
     /// Takes back all steps from `first` on.
     fn undo(&mut self, first: usize) {
         for Step { item, from, to } in self.steps.drain(first..) {
+            self.spread.shift(item.key.0, to, from);
             self.bins[to].load -= item.load;
             let donor = &mut self.bins[from];
             donor.load += item.load;

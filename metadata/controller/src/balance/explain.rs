@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use aquifer_image::{Broker, Image, Level};
 use aquifer_types::{
-    BalancePlan, BalanceState, BalanceStatus, BrokerLoad, LoadSample, NodeId, PartitionLoad, PlannedBroker,
-    Rates,
+    BalancePlan, BalanceState, BalanceStatus, BrokerLoad, Exclusion, LoadSample, NodeId, PartitionLoad,
+    PlannedBroker, Rates,
 };
 
 use super::loads::{Loads, Period};
@@ -13,7 +13,8 @@ use super::mirroring::open_segments;
 use super::pacing::{self, Obstacle, STEPS_IN_A_ROW};
 use super::round::Transfer;
 use super::shares::{Band, NEGLIGIBLE_LOAD, Side, Standing};
-use super::{Balancer, Hold, older_release, required};
+use super::{Balancer, Hold, required};
+use crate::placement::healthy_takers;
 
 /// The time between two entries of the history.
 const HISTORY_INTERVAL_MS: u64 = 5_000;
@@ -51,9 +52,9 @@ impl History {
 impl Balancer {
     /// The state of the balancer, and the load that it sees.
     pub fn status(&mut self, image: &Image, now_ms: u64) -> BalanceStatus {
-        self.loads.follow(image);
+        self.refresh(image, now_ms);
         let standings = self.recent_standings(image);
-        let (state, cause) = match (self.hold(image, now_ms), older_release(image)) {
+        let (state, cause) = match (self.hold(image, now_ms), self.members.older_release(image)) {
             (Some(hold), _) => explain_hold(image, hold),
             (None, Some(node)) => (BalanceState::Constrained, explain_older_release(node)),
             (None, None) => self.explain_load(image, &standings),
@@ -71,7 +72,7 @@ impl Balancer {
 
     /// The moves that the recent load calls for, whether or not they are due.
     pub fn plan(&mut self, image: &Image, now_ms: u64) -> BalancePlan {
-        self.loads.follow(image);
+        self.refresh(image, now_ms);
         let before = self.recent_standings(image);
         let transfers = self.plan_transfers(image, &before);
         let after = pacing::after(before.clone(), &transfers, &self.loads, Period::Recent);
@@ -106,13 +107,16 @@ impl Balancer {
 
     /// The moves for the strongest goal that needs any.
     fn plan_transfers(&self, image: &Image, recent: &[Standing]) -> Vec<Transfer> {
-        let mut transfers = required::urgent(image, &self.loads, true);
+        let mut transfers = required::urgent(image, &self.members, &self.loads, true);
         if transfers.is_empty() {
-            transfers = required::preferred_leaders(image, &self.loads);
+            transfers = required::preferred_leaders(image, &self.members, &self.loads);
+        }
+        if transfers.is_empty() {
+            transfers = self.spread_topics(image);
         }
         if transfers.is_empty() {
             let is_uneven = recent.iter().any(|standing| standing.outside(Band::TOLERATED).is_some());
-            if is_uneven && self.loads.is_complete() && older_release(image).is_none() {
+            if is_uneven && self.loads.is_complete() && self.members.older_release(image).is_none() {
                 transfers = self.pacing.best_plan(image, &self.loads, recent);
             }
             if self.has_new_layout || !transfers.is_empty() {
@@ -164,7 +168,11 @@ impl Balancer {
         let unmarked =
             format!("Degraded brokers are detected only from aquifer.version {} on.", Level::BALANCING.0);
         let down = image.brokers().filter(|broker| !broker.is_live());
+        let excluded = image
+            .brokers()
+            .filter_map(|it| Some(explain_exclusion(it.node, self.members.exclusion(it.node)?)));
         degraded
+            .chain(excluded)
             .chain(down.map(|broker| format!("Broker {} is down.", broker.node)))
             .chain(self.health.all_slow().then(|| all_slow.to_owned()))
             .chain((image.level() < Level::BALANCING).then_some(unmarked))
@@ -202,6 +210,7 @@ impl Balancer {
                 weight: broker.weight(),
                 in_service: broker.takes_more(),
                 degraded: image.degraded(node),
+                excluded: self.members.exclusion(node),
                 partitions: image.led_count(node),
                 pinned: pinned.get(&node).copied().unwrap_or(0),
                 mirrored_brokers: mirrored.len(),
@@ -246,13 +255,9 @@ fn explain_hold(image: &Image, hold: Hold) -> (BalanceState, String) {
             1 => (Moving, "One partition is moving.".to_owned()),
             count => (Moving, format!("{count} partitions are moving.")),
         },
-        Hold::Absent(node) => (
-            Waiting,
-            format!(
-                "Broker {node} still leads partitions, but is not in service. Nothing moves until it has returned or its \
-                 partitions have other leaders."
-            ),
-        ),
+        Hold::TooFewBrokers if healthy_takers(image).nth(1).is_some() => {
+            (Waiting, "Fewer than two brokers take part in balancing.".to_owned())
+        }
         Hold::TooFewBrokers => (
             Balanced,
             "Fewer than two healthy brokers are in service, so there is nothing to balance.".to_owned(),
@@ -265,13 +270,21 @@ fn explain_hold(image: &Image, hold: Hold) -> (BalanceState, String) {
             ),
         ),
         Hold::Measuring => (Waiting, "The active controller is taking its first measurements.".to_owned()),
-        Hold::Silent(node) => (
-            Waiting,
-            format!(
-                "Broker {node} has not reported its load for 10 s. Check that the active controller can reach its internal \
-                 port."
-            ),
+    }
+}
+
+fn explain_exclusion(node: NodeId, exclusion: Exclusion) -> String {
+    match exclusion {
+        Exclusion::Unstable => format!(
+            "Broker {node} has restarted repeatedly, and is excluded from balancing until it stays up. Check its log."
         ),
+        Exclusion::Silent => format!(
+            "Broker {node} has not reported its load for 10 s, and is excluded from balancing. Check that the active \
+             controller can reach its internal port."
+        ),
+        Exclusion::Settling => {
+            format!("Broker {node} has just entered service, and is excluded from balancing for 10 s.")
+        }
     }
 }
 
@@ -313,8 +326,8 @@ fn explain_constraint(image: &Image, worst: &Standing, standings: &[Standing]) -
             "Internal topics carry {:.0} % of the load of broker {node}, and coordinators are not moved for load.",
             100.0 * immovable / load
         ),
-        None => "No move would clearly improve that, because the busy partitions are too few or too large. More partitions \
-                 would allow a finer distribution."
+        None => "No move would clearly improve that, because the busy partitions are too few or too large, and no broker \
+                 may lead more than twice its share of a topic. More partitions would allow a finer distribution."
             .to_owned(),
     }
 }

@@ -121,7 +121,7 @@ impl Track {
     fn push(&mut self, measured: Option<Sample>, average_weight: f64) {
         let sample = measured.filter(|_| self.to_skip == 0).unwrap_or(self.recent);
         self.to_skip = self.to_skip.saturating_sub(1);
-        self.samples.rotate_right(1);
+        self.samples.copy_within(..SAMPLES - 1, 1);
         self.samples[0] = sample;
         self.recent =
             self.samples[..RECENT].iter().copied().fold(Sample::default(), Add::add) * (1.0 / RECENT as f64);
@@ -178,16 +178,22 @@ impl Loads {
         for node in image.brokers().map(|broker| broker.node) {
             let tracks = self.tracks.entry(node).or_default();
             let is_usable = |report: &&LoadReport| (1..=LONGEST_INTERVAL_MS).contains(&report.interval_ms);
-            let Some(mut measured) = reports.get(&node).filter(is_usable).map(samples) else {
+            let Some(measured) = reports.get(&node).filter(is_usable).map(samples) else {
                 tracks.values_mut().for_each(|track| track.push(None, average_weight));
                 continue;
             };
             self.heard.insert(node, self.taken);
+            // Both are sorted, so one pass pairs the samples with their tracks.
+            let (mut measured, mut untracked) = (measured.into_iter().peekable(), Vec::new());
             tracks.retain(|key, track| {
-                track.push(Some(measured.remove(key).unwrap_or_default()), average_weight);
+                while let Some(earlier) = measured.next_if(|(next, _)| next < key) {
+                    untracked.push(earlier);
+                }
+                let sample = measured.next_if(|(next, _)| next == key).map(|(_, sample)| sample);
+                track.push(Some(sample.unwrap_or_default()), average_weight);
                 !track.is_idle()
             });
-            for ((topic, index), sample) in measured {
+            for ((topic, index), sample) in untracked.into_iter().chain(measured) {
                 if image.partition(topic, index).is_some_and(|partition| partition.leader == Some(node)) {
                     tracks.entry((topic, index)).or_default().push(Some(sample), average_weight);
                 }
@@ -230,10 +236,13 @@ impl Loads {
     }
 }
 
-fn samples(report: &LoadReport) -> BTreeMap<PartitionKey, Sample> {
-    let sample = |usage: &Usage| Sample::of(*usage, report.interval_ms);
-    let topics = report.partitions.iter();
-    topics
-        .flat_map(|(topic, used)| used.iter().map(move |(index, usage)| ((*topic, *index), sample(usage))))
-        .collect()
+/// The samples of a report, by partition.
+fn samples(report: &LoadReport) -> Vec<(PartitionKey, Sample)> {
+    let mut samples = Vec::new();
+    for (topic, used) in &report.partitions {
+        samples
+            .extend(used.iter().map(|(index, it)| ((*topic, *index), Sample::of(*it, report.interval_ms))));
+    }
+    samples.sort_unstable_by_key(|(key, _)| *key);
+    samples
 }

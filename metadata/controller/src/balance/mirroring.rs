@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_image::{Image, Segment, SegmentState};
-use aquifer_types::{LogIndex, NodeId, SegmentId};
+use aquifer_types::{NodeId, SegmentId};
 use serde::{Deserialize, Serialize};
 
 use super::loads::{Loads, Period};
+use super::members::Members;
 use super::shares::NEGLIGIBLE_LOAD;
 use crate::health::Health;
-use crate::mirrors::{may_replace, offered};
-use crate::placement::healthy_takers;
+use crate::mirrors::{Slots, offered};
 
 /// After a swap, the new mirror must be this much further below its share of disk writes than the old one was before.
 const MARGIN: f64 = 0.15;
@@ -54,8 +54,6 @@ pub(super) fn open_segments(image: &Image) -> impl Iterator<Item = &Segment> {
 pub(super) struct Swaps {
     /// By owner and offered mirror.
     offers: BTreeMap<(NodeId, NodeId), Offer>,
-    /// The last change of the brokers when the offers were made.
-    brokers: LogIndex,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -66,11 +64,18 @@ struct Offer {
 
 impl Swaps {
     /// Plans swaps in which no broker takes part twice as an owner, or twice as a mirror.
-    pub(super) fn plan(&self, image: &Image, loads: &Loads, health: &Health, now_ms: u64) -> Vec<MirrorSwap> {
-        let disks = Disks::new(image, loads);
-        let offers = self.offers.iter().filter(|_| self.brokers == image.changed().brokers);
+    pub(super) fn plan(
+        &self,
+        image: &Image,
+        members: &Members,
+        loads: &Loads,
+        health: &Health,
+        now_ms: u64,
+    ) -> Vec<MirrorSwap> {
+        let (disks, slots) = (Disks::new(image, members, loads), Slots::of(image));
+        let open: Vec<&Segment> = open_segments(image).collect();
         let offers: BTreeMap<_, _> =
-            offers.filter(|(_, it)| now_ms < it.at_ms + it.repeat_after_ms).collect();
+            self.offers.iter().filter(|(_, it)| now_ms < it.at_ms + it.repeat_after_ms).collect();
         let resting = offers.iter().filter(|(_, offer)| now_ms < offer.at_ms + OWNER_REST_MS);
         let mut busy_owners: BTreeSet<NodeId> = resting.map(|((owner, _), _)| *owner).collect();
 
@@ -86,13 +91,13 @@ impl Swaps {
             }
             let is_mirrored =
                 |segment: &&Segment| segment.members.iter().any(|member| member.node == leaving);
-            let segments = open_segments(image).filter(is_mirrored);
+            let segments = open.iter().copied().filter(is_mirrored);
             let segments: Vec<_> = segments.filter(|segment| !busy_owners.contains(&segment.owner)).collect();
             let found = receivers.iter().find_map(|&joining| {
                 let segment = segments.iter().find(|segment| {
                     (image.degraded(leaving).is_some() || disks.improves(segment.owner, leaving, joining))
                         && !offers.contains_key(&(segment.owner, joining))
-                        && may_replace(image, segment, leaving, joining)
+                        && slots.may_replace(segment, leaving, joining)
                 })?;
                 Some(MirrorSwap { owner: segment.owner, segment: segment.id, leaving, joining })
             });
@@ -105,9 +110,8 @@ impl Swaps {
         swaps
     }
 
-    pub(super) fn record(&mut self, image: &Image, swaps: &[MirrorSwap], now_ms: u64) {
-        let is_current = std::mem::replace(&mut self.brokers, image.changed().brokers) == self.brokers;
-        self.offers.retain(|_, offer| is_current && now_ms < offer.at_ms + 2 * LONGEST_REPEAT_MS);
+    pub(super) fn record(&mut self, swaps: &[MirrorSwap], now_ms: u64) {
+        self.offers.retain(|_, offer| now_ms < offer.at_ms + 2 * LONGEST_REPEAT_MS);
         for pair in swaps.iter().map(|swap| (swap.owner, swap.joining)) {
             let doubled = self.offers.get(&pair).map(|earlier| 2 * earlier.repeat_after_ms);
             let repeat_after_ms = doubled.unwrap_or(FIRST_REPEAT_MS).min(LONGEST_REPEAT_MS);
@@ -127,9 +131,9 @@ struct Disks {
 impl Disks {
     /// An owner's work is the mean of its measured and its expected part of the writes. The expectation spreads the mirrors of an
     /// idle cluster too, and damps changes of the traffic.
-    fn new(image: &Image, loads: &Loads) -> Self {
+    fn new(image: &Image, members: &Members, loads: &Loads) -> Self {
         let measure = |node| loads.broker(node, Period::Average).written;
-        let brokers = healthy_takers(image).map(|it| (it.node, f64::from(it.weight()), measure(it.node)));
+        let brokers = members.brokers(image).map(|it| (it.node, f64::from(it.weight()), measure(it.node)));
         let brokers: Vec<(NodeId, f64, f64)> = brokers.collect();
         let all_weights: f64 = brokers.iter().map(|(_, weight, _)| weight).sum();
         let all_written: f64 = brokers.iter().map(|(.., written)| written).sum();

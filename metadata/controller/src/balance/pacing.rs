@@ -10,6 +10,7 @@ use aquifer_types::{MoveReason, NodeId};
 
 use super::by_load;
 use super::loads::{Loads, Period, RECENT, SAMPLES};
+use super::members::Members;
 use super::round::{Cause, Round, Transfer};
 use super::shares::{Band, Side, Standing, imbalance, shift, standings_over};
 use crate::PartitionKey;
@@ -85,13 +86,19 @@ impl Pacing {
     }
 
     /// The round that the load calls for now, if any. It is called once for each sample.
-    pub(super) fn due(&mut self, image: &Image, loads: &Loads, now_ms: u64) -> Option<Round> {
+    pub(super) fn due(
+        &mut self,
+        image: &Image,
+        members: &Members,
+        loads: &Loads,
+        now_ms: u64,
+    ) -> Option<Round> {
         self.moved.retain(|_, at_ms| now_ms < *at_ms + REST_MS);
         if now_ms >= self.last_step_ms + CALM_MS {
             self.steps = 0;
         }
         let is_correction = now_ms < self.correct_until_ms;
-        let view = View::of(image, loads);
+        let view = View::of(image, members, loads);
         let band = if is_correction { Band::TOLERATED } else { Band::TOLERATED_BRIEFLY };
         let step_ms = self.stepping.update(view.always_outside(Band::TOLERATED), now_ms);
         let is_lasting = step_ms >= LASTING_STEP_MS;
@@ -194,13 +201,13 @@ struct View {
 }
 
 impl View {
-    fn of(image: &Image, loads: &Loads) -> Self {
+    fn of(image: &Image, members: &Members, loads: &Loads) -> Self {
         let periods: [Period; SAMPLES + 2] = std::array::from_fn(|at| match at {
             0 => Period::Recent,
             1 => Period::Average,
             _ => Period::Sample(at - 2),
         });
-        let [recent, averages, samples @ ..] = standings_over(image, loads, periods);
+        let [recent, averages, samples @ ..] = standings_over(image, members, loads, periods);
         Self { recent, averages, samples }
     }
 

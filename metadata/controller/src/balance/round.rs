@@ -23,12 +23,14 @@ pub(super) struct Transfer {
     pub(super) to: NodeId,
     pub(super) load: f64,
     pub(super) reason: MoveReason,
+    /// Whether the count is that of one topic. This is no [`MoveReason`], because earlier releases could not decode another one.
+    pub(super) is_for_topic: bool,
 }
 
 impl Transfer {
     /// Describes the move for operators. `before` has the standings that it was planned from.
     pub(super) fn describe(&self, image: &Image, before: &[Standing]) -> Move {
-        let Self { key: (topic, partition), from, to, load, reason } = *self;
+        let Self { key: (topic, partition), from, to, load, reason, is_for_topic } = *self;
         let ratio = |node| {
             let standing = before.iter().find(|standing| standing.node == node);
             standing.map_or(0.0, |standing| standing.load / standing.fair_share.max(1.0))
@@ -42,6 +44,9 @@ impl Transfer {
                 ratio(from),
                 ratio(to)
             ),
+            MoveReason::Count if is_for_topic => {
+                format!("broker {from} led more than twice its share of the topic")
+            }
             MoveReason::Count => format!("broker {from} led more than its share of the partitions"),
             MoveReason::Drain => format!("broker {from} was leaving"),
             MoveReason::Degraded => degradation(image, from),
@@ -78,6 +83,8 @@ pub(super) enum Cause {
     Drift,
     /// Topics or brokers have changed.
     Layout,
+    /// A broker leads too much of a topic. The load and the counts are examined afterwards.
+    Crowding,
 }
 
 /// Partition moves that the caller proposes as one command.

@@ -4,8 +4,9 @@ use aquifer_image::Image;
 use aquifer_types::NodeId;
 
 use super::loads::{Loads, Period};
+use super::members::Members;
 use crate::PartitionKey;
-use crate::placement::{InternalTopics, healthy_takers};
+use crate::placement::InternalTopics;
 
 /// A broker that is closer to its share than this is never out of balance, in bytes per second.
 pub(crate) const NEGLIGIBLE_LOAD: f64 = 20_000.0;
@@ -102,21 +103,22 @@ impl<'a> Mobility<'a> {
 }
 
 /// The standings of the brokers that may receive partitions, by node id.
-pub(super) fn standings(image: &Image, loads: &Loads, period: Period) -> Vec<Standing> {
-    let [standings] = standings_over(image, loads, [period]);
+pub(super) fn standings(image: &Image, members: &Members, loads: &Loads, period: Period) -> Vec<Standing> {
+    let [standings] = standings_over(image, members, loads, [period]);
     standings
 }
 
 /// The same for several periods, in one pass over the partitions.
 pub(super) fn standings_over<const N: usize>(
     image: &Image,
+    members: &Members,
     loads: &Loads,
     periods: [Period; N],
 ) -> [Vec<Standing>; N] {
     let mobility = Mobility::new(image);
-    let weights: Vec<f64> = healthy_takers(image).map(|broker| f64::from(broker.weight())).collect();
+    let weights: Vec<f64> = members.brokers(image).map(|broker| f64::from(broker.weight())).collect();
     let sums: Vec<[Standing; N]> =
-        healthy_takers(image).map(|broker| measure(broker.node, loads, periods, &mobility)).collect();
+        members.brokers(image).map(|broker| measure(broker.node, loads, periods, &mobility)).collect();
     std::array::from_fn(|period| with_shares(sums.iter().map(|sums| sums[period]).collect(), &weights))
 }
 

@@ -163,6 +163,7 @@ fn brokers(brokers: &[BrokerLoad]) -> Markup {
                 th scope="row" { a href=(link("node", &[("id", &broker.node.to_string())])) { "Broker " (broker.node) } }
                 td.nowrap {
                     @if let Some(symptom) = broker.degraded { b.bad { "degraded (" (symptom) ")" } }
+                    @else if let Some(reason) = broker.excluded { b.warn { "excluded (" (reason) ")" } }
                     @else if !broker.in_service { b.warn { "not in service" } }
                     @else if broker.rates.is_none() { b.warn { "no load report" } }
                     @else { "in service" }
@@ -245,7 +246,7 @@ pub(super) async fn change(context: &PageContext<'_>, form: &Fields) -> Result<O
 
 #[cfg(test)]
 mod tests {
-    use aquifer_types::{LoadSample, Move, MoveReason, NodeId, Rates};
+    use aquifer_types::{Exclusion, LoadSample, Move, MoveReason, NodeId, Rates};
 
     use super::*;
 
@@ -257,6 +258,7 @@ mod tests {
             weight: 100,
             in_service: true,
             degraded: None,
+            excluded: None,
             partitions: 1,
             pinned: 0,
             mirrored_brokers: 2,
@@ -297,6 +299,13 @@ mod tests {
         let page = html! { (state(&status, &html! {})) (chart) (brokers) (moves) }.into_string();
         assert!(!page.contains("secret") && page.contains(">orders-3</a>"), "{page}");
         assert_eq!(page.matches(HIDDEN_PARTITION).count(), 2, "{page}");
+    }
+
+    #[test]
+    fn an_excluded_broker_is_marked() {
+        let mut status = status(3);
+        status.brokers[1].excluded = Some(Exclusion::Unstable);
+        assert_eq!(brokers(&status.brokers).into_string().matches("excluded (unstable)").count(), 1);
     }
 
     #[test]

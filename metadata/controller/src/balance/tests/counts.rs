@@ -141,11 +141,12 @@ fn a_degraded_broker_is_emptied_unless_balancing_is_paused() {
 }
 
 #[test]
-fn nothing_moves_while_a_dead_broker_has_partitions() {
+fn the_others_are_balanced_while_a_dead_broker_has_partitions() {
     let mut world = World::new(3, &[1, 1, 1, 1, 2, 3]);
     fence(&mut world.image, 3);
-    assert_eq!(world.idle(60), NEVER);
-    world.expect_state(BalanceState::Waiting, "Broker 3 still leads partitions");
+    assert_eq!(world.idle(60), [10]);
+    assert_eq!(world.counts(), [3, 2, 1]);
+    world.expect_state(BalanceState::Balanced, "Broker 3 is down");
     register(&mut world.image, 3, DEFAULT_WEIGHT, None);
     assert_eq!(world.idle(60), [10]);
 }

@@ -274,16 +274,18 @@ fn a_new_controller_leaves_a_balanced_cluster_alone() {
 }
 
 #[test]
-fn nothing_moves_while_a_broker_does_not_report() {
+fn a_broker_that_does_not_report_neither_gives_nor_receives() {
     let mut world = World::spread(3, 12);
     for _ in 0..30 {
         let mut reports = world.reports(four_hot);
         reports.remove(&NodeId(2));
         world.balancer.observe(&world.image, &reports, world.now_ms);
-        assert!(world.balancer.decide(&world.image, world.now_ms).is_none());
-        world.now_ms += SAMPLE_INTERVAL_MS;
+        world.now_ms += 1000;
+        world.run(1, |_, _| unreachable!("no sample is due"));
     }
-    world.expect_state(BalanceState::Waiting, "Broker 2 has not reported");
+    assert!((0..12).all(|index| (world.leader(index) == 2) == (index % 3 == 1)));
+    assert_eq!([0, 3, 6, 9].into_iter().filter(|index| world.leader(*index) == 3).count(), 2);
+    world.expect_state(BalanceState::Balanced, "Broker 2 has not reported");
 }
 
 #[test]

@@ -86,3 +86,24 @@ fn an_ignored_request_is_repeated_at_growing_intervals() {
     let gaps: Vec<u64> = offers.windows(2).map(|two| two[1] - two[0]).collect();
     assert!(gaps.len() == 6 && gaps[0] <= 10 && gaps[5] >= 192, "{gaps:?}");
 }
+
+#[test]
+fn the_digests_grow_linearly_and_let_a_mirror_place_by_load() {
+    let entries = [50, 100].map(|brokers: u32| {
+        let mut image = cluster_of(0);
+        start(&mut image, &vec!["a"; brokers as usize]);
+        let mut world = World::of(image, &(1..=brokers).flat_map(|node| [node; 10]).collect::<Vec<_>>());
+        world.run(9, |_, index| 2_000.0 - f64::from(index));
+        let (digests, owner) = (world.balancer.digests(&world.image), NodeId(10));
+        let mirrors = world.image.segments_of(owner).flat_map(|segment| &segment.members);
+        let mirror = mirrors.map(|member| member.node).max().unwrap();
+        let (whole, part) = (&digests[0].1, &digests.iter().find(|(node, _)| *node == mirror).unwrap().1);
+        assert!(part.brokers.len() <= 36 && part.partitions.len() <= 40, "{part:?}");
+        assert_eq!(
+            crate::successors(&world.image, owner, part),
+            crate::successors(&world.image, owner, whole)
+        );
+        digests.iter().map(|(_, digest)| digest.brokers.len() + digest.partitions.len()).sum::<usize>()
+    });
+    assert!(entries[1] * 10 <= entries[0] * 21, "{entries:?}");
+}

@@ -3,15 +3,17 @@
 mod counts;
 mod load;
 mod mirroring;
+mod stability;
+mod topics;
 
 use std::collections::BTreeMap;
 
-use aquifer_image::{HandOver, HandedOver, Image, MovePartitions, RollSegment, SegmentMember};
+use aquifer_image::{HandOver, HandedOver, Image, MovePartitions, RollSegment, SegmentMember, TakeOver};
 use aquifer_types::{BalanceState, MoveReason, NodeId, TopicId};
 
 use super::mirroring::open_segments;
 use super::{Balancer, MirrorSwap, SAMPLE_INTERVAL_MS};
-use crate::placement::tests::{apply, cluster_of, create};
+use crate::placement::tests::{apply, cluster_of, create, fence};
 use crate::report::{LoadReport, Usage};
 
 /// A cluster with the topic `t`.
@@ -23,6 +25,8 @@ struct World {
     /// Each sample is off by up to this fraction.
     noise: f64,
     random: u64,
+    /// Whether the other topics have the same traffic as `t`.
+    all_busy: bool,
     /// The time in seconds and the reason of every move.
     moves: Vec<(u64, MoveReason)>,
 }
@@ -35,7 +39,7 @@ impl World {
     fn of(mut image: Image, leaders: &[u32]) -> Self {
         let topic = create(&mut image, "t", leaders);
         let balancer = Balancer::new(true);
-        Self { image, topic, balancer, now_ms: 0, noise: 0.0, random: 1, moves: Vec::new() }
+        Self { image, topic, balancer, now_ms: 0, noise: 0.0, random: 1, all_busy: false, moves: Vec::new() }
     }
 
     /// Partitions that go round the brokers.
@@ -82,15 +86,13 @@ impl World {
     fn reports(&mut self, traffic: impl Fn(i32) -> f64) -> BTreeMap<NodeId, LoadReport> {
         let (image, mut reports) = (self.image.clone(), BTreeMap::new());
         for node in image.brokers().filter(|broker| broker.is_live()).map(|broker| broker.node) {
-            let topic = self.topic;
-            let used = image.led_by(node).filter(|key| key.0 == topic).map(|(_, index)| {
+            let (only, all_busy) = (self.topic, self.all_busy);
+            let used = image.led_by(node).filter(|key| all_busy || key.0 == only).map(|(topic, index)| {
                 let rate = traffic(index) * (1.0 + self.noise * (2.0 * self.random() - 1.0));
-                (
-                    index,
-                    Usage { written_bytes: (rate * SAMPLE_INTERVAL_MS as f64) as u64, ..Usage::default() },
-                )
+                let written_bytes = (rate * SAMPLE_INTERVAL_MS as f64) as u64;
+                (topic, vec![(index, Usage { written_bytes, ..Usage::default() })])
             });
-            let partitions = vec![(topic, used.collect())];
+            let partitions = used.collect();
             reports.insert(
                 node,
                 LoadReport { interval_ms: SAMPLE_INTERVAL_MS, partitions, ..LoadReport::default() },
@@ -105,7 +107,26 @@ impl World {
             let (node, asked_at) = (partition.leader.unwrap(), partition.moving.unwrap().asked_at);
             let broker_epoch = self.image.broker_epoch(node).unwrap();
             let partitions = vec![HandedOver { topic, index, asked_at, end: 0 }];
-            apply(&mut self.image, HandOver { node, broker_epoch, partitions });
+            if self.image.is_live(node) {
+                apply(&mut self.image, HandOver { node, broker_epoch, partitions });
+            }
+        }
+    }
+
+    /// Fences a broker without WAL segments, and lets the first other broker take it over.
+    fn crash(&mut self, owner: u32) {
+        let digests = self.balancer.digests(&self.image);
+        fence(&mut self.image, owner);
+        let owner = NodeId(owner);
+        let (node, digest) = digests.into_iter().find(|(node, _)| *node != owner).unwrap();
+        let (broker_epoch, leaders) =
+            (self.image.broker_epoch(node).unwrap(), crate::successors(&self.image, owner, &digest));
+        if !leaders.is_empty() {
+            let (segments, objects) = (Vec::new(), Vec::new());
+            apply(
+                &mut self.image,
+                TakeOver { node, broker_epoch, owner, segments, objects, leaders, now_ms: 0 },
+            );
         }
     }
 
