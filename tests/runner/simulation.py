@@ -26,7 +26,7 @@ def more_seeds(step: Step) -> None:
 
 
 def balancing(step: Step) -> None:
-    simulate(step, "0..27", "--balancing")
+    simulate(step, "0..30", "--balancing")
 
 
 def simulate(step: Step, seeds: str, *options: str) -> None:

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use aquifer_controller::{Balancer, LoadReport, SAMPLE_INTERVAL_MS, Usage};
+use aquifer_controller::{Balancer, LoadReport, SAMPLE_INTERVAL_MS, Usage, mirrors};
 use aquifer_image::{
     Bootstrap, Command, CreateTopic, DrainBroker, Endpoint, HandOver, HandedOver, Image, MovePartitions,
-    RegisterBroker, SecurityProtocol,
+    OfferMirror, OpenSegment, RegisterBroker, SecurityProtocol,
 };
 use aquifer_runtime::Random;
-use aquifer_types::{ClusterId, NodeId, TopicId};
+use aquifer_types::{ClusterId, DiskId, NodeId, TopicId};
 use clap::Args;
 use tokio::time::Instant;
 
@@ -24,6 +24,8 @@ const BATCH_BYTES: u64 = 16 << 10;
 const NOISE: f64 = 0.1;
 /// The number of samples before the event, and after it.
 const SAMPLES: u32 = 15;
+/// How often the active controller calls the balancer for each sample.
+const POLLS: u64 = 10;
 /// The skew, and the scale-out, concern one in so many brokers.
 const AFFECTED_ONE_IN: u32 = 10;
 /// The factor by which the skew multiplies the traffic of these brokers.
@@ -35,7 +37,7 @@ pub(super) struct PlannerArgs {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(3..))]
     brokers: u32,
     /// The number of partitions. All of them have traffic
-    #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: u32,
 }
 
@@ -61,6 +63,10 @@ struct Cluster {
 struct Costs {
     observe_ms: Vec<f64>,
     decide_ms: Vec<f64>,
+    digests_ms: Vec<f64>,
+    mirrors_ms: Vec<f64>,
+    /// Calls of `decide` between two samples.
+    poll_ms: Vec<f64>,
     rounds: u32,
     moves: usize,
 }
@@ -95,10 +101,19 @@ fn measure(args: &PlannerArgs, name: &str, event: Event) -> Result<Column, Bench
         Event::Drain => cluster.apply(DrainBroker { node: NodeId(1), for_good: false })?,
     }
     let before = cluster.peak_ratio();
-    let Costs { observe_ms, decide_ms, rounds, moves } = cluster.run()?;
+    let Costs { observe_ms, decide_ms, digests_ms, mirrors_ms, poll_ms, rounds, moves } = cluster.run()?;
 
     let mut column = Column::new(name);
-    for (call, mut times) in [("observe", observe_ms), ("decide", decide_ms)] {
+    let calls = [
+        ("observe", observe_ms),
+        ("decide", decide_ms),
+        ("digests", digests_ms),
+        ("mirrors", mirrors_ms),
+        ("poll", poll_ms),
+    ];
+    let total_ms: f64 = calls.iter().flat_map(|(_, times)| times).sum();
+    column.add("% of a core", 100.0 * total_ms / (u64::from(SAMPLES) * SAMPLE_INTERVAL_MS) as f64);
+    for (call, mut times) in calls {
         times.sort_by(f64::total_cmp);
         column.add(format!("{call}: median ms"), times[times.len() / 2]);
         column.add(format!("{call}: longest ms"), times[times.len() - 1]);
@@ -157,26 +172,35 @@ impl Cluster {
             port: 9092,
             security: SecurityProtocol::Plaintext,
         };
-        self.apply(RegisterBroker::new(NodeId(node), self.random.uuid(), vec![endpoint], None))
+        let (node, disk) = (NodeId(node), DiskId(self.random.uuid()));
+        self.apply(RegisterBroker::new(node, self.random.uuid(), vec![endpoint], None))?;
+        let broker_epoch = self.image.broker_epoch(node).expect("the broker has just registered");
+        self.apply(OfferMirror { node, broker_epoch, disk })?;
+        let members = mirrors(&self.image, node, 2, &[]);
+        self.apply(OpenSegment { node, broker_epoch, disk: DiskId::ZERO, members, needed: 0 })
     }
 
-    /// Takes [`SAMPLES`] samples, and carries out the balancer's decision after each of them.
+    /// Takes [`SAMPLES`] samples, and carries out the balancer's decisions. Requests to replace a mirror are ignored.
     fn run(&mut self) -> Result<Costs, BenchError> {
         let mut costs = Costs::default();
         for _ in 0..SAMPLES {
             let reports =
                 self.image.brokers().map(|broker| (broker.node, self.report(broker.node))).collect();
             timed(&mut costs.observe_ms, || self.balancer.observe(&self.image, &reports, self.now_ms));
-            if let Some(round) =
-                timed(&mut costs.decide_ms, || self.balancer.decide(&self.image, self.now_ms))
-            {
-                self.balancer.record(&self.image, &round, self.now_ms);
-                let moves = round.moves();
-                (costs.rounds, costs.moves) = (costs.rounds + 1, costs.moves + moves.len());
-                self.apply(MovePartitions { moves })?;
-                self.hand_over()?;
+            timed(&mut costs.digests_ms, || self.balancer.digests(&self.image));
+            timed(&mut costs.mirrors_ms, || self.balancer.swap_mirrors(&self.image, self.now_ms));
+            for poll in 0..POLLS {
+                let times_ms = if poll == 0 { &mut costs.decide_ms } else { &mut costs.poll_ms };
+                if let Some(round) = timed(times_ms, || self.balancer.decide(&self.image, self.now_ms)) {
+                    self.balancer.record(&self.image, &round, self.now_ms);
+                    let moves = round.moves();
+                    (costs.rounds, costs.moves) = (costs.rounds + 1, costs.moves + moves.len());
+                    self.apply(MovePartitions { moves })?;
+                    self.hand_over()?;
+                }
+                self.image.advance(self.image.applied().next());
+                self.now_ms += SAMPLE_INTERVAL_MS / POLLS;
             }
-            self.now_ms += SAMPLE_INTERVAL_MS;
         }
         Ok(costs)
     }

@@ -56,11 +56,13 @@ pub enum Pattern {
     ControllerCrash,
     /// A broker joins, and then another broker is drained.
     ScaleOut,
+    /// One broker crashes every few seconds, before and during a step. Then it stays up.
+    Flapping,
 }
 
 impl Pattern {
     /// All patterns. Consecutive seeds run them in this order.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Steps,
         Self::Waves,
         Self::Bursts,
@@ -70,6 +72,7 @@ impl Pattern {
         Self::NewController,
         Self::ControllerCrash,
         Self::ScaleOut,
+        Self::Flapping,
     ];
 }
 
@@ -78,8 +81,9 @@ impl Scenario {
     pub fn balancing(seed: u64, planted: Option<Planted>) -> Self {
         let random = Random::seeded(seed.wrapping_mul(31).wrapping_add(23));
         let pattern = Pattern::ALL[(seed % Pattern::ALL.len() as u64) as usize];
-        // With three brokers, a degraded broker must remain a mirror.
-        let brokers = random.below(3).max(u64::from(pattern == Pattern::SlowDisk)) as u32;
+        // With three brokers, a degraded broker must remain a mirror, and a flapping one would be a controller.
+        let brokers =
+            random.below(3).max(u64::from(matches!(pattern, Pattern::SlowDisk | Pattern::Flapping))) as u32;
         let mut weights = vec![DEFAULT_WEIGHT; 3 + brokers as usize];
         if matches!(pattern, Pattern::Steps | Pattern::NewController) && random.below(2) == 0 {
             weights[random.below(3) as usize] = 2 * DEFAULT_WEIGHT;

@@ -28,6 +28,8 @@ const MEASURED_SECONDS: u64 = 13;
 const STEADY_SECONDS: u64 = 93;
 /// The seconds within which the moves that a crash has caused or interrupted must have ended after the restart.
 const FINISHING_SECONDS: u64 = 3;
+/// The seconds for which a broker that has crashed every few seconds remains excluded.
+const PROBATION_SECONDS: u64 = 30;
 /// How long a producer may wait in a cluster without faults.
 const WAIT_LIMIT: Duration = Duration::from_secs(2);
 /// The number of partitions that become hot together.
@@ -67,6 +69,7 @@ pub(super) async fn run(world: &World, traffic: &Traffic, pattern: Pattern) -> C
         Pattern::NewController => script.new_controller().await,
         Pattern::ControllerCrash => script.controller_crash().await,
         Pattern::ScaleOut => script.scale_out().await,
+        Pattern::Flapping => script.flapping().await,
     }
 }
 
@@ -233,6 +236,31 @@ impl Script<'_> {
         draining.require(self.led_by(node).is_empty(), || format!("broker {node} still leads partitions"))?;
         draining.balanced_after(STEP_SECONDS, &brokers)?;
         joining.waited_at_most(WAIT_LIMIT)
+    }
+
+    async fn flapping(&self) -> Checked {
+        let (node, period) = (NodeId(self.world.scenario.nodes()), 6 + self.world.random.below(4));
+        self.flap(node, period, 4 * period).await;
+        let step = self.phase("step beside a flapping broker");
+        self.heat(self.brokers[0]);
+        self.flap(node, period, STEP_SECONDS + MEASURED_SECONDS).await;
+        step.moved_at_most(self.partitions / 2, 1)?;
+        step.require(self.led_by(node).is_empty(), || format!("broker {node} leads partitions"))?;
+        step.balanced_after(STEP_SECONDS, &self.brokers_except(node))?;
+
+        wait(PROBATION_SECONDS - period).await;
+        let stable = self.phase("the broker stays up");
+        wait(JOIN_SECONDS + MEASURED_SECONDS).await;
+        stable.moved_at_most(self.partitions / 2, 1)?;
+        stable.balanced_after(JOIN_SECONDS, &self.brokers)
+    }
+
+    /// Kills a broker every `period` seconds, for at least `seconds`.
+    async fn flap(&self, node: NodeId, period: u64, seconds: u64) {
+        for _ in 0..seconds.div_ceil(period) {
+            self.world.machines[&node].order(Order::Kill { down: Duration::from_secs(1) });
+            wait(period).await;
+        }
     }
 
     /// Waits until an empty broker must have its share of the traffic and of the mirroring.
