@@ -65,8 +65,10 @@ pub struct Footer {
 pub struct ObjectIndex {
     /// Who wrote the object, and when.
     pub origin: Origin,
-    /// One entry per block, in file order: by kind, stream and offset.
+    /// One entry per block of a range, in file order: by kind, stream and offset.
     pub entries: Vec<IndexEntry>,
+    /// The header blocks, which follow all other blocks.
+    pub headers: Vec<IndexEntry>,
 }
 
 /// Why an index or a footer failed validation.
@@ -178,11 +180,27 @@ impl Footer {
 impl ObjectIndex {
     /// An index of some blocks of an object whose origin is not known.
     pub fn partial(entries: Vec<IndexEntry>) -> Self {
-        Self { origin: Origin::default(), entries }
+        Self { origin: Origin::default(), entries, headers: Vec::new() }
+    }
+
+    pub(crate) fn new(origin: Origin, mut entries: Vec<IndexEntry>) -> Self {
+        let headers = entries.split_off(entries.partition_point(|entry| entry.kind < StreamKind::Headers));
+        Self { origin, entries, headers }
+    }
+
+    /// All blocks in file order, including the header blocks.
+    pub fn all_blocks(&self) -> impl DoubleEndedIterator<Item = &IndexEntry> {
+        self.entries.iter().chain(&self.headers)
+    }
+
+    /// The only header block that can contain the batch of `stream` at `offset`.
+    pub fn header_block_at(&self, stream: u64, offset: u64) -> Option<&IndexEntry> {
+        self.headers.get(self.headers.partition_point(|entry| (entry.stream, entry.end) <= (stream, offset)))
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        let section = 8 + self.entries.len() * ENTRY_BYTES;
+        let count = self.entries.len() + self.headers.len();
+        let section = 8 + count * ENTRY_BYTES;
         let mut out =
             BytesMut::with_capacity(INDEX_HEADER_BYTES + SECTION_HEADER_BYTES + section + CRC_BYTES);
         out.put_u32_le(INDEX_MAGIC);
@@ -197,8 +215,8 @@ impl ObjectIndex {
         debug_assert_eq!(out.len(), INDEX_HEADER_BYTES);
         out.put_u64_le(SECTION_BLOCKS);
         out.put_u64_le(section as u64);
-        out.put_u64_le(self.entries.len() as u64);
-        for entry in &self.entries {
+        out.put_u64_le(count as u64);
+        for entry in self.all_blocks() {
             out.put_u64_le(entry.stream);
             out.put_u64_le(u64::from(entry.kind.code()));
             out.put_u64_le(entry.first);
@@ -260,7 +278,7 @@ impl ObjectIndex {
             }
         }
         check_entries(&entries, footer)?;
-        Ok(ObjectIndex { origin, entries })
+        Ok(ObjectIndex::new(origin, entries))
     }
 
     /// Positions in `entries` of the blocks of a stream, in offset order.
@@ -326,7 +344,7 @@ fn check_entries(entries: &[IndexEntry], footer: &Footer) -> Result<(), IndexDam
         if before.key() >= entry.key() {
             return Err(wrong("blocks are out of order"));
         }
-        if before.stream == entry.stream && before.end != entry.first {
+        if (before.kind, before.stream) == (entry.kind, entry.stream) && before.end != entry.first {
             return Err(wrong("the offsets of a stream are not contiguous"));
         }
     }

@@ -8,6 +8,7 @@
 //!     │ …                          │  data streams first, in stream order,
 //!     │ meta block  stream 8       │  then the meta streams, so that one ranged read
 //!     │ meta block  stream 10      │  at startup returns many checkpoints
+//!     │ header block               │  the headers of the batches that no checkpoint covers
 //!     ├────────────────────────────┤
 //!     │ index block                │  the writer, one entry per block, sections
 //!     ├────────────────────────────┤
@@ -22,6 +23,7 @@
 mod batch;
 mod block;
 mod cursor;
+mod headers;
 mod index;
 mod writer;
 
@@ -30,8 +32,9 @@ mod tests;
 
 pub use batch::Batch;
 pub use block::{Block, BlockDamage, PAYLOAD_SIZE_POSITION, encode_block};
+pub use headers::{Header, HeaderBlock};
 pub use index::{FOOTER_BYTES, Footer, IndexDamage, IndexEntry, ObjectIndex};
-pub use writer::{Finished, ObjectWriter, Origin, WrittenRange};
+pub use writer::{Finished, ObjectWriter, Origin, Replayed, WrittenRange};
 
 /// A block is closed once it holds this many bytes of batches: large enough that its header
 /// and its request cost nothing, small enough that a random read does not fetch much more
@@ -50,6 +53,8 @@ pub enum StreamKind {
     Meta,
     /// A manifest of a data stream: one batch that covers the offsets of the ranges that it lists.
     Manifest,
+    /// The headers of batches of any data streams: see [`HeaderBlock`].
+    Headers,
 }
 
 impl StreamKind {
@@ -58,6 +63,7 @@ impl StreamKind {
             StreamKind::Data => 0,
             StreamKind::Meta => 1,
             StreamKind::Manifest => 2,
+            StreamKind::Headers => 3,
         }
     }
 
@@ -66,6 +72,7 @@ impl StreamKind {
             0 => Some(StreamKind::Data),
             1 => Some(StreamKind::Meta),
             2 => Some(StreamKind::Manifest),
+            3 => Some(StreamKind::Headers),
             _ => None,
         }
     }

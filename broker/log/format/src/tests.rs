@@ -125,6 +125,56 @@ fn a_truncated_object_has_no_footer() {
     assert!(matches!(longer, Err(IndexDamage::ObjectLength { .. })), "{longer:?}");
 }
 
+/// An object of data streams with their header blocks, and the size of its excerpt.
+fn with_headers(streams: &[(u64, Vec<Batch>)], replayed: Replayed) -> (Bytes, usize) {
+    let mut writer = ObjectWriter::new(origin()).with_excerpt([].into()).with_headers(replayed, true);
+    for (stream, batches) in streams {
+        batches.iter().for_each(|batch| writer.add(StreamKind::Data, *stream, batch.clone()));
+    }
+    let Finished { parts, excerpt, .. } = writer.finish();
+    let parts: Vec<_> = parts.into_iter().map(Bytes::from).collect();
+    (parts.concat().into(), excerpt.iter().map(|(_, part)| part.len()).sum())
+}
+
+#[test]
+fn the_bytes_of_a_header_block_never_change() {
+    let (object, _) = with_headers(&[(7, batches(1, &[(2, 2), (1, 1)]))], [(7, 0)].into());
+    let entry = read_index(&object).expect("whole").headers[0];
+    assert_eq!((entry.kind.code(), entry.stream, entry.first, entry.end), (3, 7, 1, 4));
+    let mut block = read_block(&object, &entry).expect("whole");
+    let payload = Bytes::from(block.batches[0].payload.clone());
+    assert_eq!(payload[..], [18, 1, 7, 1, 1, 3, 1, 1, 17, 0, 1, 3, 1, 3]);
+    for wrong in
+        [payload.slice(..13), vec![200].into(), vec![1, 2, 0].into(), vec![16, 0, 0, 16, 0, 0].into()]
+    {
+        block.batches[0].payload = wrong.into();
+        assert!(HeaderBlock::decode(&block).is_err());
+    }
+}
+
+#[test]
+fn headers_are_found_for_exactly_the_replayed_batches() {
+    let sizes: Vec<_> = (0..1_100).map(|at| (2, [0, 78, 96, 97, 4_000][at % 5])).collect();
+    let lengths = [(3, 5), (4, 1_026), (6, 9), (7, 1), (8, 1_100), (9, 4), (11, 2)];
+    let streams = lengths.map(|(stream, length)| (stream, batches(10, &sizes[..length])));
+    let replayed = Replayed::from([(4, 14), (7, 0), (8, 21), (9, 12)]);
+    let (object, excerpt_bytes) = with_headers(&streams, replayed.clone());
+    let index = read_index(&object).expect("whole");
+    assert_eq!((index.headers.len(), excerpt_bytes), (3, object.len() - index.headers[0].position as usize));
+    let decode = |entry| HeaderBlock::decode(&read_block(&object, entry).expect("whole")).expect("valid");
+    let blocks: std::collections::BTreeMap<_, _> =
+        index.headers.iter().map(|entry| (entry.position, decode(entry))).collect();
+    for (stream, batches) in &streams {
+        for (at, batch) in batches.iter().enumerate() {
+            let offset = batch.first + at as u64 % 2;
+            let block = index.header_block_at(*stream, offset).map(|entry| &blocks[&entry.position]);
+            let found = block.and_then(|block| block.starting_at(*stream, offset).into_iter().next());
+            let is_replayed = replayed.get(stream).is_some_and(|from| *from < batch.end);
+            assert_eq!(found, is_replayed.then(|| Header::of(batch)), "stream {stream}, offset {offset}");
+        }
+    }
+}
+
 fn sizes() -> impl Strategy<Value = Vec<(u32, usize)>> {
     let size = prop_oneof![8 => 0_usize..400, 1 => 8_000_usize..9_000, 1 => 200_000_usize..300_000];
     prop::collection::vec((1_u32..20, size), 1..12)

@@ -1,12 +1,13 @@
 //! Writes an object as a sequence of byte parts, holding one open block and the index.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_checksum::{Checksum, SummedBytes};
 use bytes::{Bytes, BytesMut};
 
 use crate::Batch;
 use crate::block::OpenBlock;
+use crate::headers::HeaderWriter;
 use crate::index::{Footer, IndexEntry, ObjectIndex};
 use crate::{BLOCK_TARGET_BYTES, FOOTER_BYTES, StreamKind};
 
@@ -15,6 +16,9 @@ use crate::{BLOCK_TARGET_BYTES, FOOTER_BYTES, StreamKind};
 const COPY_BELOW_BYTES: usize = 8 * 1024;
 /// A part of copied payloads is closed at this size.
 const COPIED_PART_BYTES: usize = 256 * 1024;
+
+/// The batches that no checkpoint covers: for each data stream, the offset at which they begin.
+pub type Replayed = BTreeMap<u64, u64>;
 
 /// The identity of an object and of its writer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -59,13 +63,15 @@ pub struct Finished {
     pub object_bytes: u64,
     /// One range per stream, in the order written.
     pub ranges: Vec<WrittenRange>,
-    /// The entries of its index.
+    /// The size of the index and the footer.
+    pub index_bytes: u64,
+    /// The index entries of the ranges.
     pub blocks: Vec<IndexEntry>,
     /// The parts of the [excerpt](ObjectWriter::with_excerpt) with their positions, in order. Empty if no block belongs to it.
     pub excerpt: Vec<(u64, Bytes)>,
 }
 
-/// Encodes an object. It keeps only the open block's references, the parts not yet taken, and 64 bytes of
+/// Encodes an object. It keeps only the open block's references, the parts not yet taken, the header blocks, and 64 bytes of
 /// index per block in memory.
 #[derive(Debug)]
 pub struct ObjectWriter {
@@ -78,6 +84,9 @@ pub struct ObjectWriter {
     /// The data streams to include in the excerpt, if one is built.
     excerpted: Option<BTreeSet<u64>>,
     excerpt: Vec<(u64, Bytes)>,
+    replayed: Replayed,
+    headers: HeaderWriter,
+    are_headers_excerpted: bool,
 }
 
 impl ObjectWriter {
@@ -92,12 +101,26 @@ impl ObjectWriter {
             parts: Parts::default(),
             excerpted: None,
             excerpt: Vec::new(),
+            replayed: Replayed::new(),
+            headers: HeaderWriter::default(),
+            are_headers_excerpted: false,
         }
     }
 
     /// Also builds an excerpt: the blocks of checkpoints and of these data streams, the index and the footer.
     pub fn with_excerpt(self, streams: BTreeSet<u64>) -> Self {
         Self { excerpted: Some(streams), ..self }
+    }
+
+    /// Also writes the headers of these batches, and adds them to the excerpt if `are_excerpted`. Earlier releases cannot read an object
+    /// with header blocks.
+    pub fn with_headers(self, replayed: Replayed, are_excerpted: bool) -> Self {
+        Self { replayed, are_headers_excerpted: are_excerpted, ..self }
+    }
+
+    /// Extends the batches of [`with_headers`](Self::with_headers), before they are added.
+    pub fn extend_replayed(&mut self, replayed: Replayed) {
+        self.replayed.extend(replayed);
     }
 
     /// Adds a batch. Streams come in the order of (kind, stream); batches of a stream follow
@@ -130,6 +153,9 @@ impl ObjectWriter {
                 });
             }
         }
+        if kind == StreamKind::Data && self.replayed.get(&stream).is_some_and(|from| *from < batch.end) {
+            self.headers.add(stream, &batch);
+        }
         let open = self.open.get_or_insert_with(|| OpenBlock::new(stream, kind));
         open.push(batch);
         if open.payload_bytes >= BLOCK_TARGET_BYTES as u64 {
@@ -150,7 +176,11 @@ impl ObjectWriter {
     /// Ends the object with its index and footer.
     pub fn finish(mut self) -> Finished {
         self.close_block();
-        let index = ObjectIndex { origin: self.origin, entries: std::mem::take(&mut self.entries) };
+        for block in std::mem::take(&mut self.headers).finish() {
+            self.open = Some(block);
+            self.close_block();
+        }
+        let index = ObjectIndex::new(self.origin, std::mem::take(&mut self.entries));
         let encoded = index.encode();
         let index_bytes = encoded.len() as u64;
         let object_bytes = self.position + index_bytes + FOOTER_BYTES as u64;
@@ -168,6 +198,7 @@ impl ObjectWriter {
             parts: self.parts.take(),
             object_bytes,
             ranges: self.ranges,
+            index_bytes: index_bytes + FOOTER_BYTES as u64,
             blocks: index.entries,
             excerpt: self.excerpt,
         }
@@ -195,10 +226,11 @@ impl ObjectWriter {
             size: sealed.size,
             max_timestamp_ms: sealed.max_timestamp_ms,
         });
-        let is_excerpted = self
-            .excerpted
-            .as_ref()
-            .is_some_and(|streams| kind == StreamKind::Meta || streams.contains(&stream));
+        let is_excerpted = self.excerpted.as_ref().is_some_and(|streams| match kind {
+            StreamKind::Meta => true,
+            StreamKind::Headers => self.are_headers_excerpted,
+            StreamKind::Data | StreamKind::Manifest => streams.contains(&stream),
+        });
         self.lay_out(sealed.head.into(), is_excerpted);
         for batch in sealed.batches {
             self.lay_out(batch.payload, is_excerpted);

@@ -1,7 +1,7 @@
 //! The stored data from which a partition rebuilds its state when it opens.
 
 use aquifer_record::{BatchHeader, EndMarker};
-use aquifer_stream::{Batch, ReadRequest, Stream};
+use aquifer_stream::{Batch, Header, Stream};
 use futures::StreamExt as _;
 
 use crate::checkpoint::Checkpoint;
@@ -10,8 +10,6 @@ use crate::partition::kafka_offset;
 use crate::shared::Shared;
 use crate::state::State;
 
-/// The size of each read of the records that were offloaded after the checkpoint.
-const READ_BYTES: usize = 4 << 20;
 /// The number of objects that a replay reads concurrently. The batches after a deferred checkpoint may be in many small ranges.
 const READS_IN_FLIGHT: usize = 32;
 /// The leader epoch of the empty batches that replace the records of a lost object.
@@ -42,15 +40,19 @@ pub(crate) struct Replayed {
 
 impl Replayed {
     pub(crate) fn parse(batch: &Batch) -> Result<Self, OpenError> {
+        Self::parse_header(&Header { first: batch.first, bytes: batch.payload.clone().into() })
+    }
+
+    fn parse_header(batch: &Header) -> Result<Self, OpenError> {
         let unreadable = |error| OpenError::Replay { offset: batch.first, reason: format!("{error}") };
-        let header = BatchHeader::parse(&batch.payload).map_err(unreadable)?;
-        let marker = EndMarker::parse(&header, &batch.payload).map_err(unreadable)?;
+        let header = BatchHeader::parse(&batch.bytes).map_err(unreadable)?;
+        let marker = EndMarker::parse(&header, &batch.bytes).map_err(unreadable)?;
         Ok(Self { header, marker })
     }
 }
 
 impl ReplayInput {
-    /// Reads the replay input from the store.
+    /// Reads the replay input from excerpts or from the store.
     pub(crate) async fn load(stream: &Stream, shared: &Shared) -> Result<Self, OpenError> {
         let checkpoint = match stream.load_checkpoint().await.map_err(failed)? {
             Some(bytes) => Checkpoint::decode(&bytes)?,
@@ -96,10 +98,9 @@ async fn read_some(
     if from >= end {
         return Ok((Vec::new(), None));
     }
-    let request = ReadRequest { limit: end, ..ReadRequest::new(from, READ_BYTES) };
-    let batches = stream.read(&request).await.map_err(failed)?;
-    let rest = batches.last().filter(|last| last.end < end).map(|last| (last.end, end));
-    Ok((batches.iter().map(Replayed::parse).collect::<Result<_, _>>()?, rest))
+    let (headers, next) = stream.read_headers(from, end).await.map_err(failed)?;
+    let rest = (next < end).then_some((next, end));
+    Ok((headers.iter().map(Replayed::parse_header).collect::<Result<_, _>>()?, rest))
 }
 
 fn failed(error: aquifer_stream::ReadError) -> OpenError {

@@ -167,6 +167,7 @@ impl State {
     /// Updates the producer state from a batch.
     fn record(&mut self, header: &BatchHeader, marker: Option<(EndMarker, VerificationGuard)>, now_ms: i64) {
         self.budget.uncovered_bytes += header.size() as u64;
+        self.budget.uncovered_batches += 1;
         self.refused_batches.forget(header.producer_id);
         let Some((marker, at)) = marker else {
             if self.producers.record(header, now_ms) {

@@ -23,7 +23,7 @@ use crate::{Quota, SpoolConfig};
 
 /// The suffix of a temporary file name.
 const PART: &str = ".part";
-/// Number of files that stay open.
+/// Number of files that stay open after their use.
 const OPEN_FILES: usize = 16;
 /// Excerpts are small and needed at all times: they leave only this fraction of [`SpoolConfig::free_bytes`] free.
 const EXCERPTS_LEAVE_ONE_IN: u64 = 16;
@@ -117,8 +117,11 @@ impl State {
     }
 
     fn keep_open(&mut self, key: Key, file: Arc<dyn BlockFile>) {
-        if self.open.len() >= OPEN_FILES {
-            self.open.pop_front();
+        // A file that is being read stays in the list, because it could not be opened a second time.
+        while self.open.len() >= OPEN_FILES
+            && let Some(unused) = self.open.iter().position(|(_, file)| Arc::strong_count(file) == 1)
+        {
+            self.open.remove(unused);
         }
         self.open.push_back((key, file));
     }

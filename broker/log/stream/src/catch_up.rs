@@ -10,19 +10,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aquifer_image::Image;
 use aquifer_objects::{ErrorKind, StoreError};
 use aquifer_runtime::Backoff;
 use aquifer_spool::{Spool, SpoolStatus};
 use aquifer_tier::cold::ColdReader;
 use aquifer_tier::fence::{self, WriteGuard};
-use aquifer_tier::{Context, StoreAccess, object_key, outage, replace};
+use aquifer_tier::{Context, StoreAccess, object_key, outage, replace, state};
 use aquifer_types::{NodeId, ObjectId};
 use futures::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
 use crate::gauges::Gauges;
-use crate::state_index::StateIndex;
+use crate::state_index::{StateIndex, URGENT_PACE};
 
 /// The interval between checks for work, and between probes of an unavailable store.
 const LOOK: Duration = Duration::from_millis(500);
@@ -61,7 +62,8 @@ pub(crate) struct SpoolUploader {
 /// Catches up until the streams stop.
 pub(crate) async fn run(uploader: SpoolUploader, spool: Spool) -> Result<(), Infallible> {
     let (oldest, helped, skipped) = (None, None, BTreeMap::new());
-    let catch_up = CatchUp { uploader: &uploader, spool: &spool, oldest, helped, skipped, replayed: None };
+    let replayed = StateIndex::new(|_, stream| state::replayed_from(stream));
+    let catch_up = CatchUp { uploader: &uploader, spool: &spool, oldest, helped, skipped, replayed };
     uploader
         .context
         .stop
@@ -89,8 +91,8 @@ struct CatchUp<'a> {
     /// The earliest retry time of each failed object.
     skipped: BTreeMap<ObjectId, Instant>,
     /// The objects with records after their partition's newest checkpoint, such as the object of a takeover. They stay in the spool until
-    /// a leader has written a checkpoint, because opening a partition must not depend on the store. Kept only while the spool holds objects.
-    replayed: Option<StateIndex>,
+    /// a leader has written a checkpoint, because opening a partition must not depend on the store.
+    replayed: StateIndex,
 }
 
 /// Why an object is not in the store yet.
@@ -124,7 +126,7 @@ impl CatchUp<'_> {
                     continue;
                 }
             }
-            let due = self.due();
+            let due = self.due().await;
             let before =
                 std::mem::replace(&mut oldest, metadata.image().backlog().next().map(|(object, _)| object));
             if due.is_empty() {
@@ -148,18 +150,14 @@ impl CatchUp<'_> {
     }
 
     /// The objects to upload next with their sizes.
-    fn due(&mut self) -> Vec<(ObjectId, u64)> {
+    async fn due(&mut self) -> Vec<(ObjectId, u64)> {
         let (image, node, now) =
             (self.uploader.context.metadata.image(), self.uploader.context.node, Instant::now());
         self.skipped.retain(|_, until| *until > now);
         if self.spool.held(&image).next().is_none() {
-            (self.oldest, self.helped, self.replayed) = (None, None, None);
+            (self.oldest, self.helped) = (None, None);
             return Vec::new();
         }
-        // No leader writes a checkpoint for a deleted topic.
-        let new = || StateIndex::new(|_, stream| stream.replay_from.filter(|_| !stream.deleted));
-        let replayed = self.replayed.get_or_insert_with(new);
-        replayed.follow(&image);
         let oldest = self.spool.held(&image).find(|(.., first)| *first != node);
         match (oldest, self.oldest) {
             (None, _) => (self.oldest, self.helped) = (None, None),
@@ -168,10 +166,20 @@ impl CatchUp<'_> {
             }
             (Some((object, ..)), _) => self.oldest = Some((object, now)),
         }
-        let ours =
-            self.spool.held(&image).filter(|(.., first)| *first == node || Some(*first) == self.helped);
+        let due = self.due_in(&image);
+        if due.len() < ROUND && self.replayed.follow(&image, URGENT_PACE).await {
+            return self.due_in(&image);
+        }
+        due
+    }
+
+    fn due_in(&self, image: &Image) -> Vec<(ObjectId, u64)> {
+        let node = self.uploader.context.node;
+        let ours = self.spool.held(image).filter(|(.., first)| *first == node || Some(*first) == self.helped);
         let is_due = |object| {
-            self.spool.holds(object) && !self.skipped.contains_key(&object) && !replayed.contains(object)
+            self.spool.holds(object)
+                && !self.skipped.contains_key(&object)
+                && !self.replayed.may_contain(object)
         };
         let due = ours.filter(|(object, ..)| is_due(*object));
         due.map(|(object, size_bytes, _)| (object, size_bytes)).take(ROUND).collect()

@@ -1,8 +1,8 @@
 //! Keeps the data needed to open partitions on the brokers' disks, so that partitions can open during a store
 //! outage.
 //!
-//! This data is called *state*: each partition's newest checkpoint with its attachments and later records,
-//! and the records of internal topics, which coordinators load. An object's excerpt contains those blocks,
+//! This data is called *state*: each partition's newest checkpoint with its attachments and the headers of later
+//! batches, and the records of internal topics, which coordinators load. An object's excerpt contains those blocks,
 //! the index and the footer. The object's writer distributes the excerpt before the commit. This task fetches
 //! missed excerpts from other brokers or from the store, and removes excerpts that are no longer needed.
 
@@ -10,16 +10,17 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{CommittedRange, Image, Leaving};
+use aquifer_image::{Image, Leaving, ObjectState};
 use aquifer_spool::Spool;
 use aquifer_tier::RangeLocation;
 use aquifer_tier::cold::{ColdReader, read_excerpt};
 use aquifer_tier::state::state_from;
+use aquifer_types::ObjectId;
 use futures::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use crate::state_index::StateIndex;
+use crate::state_index::{ROUTINE_PACE, StateIndex, URGENT_PACE};
 
 /// Number of excerpts that are fetched at a time.
 const FETCHES_IN_FLIGHT: usize = 4;
@@ -45,7 +46,8 @@ pub(crate) async fn run(cold: Arc<ColdReader>, spool: Spool) -> Result<(), Infal
             }
             let is_recent = changed_at.elapsed() < URGENT_PERIOD;
             if spool.is_known() {
-                round(&cold, &spool, &mut state).await;
+                let is_urgent = is_recent || is_decommissioning(&images.borrow());
+                round(&cold, &spool, &mut state, if is_urgent { URGENT_PACE } else { ROUTINE_PACE }).await;
             }
             let urgent = async {
                 sleep(URGENT_INTERVAL).await;
@@ -67,23 +69,32 @@ fn is_decommissioning(image: &Image) -> bool {
     image.brokers().any(|broker| broker.is_live() && broker.leaving == Some(Leaving::Decommission))
 }
 
-async fn round(cold: &Arc<ColdReader>, spool: &Spool, state: &mut StateIndex) {
+fn is_committed(image: &Image, object: ObjectId) -> bool {
+    matches!(image.object(object), Some(ObjectState::Committed { .. }))
+}
+
+async fn round(cold: &ColdReader, spool: &Spool, state: &mut StateIndex, pace: Duration) {
     let image = cold.context.metadata.image();
-    state.follow(&image);
-    spool.retain_excerpts(&image, |object| state.contains(object)).await;
-    let missing: Vec<_> = state.objects().filter(|range| spool.lacks_excerpt(&image, range.object)).collect();
-    let fetch = |range: CommittedRange| async move {
+    // An outdated index lacks the state of a topic that has been undeleted since.
+    let is_current = state.follow(&image, pace).await;
+    let is_needed = |object| is_committed(&image, object) && (!is_current || state.may_contain(object));
+    spool.retain_excerpts(&image, is_needed).await;
+    let is_missing =
+        |object: &ObjectId| is_committed(&image, *object) && spool.lacks_excerpt(&image, *object);
+    let missing: Vec<_> = state.objects().filter(is_missing).collect();
+    drop(image);
+    let fetch = |object: ObjectId| async move {
         // Earlier fetches may have taken long.
         let image = cold.context.metadata.image();
-        let is_live = image.range_at(range.stream, range.first).is_some_and(|now| now.object == range.object);
-        let Some(place) = RangeLocation::of(&image, range).filter(|_| is_live) else { return };
+        let place = RangeLocation::of_object(&image, object).filter(|_| is_committed(&image, object));
+        let Some(place) = place.map(|place| RangeLocation { is_state: true, ..place }) else { return };
         let kept = match timeout(FETCH_LIMIT, read_excerpt(cold, &image, &place)).await {
-            Ok(Ok(excerpt)) => spool.keep_here(range.object, excerpt).await,
+            Ok(Ok(excerpt)) => spool.keep_here(object, excerpt).await,
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!("no response within {FETCH_LIMIT:?}")),
         };
         if let Err(reason) = kept {
-            debug!(object = %range.object, reason, "could not copy an object excerpt to this broker's spool; retrying in the next round");
+            debug!(%object, reason, "could not copy an object excerpt to this broker's spool; retrying in the next round");
         }
     };
     stream::iter(missing).map(fetch).buffer_unordered(FETCHES_IN_FLIGHT).count().await;

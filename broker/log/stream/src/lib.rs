@@ -66,7 +66,7 @@ mod upload;
 mod upload_rate;
 
 // These types are part of the signatures of this crate, so its users need no further dependency.
-pub use aquifer_format::Batch;
+pub use aquifer_format::{Batch, Header};
 pub use aquifer_tier::{Durability, MergePolicy, ReadError, StoreSet, StreamsConfig};
 
 pub use cold::scan::Scan;

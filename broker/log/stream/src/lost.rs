@@ -12,7 +12,7 @@ use aquifer_image::{CommittedRange, Image, Parked, StreamKind};
 use aquifer_objects::ErrorKind;
 use aquifer_tier::cold::read_whole;
 use aquifer_tier::replace::{first_runs, replace};
-use aquifer_tier::{RangeLocation, Tier, fence, object_key};
+use aquifer_tier::{RangeLocation, Tier, fence, object_key, state};
 use aquifer_types::{NodeId, ObjectId, StreamId};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -178,8 +178,9 @@ async fn substitute(
     let (mut batches, earlier) = (Vec::new(), given_up.len());
     for range in run {
         let place = RangeLocation::of(image, *range).expect("an image has the objects of its ranges");
-        if place.is_state
-            && let Ok(kept) = read_whole(&tier.cold, &[place]).await
+        // The excerpt of an object without header blocks has the replayed records.
+        if (place.is_state || state::is_replayed(image, range))
+            && let Ok(kept) = read_whole(&tier.cold, &[RangeLocation { is_state: true, ..place }]).await
         {
             batches.extend(kept.into_iter().map(|(_, batch)| batch));
             continue;

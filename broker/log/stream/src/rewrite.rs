@@ -147,14 +147,17 @@ impl Rewrite {
         fence::ensure_ours(&tier.access).await.map_err(RewriteError::Marker)?;
         let object = prepare_object(&tier.context).await?;
         let guard = WriteGuard::new(tier.access.store());
-        let new = Target::new(&tier.access, object).begin(bytes, SINGLE_PUT_BYTES, &[]).await?;
+        let new = Target::new(&tier.access, object).begin(bytes, SINGLE_PUT_BYTES, [].into()).await?;
         Ok(Self { tier: tier.clone(), object, sources: Vec::new(), new, guard })
     }
 
     /// Begins the range that replaces the ranges of a scan. The ids of the streams must ascend.
     pub fn begin_range(&mut self, scan: &Scan) {
         let read = objects_read(scan.ranges.iter().map(|(range, _)| range.object));
-        self.sources.push((scan.ranges[0].0.stream, read));
+        let stream = scan.ranges[0].0.stream;
+        // A merged range can continue after the checkpoint.
+        self.new.begin_copy(&self.tier.context.metadata.image(), stream);
+        self.sources.push((stream, read));
     }
 
     /// Adds the next batch of the current range. The batches must cover all offsets of the scan without gaps.

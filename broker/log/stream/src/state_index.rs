@@ -1,55 +1,81 @@
-//! An index of the objects that contain certain ranges. It follows the differences between images, so an update costs as much as the
-//! changes and not as much as all streams.
+//! Finds the objects that contain certain ranges.
+//!
+//! The image does not list the ranges of an object, so this takes a scan of all streams. The pause after a scan is proportional to its
+//! work, so the cost on a broker has a limit that does not depend on the size or the traffic of the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-use aquifer_image::{CommittedRange, Image, Stream};
-use aquifer_types::{ObjectId, StreamId};
+use aquifer_image::{Image, Stream};
+use aquifer_types::{LogIndex, ObjectId};
+use tokio::time::Instant;
+
+/// The pause after a scan, for each stream and range that it has visited.
+pub(crate) const ROUTINE_PACE: Duration = Duration::from_micros(40);
+/// The same while the result is needed soon.
+pub(crate) const URGENT_PACE: Duration = Duration::from_micros(4);
+/// A scan lets other tasks run after this many streams and ranges. A shorter scan needs no pause.
+const PORTION: u32 = 2_048;
 
 /// Selects the ranges of a stream from the returned offset on, or none of them.
 pub(crate) type Selector = fn(&Image, &Stream) -> Option<u64>;
 
-/// The objects that contain the selected ranges of any stream.
+/// The objects that contained selected ranges at the last scan.
 pub(crate) struct StateIndex {
     select: Selector,
-    image: Arc<Image>,
-    /// The first offset of one selected range, for each object and stream.
-    ranges: BTreeMap<(ObjectId, StreamId), u64>,
+    objects: BTreeSet<ObjectId>,
+    /// These objects, and those from `next_object` on, may have been committed since the scan.
+    prepared: BTreeSet<ObjectId>,
+    next_object: ObjectId,
+    /// The position of the scanned image, the end of the scan, and the number of streams and ranges in its complete portions.
+    scanned: Option<(LogIndex, Instant, u32)>,
 }
 
 impl StateIndex {
     /// An index of an image without streams.
     pub(crate) fn new(select: Selector) -> Self {
-        Self { select, image: Arc::new(Image::new()), ranges: BTreeMap::new() }
-    }
-
-    /// Updates the index to a newer image.
-    pub(crate) fn follow(&mut self, image: &Arc<Image>) {
-        let (older, select) = (std::mem::replace(&mut self.image, Arc::clone(image)), self.select);
-        let changed: BTreeSet<_> = image.stream_changes(&older).chain(image.range_changes(&older)).collect();
-        for id in changed {
-            for range in selected(select, &older, id) {
-                self.ranges.remove(&(range.object, id));
-            }
-            self.ranges.extend(selected(select, image, id).map(|range| ((range.object, id), range.first)));
+        Self {
+            select,
+            objects: BTreeSet::new(),
+            prepared: BTreeSet::new(),
+            next_object: ObjectId(0),
+            scanned: None,
         }
     }
 
-    /// Whether the object contains a selected range.
-    pub(crate) fn contains(&self, object: ObjectId) -> bool {
-        self.ranges.range((object, StreamId(0))..).next().is_some_and(|((found, _), _)| *found == object)
+    /// Scans the image, unless the pause after the previous scan continues. Returns whether the index matches the image.
+    pub(crate) async fn follow(&mut self, image: &Image, pace: Duration) -> bool {
+        match self.scanned {
+            Some((applied, ..)) if applied == image.applied() => return true,
+            Some((_, at, work)) if at.elapsed() < pace * work => return false,
+            _ => {}
+        }
+        let (mut objects, mut work, mut portion) = (BTreeSet::new(), 0_u32, 0);
+        for stream in image.streams() {
+            let from = (self.select)(image, stream);
+            for range in from.into_iter().flat_map(|from| image.ranges(stream.id, from)) {
+                objects.insert(range.object);
+                portion += 1;
+            }
+            portion += 1;
+            if portion >= PORTION {
+                work = work.saturating_add(std::mem::take(&mut portion));
+                tokio::task::yield_now().await;
+            }
+        }
+        (self.objects, self.next_object) = (objects, image.next_object());
+        self.prepared = image.prepared_until(i64::MAX).collect();
+        self.scanned = Some((image.applied(), Instant::now(), work));
+        true
     }
 
-    /// One selected range of each object, in the order of the objects.
-    pub(crate) fn objects(&self) -> impl Iterator<Item = CommittedRange> {
-        let after = |object: ObjectId| self.ranges.range((ObjectId(object.get() + 1), StreamId(0))..).next();
-        let firsts = std::iter::successors(self.ranges.first_key_value(), move |(key, _)| after(key.0));
-        firsts.filter_map(|(&(_, stream), &first)| self.image.range_at(stream, first))
+    /// Whether the object contained a selected range, or was not committed yet at the last scan.
+    pub(crate) fn may_contain(&self, object: ObjectId) -> bool {
+        object >= self.next_object || self.objects.contains(&object) || self.prepared.contains(&object)
     }
-}
 
-fn selected(select: Selector, image: &Image, id: StreamId) -> impl Iterator<Item = CommittedRange> {
-    let from = image.stream(id).and_then(|stream| select(image, stream));
-    from.into_iter().flat_map(move |from| image.ranges(id, from))
+    /// The objects that contained a selected range, in order.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = ObjectId> {
+        self.objects.iter().copied()
+    }
 }

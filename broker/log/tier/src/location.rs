@@ -22,7 +22,7 @@ pub struct RangeLocation {
     pub first: u64,
     /// The offset after the range.
     pub end: u64,
-    /// Whether excerpts have it.
+    /// Whether reads try the excerpts before the store.
     pub is_state: bool,
     /// The size of the object's index and footer; 0 if it is unknown.
     pub index_bytes: u64,
@@ -34,7 +34,7 @@ impl RangeLocation {
     /// `None` if the image has no such committed object.
     pub fn of(image: &Image, range: CommittedRange) -> Option<RangeLocation> {
         let CommittedRange { stream, first, end, object, .. } = range;
-        let is_state = state::is_state(image, &range);
+        let is_state = image.stream(stream).is_some_and(|stream| state::is_state(image, stream));
         Some(Self { stream, first, end, is_state, ..Self::of_object(image, object)? })
     }
 

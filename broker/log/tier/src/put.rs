@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aquifer_checksum::SummedBytes;
-use aquifer_client::ProposeError;
-use aquifer_format::{Batch, Finished, IndexEntry, ObjectWriter, Origin, StreamKind, WrittenRange};
+use aquifer_client::{MetadataClient, ProposeError};
+use aquifer_format::{Batch, Finished, IndexEntry, ObjectWriter, Origin, Replayed, StreamKind, WrittenRange};
 use aquifer_image::{Image, Level, Outcome, PrepareObjects, StreamRange};
 use aquifer_objects::{ErrorKind, Store, StoreError};
 use aquifer_runtime::Backoff;
@@ -47,13 +47,13 @@ pub struct WrittenObject {
     pub ranges: Vec<WrittenRange>,
     /// The entries of the object's index.
     pub blocks: Vec<IndexEntry>,
+    index_bytes: u64,
 }
 
 impl WrittenObject {
     /// The size of the index and the footer, for the commit. It is 0 while the cluster's level does not allow this field.
     pub fn index_bytes(&self, image: &Image) -> u32 {
-        let bytes = self.object_bytes - self.blocks.last().map_or(0, |last| last.position + last.size);
-        u32::try_from(bytes).ok().filter(|_| image.level() >= Level::SCALE).unwrap_or(0)
+        u32::try_from(self.index_bytes).ok().filter(|_| image.level() >= Level::SCALE).unwrap_or(0)
     }
 }
 
@@ -79,6 +79,10 @@ pub struct Target<'a> {
     /// The data streams whose blocks the excerpt includes, in addition to the checkpoints. `None` if the
     /// writer distributes no excerpt.
     pub excerpted: Option<BTreeSet<u64>>,
+    /// The writer's view of the metadata.
+    pub metadata: &'a MetadataClient,
+    /// The level that determines the object's format. It is the same for all attempts to write the object.
+    pub level: Level,
 }
 
 impl<'a> Target<'a> {
@@ -96,7 +100,8 @@ impl<'a> Target<'a> {
         let hands_out =
             spool.is_some_and(Spool::is_known) && access.context.config.durability == Durability::Wal;
         let excerpted = hands_out.then(|| state::internal_streams(&access.context.metadata.image()));
-        Self { store: access.store(), spool, origin, excerpted }
+        let metadata = &access.context.metadata;
+        Self { store: access.store(), spool, origin, excerpted, metadata, level: metadata.image().level() }
     }
 
     /// The object's id.
@@ -105,8 +110,8 @@ impl<'a> Target<'a> {
     }
 
     /// Begins an object of about `bytes` bytes in the store, as a multipart upload if that exceeds `limit`.
-    /// Its excerpt also includes the `replayed` streams.
-    pub async fn begin(&self, bytes: u64, limit: u64, replayed: &[u64]) -> Result<NewObject, StoreError> {
+    /// Its excerpt lets a leader replay the `replayed` batches.
+    pub async fn begin(&self, bytes: u64, limit: u64, replayed: Replayed) -> Result<NewObject, StoreError> {
         let key = object_key(self.object());
         let sink = match bytes <= limit {
             true => Sink::Single { store: self.store.clone(), key, parts: Vec::new() },
@@ -115,8 +120,9 @@ impl<'a> Target<'a> {
         Ok(self.with_sink(sink, replayed))
     }
 
-    /// As [`begin`](Self::begin), for an object of any size that must not delay uploads.
-    pub async fn begin_in_background(&self, bytes: u64, replayed: &[u64]) -> Result<NewObject, StoreError> {
+    /// As [`begin`](Self::begin), for an object of any size that must not delay uploads, and that copies committed batches of these data streams.
+    pub async fn begin_in_background(&self, bytes: u64, streams: &[u64]) -> Result<NewObject, StoreError> {
+        let replayed = state::uncovered(&self.metadata.image(), streams.iter().copied());
         if bytes <= SINGLE_PUT_SMALL_BATCHES_BYTES {
             return self.begin(bytes, SINGLE_PUT_SMALL_BATCHES_BYTES, replayed).await;
         }
@@ -124,16 +130,24 @@ impl<'a> Target<'a> {
         Ok(self.with_sink(Sink::Streamed(Box::new(upload)), replayed))
     }
 
-    fn with_sink(&self, sink: Sink, replayed: &[u64]) -> NewObject {
-        NewObject { writer: self.writer(replayed), sink, object: self.object(), spool: self.spool.cloned() }
+    fn with_sink(&self, sink: Sink, replayed: Replayed) -> NewObject {
+        NewObject {
+            writer: self.writer(replayed, true),
+            sink,
+            object: self.object(),
+            spool: self.spool.cloned(),
+            level: self.level,
+        }
     }
 
-    fn writer(&self, replayed: &[u64]) -> ObjectWriter {
-        let writer = ObjectWriter::new(self.origin);
-        match &self.excerpted {
-            Some(streams) => writer.with_excerpt(streams.iter().chain(replayed).copied().collect()),
-            None => writer,
+    /// If `is_replayable`, the excerpt contains the headers of the `replayed` batches, or their blocks at earlier levels.
+    fn writer(&self, replayed: Replayed, is_replayable: bool) -> ObjectWriter {
+        let (mut writer, has_headers) = (ObjectWriter::new(self.origin), self.level >= Level::THROUGHPUT);
+        if let Some(streams) = &self.excerpted {
+            let whole = replayed.keys().filter(|_| is_replayable && !has_headers);
+            writer = writer.with_excerpt(streams.iter().chain(whole).copied().collect());
         }
+        if has_headers { writer.with_headers(replayed, is_replayable) } else { writer }
     }
 }
 
@@ -144,8 +158,8 @@ pub struct Draft<'a> {
     pub target: Target<'a>,
     /// In the order of the format.
     pub batches: Vec<(StreamKind, u64, Batch)>,
-    /// The data streams whose new batches no checkpoint covers.
-    pub replayed: Vec<u64>,
+    /// The batches that no checkpoint covers.
+    pub replayed: Replayed,
     /// The capacity that it may use in the spool.
     pub quota: Quota,
 }
@@ -153,7 +167,9 @@ pub struct Draft<'a> {
 impl<'a> Draft<'a> {
     /// An object that this process writes now.
     pub fn new(access: &'a StoreAccess, object: ObjectId, batches: Vec<(StreamKind, u64, Batch)>) -> Self {
-        Self { target: Target::new(access, object), batches, replayed: Vec::new(), quota: Quota::Ordinary }
+        let streams = batches.chunk_by(|before, next| before.1 == next.1).map(|run| run[0].1);
+        let replayed = state::uncovered(&access.context.metadata.image(), streams);
+        Self { target: Target::new(access, object), batches, replayed, quota: Quota::Ordinary }
     }
 
     /// Writes the object to the store.
@@ -161,7 +177,7 @@ impl<'a> Draft<'a> {
         let bytes: u64 = self.batches.iter().map(|(.., batch)| batch.payload.len() as u64).sum();
         let small = bytes / (self.batches.len() as u64).max(1) < SMALL_BATCH_BYTES;
         let limit = if small { SINGLE_PUT_SMALL_BATCHES_BYTES } else { SINGLE_PUT_BYTES };
-        let mut object = self.target.begin(bytes, limit, &self.replayed).await?;
+        let mut object = self.target.begin(bytes, limit, self.replayed.clone()).await?;
         for (kind, stream, batch) in &self.batches {
             object.add(*kind, *stream, batch.clone()).await?;
         }
@@ -173,16 +189,18 @@ impl<'a> Draft<'a> {
     pub fn park(&self) -> BoxFuture<'_, Result<WrittenObject, ParkError>> {
         Box::pin(async move {
             let spool = self.target.spool.filter(|spool| spool.is_on()).ok_or(ParkError::Off)?;
-            let (object, mut writer, mut parts) = (self.target.object(), self.target.writer(&[]), Vec::new());
+            let (object, mut writer, mut parts) =
+                (self.target.object(), self.target.writer(self.replayed.clone(), false), Vec::new());
             for (kind, stream, batch) in &self.batches {
                 writer.add(*kind, *stream, batch.clone());
                 parts.extend(next_portion(&mut writer).await.into_iter().flatten());
             }
-            let Finished { parts: last, object_bytes, ranges, blocks, excerpt } = writer.finish();
+            let Finished { parts: last, object_bytes, ranges, blocks, index_bytes, excerpt } =
+                writer.finish();
             spool.park(object, parts.into_iter().chain(last).map(Bytes::from).collect(), self.quota).await?;
             // The spooled copies are deleted after the upload, but the excerpt stays.
             spool.keep(object, to_excerpt(excerpt)).await;
-            Ok(WrittenObject { object_bytes, ranges, blocks })
+            Ok(WrittenObject { object_bytes, ranges, blocks, index_bytes })
         })
     }
 
@@ -219,9 +237,17 @@ pub struct NewObject {
     sink: Sink,
     object: ObjectId,
     spool: Option<Spool>,
+    level: Level,
 }
 
 impl NewObject {
+    /// Announces committed batches of a data stream that was not known when the object was begun, so that they can be replayed.
+    pub fn begin_copy(&mut self, image: &Image, stream: StreamId) {
+        if self.level >= Level::THROUGHPUT {
+            self.writer.extend_replayed(state::uncovered(image, std::iter::once(stream.get())));
+        }
+    }
+
     /// Adds a batch, in the order of the format.
     pub async fn add(&mut self, kind: StreamKind, stream: u64, batch: Batch) -> Result<(), StoreError> {
         self.writer.add(kind, stream, batch);
@@ -247,8 +273,8 @@ impl NewObject {
 
     /// Completes the object in the store, and distributes its excerpt concurrently.
     pub async fn finish(self) -> Result<WrittenObject, StoreError> {
-        let Self { writer, mut sink, object, spool } = self;
-        let Finished { parts, object_bytes, ranges, blocks, excerpt } = writer.finish();
+        let Self { writer, mut sink, object, spool, .. } = self;
+        let Finished { parts, object_bytes, ranges, blocks, index_bytes, excerpt } = writer.finish();
         let stored = async {
             sink.write(parts).await?;
             sink.finish().await
@@ -259,7 +285,7 @@ impl NewObject {
             }
         };
         futures::future::join(stored, kept).await.0?;
-        Ok(WrittenObject { object_bytes, ranges, blocks })
+        Ok(WrittenObject { object_bytes, ranges, blocks, index_bytes })
     }
 }
 

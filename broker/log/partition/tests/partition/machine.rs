@@ -14,6 +14,7 @@ use aquifer_objects::{SimulatedStore, Store, StoreFaults, StoreOptions};
 use aquifer_partition::{Partition, Partitions, PartitionsConfig, describe};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Random, SimulatedClock, TaskGroup};
+use aquifer_spool::{Spool, SpoolConfig, SpoolFiles, SpoolParts};
 use aquifer_stream::{Durability, Mirroring, Streams, StreamsConfig, StreamsParts};
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, TopicId};
 use aquifer_wal::{Identity, WalConfig};
@@ -31,6 +32,8 @@ pub(crate) const OTHER: NodeId = NodeId(2);
 /// The state that survives a process restart.
 pub(crate) struct Machine {
     pub(crate) disk: SimulatedDisk,
+    /// The disk of the spool, if the machine has one.
+    pub(crate) spool_disk: Option<SimulatedDisk>,
     pub(crate) store: Store,
     pub(crate) random: Random,
     /// The stream settings of all brokers.
@@ -72,6 +75,7 @@ impl Machine {
             metadata: MemoryStorage::new(),
             clock,
             hand,
+            spool_disk: None,
             mirroring: None,
             deleted_during_start: None,
         }
@@ -134,7 +138,7 @@ impl Machine {
         let wal = WalConfig { capacity_bytes: 16 << 20, ..WalConfig::default() };
         let wal = aquifer_wal::open(wal, disk.attach().unwrap(), identity).await.unwrap();
         let parts = StreamsParts {
-            spool: None,
+            spool: self.start_spool(&metadata, epoch, &tasks).await,
             wal,
             stores: self.store.clone().into(),
             metadata: metadata.clone(),
@@ -157,6 +161,28 @@ impl Machine {
         let node = Node { partitions, streams, metadata, random: self.random.clone(), quorum, tasks };
         node.wait_open().await;
         node
+    }
+
+    async fn start_spool(
+        &self,
+        metadata: &MetadataClient,
+        broker_epoch: BrokerEpoch,
+        tasks: &TaskGroup,
+    ) -> Option<Spool> {
+        let (disk, cluster) = (self.spool_disk.as_ref()?, metadata.image().cluster_id()?);
+        disk.kill();
+        let files = SpoolFiles::open(&SpoolConfig::default(), disk.attach().unwrap(), cluster).await.unwrap();
+        let parts = SpoolParts {
+            files: Some(files),
+            peers: None,
+            metadata: metadata.clone(),
+            node: NODE,
+            broker_epoch,
+            min_copies: 1,
+            accept_missing: false,
+            tasks: tasks.clone(),
+        };
+        Some(Spool::start(parts).await.unwrap())
     }
 
     async fn register(&self, metadata: &MetadataClient, node: NodeId) -> BrokerEpoch {

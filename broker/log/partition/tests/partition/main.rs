@@ -12,6 +12,7 @@ mod compaction;
 mod compaction_cost;
 mod deaths;
 mod durable_in_store;
+mod excerpts;
 mod gaps;
 mod histories;
 mod idle;

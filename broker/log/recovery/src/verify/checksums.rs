@@ -61,7 +61,7 @@ async fn read(
         store.get_range(&key, footer.index_position..footer.index_position + footer.index_bytes).await?;
     let index = ObjectIndex::decode(&index, &footer).map_err(damaged)?;
     let mut download = store.download(&key, 0..footer.index_position);
-    for entry in &index.entries {
+    for entry in index.all_blocks() {
         limiter.acquire(entry.size).await;
         let bytes = download.read(entry.size as usize).await?;
         let at_position =

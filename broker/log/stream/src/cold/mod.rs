@@ -2,6 +2,7 @@
 
 mod attachments;
 mod gaps;
+mod headers;
 mod read;
 pub(crate) mod read_ahead;
 pub(crate) mod readers;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aquifer_format::{Block, ObjectIndex};
 use aquifer_image::{CommittedRange, ObjectState};
 use aquifer_runtime::OnEnd;
-use aquifer_tier::cold::{NARROWEST_WINDOW, WIDEST_WINDOW, block, cached_block, index};
+use aquifer_tier::cold::{NARROWEST_WINDOW, WIDEST_WINDOW, block, cached_block, holds, index, state_index};
 use aquifer_tier::manifest::locate;
 use aquifer_tier::{RangeLocation, object_of};
 use aquifer_types::StreamId;
@@ -197,7 +197,7 @@ impl StreamInner {
         let Some(range) = image.last_range(meta) else { return Ok(None) };
         let hole = ReadError::Hole { stream: meta, offset: range.first, start: range.first, end: range.end };
         let place = RangeLocation::of(&image, range).ok_or_else(|| hole.clone())?;
-        let index = index(&self.shared.tier.cold, &place).await?;
+        let index = holds(&place, state_index(&self.shared.tier.cold, &place).await?)?;
         let number = index.block_at(meta.get(), range.end - 1).ok_or(hole)?;
         // The following blocks are other partitions' checkpoints, which a starting broker reads next.
         let block = block(&self.shared.tier.cold, &place, &index, number, WIDEST_WINDOW).await?;

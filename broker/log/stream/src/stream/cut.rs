@@ -80,10 +80,12 @@ impl StreamInner {
         };
         let (owner, meta) = (self.owner()?, self.meta()?);
         let mut required = renew || self.needs_checkpoint(&coverage);
+        let (deferrals, written_streams) = (coverage.deferrals, self.shared.dirty.lock().len());
         loop {
             // Do not hold the stream's lock here. The partition takes its own lock, which it also holds while
             // it appends to the stream.
-            let (end, reply) = owner.checkpoint(CheckpointRequest { required, next_entry });
+            let (end, reply) =
+                owner.checkpoint(CheckpointRequest { required, next_entry, deferrals, written_streams });
             let mut log = self.log.lock();
             let nothing_new = end == log.cache.cut_end() && !renew;
             if self.removed.load(Ordering::Acquire) || end < log.cache.cut_end() || nothing_new {

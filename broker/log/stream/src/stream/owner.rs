@@ -42,6 +42,10 @@ pub struct CheckpointRequest {
     pub required: bool,
     /// The entry number of the reply's first attachment. If an earlier reply used this number or a higher one, it was discarded.
     pub next_entry: u64,
+    /// The number of the stream's uploads since its last checkpoint.
+    pub deferrals: u32,
+    /// The number of the broker's streams whose batches are waiting for an upload.
+    pub written_streams: usize,
 }
 
 /// The owner's reply to a [`CheckpointRequest`].

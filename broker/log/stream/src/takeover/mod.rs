@@ -271,13 +271,20 @@ impl<C: Copies> Recoverer<C> {
             broker_epoch: self.broker_epoch.get(),
             created_ms: self.clock.wall_ms(),
         };
-        let replayed = tails.keys().map(|stream| stream.get()).collect();
+        let replayed = tails.keys().map(|stream| (stream.get(), 0)).collect();
         let batches = tails.into_iter().flat_map(|(stream, tail)| {
             tail.into_iter().map(move |(_, batch)| (StreamKind::Data, stream.get(), batch))
         });
         let excerpted = spool.map(|_| state::internal_streams(image));
         let draft = Draft {
-            target: Target { store: check.store, spool, origin, excerpted },
+            target: Target {
+                store: check.store,
+                spool,
+                origin,
+                excerpted,
+                metadata: &self.metadata,
+                level: image.level(),
+            },
             batches: batches.collect(),
             replayed,
             quota: Quota::Reserve,

@@ -64,8 +64,11 @@ impl Job {
     }
 
     fn draft<'a>(&self, shared: &'a Shared, object: ObjectId) -> Draft<'a> {
-        let replayed =
-            self.cuts.iter().filter(|cut| cut.checkpoint.is_none()).map(|cut| cut.stream.data.get());
+        let replayed = self
+            .cuts
+            .iter()
+            .filter(|cut| cut.checkpoint.is_none())
+            .map(|cut| (cut.stream.data.get(), cut.begin));
         Draft { replayed: replayed.collect(), ..Draft::new(&shared.tier.access, object, self.batches()) }
     }
 

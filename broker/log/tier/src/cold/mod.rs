@@ -11,6 +11,7 @@
 
 mod blocks;
 mod indexes;
+mod opening;
 mod pages;
 mod source;
 mod whole;
@@ -26,6 +27,8 @@ use self::blocks::BlockCache;
 pub use self::blocks::{BlockRun, block, cached_block, decode as decode_block, read_run};
 use self::indexes::IndexCache;
 pub use self::indexes::{check_range, holds, index};
+use self::opening::OpeningCache;
+pub use self::opening::{read_headers, state_index};
 pub(crate) use self::pages::Page;
 use self::pages::PageCache;
 pub use self::source::read_excerpt;
@@ -48,6 +51,7 @@ pub struct ColdReader {
     indexes: IndexCache,
     blocks: BlockCache,
     pub(crate) pages: PageCache,
+    opening: OpeningCache,
     /// The counters since the start.
     pub counters: Counters,
 }
@@ -77,6 +81,7 @@ impl ColdReader {
             indexes: IndexCache::new(config.index_cache_bytes),
             blocks: BlockCache::new(config.block_cache_bytes),
             pages: PageCache::new(config.manifest_cache_bytes),
+            opening: OpeningCache::default(),
             counters: Counters::default(),
         }
     }
@@ -101,6 +106,7 @@ impl ColdReader {
         self.blocks.clear();
         self.indexes.clear();
         self.pages.clear();
+        self.opening.clear();
     }
 
     fn fetched(&self, bytes: u64) {

@@ -1,7 +1,6 @@
 //! Selects the source of an object's bytes: the store, the spool or an excerpt.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_format::{Footer, IndexEntry, ObjectIndex, StreamKind};
@@ -13,7 +12,6 @@ use tokio::time::{sleep, timeout};
 
 use super::ColdReader;
 use super::blocks::decode;
-use super::indexes::index;
 use crate::{RangeLocation, ReadError, marker, object_key, state};
 
 /// How long brokers may take to send a part of an excerpt before the store is asked too.
@@ -113,21 +111,27 @@ impl ColdReader {
     }
 }
 
-/// Reads an object's excerpt: its state, index and footer. All of it is verified, because readers prefer an
+/// Reads an object's excerpt: its state, header blocks, index and footer. All of it is verified, because readers prefer an
 /// excerpt to the store, so damage in transit would persist.
 pub async fn read_excerpt(
-    cold: &Arc<ColdReader>,
+    cold: &ColdReader,
     image: &Image,
     place: &RangeLocation,
 ) -> Result<Excerpt, ReadError> {
-    let index = index(cold, place).await?;
+    let index = cold.read_checked_index(place).await?;
     let mut excerpt = Excerpt::default();
     // Include outdated checkpoints, because adjacent checkpoints are read together.
     let is_kept = |entry: &&IndexEntry| {
-        let range = || image.range_at(StreamId(entry.stream), entry.end - 1);
-        entry.kind == StreamKind::Meta || range().is_some_and(|range| state::is_state(image, &range))
+        let stream = StreamId(entry.stream);
+        let is_needed = |range| {
+            // An object without header blocks is replayed from its records.
+            (index.headers.is_empty() && state::is_replayed(image, &range))
+                || image.stream(stream).is_some_and(|stream| state::is_state(image, stream))
+        };
+        matches!(entry.kind, StreamKind::Meta | StreamKind::Headers)
+            || image.range_at(stream, entry.end - 1).is_some_and(is_needed)
     };
-    let kept: Vec<_> = index.entries.iter().filter(is_kept).collect();
+    let kept: Vec<_> = index.all_blocks().filter(is_kept).collect();
     for run in kept.chunk_by(|before, next| before.position + before.size == next.position) {
         let (first, last) = (run[0].position, run[run.len() - 1]);
         let bytes = cold.get(place, first..last.position + last.size).await?;
@@ -138,7 +142,7 @@ pub async fn read_excerpt(
         }
         excerpt.push(first, bytes);
     }
-    let position = index.entries.last().map_or(0, |last| last.position + last.size);
+    let position = index.all_blocks().next_back().map_or(0, |last| last.position + last.size);
     let tail = cold.get(place, position..place.object_bytes).await?;
     let checked = Footer::decode(&tail, place.object_bytes).and_then(|footer| {
         ObjectIndex::decode(tail.get(..footer.index_bytes as usize).unwrap_or_default(), &footer)
