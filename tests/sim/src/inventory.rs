@@ -1,10 +1,10 @@
 //! All ranges of all streams, with the sealed ones read from the manifests in the store.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
-use aquifer_format::{Footer, ObjectIndex};
-use aquifer_image::{CommittedRange, Image, Manifest, ManifestBlock, Summary};
+use aquifer_format::{Batch, Block, Footer, Header, HeaderBlock, IndexEntry, ObjectIndex};
+use aquifer_image::{CommittedRange, Image, Level, Manifest, ManifestBlock, Summary};
 use aquifer_objects::SimulatedStore;
 use aquifer_tier::manifest::codec::decode_manifest;
 use aquifer_types::{ObjectId, StreamId};
@@ -29,10 +29,13 @@ pub(crate) struct StoreReader {
     keys: BTreeMap<ObjectId, String>,
     manifests: BTreeMap<(ManifestBlock, u64, u64), Vec<CommittedRange>>,
     indexes: BTreeMap<ObjectId, ObjectIndex>,
+    /// The ranges whose headers have been verified.
+    replayable: BTreeSet<(ObjectId, StreamId)>,
 }
 
 impl StoreReader {
-    /// Resolves every manifest of the image, and verifies that the object of each range contains that range.
+    /// Resolves every manifest of the image, and verifies that the object of each range contains that range, and the
+    /// headers that a replay needs.
     pub(crate) fn inventory(&mut self, image: &Image, store: &SimulatedStore) -> Result<Inventory, String> {
         self.keys = numbered(&store.objects());
         let mut inventory = Inventory::new();
@@ -56,7 +59,7 @@ impl StoreReader {
                 .iter()
                 .filter(|item| item.manifest.is_some() || image.parked(item.range.object).is_none())
             {
-                self.check_stored(store, &item.range).map_err(|text| format!("{item:?}: {text}"))?;
+                self.check_stored(image, store, &item.range).map_err(|text| format!("{item:?}: {text}"))?;
             }
         }
         Ok(inventory)
@@ -82,12 +85,28 @@ impl StoreReader {
         }
     }
 
-    fn check_stored(&mut self, store: &SimulatedStore, range: &CommittedRange) -> Result<(), String> {
+    fn check_stored(
+        &mut self,
+        image: &Image,
+        store: &SimulatedStore,
+        range: &CommittedRange,
+    ) -> Result<(), String> {
         let object = content(&self.keys, store, range.object)?;
         let index = match self.indexes.entry(range.object) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => unknown.insert(index_of(&object)?),
         };
+        if !index.headers.is_empty() {
+            if image.level() < Level::THROUGHPUT {
+                return Err("the object has header blocks, which older releases cannot read".to_owned());
+            }
+            let from = image.stream(range.stream).and_then(|stream| stream.replay_from);
+            if let Some(from) = from.filter(|from| *from < range.end)
+                && self.replayable.insert((range.object, range.stream))
+            {
+                check_headers(&object, index, range.stream.get(), from)?;
+            }
+        }
         match [range.first, range.end - 1]
             .into_iter()
             .find(|&at| index.block_at(range.stream.0, at).is_none())
@@ -109,7 +128,34 @@ fn part(object: &Bytes, position: u64, size: u64) -> Result<Bytes, String> {
         .ok_or_else(|| "the object is too short".to_owned())
 }
 
-fn index_of(object: &Bytes) -> Result<ObjectIndex, String> {
+/// Verifies that the header blocks match a stream's batches from an offset on.
+fn check_headers(object: &Bytes, index: &ObjectIndex, stream: u64, from: u64) -> Result<(), String> {
+    let batches = batches_of(object, index, stream)?;
+    let expected: Vec<_> = batches.iter().filter(|batch| batch.end > from).map(Header::of).collect();
+    let mut rest = expected.as_slice();
+    while let Some(next) = rest.first() {
+        let wrong = || format!("the headers from offset {} on do not match the batches", next.first);
+        let block = block_of(object, index.header_block_at(stream, next.first).ok_or_else(wrong)?)?;
+        let found =
+            HeaderBlock::decode(&block).map_err(|damage| damage.to_string())?.starting_at(stream, next.first);
+        rest = rest.strip_prefix(found.as_slice()).filter(|_| !found.is_empty()).ok_or_else(wrong)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn batches_of(object: &Bytes, index: &ObjectIndex, stream: u64) -> Result<Vec<Batch>, String> {
+    let mut batches = Vec::new();
+    for entry in &index.entries[index.blocks_of(stream)] {
+        batches.extend(block_of(object, entry)?.batches);
+    }
+    Ok(batches)
+}
+
+fn block_of(object: &Bytes, entry: &IndexEntry) -> Result<Block, String> {
+    Block::decode(&part(object, entry.position, entry.size)?).map_err(|damage| damage.to_string())
+}
+
+pub(crate) fn index_of(object: &Bytes) -> Result<ObjectIndex, String> {
     let footer = Footer::decode(object, object.len() as u64).map_err(|damage| damage.to_string())?;
     let index = part(object, footer.index_position, footer.index_bytes)?;
     ObjectIndex::decode(&index, &footer).map_err(|damage| damage.to_string())

@@ -65,6 +65,8 @@ pub enum Planted {
     NoSpool,
     /// Excerpts are erased as soon as they are written.
     ErasedExcerpts,
+    /// A merge writes header blocks that lack the producer ids of their batches.
+    AnonymousHeaders,
     /// Spooled objects are marked as stored without an upload.
     HastyMark,
     /// A sweeper deletes objects whose live ranges are all sealed.
@@ -101,7 +103,7 @@ pub enum Planted {
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 43] = [
+    pub const ALL: [Planted; 44] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -129,6 +131,7 @@ impl Planted {
         Planted::SingleCopy,
         Planted::NoSpool,
         Planted::ErasedExcerpts,
+        Planted::AnonymousHeaders,
         Planted::HastyMark,
         Planted::SealedObjectsDeleted,
         Planted::ManifestsDeleted,
@@ -207,6 +210,7 @@ impl Planted {
             Self::SingleCopy => "single-copy",
             Self::NoSpool => "no-spool",
             Self::ErasedExcerpts => "erased-excerpts",
+            Self::AnonymousHeaders => "anonymous-headers",
             Self::HastyMark => "hasty-mark",
             Self::SealedObjectsDeleted => "sealed-objects-deleted",
             Self::ManifestsDeleted => "manifests-deleted",
