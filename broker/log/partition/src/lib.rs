@@ -47,6 +47,7 @@ mod partitions;
 mod producers;
 mod progress;
 mod read;
+mod read_joined;
 mod recent_rejections;
 mod replay;
 mod retention;
@@ -61,6 +62,7 @@ mod verification;
 mod watch;
 
 pub use aborted::AbortedTransaction;
+pub use aquifer_stream::JoinedLimits;
 pub use compaction::{CompactionConfig, CompactionStats, Uncompacted, filler, lost_filler};
 pub use epochs::EpochStart;
 pub use error::{
@@ -74,6 +76,7 @@ pub use partition::{Acks, AppendRequest, Appended, Partition, PartitionId, descr
 pub use partitions::{Partitions, PartitionsConfig, ProducerConfig};
 pub use producers::{MAX_PRODUCERS, REMEMBERED_BATCHES};
 pub use read::{DivergingEpoch, ReadRequest, ReadResult};
+pub use read_joined::JoinedRead;
 pub use ticket::CommitTicket;
 pub use traffic::Traffic;
 pub use transactions::ProducerView;

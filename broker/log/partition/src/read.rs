@@ -193,7 +193,10 @@ impl Partition {
 
     /// Performs the checks that precede a read from the stream. Returns no stream request if there is nothing
     /// to read.
-    fn prepare_read(&self, request: &ReadRequest) -> Result<(ReadResult, Option<StreamRead>), ReadError> {
+    pub(crate) fn prepare_read(
+        &self,
+        request: &ReadRequest,
+    ) -> Result<(ReadResult, Option<StreamRead>), ReadError> {
         if self.is_closed() {
             return Err(ReadError::NotLeader);
         }
@@ -230,7 +233,7 @@ impl Partition {
         Ok((result, Some(read)))
     }
 
-    fn finish_read(
+    pub(crate) fn finish_read(
         &self,
         mut result: ReadResult,
         read: &StreamRead,

@@ -69,6 +69,7 @@ mod upload_rate;
 pub use aquifer_format::{Batch, Header};
 pub use aquifer_tier::{Durability, MergePolicy, ReadError, StoreSet, StreamsConfig};
 
+pub use cold::joined::{JoinedLimits, Portion};
 pub use cold::scan::Scan;
 pub use description::{Describe, Description};
 pub use error::{AppendError, OpenError, ShutdownError, TrimError};

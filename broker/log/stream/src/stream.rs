@@ -525,7 +525,7 @@ impl Stream {
     pub async fn read(&self, request: &ReadRequest) -> Result<Vec<Batch>, ReadError> {
         match self.0.read_cached(request) {
             Some(answer) => answer,
-            None => Box::pin(self.0.read_cold(request)).await,
+            None => self.0.read_cold(*request).await,
         }
     }
 

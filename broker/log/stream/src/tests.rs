@@ -8,6 +8,7 @@ mod deleted;
 mod durable_in_store;
 mod faults;
 mod history;
+mod joined;
 mod kills;
 mod merging;
 mod mirror_replacement;

@@ -98,9 +98,9 @@ options! {
         pub takeover_partitions: usize = 10_000,
         /// How long an upload may take until it is committed. After that its object is deleted.
         pub prepared_limit: Duration = Duration::from_secs(3600),
-        /// Memory for the indexes of objects.
+        /// Memory for the indexes of objects, for each 64 MiB of the block cache.
         pub index_cache_bytes: u64 = 8 << 20,
-        /// Memory for decoded manifests.
+        /// Memory for decoded manifests, for each 64 MiB of the block cache.
         pub manifest_cache_bytes: u64 = 16 << 20,
         /// The maximum number of ranges in a manifest.
         pub manifest_ranges: usize = MAX_RANGES_PER_MANIFEST,

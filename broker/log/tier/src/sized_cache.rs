@@ -47,10 +47,6 @@ impl<K: Hash + Eq, V> SizedCache<K, V> {
         evicted
     }
 
-    pub(crate) fn contains(&self, key: &K) -> bool {
-        self.entries.contains(key)
-    }
-
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
         let (value, size) = self.entries.pop(key)?;
         self.bytes -= size;

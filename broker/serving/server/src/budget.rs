@@ -177,13 +177,18 @@ pub(crate) struct FetchMemory {
     /// The budget for cached records.
     pub(crate) cached: Budget,
     /// The budget for records from the store.
-    pub(crate) cold: Budget,
+    cold: Budget,
 }
 
 impl FetchMemory {
     /// Divides `total` bytes among the budgets.
     pub(crate) fn new(total: usize) -> Self {
         Self { cached: Budget::new(total / 2), cold: Budget::new(total - total / 2) }
+    }
+
+    /// Claims memory for a read from the store. One read gets at most half of the budget, because it holds its claim while it waits.
+    pub(crate) async fn claim_cold(&self, bytes: usize) -> Claim {
+        self.cold.claim_some(bytes.min(self.cold.total / 2)).await
     }
 
     /// Bytes that are claimed now.

@@ -31,6 +31,7 @@ mod conversions;
 pub mod creation;
 mod dispatch;
 mod errors;
+mod fetch_turns;
 mod frame;
 pub mod handler;
 mod handlers;

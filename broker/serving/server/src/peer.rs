@@ -11,6 +11,7 @@ use aquifer_sasl::{Identity, Principal, Proof};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::fetch_turns::{Round, Source};
 use crate::moves::ForwardQueue;
 use crate::moves::hold::FetchHold;
 use crate::stall_watch::StallWatch;
@@ -46,6 +47,7 @@ pub(crate) struct Activity {
     negotiated_versions: AtomicBool,
     stall_watch: StallWatch,
     fetch_hold: Mutex<FetchHold>,
+    fetch_rounds: Mutex<[Round; Source::ALL.len()]>,
     forward_queue: ForwardQueue,
     is_starved: AtomicBool,
     handler_state: OnceLock<Arc<dyn Any + Send + Sync>>,
@@ -141,6 +143,11 @@ impl Peer {
     /// See [`FetchHold::update`].
     pub(crate) fn hold_fetch(&self, has_early: bool) -> Option<Instant> {
         self.activity.fetch_hold.lock().update(has_early)
+    }
+
+    /// The current round of each [`Source`].
+    pub(crate) fn fetch_rounds(&self) -> &Mutex<[Round; Source::ALL.len()]> {
+        &self.activity.fetch_rounds
     }
 
     /// Whether the connection's latest Produce request has waited in vain for space in the WAL.

@@ -63,7 +63,7 @@ impl Call {
 
     /// Reserves up to `bytes` for records from the object store.
     pub async fn claim_for_stored_records(&self, bytes: usize) -> MemoryClaim {
-        MemoryClaim(self.context.fetches.cold.claim_some(bytes).await)
+        MemoryClaim(self.context.fetches.claim_cold(bytes).await)
     }
 
     /// Whether a move of the partition to this broker is in progress, or has just completed.

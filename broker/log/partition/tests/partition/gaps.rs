@@ -1,8 +1,12 @@
 //! Fetches from logs with gaps have a shape that every client can pass.
 
-use aquifer_partition::{Partition, ReadRequest, filler};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_partition::{JoinedLimits, Partition, ReadRequest, filler};
 use aquifer_record::{BatchBuilder, BatchHeader, Compression, EndMarker, NewRecord, Records};
 use bytes::BytesMut;
+use tokio::time::Instant;
 
 use crate::batches::{append_admitted, consume_committed, produce};
 use crate::compaction::{COMPACT, compact, write};
@@ -75,6 +79,39 @@ async fn assert_readable(partition: &Partition, expected: &[i64]) {
     }
 }
 
+/// Compares a joined read of all offsets with separate reads.
+async fn assert_joined_reads_agree(partition: &Arc<Partition>) {
+    let request = |offset| ReadRequest { read_committed: true, ..ReadRequest::new(offset, 1 << 20) };
+    let offsets = partition.log_start_offset()..partition.last_stable_offset();
+    let requests: Vec<_> = offsets.map(|offset| (partition.clone(), request(offset))).collect();
+    let (until, reader) = (Instant::now() + Duration::from_secs(600), partition.stream_id());
+    let limits = JoinedLimits { max_bytes: 1 << 30, memory_bytes: 1 << 30, until, reader };
+    let reads = Partition::read_joined(&requests, limits).await;
+    assert_eq!(reads.len(), requests.len());
+    for ((_, request), joined) in requests.iter().zip(reads) {
+        let (joined, separate) = (joined.result.unwrap().unwrap(), partition.read(request).await.unwrap());
+        assert_eq!((joined.records, joined.aborted), (separate.records, separate.aborted), "{request:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_joined_read_lists_aborted_transactions_and_stops_before_an_open_one() {
+    let machine = Machine::new(184).await;
+    let node = machine.start().await;
+    let partition = node.create("t", 1, &[]).await;
+    for producer_id in 1..=4 {
+        append_admitted(&node, &partition, in_transaction(producer_id, 0, "a")).await;
+        if producer_id < 4 {
+            end(&partition, producer_id, producer_id == 2).await;
+        }
+        node.streams.flush().await.unwrap();
+    }
+    // The rewrite evicts the records from the log cache.
+    erase(&node, &partition, &[]).await;
+    assert!(partition.read_cached(&ReadRequest::new(0, 1)).is_none());
+    assert_joined_reads_agree(&partition).await;
+}
+
 #[tokio::test]
 async fn a_fetch_skips_fillers_within_and_across_objects() {
     let machine = Machine::new(84).await;
@@ -93,6 +130,7 @@ async fn a_fetch_skips_fillers_within_and_across_objects() {
     assert_eq!(fetch(&partition, ReadRequest::new(0, 1)).await[0].1, [10]);
     assert_eq!(node.streams.stats().block_misses - before, 1, "objects without records are not read");
     assert_readable(&partition, &left).await;
+    assert_joined_reads_agree(&partition).await;
 
     let too_small = ReadRequest { min_one_batch: false, ..ReadRequest::new(0, 65) };
     let read = partition.read(&too_small).await.unwrap();

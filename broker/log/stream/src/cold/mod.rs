@@ -3,6 +3,8 @@
 mod attachments;
 mod gaps;
 mod headers;
+pub(crate) mod joined;
+mod plan;
 mod read;
 pub(crate) mod read_ahead;
 pub(crate) mod readers;

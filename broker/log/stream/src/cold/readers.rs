@@ -7,18 +7,17 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// A stream loses its share of the cache after this time without a read from objects.
+/// A reader loses its share of the cache after this time without a read from objects.
 const IDLE: Duration = Duration::from_secs(2);
-/// The number of runs that a reader may have in the cache: the current run, the next run, the previous run
-/// (which is evicted only after older data), and one spare.
-const RUNS: u64 = 4;
+/// The number of windows that a reader may have in the cache: the next window, the previous window (which is evicted only after
+/// older data), and one spare.
+const WINDOWS: u64 = 3;
 /// Maximum number of concurrent read-aheads. Beyond it none is started, and the reader fetches when it gets there.
 const READ_AHEADS_IN_FLIGHT: usize = 8;
 
-/// The streams that are read from objects now, which share the block cache.
+/// The current readers of objects, which share the block cache. Each is identified by one of its streams.
 ///
-/// A run that is evicted before its reader reaches it was fetched in vain. The fetch size therefore shrinks
-/// as more streams are read.
+/// A block that is evicted before its reader reaches it was fetched in vain, so more readers get less read-ahead each.
 #[derive(Debug)]
 pub(crate) struct Readers {
     pub(super) read_aheads: Arc<Semaphore>,
@@ -43,7 +42,7 @@ impl Readers {
         }
     }
 
-    /// Records a read of the stream, and returns the stream's maximum fetch size.
+    /// Records a read, and returns how many bytes may be read ahead for its reader.
     pub(super) fn share(&self, stream: StreamId) -> u64 {
         let now = Instant::now();
         let mut active = self.active.lock();
@@ -53,7 +52,7 @@ impl Readers {
             last_reads.retain(|_, last| now.duration_since(*last) < IDLE);
             *checked = now;
         }
-        self.cache_bytes / (RUNS * last_reads.len() as u64)
+        self.cache_bytes / (WINDOWS * last_reads.len() as u64)
     }
 }
 
@@ -63,7 +62,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn who_reads_now_shares_the_cache() {
-        let readers = Readers::new(64 << 20);
+        let readers = Readers::new(48 << 20);
         assert_eq!(readers.share(StreamId(1)), 16 << 20);
         assert_eq!(readers.share(StreamId(1)), 16 << 20);
         assert_eq!(readers.share(StreamId(2)), 8 << 20);

@@ -40,6 +40,11 @@ impl MovedTails {
         self.0.lock().retained.bytes()
     }
 
+    /// Whether a former leader may still have this offset in memory.
+    pub(crate) fn has_source(&self, stream: StreamId, offset: u64) -> bool {
+        self.0.lock().sources.find(stream, offset).is_some()
+    }
+
     /// Stops using the batches before `to` in both roles, because compaction has rewritten them.
     pub(crate) fn forget(&self, stream: StreamId, to: u64) {
         let mut state = self.0.lock();

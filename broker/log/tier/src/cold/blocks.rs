@@ -1,63 +1,46 @@
-//! The cache of blocks of objects. Adjacent blocks that are fetched together, a *run*, share one buffer. So they are one entry of the
-//! cache and are evicted together.
+//! The cache of blocks of objects. The blocks of a [run](is_same_run) share one buffer, so they are evicted together.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use aquifer_format::{Block, IndexEntry, ObjectIndex, StreamKind};
+use aquifer_format::{Block, ObjectIndex};
 use aquifer_runtime::OnEnd;
 use aquifer_types::{ObjectId, StreamId};
-use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Shared as SharedFuture;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::ColdReader;
+use super::runs::{BlockLocation, is_same_run, join, read_groups};
 use crate::sized_cache::SizedCache;
 use crate::{RangeLocation, ReadError};
 
-/// An object, and the position of a block in it. Readers of one block may know different parts of the object's index.
+/// The memory of a cached block in addition to its bytes and its list of batches.
+const ENTRY_BYTES: u64 = 256;
+
+/// An object, and the position of a block in it.
 type Key = (ObjectId, u64);
-type Fetch = SharedFuture<oneshot::Receiver<Result<Arc<BlockRun>, ReadError>>>;
-
-/// Adjacent blocks that were fetched together.
-#[derive(Debug)]
-pub struct BlockRun {
-    first_block: usize,
-    positions: Vec<u64>,
-    blocks: Vec<Result<Block, ReadError>>,
-}
-
-impl BlockRun {
-    /// The block of this number, which must be one of the run. Damage of one block leaves the others readable.
-    pub fn block(&self, number: usize) -> Result<&Block, ReadError> {
-        self.blocks[number - self.first_block].as_ref().map_err(Clone::clone)
-    }
-
-    /// The block at this position, which must be one of the run.
-    fn block_at(&self, position: u64) -> Result<Block, ReadError> {
-        self.blocks[self.positions.partition_point(|earlier| *earlier < position)].clone()
-    }
-}
+type Fetched = Result<Arc<[Result<Arc<Block>, ReadError>]>, ReadError>;
+type Fetch = SharedFuture<oneshot::Receiver<Fetched>>;
 
 #[derive(Debug)]
 pub(super) struct BlockCache(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    /// By object and position of the first block.
-    runs: SizedCache<Key, Arc<BlockRun>>,
-    /// For each cached block, the position of its run's first block.
-    run_of: HashMap<Key, u64>,
-    /// For each block that is being fetched, its fetch.
-    fetching: HashMap<Key, Fetch>,
+    /// The blocks of each run, by its first block.
+    runs: SizedCache<Key, Vec<Key>>,
+    /// Each cached block, with the first block of its run.
+    blocks: HashMap<Key, (Arc<Block>, Key)>,
+    /// For each block that is being fetched, the fetch and the block's place in its result.
+    fetching: HashMap<Key, (Fetch, usize)>,
 }
 
 impl BlockCache {
     pub(super) fn new(budget: u64) -> Self {
-        let state = State { runs: SizedCache::new(budget), run_of: HashMap::new(), fetching: HashMap::new() };
+        let state = State { runs: SizedCache::new(budget), blocks: HashMap::new(), fetching: HashMap::new() };
         BlockCache(Mutex::new(state))
     }
 
@@ -68,45 +51,124 @@ impl BlockCache {
     pub(super) fn clear(&self) {
         let mut state = self.0.lock();
         state.runs.clear();
-        state.run_of.clear();
+        state.blocks.clear();
     }
 
     /// Whether a block is cached or being fetched.
-    pub(super) fn is_expected(&self, object: ObjectId, position: u64) -> bool {
-        self.0.lock().expects((object, position))
+    pub(super) fn is_expected(&self, key: Key) -> bool {
+        self.0.lock().expects(key)
     }
 }
 
 impl State {
     fn expects(&self, key: Key) -> bool {
-        self.run_of.contains_key(&key) || self.fetching.contains_key(&key)
+        self.blocks.contains_key(&key) || self.fetching.contains_key(&key)
     }
 
-    fn cached(&mut self, key: Key) -> Option<Arc<BlockRun>> {
-        let first = *self.run_of.get(&key)?;
-        self.runs.get(&(key.0, first)).cloned()
+    /// Caches a run unless it is damaged, in which case the next reader asks the store again.
+    fn keep(&mut self, run: &[BlockLocation], blocks: &[Result<Arc<Block>, ReadError>]) {
+        if blocks.iter().any(Result::is_err) {
+            return;
+        }
+        let (first, mut bytes) = (run[0].key(), 0);
+        for (location, block) in run.iter().zip(blocks.iter().flatten()) {
+            bytes += location.entry.size + size_of_val(&*block.batches) as u64 + ENTRY_BYTES;
+            self.blocks.insert(location.key(), (Arc::clone(block), first));
+        }
+        let evicted = self.runs.insert(first, run.iter().map(BlockLocation::key).collect(), bytes);
+        for key in evicted.iter().flatten() {
+            self.blocks.remove(key);
+        }
     }
 
-    fn keep(&mut self, object: ObjectId, run: &Arc<BlockRun>, bytes: u64) {
-        let first = run.positions[0];
-        self.run_of.extend(run.positions.iter().map(|position| ((object, *position), first)));
-        let evicted = self.runs.insert((object, first), Arc::clone(run), bytes);
-        if !evicted.is_empty() {
-            let State { runs, run_of, .. } = self;
-            run_of.retain(|(object, _), first| runs.contains(&(*object, *first)));
+    fn end_fetch(&mut self, blocks: &[BlockLocation]) {
+        for block in blocks {
+            self.fetching.remove(&block.key());
+        }
+    }
+
+    /// Ends the fetch of these blocks if no reader waits for it, and returns whether it did.
+    fn end_abandoned_fetch(&mut self, blocks: &[BlockLocation]) -> bool {
+        let is_abandoned = self.fetching[&blocks[0].key()].0.strong_count() == Some(blocks.len());
+        if is_abandoned {
+            self.end_fetch(blocks);
+        }
+        is_abandoned
+    }
+}
+
+/// A block that is cached or being fetched. The handle keeps the block in memory, even if the cache evicts it.
+#[derive(Debug)]
+pub struct RequestedBlock(Source);
+
+#[derive(Debug)]
+enum Source {
+    Cached(Arc<Block>),
+    Fetching((Fetch, usize), StreamId),
+}
+
+impl RequestedBlock {
+    /// Waits for the block.
+    pub async fn arrival(self) -> Result<Arc<Block>, ReadError> {
+        match self.0 {
+            Source::Cached(block) => Ok(block),
+            // With a reader waiting, the fetch task drops its sender only when the node stops.
+            Source::Fetching((fetch, at), stream) => {
+                fetch.await.unwrap_or(Err(ReadError::Closed(stream)))?[at].clone()
+            }
         }
     }
 }
 
-/// A block, if it is cached.
-pub fn cached_block(cold: &ColdReader, object: ObjectId, position: u64) -> Option<Result<Block, ReadError>> {
-    let run = cold.blocks.0.lock().cached((object, position))?;
-    cold.counters.block_hits.fetch_add(1, Ordering::Relaxed);
-    Some(run.block_at(position))
+/// Returns a handle for each block, and fetches the missing blocks. Neighbours in an object share a request.
+pub fn request_blocks(cold: &Arc<ColdReader>, blocks: &[&BlockLocation]) -> Vec<RequestedBlock> {
+    let state = &mut *cold.blocks.0.lock();
+    for read in join(blocks.iter().copied().filter(|block| !state.expects(block.key())).collect()) {
+        cold.counters.block_misses.fetch_add(read.len() as u64, Ordering::Relaxed);
+        let (answer, fetch) = oneshot::channel();
+        let fetch = fetch.shared();
+        state.fetching.extend(read.iter().enumerate().map(|(at, block)| (block.key(), (fetch.clone(), at))));
+        // A separate task, so that cancelling one reader does not affect the others.
+        let task = run_fetch(Arc::clone(cold), read, answer);
+        cold.context.tasks.spawn("block-fetch", OnEnd::Continue, task.map(Ok::<_, String>));
+    }
+    let source = |location: &&BlockLocation| match state.blocks.get(&location.key()) {
+        Some((block, run)) => {
+            state.runs.get(run);
+            cold.counters.block_hits.fetch_add(1, Ordering::Relaxed);
+            Source::Cached(Arc::clone(block))
+        }
+        None => Source::Fetching(state.fetching[&location.key()].clone(), location.place().stream),
+    };
+    blocks.iter().map(source).map(RequestedBlock).collect()
 }
 
-/// Returns the block with this number. If it is neither cached nor being fetched, fetches it with up to
-/// `window` bytes of the following blocks.
+async fn run_fetch(cold: Arc<ColdReader>, blocks: Vec<BlockLocation>, answer: oneshot::Sender<Fetched>) {
+    let slots = cold.request_slots(blocks[0].place());
+    let is_queued = slots.available_permits() == 0;
+    let _slot = slots.acquire().await;
+    // Requests accumulate while the store is slow. Most of their blocks would be evicted before their readers return.
+    if is_queued && cold.blocks.0.lock().end_abandoned_fetch(&blocks) {
+        return;
+    }
+    let runs: Vec<_> = blocks.chunk_by(|block, next| is_same_run(&block.entry, &next.entry)).collect();
+    let fetched = read_groups(&cold, &runs).await;
+    let fetched: Fetched =
+        fetched.map(|blocks| blocks.into_iter().map(|block| block.map(Arc::new)).collect());
+    let mut state = cold.blocks.0.lock();
+    state.end_fetch(&blocks);
+    if let Ok(mut rest) = fetched.as_deref() {
+        for run in runs {
+            state.keep(run, &rest[..run.len()]);
+            rest = &rest[run.len()..];
+        }
+    }
+    drop(state);
+    // All readers may have been cancelled.
+    let _ = answer.send(fetched);
+}
+
+/// Returns the block with this number. If it is neither cached nor being fetched, fetches up to `window` bytes of its run with it.
 pub async fn block(
     cold: &Arc<ColdReader>,
     place: &RangeLocation,
@@ -114,144 +176,35 @@ pub async fn block(
     number: usize,
     window: u64,
 ) -> Result<Block, ReadError> {
-    let key = |number: usize| (place.object, index.entries[number].position);
-    let position = index.entries[number].position;
-    let fetch = {
-        let mut state = cold.blocks.0.lock();
-        if let Some(run) = state.cached(key(number)) {
-            cold.counters.block_hits.fetch_add(1, Ordering::Relaxed);
-            return run.block_at(position);
-        }
-        match state.fetching.get(&key(number)) {
-            Some(fetch) => fetch.clone(),
-            None => {
-                let blocks = run_from(index, number, window, |next| state.expects(key(next)));
-                cold.counters.block_misses.fetch_add(blocks.len() as u64, Ordering::Relaxed);
-                let fetch = start_fetch(cold, place, index, blocks.clone());
-                state.fetching.extend(blocks.map(|number| (key(number), fetch.clone())));
-                fetch
-            }
-        }
-    };
-    // The fetch task drops its sender only when the node stops.
-    let fetched = fetch.await.unwrap_or(Err(ReadError::Closed(place.stream)));
-    fetched?.block_at(position)
-}
-
-/// Fetches in a separate task, so that cancelling one reader does not affect the others.
-fn start_fetch(
-    cold: &Arc<ColdReader>,
-    place: &RangeLocation,
-    index: &Arc<ObjectIndex>,
-    blocks: std::ops::Range<usize>,
-) -> Fetch {
-    let (answer, fetch) = oneshot::channel();
-    let (task, place, index) = (Arc::clone(cold), place.clone(), Arc::clone(index));
-    cold.context.tasks.spawn("block-fetch", OnEnd::Continue, async move {
-        let fetched = read_run(&task, &place, &index, blocks.clone()).await;
-        {
-            let mut state = task.blocks.0.lock();
-            for number in blocks.clone() {
-                state.fetching.remove(&(place.object, index.entries[number].position));
-            }
-            // Damaged blocks are not cached, so that the next reader asks the store again.
-            if let Ok(run) = &fetched
-                && run.blocks.iter().all(Result::is_ok)
-            {
-                let bytes = index.entries[blocks].iter().map(|entry| entry.size).sum();
-                state.keep(place.object, run, bytes);
-            }
-        }
-        // All readers may have been cancelled.
-        let _ = answer.send(fetched);
-        Ok::<_, String>(())
+    let entries = &index.entries[number..];
+    let following = entries.windows(2).take_while(|pair| {
+        is_same_run(&pair[0], &pair[1])
+            && pair[1].position + pair[1].size <= entries[0].position + window
+            && !pair.iter().any(|entry| cold.blocks.is_expected((place.object, entry.position)))
     });
-    fetch.shared()
+    let run = (number..=number + following.count()).map(|number| BlockLocation::new(place, index, number));
+    let requested = request_blocks(cold, &Vec::from_iter(&run.collect::<Vec<_>>())).swap_remove(0);
+    requested.arrival().await.map(Arc::unwrap_or_clone)
 }
 
-/// The blocks of one ranged read that begins at `number`: adjacent blocks of the same stream, or of any checkpoints, up to `window`
-/// bytes. It ends before a block that is `expected` already.
-fn run_from(
-    index: &ObjectIndex,
-    number: usize,
-    window: u64,
-    expected: impl Fn(usize) -> bool,
-) -> std::ops::Range<usize> {
-    let start = index.entries[number];
-    let (mut end, mut bytes) = (number + 1, start.size);
-    while let Some(next) = index.entries.get(end) {
-        let related =
-            next.stream == start.stream || (start.kind, next.kind) == (StreamKind::Meta, StreamKind::Meta);
-        if !related || bytes + next.size > window || expected(end) {
-            break;
+#[cfg(test)]
+mod tests {
+    use aquifer_format::StreamKind;
+
+    use super::super::runs::tests::block_at;
+    use super::*;
+
+    /// If an insertion visited all cached blocks, this test would need billions of steps.
+    #[test]
+    fn a_full_cache_evicts_exactly_the_blocks_of_its_oldest_run() {
+        const RUNS: u64 = 25_000;
+        let mut state = BlockCache::new(2 * RUNS * (1_000 + ENTRY_BYTES)).0.into_inner();
+        let block = Ok(Arc::new(Block { stream: 0, kind: StreamKind::Data, batches: Vec::new() }));
+        let blocks = [block.clone(), block];
+        for object in 0..2 * RUNS {
+            state.keep(&[block_at(object, 0, 1_000), block_at(object, 1_000, 1_000)], &blocks);
         }
-        bytes += next.size;
-        end += 1;
+        assert_eq!(state.blocks.len() as u64, 2 * RUNS);
+        assert!(state.blocks.keys().all(|(object, _)| object.get() >= RUNS));
     }
-    number..end
-}
-
-/// Fetches a run. Retries once if a block is damaged, because the damage may have occurred in transit.
-pub async fn read_run(
-    cold: &ColdReader,
-    place: &RangeLocation,
-    index: &ObjectIndex,
-    blocks: std::ops::Range<usize>,
-) -> Result<Arc<BlockRun>, ReadError> {
-    let first = fetch_run(cold, place, index, blocks.clone()).await;
-    if first.as_ref().is_ok_and(|run| run.blocks.iter().all(Result::is_ok)) {
-        return first.map(Arc::new);
-    }
-    if let Err(ReadError::Store { .. }) = first {
-        // The store has done its own retries.
-        return first.map(Arc::new);
-    }
-    let mut run = fetch_run(cold, place, index, blocks).await.map_err(|error| cold.count_damage(error))?;
-    for block in &mut run.blocks {
-        if let Err(error) = block {
-            *block = Err(cold.count_damage(error.clone()));
-        }
-    }
-    Ok(Arc::new(run))
-}
-
-async fn fetch_run(
-    cold: &ColdReader,
-    place: &RangeLocation,
-    index: &ObjectIndex,
-    blocks: std::ops::Range<usize>,
-) -> Result<BlockRun, ReadError> {
-    let entries = &index.entries[blocks.clone()];
-    let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
-        unreachable!("a run has at least the block that was asked for");
-    };
-    let span = first.position..last.position + last.size;
-    let bytes = cold.get(place, span.clone()).await?;
-    let positions = entries.iter().map(|entry| entry.position).collect();
-    let mut run =
-        BlockRun { first_block: blocks.start, positions, blocks: Vec::with_capacity(entries.len()) };
-    for (number, entry) in blocks.zip(entries) {
-        // The store returned exactly the requested span.
-        let from = (entry.position - span.start) as usize;
-        let decoded = decode(&bytes.slice(from..from + entry.size as usize), entry);
-        run.blocks.push(decoded.map_err(|reason| {
-            // The error names the damaged block's own stream.
-            let place = RangeLocation { stream: StreamId(entry.stream), ..place.clone() };
-            place.damaged(Some((number, entry.first, entry.end)), reason)
-        }));
-    }
-    Ok(run)
-}
-
-/// Decodes a block and compares it with its index entry.
-pub fn decode(bytes: &Bytes, entry: &IndexEntry) -> Result<Block, String> {
-    let block = Block::decode(bytes).map_err(|damage| damage.to_string())?;
-    let found = (block.kind, block.stream, block.first(), block.end());
-    if found == (entry.kind, entry.stream, entry.first, entry.end) {
-        return Ok(block);
-    }
-    let (_, stream, first, end) = found;
-    Err(format!(
-        "the block contains offsets {first}..{end} of stream {stream}, which does not match the index"
-    ))
 }

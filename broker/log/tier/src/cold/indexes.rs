@@ -74,6 +74,7 @@ fn start_fetch(cold: &Arc<ColdReader>, place: &RangeLocation) -> Fetch {
     let (answer, fetch) = oneshot::channel();
     let (tasks, cold, place) = (&cold.context.tasks, Arc::clone(cold), place.clone());
     tasks.spawn("index-fetch", OnEnd::Continue, async move {
+        let _slot = cold.request_slots(&place).acquire().await;
         let fetched = cold.read_checked_index(&place).await.map(Arc::new);
         {
             let mut state = cold.indexes.0.lock();

@@ -3,7 +3,7 @@
 //! ```text
 //!   read(offset) ─> image or manifest ───> index cache ─> which block ─> block cache ─> batches
 //!                                              │ miss                        │ miss
-//!                                              └── last bytes of object      └── one ranged read of 1-4 MiB
+//!                                              └── last bytes of object      └── ranged reads of up to 4 MiB
 //!                          readers of the same blocks share one fetch; read-ahead fetches before they ask
 //! ```
 //!
@@ -13,6 +13,7 @@ mod blocks;
 mod indexes;
 mod opening;
 mod pages;
+mod runs;
 mod source;
 mod whole;
 
@@ -22,23 +23,30 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use aquifer_image::ObjectState;
 use aquifer_spool::Spool;
 use aquifer_types::ObjectId;
+use tokio::sync::Semaphore;
 
 use self::blocks::BlockCache;
-pub use self::blocks::{BlockRun, block, cached_block, decode as decode_block, read_run};
+pub use self::blocks::{RequestedBlock, block, request_blocks};
 use self::indexes::IndexCache;
 pub use self::indexes::{check_range, holds, index};
 use self::opening::OpeningCache;
 pub use self::opening::{read_headers, state_index};
 pub(crate) use self::pages::Page;
 use self::pages::PageCache;
+pub(crate) use self::runs::LARGEST_GAP;
+pub use self::runs::{BlockLocation, BlockRun, decode as decode_block, read_run};
 pub use self::source::read_excerpt;
 pub use self::whole::read_whole;
-use crate::{Context, ReadError, StoreSet, object_of};
+use crate::{Context, RangeLocation, ReadError, StoreSet, object_of};
 
 /// Size of a ranged read for a new reader.
 pub const NARROWEST_WINDOW: u64 = 1 << 20;
 /// Size of a ranged read for a reader that has read sequentially for a while.
 pub const WIDEST_WINDOW: u64 = 4 << 20;
+/// The requests to the store that fill the caches concurrently. The store limits their bytes.
+const STORE_REQUESTS: usize = 256;
+/// The same for the spool, whose channel on the internal port also serves the opening of partitions.
+const SPOOL_REQUESTS: usize = 8;
 
 /// The caches and counters of cold reads.
 #[derive(Debug)]
@@ -51,6 +59,9 @@ pub struct ColdReader {
     indexes: IndexCache,
     blocks: BlockCache,
     pub(crate) pages: PageCache,
+    store_slots: Semaphore,
+    spool_slots: Semaphore,
+    state_slots: Semaphore,
     opening: OpeningCache,
     /// The counters since the start.
     pub counters: Counters,
@@ -74,21 +85,37 @@ pub struct Counters {
 impl ColdReader {
     pub(crate) fn new(context: &Arc<Context>, stores: StoreSet, spool: Option<Spool>) -> Self {
         let config = &context.config;
+        let scale = (config.block_cache_bytes / (64 << 20)).max(1);
         ColdReader {
             context: Arc::clone(context),
             stores,
             spool,
-            indexes: IndexCache::new(config.index_cache_bytes),
+            indexes: IndexCache::new(scale * config.index_cache_bytes),
             blocks: BlockCache::new(config.block_cache_bytes),
-            pages: PageCache::new(config.manifest_cache_bytes),
+            pages: PageCache::new(scale * config.manifest_cache_bytes),
+            store_slots: Semaphore::new(STORE_REQUESTS),
+            spool_slots: Semaphore::new(SPOOL_REQUESTS),
+            state_slots: Semaphore::new(Semaphore::MAX_PERMITS),
             opening: OpeningCache::default(),
             counters: Counters::default(),
         }
     }
 
-    /// Whether the block at this position is cached or being fetched.
-    pub fn expects_block(&self, object: ObjectId, position: u64) -> bool {
-        self.blocks.is_expected(object, position)
+    /// Whether a block is cached or being fetched.
+    pub fn expects_block(&self, block: &BlockLocation) -> bool {
+        self.blocks.is_expected(block.key())
+    }
+
+    /// The limit on concurrent requests for `place`. The spool never waits for the store, and opening a partition never waits for
+    /// consumers.
+    fn request_slots(&self, place: &RangeLocation) -> &Semaphore {
+        if place.is_state {
+            &self.state_slots
+        } else if self.context.metadata.image().parked(place.object).is_some() {
+            &self.spool_slots
+        } else {
+            &self.store_slots
+        }
     }
 
     /// Drops the cached index of a deleted object.

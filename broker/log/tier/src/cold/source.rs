@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
 use super::ColdReader;
-use super::blocks::decode;
+use super::runs::decode;
 use crate::{RangeLocation, ReadError, marker, object_key, state};
 
 /// How long brokers may take to send a part of an excerpt before the store is asked too.

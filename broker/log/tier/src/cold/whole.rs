@@ -6,8 +6,8 @@ use std::sync::Arc;
 use aquifer_format::{Batch, ObjectIndex};
 use aquifer_types::StreamId;
 
-use super::blocks::read_run;
 use super::indexes::{holds, index};
+use super::runs::read_run;
 use super::{ColdReader, WIDEST_WINDOW};
 use crate::{RangeLocation, ReadError};
 

@@ -8,15 +8,11 @@ use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 
 use super::codec::{self, SealedRange};
-use crate::cold::{ColdReader, Page, block, decode_block};
+use crate::cold::{ColdReader, LARGEST_GAP, Page, WIDEST_WINDOW, block, decode_block};
 use crate::{RangeLocation, ReadError};
 
 /// The number of ranges that background work decodes at a time. They take about 20 MB of memory.
 pub const RANGES_PER_BATCH: u64 = 12 * MAX_RANGES_PER_MANIFEST as u64;
-/// Blocks of one object are fetched with one request if at most this many bytes lie between them.
-const LARGEST_GAP: u64 = 64 << 10;
-/// The size limit of such a request.
-const LARGEST_READ: u64 = 4 << 20;
 const RANGES_PER_PAGE: usize = 64;
 const READS_IN_FLIGHT: usize = 8;
 
@@ -68,7 +64,7 @@ fn can_extend(read: &[(usize, Manifest)], manifest: &Manifest) -> bool {
     let (first, last, next) = (read[0].1.block, read[read.len() - 1].1.block, manifest.block);
     next.object == first.object
         && next.position <= last.position + last.size + LARGEST_GAP
-        && next.position + next.size <= first.position + LARGEST_READ
+        && next.position + next.size <= first.position + WIDEST_WINDOW
 }
 
 async fn load_adjacent(

@@ -5,6 +5,7 @@ mod acl_hosts;
 mod admin;
 mod audit;
 mod before_login;
+mod catching_up;
 mod client;
 mod cold;
 mod connections;

@@ -366,3 +366,22 @@ async fn offsets_are_listed_newest_first() {
     assert_eq!(list_offsets(&mut client, -3, 1).await, (Code::UnsupportedVersion.code(), Vec::new()));
     node.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_partitions_of_an_old_consumer_share_requests_to_the_store() {
+    use crate::catching_up::{PARTITIONS, UPLOADS, setup, write_backlog};
+
+    let (setup, store) = setup(0);
+    let node = Node::start_as(setup).await;
+    let mut client = node.client();
+    client.create("t", PARTITIONS).await;
+    write_backlog(&mut client).await;
+    for version in [0, 3] {
+        let before = store.traffic().gets;
+        for (code, set) in fetch(&mut client, version, &[0; PARTITIONS as usize], MIB).await {
+            assert_eq!((code, offsets(&set)), (0, (0..UPLOADS as i64).collect()));
+        }
+        assert!(store.traffic().gets - before <= 2 * UPLOADS);
+    }
+    node.stop().await;
+}

@@ -18,7 +18,7 @@ use crate::backend::object::HttpFailure;
 /// The connection timeout.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// Idle connections kept per host: more than parts and reads that are usually in flight.
-const IDLE_CONNECTIONS: usize = 32;
+const IDLE_CONNECTIONS: usize = 256;
 /// How much of an error page is read.
 const MAX_ERROR_BYTES: usize = 64 << 10;
 

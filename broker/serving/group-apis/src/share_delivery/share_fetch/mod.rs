@@ -162,7 +162,7 @@ async fn answer(
         let mut fetch = Fetch { call, shares: &sessions.shares, member: &member, rules, limits, deadline };
         claims = fetch.run(&mut slots).await?;
         // The session learns of the share partitions before the next wait, so that a disconnection releases their records.
-        let last_served = slots.iter().rfind(|slot| !slot.delivered.ranges.is_empty()).map(|slot| slot.key);
+        let last_served = pass::last_served(&slots);
         let partitions = slots.iter().map(|slot| {
             (slot.key, SessionPartition { share: slot.share.clone(), must_report: slot.error.is_some() })
         });

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_access::Operation;
-use aquifer_partition::{LongPoll, LookupError, ReadRequest};
+use aquifer_partition::{JoinedLimits, LongPoll, LookupError, Partition, ReadRequest};
 use aquifer_server::handler::{ApiError, Call, FatalRequestError, MemoryClaim};
 use aquifer_shares::{
     AcquireLimits, Delivered, DeliveryRules, Offer, Position, ShareError, SharePartition, Shares,
 };
 
+use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -21,8 +21,10 @@ use crate::share_delivery::PartitionKey;
 use crate::share_delivery::errors::{api_error, is_not_leader};
 use crate::share_delivery::sessions::{Member, SessionPartition};
 
-/// Reads from the object store that one request has in flight.
-const STORE_READS: usize = 8;
+/// The maximum number of partitions that one pass reads, or reads ahead, from the object store.
+const STORE_PARTITIONS: usize = 512;
+/// The store is read in whole blocks, so a pass may need this much memory beyond its records.
+const BLOCK_MEMORY: usize = 1 << 20;
 /// How long a pass waits for the object store. What arrives later is cached for the next pass.
 const STORE_WAIT: Duration = Duration::from_millis(500);
 /// How often a request checks for a partition that is moving to this broker.
@@ -47,18 +49,27 @@ pub(super) struct Slot {
     pub(super) must_report: bool,
     pub(super) error: Option<ApiError>,
     pub(super) delivered: Delivered,
+    /// The last pass had no time or space to read its records from an available store.
+    is_postponed: bool,
 }
 
 impl Slot {
     pub(super) fn new(
         (key, SessionPartition { share, must_report }): (PartitionKey, SessionPartition),
     ) -> Self {
-        Self { key, share, must_report, error: None, delivered: Delivered::default() }
+        Self { key, share, must_report, error: None, delivered: Delivered::default(), is_postponed: false }
     }
 
     fn fail(&mut self, error: ShareError) {
         self.error = Some(api_error(error));
     }
+}
+
+/// The partition after which the next fetch begins. A postponed partition keeps its turn, unless it has just had the first one.
+pub(super) fn last_served(slots: &[Slot]) -> Option<PartitionKey> {
+    let is_served = |slot: &&Slot| !slot.delivered.ranges.is_empty();
+    let before_postponed = slots.iter().take_while(|slot| !slot.is_postponed).filter(is_served).last();
+    before_postponed.or_else(|| slots.iter().rfind(is_served)).map(|slot| slot.key)
 }
 
 /// The result of one pass over the partitions. The numbers are indexes of slots.
@@ -238,40 +249,39 @@ impl Fetch<'_> {
         found.inspect(|(share, _)| slot.share = Some(share.clone()))
     }
 
-    /// Starts the reads that the log cache could not answer, and waits for the first of them if its partition has the next turn.
+    /// Starts the reads that the log cache could not answer, and waits for them if the first one has the next turn.
     async fn read_stored(&self, slots: &mut [Slot], pass: &mut Pass) {
-        let mut reads: Vec<_> = (pass.uncached.iter())
-            .filter_map(|&(position, request)| Some((position, slots[position].share.clone()?, request)))
-            .collect();
+        let reads = (pass.uncached.iter())
+            .filter_map(|&(position, request)| Some((position, slots[position].share.clone()?, request)));
         // Reads that need an unavailable store must not delay the other reads.
-        reads.sort_by_cached_key(|(_, share, request)| share.partition().waits_for_store(request));
-        reads.truncate(STORE_READS);
-        let Some(&(first, ref share, ref request)) = reads.first() else { return };
-        let has_turn = (pass.offers.first())
-            .is_none_or(|(cached, _)| first < *cached && !share.partition().waits_for_store(request));
+        let (stalled, available): (Vec<_>, Vec<_>) =
+            reads.partition(|(_, share, request)| share.partition().waits_for_store(request));
+        slots.iter_mut().for_each(|slot| slot.is_postponed = false);
+        available.iter().for_each(|(position, ..)| slots[*position].is_postponed = true);
+        let is_stalled = available.is_empty();
+        let reads = if is_stalled { stalled } else { available };
+        let Some(&(first, _, request)) = reads.first() else { return };
+        let has_turn = pass.offers.first().is_none_or(|(cached, _)| first < *cached && !is_stalled);
         let until = Instant::now() + if has_turn { STORE_WAIT } else { Duration::ZERO };
-        let wanted =
-            reads.iter().map(|(_, _, request)| request.max_bytes).sum::<usize>().min(self.limits.max_bytes);
-        let Ok(mut claim) = timeout_at(until, self.call.claim_for_stored_records(wanted)).await else {
+        // Each read is sized for all records that the member may acquire, so twice that size fills the response.
+        let wanted = request.max_bytes.saturating_mul(2).min(self.limits.max_bytes);
+        let Ok(mut claim) =
+            timeout_at(until, self.call.claim_for_stored_records(wanted + BLOCK_MEMORY)).await
+        else {
             return;
         };
-        let each = claim.bytes() / reads.len();
-        let reads = reads.into_iter().map(|(position, share, request)| async move {
-            let request =
-                ReadRequest { max_bytes: request.max_bytes.min(each), min_one_batch: true, ..request };
-            let read = share.partition().read(&request).await;
-            (position, share.offer(&request, read, self.limits.records.max_records))
-        });
-        let mut reads: FuturesUnordered<_> = reads.collect();
+        let shares = slots.iter().filter_map(|slot| slot.share.as_ref());
+        let reader = shares.map(|share| share.partition().stream_id()).min().unwrap_or_default();
+        let limits =
+            JoinedLimits { max_bytes: wanted.min(claim.bytes()), memory_bytes: claim.bytes(), until, reader };
+        let requests = reads.iter().map(|(_, share, request)| (share.partition().clone(), *request));
+        let requests: Vec<_> = requests.take(STORE_PARTITIONS).collect();
         let cached_bytes = pass.bytes;
-        loop {
-            let is_awaited = has_turn && pass.uncached.iter().any(|(position, _)| *position == first);
-            let next = match is_awaited {
-                true => timeout_at(until, reads.next()).await.ok(),
-                false => reads.next().now_or_never(),
-            };
-            let Some(Some((position, offer))) = next else { break };
-            match offer {
+        let results = Partition::read_joined(&requests, limits).await;
+        for ((position, share, request), read) in reads.into_iter().zip(results) {
+            let Some(read) = read.result else { continue };
+            slots[position].is_postponed = false;
+            match share.offer(&request, read, self.limits.records.max_records) {
                 Ok(offer) => pass.add(position, offer, &self.rules),
                 Err(error) => slots[position].fail(error),
             }

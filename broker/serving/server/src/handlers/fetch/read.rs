@@ -1,11 +1,12 @@
 //! One pass over the partitions of a fetch. Cached records are read immediately, and the others from the object store.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_access::{Operation, Resource};
-use aquifer_partition::{EpochError, LongPoll, LookupError, Partition, ReadError, ReadRequest, ReadResult};
+use aquifer_partition::{
+    EpochError, JoinedLimits, LongPoll, LookupError, Partition, ReadError, ReadRequest, ReadResult,
+};
 use aquifer_types::{NodeId, TopicId};
 use futures::{StreamExt, join, stream};
 use kafka_protocol::ResponseError as Code;
@@ -16,10 +17,17 @@ use crate::arrival;
 use crate::budget::Claim;
 use crate::call::Call;
 use crate::errors::ApiError;
+use crate::fetch_turns::{Source, Turn};
 use crate::sessions::{RequestedPartition, TopicKey};
 
-/// Reads from the object store that one fetch has in flight.
-const COLD_READS: usize = 8;
+/// Queries of the metadata quorum that one fetch has in flight.
+const QUORUM_QUERIES: usize = 8;
+/// The maximum number of partitions that one fetch reads, or reads ahead, from the store.
+const MAX_COLD_PARTITIONS: usize = 4_096;
+/// The store is read in whole blocks, so a partition may need this much memory beyond its limit.
+const COLD_PARTITION_MEMORY: usize = 1 << 20;
+/// For the same reason, a fetch with a smaller limit may claim this much.
+const COLD_FETCH_MEMORY: usize = 8 << 20;
 /// How long reads from the store may delay the other partitions. It equals the clients' default wait for new records.
 const COLD_WAIT: Duration = Duration::from_millis(500);
 
@@ -91,6 +99,8 @@ pub(super) struct ReadPass {
     /// The memory of the unsent records: one claim for cached records, and one for records from the object store.
     pub(super) claims: [Claim; 2],
     pub(super) partitions: Vec<Option<Arc<Partition>>>,
+    /// The source of each partition, and whether it was late.
+    pub(super) sources: Vec<(Source, bool)>,
 }
 
 impl ReadPass {
@@ -99,48 +109,23 @@ impl ReadPass {
     pub(super) async fn read(call: &Call, wanted: &[RequestedPartition], limits: Limits) -> Self {
         let asked = wanted.iter().map(|wanted| usize::try_from(wanted.max_bytes).unwrap_or(0));
         let most = asked.fold(0usize, usize::saturating_add).min(limits.max_bytes);
-        let memory = &call.context.fetches;
-        let mut cached = memory.cached.claim_some(most).await;
-        let mut reading = Reading {
-            read_committed: limits.read_committed,
-            left: most.min(cached.bytes().max(1)),
-            cold_left: 0,
-            nothing_yet: true,
-            nothing_cached: true,
-            outcomes: Vec::with_capacity(wanted.len()),
-            cold: Vec::new(),
-            stalled: Vec::new(),
-            out_of_range: Vec::new(),
-        };
-        // Reads from the store may never fill their reservation, so they get only half of the response.
-        reading.cold_left = reading.left.div_ceil(2);
-        let mut partitions = Vec::with_capacity(wanted.len());
-        for wanted in wanted {
-            let found = find(call, wanted);
-            partitions.push(found.as_ref().ok().cloned());
-            reading.warm(wanted, found);
-        }
-        for stalled in std::mem::take(&mut reading.stalled) {
-            reading.set_aside(stalled);
-        }
+        let mut cached = call.context.fetches.cached.claim_some(most).await;
+        let mut reading = Reading::new(call, wanted, limits);
+        let out_of_range = reading.read_cached(most.min(cached.bytes().max(1)));
         let cached_bytes = bytes_of(reading.outcomes.iter());
         // Releases the unused memory before waiting for the store.
         cached.shrink(cached_bytes);
-        let until = Instant::now() + COLD_WAIT;
-        let mut cold = Claim::default();
-        let mut late = false;
-        if !reading.cold.is_empty() {
-            match timeout_at(until, memory.cold.claim_some(reading.cold_bytes())).await {
-                Ok(claim) => cold = claim,
-                // No memory became free in time, so the reads from the store are skipped.
-                Err(_) => (late, reading.cold) = (true, Vec::new()),
-            }
-            reading.limit_cold(cold.bytes());
+        // These queries have their own timeouts.
+        let confirmed = stream::iter(out_of_range).map(read).buffer_unordered(QUORUM_QUERIES);
+        let (confirmed, cold) = join!(confirmed.collect::<Vec<_>>(), reading.read_cold(cached_bytes));
+        let Reading { mut outcomes, partitions, sources, .. } = reading;
+        for (position, outcome) in confirmed {
+            outcomes[position] = outcome;
         }
-        let (outcomes, unread) = reading.finish(until).await;
+        let late = cold.is_none() || sources.iter().any(|(_, is_late)| *is_late);
+        let mut cold = cold.unwrap_or_default();
         let held_until = call.peer.hold_fetch(outcomes.iter().any(is_early));
         let hold = held_until.map(|until| Hold { until, is_complete: outcomes.iter().all(is_early) });
-        late |= unread;
         let bytes = bytes_of(outcomes.iter());
         // If a limit has truncated the response, the consumer is behind and must not wait for new records.
         let behind = bytes > 0 && outcomes.iter().flatten().any(|result| result.more);
@@ -155,7 +140,7 @@ impl ReadPass {
         let unknown =
             outcomes.iter().flat_map(|outcome| outcome.as_ref().err()).any(PartitionFailure::is_unknown);
         cold.shrink(bytes - cached_bytes);
-        Self { outcomes, bytes, settled, unknown, hold, claims: [cached, cold], partitions }
+        Self { outcomes, bytes, settled, unknown, hold, claims: [cached, cold], partitions, sources }
     }
 
     /// Counts the records of this pass as sent.
@@ -166,6 +151,23 @@ impl ReadPass {
             {
                 partition.sent(result);
             }
+        }
+    }
+
+    /// Lets the partitions that this response omits come first in the connection's next fetch.
+    pub(super) fn record_turns(&self, call: &Call) {
+        let (mut rounds, now) = (call.peer.fetch_rounds().lock(), Instant::now());
+        for source in Source::ALL {
+            let positions = (0..self.sources.len()).filter(|position| self.sources[*position].0 == source);
+            let turns = positions.filter_map(|position| {
+                let turn = match &self.outcomes[position] {
+                    _ if self.sources[position].1 => Turn::Late,
+                    Ok(result) if result.bytes == 0 && result.more => Turn::Waiting,
+                    _ => Turn::Served,
+                };
+                Some((self.partitions[position].as_ref()?.stream_id(), turn))
+            });
+            rounds[source as usize].record(turns, now);
         }
     }
 
@@ -187,23 +189,16 @@ fn bytes_of<'a>(outcomes: impl Iterator<Item = &'a Outcome>) -> usize {
     outcomes.flatten().map(|result| result.bytes).sum()
 }
 
-struct Reading {
-    read_committed: bool,
-    left: usize,
-    /// The part of `left` that may be reserved for reads from the store.
-    cold_left: usize,
-    /// The first batch of the response is sent even if it exceeds all limits (KIP-74).
-    nothing_yet: bool,
-    /// The first cached batch is exempt too, because the store may not respond for a long time.
-    nothing_cached: bool,
+struct Reading<'a> {
+    call: &'a Call,
+    wanted: &'a [RequestedPartition],
+    limits: Limits,
+    partitions: Vec<Option<Arc<Partition>>>,
     /// The outcome of each partition. For a pending read, it is the result to report after a timeout.
     outcomes: Vec<Outcome>,
-    /// The reads that the caches cannot serve.
+    sources: Vec<(Source, bool)>,
+    /// The reads that the log cache cannot serve.
     cold: Vec<PendingRead>,
-    /// The reads that need an unavailable store. They come last, so that they take neither space nor turns from reads of the spool.
-    stalled: Vec<PendingRead>,
-    /// The reads whose offset is out of range. They only confirm with the metadata quorum that this node is the leader.
-    out_of_range: Vec<PendingRead>,
 }
 
 /// The position among the outcomes, the partition, and what to read.
@@ -214,87 +209,111 @@ async fn read((position, partition, request): PendingRead) -> (usize, Outcome) {
     (position, result.map_err(|error| refused(&partition, &error)))
 }
 
-impl Reading {
-    fn warm(&mut self, wanted: &RequestedPartition, found: Result<Arc<Partition>, PartitionFailure>) {
-        let partition = match found {
-            Ok(partition) => partition,
-            Err(refused) => return self.outcomes.push(Err(refused)),
-        };
-        let max_bytes = usize::try_from(wanted.max_bytes).unwrap_or(0).min(self.left);
-        let request = ReadRequest {
+impl<'a> Reading<'a> {
+    fn new(call: &'a Call, wanted: &'a [RequestedPartition], limits: Limits) -> Self {
+        let found = wanted.iter().map(|wanted| match find(call, wanted) {
+            Ok(partition) => (Some(partition), Ok(ReadResult::default())),
+            Err(failure) => (None, Err(failure)),
+        });
+        let (partitions, outcomes) = found.unzip();
+        let sources = vec![Default::default(); wanted.len()];
+        Self { call, wanted, limits, partitions, outcomes, sources, cold: Vec::new() }
+    }
+
+    fn request(&self, position: usize) -> ReadRequest {
+        let wanted = &self.wanted[position];
+        ReadRequest {
             offset: wanted.offset,
-            max_bytes,
-            min_one_batch: self.nothing_cached,
-            read_committed: self.read_committed,
+            max_bytes: usize::try_from(wanted.max_bytes).unwrap_or(0),
+            min_one_batch: false,
+            read_committed: self.limits.read_committed,
             current_leader_epoch: (wanted.current_leader_epoch >= 0).then_some(wanted.current_leader_epoch),
             last_fetched_epoch: (wanted.last_fetched_epoch >= 0).then_some(wanted.last_fetched_epoch),
-        };
-        if partition.is_out_of_range(&request) {
-            let request = ReadRequest { max_bytes: 0, min_one_batch: false, ..request };
-            let refused = refused(&partition, &ReadError::NotLeader);
-            self.out_of_range.push((self.outcomes.len(), partition, request));
-            return self.outcomes.push(Err(refused));
         }
-        if let Some(result) = partition.read_cached(&request) {
-            if let Ok(result) = &result {
-                self.left = self.left.saturating_sub(result.bytes);
-                self.nothing_cached &= result.bytes == 0;
-                self.nothing_yet &= result.bytes == 0;
+    }
+
+    /// Reads up to `max_bytes` from the log cache. Returns the reads whose offset is out of range, which only confirm with the
+    /// metadata quorum that this node is the leader.
+    fn read_cached(&mut self, max_bytes: usize) -> Vec<PendingRead> {
+        let found = self.partitions.iter().enumerate();
+        let mut order: Vec<_> =
+            found.filter_map(|(position, found)| Some((position, found.as_ref()?))).collect();
+        let rounds = self.call.peer.fetch_rounds().lock();
+        order.sort_by_key(|(_, partition)| {
+            rounds[Source::LogCache as usize].has_served(partition.stream_id())
+        });
+        drop(rounds);
+        let (mut bytes, mut out_of_range) = (0, Vec::new());
+        for &(position, partition) in &order {
+            let request = self.request(position);
+            // The first batch is sent even if it exceeds all limits (KIP-74).
+            let room = request.max_bytes.min(max_bytes.saturating_sub(bytes));
+            let limited = ReadRequest { max_bytes: room, min_one_batch: bytes == 0, ..request };
+            self.outcomes[position] = if let Some(result) = partition.read_cached(&limited) {
+                bytes += result.as_ref().map_or(0, |result| result.bytes);
+                result.map_err(|error| refused(partition, &error))
+            } else if partition.is_out_of_range(&request) {
+                out_of_range.push((position, partition.clone(), ReadRequest { max_bytes: 0, ..request }));
+                Err(refused(partition, &ReadError::NotLeader))
+            } else {
+                let is_stalled = partition.waits_for_store(&request);
+                self.sources[position].0 =
+                    if is_stalled { Source::UnavailableStore } else { Source::Objects };
+                self.cold.push((position, partition.clone(), request));
+                Ok(nothing(partition, request.read_committed))
+            };
+        }
+        // The partitions that are behind the log cache are entitled to half of the response.
+        let asked = self.cold.iter().map(|(_, _, request)| request.max_bytes).fold(0, usize::saturating_add);
+        let allowed = self.limits.max_bytes - asked.min(self.limits.max_bytes / 2);
+        while bytes > allowed
+            && let Some((position, partition)) = order.pop()
+        {
+            if let Ok(result) = &mut self.outcomes[position]
+                && (1..bytes).contains(&result.bytes)
+            {
+                bytes -= result.bytes;
+                *result = nothing(partition, self.limits.read_committed);
             }
-            return self.outcomes.push(result.map_err(|error| refused(&partition, &error)));
         }
-        let position = self.outcomes.len();
-        self.outcomes.push(Ok(nothing(&partition, self.read_committed)));
-        match partition.waits_for_store(&request) {
-            true => self.stalled.push((position, partition, request)),
-            false => self.set_aside((position, partition, request)),
+        out_of_range
+    }
+
+    /// Fills the rest of the response from objects. Returns the memory of these records, or `None` if none became free in time.
+    ///
+    /// The first of these batches is exempt from the limits too, because busy cached partitions would otherwise block it forever.
+    async fn read_cold(&mut self, cached_bytes: usize) -> Option<Claim> {
+        if self.cold.is_empty() {
+            return Some(Claim::default());
         }
-    }
-
-    /// Reserves response space for a partition's uncached records, because the cold reads run concurrently.
-    fn set_aside(&mut self, (position, partition, request): PendingRead) {
-        let max_bytes = request.max_bytes.min(self.left).min(self.cold_left);
-        let request = ReadRequest { max_bytes, min_one_batch: self.nothing_yet, ..request };
-        self.cold_left -= max_bytes;
-        self.left -= max_bytes;
-        self.nothing_yet = false;
-        self.cold.push((position, partition, request));
-    }
-
-    /// The total bytes reserved for the cold reads.
-    fn cold_bytes(&self) -> usize {
-        self.cold.iter().map(|(_, _, request)| request.max_bytes).sum()
-    }
-
-    /// Limits the cold reads to the claimed memory. Earlier reads take precedence.
-    fn limit_cold(&mut self, mut left: usize) {
-        for (_, _, request) in &mut self.cold {
-            request.max_bytes = request.max_bytes.min(left);
-            left -= request.max_bytes;
-        }
-    }
-
-    /// Returns all outcomes, and whether reads from the store were still pending at `until`. Queries of the quorum have their own timeouts.
-    async fn finish(mut self, until: Instant) -> (Vec<Outcome>, bool) {
-        let asked =
-            stream::iter(self.out_of_range).map(read).buffer_unordered(COLD_READS).collect::<Vec<_>>();
-        let has_room = |(_, _, request): &PendingRead| request.max_bytes > 0 || request.min_one_batch;
-        let cold = stream::iter(self.cold.into_iter().filter(has_room)).map(read);
-        let given = async {
-            let (mut cold, mut given) = (pin!(cold.buffer_unordered(COLD_READS)), Vec::new());
-            loop {
-                match timeout_at(until, cold.next()).await {
-                    Ok(Some(outcome)) => given.push(outcome),
-                    Ok(None) => return (given, false),
-                    Err(_) => return (given, true),
-                }
+        let (positions, requests) = self.take_cold_in_turn();
+        let (until, room) = (Instant::now() + COLD_WAIT, self.limits.max_bytes.saturating_sub(cached_bytes));
+        let needed =
+            requests.iter().map(|(_, request)| request.max_bytes.saturating_add(COLD_PARTITION_MEMORY));
+        let needed = needed.fold(0, usize::saturating_add).min(room.max(COLD_FETCH_MEMORY));
+        let claim = timeout_at(until, self.call.context.fetches.claim_cold(needed)).await.ok()?;
+        let reader = self.partitions.iter().flatten().map(|partition| partition.stream_id()).min()?;
+        let limits =
+            JoinedLimits { max_bytes: room.min(claim.bytes()), memory_bytes: claim.bytes(), until, reader };
+        let reads = Partition::read_joined(&requests, limits).await;
+        for ((position, (partition, _)), read) in positions.into_iter().zip(&requests).zip(reads) {
+            self.sources[position].1 = read.is_late;
+            if let Some(result) = read.result {
+                self.outcomes[position] = result.map_err(|error| refused(partition, &error));
             }
-        };
-        let (asked, (given, late)) = join!(asked, given);
-        for (position, outcome) in asked.into_iter().chain(given) {
-            self.outcomes[position] = outcome;
         }
-        (self.outcomes, late)
+        Some(claim)
+    }
+
+    /// Reads from an unavailable store come last, so that they take no space from reads of the spool.
+    fn take_cold_in_turn(&mut self) -> (Vec<usize>, Vec<(Arc<Partition>, ReadRequest)>) {
+        let mut rounds = self.call.peer.fetch_rounds().lock();
+        self.cold.sort_by_cached_key(|(position, partition, _)| {
+            let (source, _) = self.sources[*position];
+            (source, rounds[source as usize].rank(partition.stream_id()))
+        });
+        let reads = self.cold.drain(..).take(MAX_COLD_PARTITIONS);
+        reads.map(|(position, partition, request)| (position, (partition, request))).unzip()
     }
 }
 

@@ -49,6 +49,7 @@ fn empty(call: &Call, code: i16, session: i32) -> Result<Reply, FatalRequestErro
 /// The answer with the outcomes of a pass, in the order of `fetching`.
 pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, FatalRequestError> {
     pass.count_sent();
+    pass.record_turns(call);
     let ReadPass { outcomes, bytes, claims, hold, .. } = pass;
     let tellings: Vec<_> = fetching.wanted.iter().zip(&outcomes).map(telling).collect();
     let news = if fetching.session == 0 {

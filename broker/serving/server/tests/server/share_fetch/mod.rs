@@ -1,5 +1,6 @@
 //! ShareFetch and ShareAcknowledge.
 
+mod backlog;
 mod consumer;
 mod dead_letters;
 mod delivery;

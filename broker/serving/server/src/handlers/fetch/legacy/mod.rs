@@ -207,6 +207,7 @@ impl<'a> Fetch<'a> {
                 Output::Messages { messages, count, is_complete } => {
                     pass.bytes += messages.len();
                     pass.settled |= !is_complete;
+                    result.more |= !is_complete;
                     (result.bytes, result.record_count) = (messages.len(), count);
                     result.records = vec![messages];
                 }
@@ -257,6 +258,7 @@ impl<'a> Fetch<'a> {
         self.call.throttle(pause);
         pass.outcomes.rotate_right(self.rotation);
         pass.partitions.rotate_right(self.rotation);
+        pass.sources.rotate_right(self.rotation);
         respond::respond(self.call, self.plan, pass)
     }
 }
