@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use aquifer_services::Minio;
+use aquifer_services::{Minio, Proxy};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -39,6 +39,8 @@ pub enum System {
     Aquifer,
     /// Aquifer with a dedicated MinIO on the same disk. MinIO's CPU and memory are not counted.
     AquiferMinio,
+    /// The same behind a proxy that delays each response by 10 ms.
+    AquiferMinioDelayed,
     /// Apache Kafka that syncs before it acknowledges, as Aquifer does.
     KafkaFsync,
     /// Apache Kafka with its defaults, which acknowledges records from the page cache.
@@ -58,9 +60,10 @@ pub enum System {
 
 impl System {
     /// In the order of the reports.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Aquifer,
         Self::AquiferMinio,
+        Self::AquiferMinioDelayed,
         Self::KafkaFsync,
         Self::Kafka,
         Self::Model,
@@ -75,6 +78,7 @@ impl System {
         match self {
             Self::Aquifer => "aquifer",
             Self::AquiferMinio => "aquifer-minio",
+            Self::AquiferMinioDelayed => "aquifer-minio-delayed",
             Self::KafkaFsync => "kafka-fsync",
             Self::Kafka => "kafka",
             Self::Model => "model",
@@ -176,6 +180,7 @@ pub struct Broker {
     /// Node 1 comes first.
     nodes: Vec<Node>,
     // Declared after the nodes, so that the store is dropped last.
+    _proxy: Option<(Proxy, Runtime)>,
     _minio: Option<Minio>,
     _store: Option<TempDir>,
 }
@@ -193,9 +198,11 @@ impl Broker {
         sizes: &Sizes,
     ) -> Result<Self, BenchError> {
         let minio = match system {
-            System::AquiferMinio => Some(runtime.block_on(aquifer::store())?),
+            System::AquiferMinio | System::AquiferMinioDelayed => Some(runtime.block_on(aquifer::store())?),
             _ => None,
         };
+        let delayed = minio.as_ref().filter(|_| system == System::AquiferMinioDelayed);
+        let proxy = delayed.map(aquifer::delaying_proxy).transpose()?;
         let stores = sizes.stores.as_ref().filter(|_| system.has_file_store());
         let store = stores.map(|stores| TempDir::with_prefix_in(format!("{system}-"), stores)).transpose();
         let store = store.map_err(BenchError::io(format!("create a directory for the store of {system}")))?;
@@ -213,6 +220,7 @@ impl Broker {
             if let Some(store) = &store {
                 set.push(format!("store.url=file://{}", store.path().join("store").display()));
             }
+            set.extend(proxy.iter().map(|(proxy, _)| format!("store.s3.endpoint={}", proxy.endpoint())));
             if system == System::AquiferMirrorNoJournal {
                 set.push("store.journal.enable=false".to_owned());
             }
@@ -225,6 +233,7 @@ impl Broker {
             sizes: sizes.clone(),
             directory: directory.to_owned(),
             nodes,
+            _proxy: proxy,
             _minio: minio,
             _store: store,
         })

@@ -80,9 +80,10 @@ struct ModelArgs {
 struct RunArgs {
     /// What to measure, scenarios or groups of them; see --list. 'all' for everything. Default: the first five
     scenarios: Vec<String>,
-    /// Of one broker: aquifer, aquifer-minio (its store on a MinIO that is started for it), kafka-fsync, kafka, and model: a
+    /// Of one broker: aquifer, aquifer-minio (its store on a MinIO that is started for it), aquifer-minio-delayed (the same with
+    /// 10 ms added to each request), kafka-fsync, kafka, and model: a
     /// short way to a durable acknowledgement, for scenarios that only produce. Of several
-    /// nodes: aquifer-mirror, aquifer-mirror-no-journal, kafka-rf3-fsync, kafka-rf3. Default: all but aquifer-minio and
+    /// nodes: aquifer-mirror, aquifer-mirror-no-journal, kafka-rf3-fsync, kafka-rf3. Default: all but those on MinIO and
     /// aquifer-mirror-no-journal, and kafka-rf3 alone for interruptions
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,

@@ -17,7 +17,7 @@ pub(crate) use members::Members;
 pub(crate) use options::{Address, shown};
 pub(crate) use prebuilt::Prebuilt;
 pub(crate) use produce::{Producers, Tally};
-pub(crate) use read::{Progress, Read, read};
+pub(crate) use read::{Progress, Read, Reader, read};
 pub(crate) use reassign::reassign;
 pub(crate) use steady::Steady;
 pub(crate) use topic::Topic;

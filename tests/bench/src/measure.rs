@@ -3,6 +3,7 @@ mod compaction;
 mod groups;
 mod interruption;
 mod life;
+mod pause;
 mod perf_test;
 mod prebuilt;
 
@@ -90,6 +91,7 @@ fn take(
         }
         Work::FetchCold { consumers } => fetch_cold(station, consumers, settings, notes),
         Work::Follow(load) => follow(station, scenario.name, &load, settings),
+        Work::Pause(load) => pause::measure(station, scenario.name, &load, settings),
         Work::Replay { produce, consumers } => replay(station, &produce, consumers, settings),
         Work::Compaction(load) => compaction::measure(station, scenario.name, &load, settings, notes),
         Work::PerfTest { tuned } => perf_test::measure(station, scenario.name, tuned, settings),

@@ -55,6 +55,8 @@ pub enum Work {
     },
     /// One consumer follows the producers at the tail.
     Follow(Produce),
+    /// A consumer at the tail pauses for 2 s, and catches up while the producers continue.
+    Pause(Produce),
     /// Consumers replay old records from the beginning beside the producers.
     Replay {
         /// The load that is measured.
@@ -141,6 +143,7 @@ impl Scenario {
             Work::Interruption(_) => Metric::GapP99,
             Work::StartEmpty
             | Work::Stop
+            | Work::Pause(_)
             | Work::RestartAfterKill
             | Work::Partitions { .. }
             | Work::Join { .. } => Metric::Took,

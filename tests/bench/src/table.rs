@@ -293,6 +293,22 @@ pub const SCENARIOS: &[Scenario] = &[
         ..PLAIN
     },
     Scenario {
+        name: "pause-2000",
+        group: MIXED,
+        what: "time until a consumer of 2 000 partitions has caught up after a pause of 2 s, at 6 000 records/s of 16 KiB",
+        work: Work::Pause(Produce { partitions: 2_000, rate: Some(6_000), record_bytes: 16 << 10, ..FLAT }),
+        goals: &[AtMost(Took, 10.0)],
+        ..PLAIN
+    },
+    Scenario {
+        name: "pause-2000-small",
+        group: MIXED,
+        what: "time until a consumer of 2 000 partitions has caught up after a pause of 2 s, at 6 000 records/s of 512 bytes",
+        work: Work::Pause(Produce { partitions: 2_000, rate: Some(6_000), record_bytes: 512, ..FLAT }),
+        goals: &[AtMost(Took, 10.0)],
+        ..PLAIN
+    },
+    Scenario {
         name: "replay-4",
         group: MIXED,
         what: "acknowledgement latency at 1 000 records/s while 4 consumers with the lowest CPU priority read from the beginning",

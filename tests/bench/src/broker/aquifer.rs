@@ -7,7 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use aquifer_harness::NodeSpec;
-use aquifer_services::{Minio, Process, http, known_brokers, target_directory};
+use aquifer_services::{Fault, Minio, Process, Proxy, http, known_brokers, target_directory};
+use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::configuration::configure;
@@ -24,12 +25,22 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 /// The request timeout for a node that may have died.
 const ANSWER: Duration = Duration::from_secs(2);
 const BUCKET: &str = "aquifer";
+/// The latency of a store on other hosts.
+const STORE_DELAY: Duration = Duration::from_millis(10);
 
 /// A MinIO for nodes to keep their objects in.
 pub(super) async fn store() -> Result<Minio, BenchError> {
     let minio = Minio::start().await?;
     minio.create_bucket(BUCKET);
     Ok(minio)
+}
+
+/// A proxy that delays MinIO's responses. It has its own runtime, because the benchmark's runtime does not run during a load.
+pub(super) fn delaying_proxy(minio: &Minio) -> Result<(Proxy, Runtime), BenchError> {
+    let runtime = Runtime::new().map_err(BenchError::io("start a runtime"))?;
+    let proxy = runtime.block_on(Proxy::start(minio.port()));
+    proxy.inject_one_of(1, "", "", Fault::Delay(STORE_DELAY));
+    Ok((proxy, runtime))
 }
 
 /// A node of the `aquifer` binary.

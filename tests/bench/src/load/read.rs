@@ -58,14 +58,15 @@ pub(crate) fn read(topic: &Topic, bounds: &[(i64, i64)], progress: &Progress) ->
     Ok(read)
 }
 
-struct Reader {
+/// A consumer that checks that every offset appears once.
+pub(crate) struct Reader {
     consumer: BaseConsumer,
     topic: String,
     expected: Vec<i64>,
 }
 
 impl Reader {
-    fn open(topic: &Topic, bounds: &[(i64, i64)]) -> Result<Self, BenchError> {
+    pub(crate) fn open(topic: &Topic, bounds: &[(i64, i64)]) -> Result<Self, BenchError> {
         let consumer: BaseConsumer =
             options::consumer(&topic.address).create().map_err(BenchError::client("create a consumer"))?;
         let mut list = TopicPartitionList::new();
@@ -78,8 +79,21 @@ impl Reader {
         Ok(Self { consumer, topic: topic.name.clone(), expected })
     }
 
+    /// The next offset of each partition.
+    pub(crate) fn positions(&self) -> &[i64] {
+        &self.expected
+    }
+
+    /// Stops fetching for this long.
+    pub(crate) fn pause_for(&self, span: Duration) -> Result<(), BenchError> {
+        let partitions = self.consumer.assignment().map_err(BenchError::client("list the assignment"))?;
+        self.consumer.pause(&partitions).map_err(BenchError::client("pause a consumer"))?;
+        super::produce::pause(span);
+        self.consumer.resume(&partitions).map_err(BenchError::client("resume a consumer"))
+    }
+
     /// The size of the next record's payload; None if there is none at the moment.
-    fn next(&mut self) -> Result<Option<u64>, BenchError> {
+    pub(crate) fn next(&mut self) -> Result<Option<u64>, BenchError> {
         let Some(message) = self.consumer.poll(POLL) else { return Ok(None) };
         let message = message.map_err(BenchError::client(format!("read {}", self.topic)))?;
         let expected = &mut self.expected[message.partition() as usize];

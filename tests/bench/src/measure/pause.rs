@@ -1,0 +1,111 @@
+//! A consumer of many partitions pauses, and must then return to the end of the log.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{MEGA, Window};
+use crate::BenchError;
+use crate::figures::{Figures, Metric};
+use crate::load::{Producers, Reader, Topic};
+use crate::meter::Meter;
+use crate::scenario::Produce;
+use crate::station::{Settings, Station};
+
+const PAUSE: Duration = Duration::from_secs(2);
+/// A consumer that is still behind after this time fails the measurement.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(75);
+/// The resolution of the result.
+const STEP: Duration = Duration::from_millis(100);
+/// A partition counts as caught up within this many records of the average end offset.
+const TOLERATED_RECORDS: i64 = 1;
+
+pub(super) fn measure(
+    station: &mut Station,
+    name: &str,
+    produce: &Produce,
+    settings: &Settings,
+) -> Result<Figures, BenchError> {
+    let topic = station.topic(name, produce.partitions)?;
+    let mut producers = Producers::open(&topic, produce)?;
+    let (acknowledged, meter, lead_time) = (AtomicU64::new(0), station.meter(), settings.span());
+    let figures = thread::scope(|scope| {
+        let consumer =
+            scope.spawn(|| Follower::open(&topic, &acknowledged)?.measure(produce, meter, lead_time));
+        while !consumer.is_finished() {
+            producers.run(STEP)?;
+            acknowledged.store(producers.tally().acknowledged, Ordering::Relaxed);
+        }
+        consumer.join().expect("a reader does not panic")
+    })?;
+    producers.flush()?;
+    producers.tally().complete()?;
+    drop(producers);
+    topic.delete(station.runtime())?;
+    Ok(figures)
+}
+
+struct Follower<'a> {
+    reader: Reader,
+    /// The records of all partitions, to which the producer writes in turn.
+    acknowledged: &'a AtomicU64,
+}
+
+impl<'a> Follower<'a> {
+    fn open(topic: &Topic, acknowledged: &'a AtomicU64) -> Result<Self, BenchError> {
+        let reader = Reader::open(topic, &vec![(0, i64::MAX); topic.partitions as usize])?;
+        Ok(Self { reader, acknowledged })
+    }
+
+    fn measure(
+        mut self,
+        produce: &Produce,
+        meter: Meter,
+        lead_time: Duration,
+    ) -> Result<Figures, BenchError> {
+        self.read_for(lead_time)?;
+        self.catch_up()?;
+        let (paused, before) = (Instant::now(), self.acknowledged.load(Ordering::Relaxed));
+        self.reader.pause_for(PAUSE)?;
+        let window = Window::open(meter)?;
+        let fetched = self.catch_up()? as f64;
+        let seconds = window.begun.elapsed().as_secs_f64();
+        let written =
+            (self.acknowledged.load(Ordering::Relaxed) - before) as f64 * produce.record_bytes as f64;
+        let write_rate = written / paused.elapsed().as_secs_f64();
+        Ok(window
+            .close(fetched + write_rate * seconds)?
+            .with(Metric::Took, seconds)
+            .with(Metric::Throughput, write_rate / MEGA)
+            .with(Metric::FetchThroughput, fetched / MEGA / seconds))
+    }
+
+    /// Reads until no partition is behind, and returns the bytes that were read.
+    fn catch_up(&mut self) -> Result<u64, BenchError> {
+        let (begun, mut bytes) = (Instant::now(), 0);
+        loop {
+            bytes += self.read_for(STEP)?;
+            let positions = self.reader.positions();
+            let end = (self.acknowledged.load(Ordering::Relaxed) / positions.len() as u64) as i64;
+            match positions.iter().filter(|position| **position + TOLERATED_RECORDS < end).count() {
+                0 => return Ok(bytes),
+                _ if begun.elapsed() < CATCH_UP_LIMIT => {}
+                behind => {
+                    return Err(BenchError::Wrong(format!(
+                        "{behind} partitions were behind after {CATCH_UP_LIMIT:?}"
+                    )));
+                }
+            }
+        }
+    }
+
+    fn read_for(&mut self, span: Duration) -> Result<u64, BenchError> {
+        let (begun, mut bytes) = (Instant::now(), 0);
+        while begun.elapsed() < span {
+            bytes += self.reader.next()?.unwrap_or(0);
+        }
+        Ok(bytes)
+    }
+}
