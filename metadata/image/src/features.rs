@@ -37,6 +37,7 @@ use crate::entities::Broker;
 use crate::image::Image;
 use crate::rejection::Rejection;
 use crate::supported::Supported;
+use crate::{PointStep, Stage};
 
 /// A level of `aquifer.version`: which commands and which fields may be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -124,6 +125,9 @@ impl Command {
             Self::ReserveGeneration(_) | Self::ConfirmGeneration(_) => Level::GENERATIONS,
             Self::SealRanges(_) | Self::UnsealRanges(_) => Level::SCALE,
             Self::PauseBalancing(_) | Self::MarkDegraded(_) | Self::UnpinPartitions(_) => Level::BALANCING,
+            Self::TakePoint(take) if matches!(take.step, PointStep::Reached(_, Stage::Ready)) => {
+                Level::THROUGHPUT
+            }
             Self::TakePoint(_)
             | Self::SoftDeleteTopic(_)
             | Self::UndeleteTopic(_)

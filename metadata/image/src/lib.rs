@@ -69,7 +69,7 @@ pub use names::{
     INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, SHARE_STATE_TOPIC, check_topic_name, is_internal,
 };
 pub use object_ids::{NESTED_OBJECTS, OBJECTS_PER_FOLDER};
-pub use points::{Boundary, OpenPoint, Point, Stage};
+pub use points::{Boundary, OpenPoint, Point, PointReplay, Stage};
 pub use recovery::{Restore, Restored};
 pub use rejection::Rejection;
 pub use salvage::Salvage;

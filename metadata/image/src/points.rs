@@ -1,14 +1,16 @@
 //! Restore points: states of the whole cluster in which no transaction is torn, and whose records are all in the object store.
 //!
 //! ```text
-//!   Begin ──> Held ──────────────> Cut ─────────────────> Uploaded ───────────> Publish
-//!             every broker pauses  every broker starts    every broker has      the journal
-//!             its coordinators     an upload of its WAL   committed that upload has the point
-//!                  \______ no coordinator writes ______/
+//!   Begin ──> Ready ──────────> Held ───────────────┬──> Uploaded ─────────────────> Publish
+//!             every broker      every broker pauses │    every broker has cut its    the journal
+//!             has responded     its coordinators,   │    streams, continued, and     has the point
+//!                               slow brokers first  │    committed that upload
+//!                                                barrier
 //! ```
 //!
-//! Brokers continue to commit later uploads meanwhile, so no image of the running cluster is the point. [`Image::at_point`] computes it
-//! by leaving these commits out.
+//! The *barrier* is the entry with which the last broker reports its pause. No broker cuts before it, so all earlier entries belong to
+//! the point. Brokers continue to commit uploads after their cuts, so no image of the running cluster is the point. [`PointReplay`]
+//! computes it by leaving these commits out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +19,7 @@ use aquifer_types::{BrokerEpoch, LogIndex, NodeId, ObjectId};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::{Command, Image, Stream};
+use crate::{Command, Image, Level, Stream};
 
 /// The name and the time of a restore point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,9 +35,11 @@ pub struct Point {
 pub enum Stage {
     /// It has not responded yet.
     Asked,
+    /// It has responded, and will pause after the brokers that are slower. From [`Level::THROUGHPUT`] on.
+    Ready,
     /// Its coordinators write nothing.
     Held,
-    /// It has fixed the offsets at which its streams end in the point.
+    /// It has fixed the offsets at which its streams end in the point. Reported only below [`Level::THROUGHPUT`].
     Cut,
     /// All its records before these offsets are in committed objects.
     Uploaded(Boundary),
@@ -75,14 +79,14 @@ impl OpenPoint {
     fn boundary(&self, node: NodeId) -> Boundary {
         match self.brokers.get(&node) {
             Some((_, Stage::Uploaded(boundary))) => *boundary,
-            _ => Boundary::default(),
+            Some(_) => Boundary { trims: LogIndex(u64::MAX), commits: LogIndex(u64::MAX) },
+            None => Boundary::default(),
         }
     }
 
-    /// Whether the entry at `index` is part of the point.
+    /// Whether an entry after the barrier is part of the point, as far as the brokers have reported their boundaries.
     fn includes(&self, index: LogIndex, command: &Command) -> bool {
         match command {
-            _ if index <= self.point.id => true,
             Command::CommitObject(commit) => index <= self.boundary(commit.node).commits,
             Command::TrimStreams(trim) => index <= self.boundary(trim.node).trims,
             // These may depend on records after the cut.
@@ -135,9 +139,9 @@ impl Points {
         self.replace(None, self.published);
     }
 
-    /// A partition that changes its leader before all brokers have cut might be cut by neither leader.
-    pub(crate) fn leader_changed(&mut self) {
-        if self.open.as_ref().is_some_and(|open| !open.has_reached(Stage::Cut)) {
+    /// Earlier releases leave all changes of leaders out of a point, so a partition might be cut by neither leader.
+    pub(crate) fn leader_changed(&mut self, level: Level) {
+        if level < Level::THROUGHPUT && self.open.as_ref().is_some_and(|open| !open.has_reached(Stage::Cut)) {
             self.abandon();
         }
     }
@@ -158,19 +162,63 @@ impl Image {
     pub fn is_protected(&self, object: ObjectId) -> bool {
         self.recovery.points.protected.contains_key(&object)
     }
+}
 
-    /// The cluster's state at the complete point `open`. `self` is an image from before the point, and `entries` are all later commands
-    /// up to the one that completed the point.
+/// Computes the cluster's state at the open point from the metadata log. It keeps only the entries that may belong to the point, so a
+/// slow broker does not make it collect the uploads of all others.
+#[derive(Debug)]
+pub struct PointReplay {
+    /// The state of the cluster after all entries so far.
+    running: Image,
+    /// The state at the barrier, once it has passed.
+    barrier: Option<Image>,
+    /// The accepted entries after the barrier that may belong to the point.
+    entries: Vec<(LogIndex, Arc<Command>)>,
+    id: LogIndex,
+}
+
+impl PointReplay {
+    /// Starts with any image from before the barrier of the point `id`.
+    pub fn new(id: LogIndex, before: Image) -> Self {
+        Self { running: before, barrier: None, entries: Vec::new(), id }
+    }
+
+    /// The state of the running cluster after the entries so far.
+    pub fn running(&self) -> &Image {
+        &self.running
+    }
+
+    /// The point, unless it has not begun yet or was abandoned.
+    fn open(&self) -> Option<&OpenPoint> {
+        self.running.open_point().filter(|open| open.point.id == self.id)
+    }
+
+    /// Continues with the next entry of the log.
+    pub fn push(&mut self, index: LogIndex, command: Arc<Command>) {
+        let is_accepted = self.running.apply(index, &command).is_ok();
+        let Some(open) = self.open().filter(|_| is_accepted) else { return };
+        if self.barrier.is_none() {
+            self.barrier = open.has_reached(Stage::Held).then(|| self.running.clone());
+        } else if open.includes(index, &command) {
+            self.entries.push((index, command));
+        }
+    }
+
+    /// The cluster's state at the point.
     ///
     /// # Errors
     /// The point is unusable, for the given reason.
-    pub fn at_point(&self, open: &OpenPoint, entries: &[(LogIndex, Arc<Command>)]) -> Result<Image, String> {
-        let (mut running, mut point) = (self.clone(), self.clone());
-        for (index, command) in entries {
-            if running.apply(*index, command).is_ok()
-                && open.includes(*index, command)
-                && let Err(rejection) = point.apply(*index, command)
-                && matches!(**command, Command::CommitObject(_) | Command::PrepareObjects(_))
+    pub fn finish(self) -> Result<Image, String> {
+        let complete = self.open().filter(|open| open.is_complete()).zip(self.barrier.as_ref());
+        let (open, barrier) = complete.ok_or("not all brokers have uploaded their WALs")?;
+        let mut point = barrier.clone();
+        for (index, command) in self.entries.iter().filter(|(index, it)| open.includes(*index, it)) {
+            // This happens if a broker has written to a partition that it received between the barrier and its cut.
+            if let Err(rejection) = point.apply(*index, command)
+                && matches!(
+                    **command,
+                    Command::CommitObject(_) | Command::PrepareObjects(_) | Command::TrimStreams(_)
+                )
             {
                 return Err(format!("entry {index} does not apply to the restore point: {rejection}"));
             }
@@ -179,7 +227,7 @@ impl Image {
             return Err("some records are only in the spool".to_owned());
         }
         let is_overtaken = |stream: &Stream| stream.start > stream.end && !stream.deleted;
-        if point.stream_changes(self).filter_map(|id| point.stream(id)).any(is_overtaken) {
+        if point.stream_changes(barrier).filter_map(|id| point.stream(id)).any(is_overtaken) {
             return Err("records were deleted that are later than the point".to_owned());
         }
         point.recovery.points = Points { published: Some(open.point), ..Points::default() };

@@ -167,6 +167,7 @@ impl Transactions {
                 let pause = self.0.config.join_backoff;
                 if admitted != Err(TransactionError::ConcurrentTransactions) || Instant::now() + pause > until
                 {
+                    self.0.calls.writer.partitions.wait_for_cut().await;
                     return admitted;
                 }
                 sleep(pause).await;

@@ -225,6 +225,12 @@ impl Partitions {
         self.0.shared.verification_clock.now()
     }
 
+    /// Waits while this broker is paused for a restore point. Call it after the coordinator has added a partition to a transaction,
+    /// and before the first append. The point could otherwise contain a transaction that no coordinator would end.
+    pub async fn wait_for_cut(&self) {
+        self.0.streams.wait_for_cut().await;
+    }
+
     /// Returns all open partitions, in no particular order.
     pub fn open(&self) -> Vec<Arc<Partition>> {
         self.0.open()

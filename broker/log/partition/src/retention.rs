@@ -18,6 +18,9 @@ impl Partition {
         if config.compact && !config.delete {
             return Err(DeleteError::Policy);
         }
+        let offset = if offset == -1 { self.high_watermark() } else { offset };
+        // The client may rely on a committed offset that is later than a restore point that this broker is still cutting.
+        drop(self.coordinator_permit().await);
         self.raise_log_start(offset).await
     }
 

@@ -35,6 +35,8 @@ impl Partition {
     /// # Errors
     /// See [`EndError`]. Unless the marker is fenced, it has to be written again, by this leader or the next one.
     pub async fn end_transaction(&self, marker: EndMarker, transaction_version: i16) -> Result<(), EndError> {
+        // The decision may be later than a restore point that this broker is still cutting.
+        drop(self.coordinator_permit().await);
         let appended = self.append_end(marker, transaction_version)?;
         Ok(appended.ticket.wait().await?)
     }

@@ -1,6 +1,6 @@
 //! The measurements of the write path, and the backpressure that results from them.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -44,6 +44,8 @@ pub(crate) struct Stall {
 pub(crate) struct Gauges {
     pub(crate) unoffloaded_bytes: AtomicU64,
     pub(crate) uncut_bytes: AtomicU64,
+    /// The next upload is due this much earlier than usual, by size and by age.
+    pub(crate) head_start_percent: AtomicU32,
     /// Bytes of all [reservations](crate::Reservation).
     pub(crate) reserved_bytes: AtomicU64,
     pub(crate) tail_cache_bytes: AtomicU64,
@@ -58,6 +60,11 @@ pub(crate) struct Gauges {
 }
 
 impl Gauges {
+    /// The size at which the next upload is due, given the usual size.
+    pub(crate) fn shortened(&self, bytes: u64) -> u64 {
+        bytes - bytes / 100 * u64::from(self.head_start_percent.load(Ordering::Relaxed))
+    }
+
     /// Whether the backlog exceeds the size of two uploads.
     pub(crate) fn is_uploading_late(&self, config: &StreamsConfig) -> bool {
         self.unoffloaded_bytes.load(Ordering::Relaxed) > 2 * config.upload_bytes

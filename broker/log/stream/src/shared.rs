@@ -115,7 +115,7 @@ impl Shared {
         gauges.unoffloaded_bytes.fetch_add(payload_bytes, Ordering::Relaxed);
         gauges.tail_cache_bytes.fetch_add(cache_bytes, Ordering::Relaxed);
         let before = gauges.uncut_bytes.fetch_add(payload_bytes, Ordering::Relaxed);
-        let limit = self.context.config.upload_bytes;
+        let limit = gauges.shortened(self.context.config.upload_bytes);
         if before == 0 || (before < limit && before + payload_bytes >= limit) {
             self.signals.wake.notify_one();
         }

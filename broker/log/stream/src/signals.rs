@@ -14,6 +14,8 @@ pub(crate) struct CutRequest {
     pub(crate) cut: oneshot::Sender<()>,
     /// Gets an entry that follows the commit of that upload, and precedes the commits of later uploads.
     pub(crate) committed: oneshot::Sender<LogIndex>,
+    /// The broker's place among all brokers, from 0 to 99. It keeps them from uploading at the same moment.
+    pub(crate) phase_percent: u32,
 }
 
 /// Signals from and to the uploader, and to the task that rolls segments.

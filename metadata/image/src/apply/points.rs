@@ -3,7 +3,7 @@
 use aquifer_types::{Counted, LogIndex};
 
 use super::check_epoch;
-use crate::{Image, OpenPoint, Outcome, Point, PointStep, Rejection, Stage, TakePoint};
+use crate::{Image, Level, OpenPoint, Outcome, Point, PointStep, Rejection, Stage, TakePoint};
 
 pub(super) fn take(image: &mut Image, command: &TakePoint) -> Result<Outcome, Rejection> {
     check_epoch(image, command.node, command.broker_epoch)?;
@@ -37,8 +37,9 @@ fn begin(image: &mut Image, command: &TakePoint, now_ms: i64) -> Result<(), Reje
 }
 
 fn reach(image: &mut Image, command: &TakePoint, stage: Stage) {
+    let last_paused = if image.level() < Level::THROUGHPUT { Stage::Cut } else { Stage::Held };
     let open = image.recovery.points.open.as_mut().expect("the caller has checked it");
-    let was_cut = open.has_reached(Stage::Cut);
+    let was_fixed = open.has_reached(last_paused);
     if let Some((epoch, reached)) = open.brokers.get_mut(&command.node)
         && *epoch == command.broker_epoch
     {
@@ -46,7 +47,7 @@ fn reach(image: &mut Image, command: &TakePoint, stage: Stage) {
     }
     // A broker that began to serve after the point began may lead new partitions, which nobody has cut.
     let all_take_part = image.led.keys().all(|leader| open.brokers.contains_key(leader));
-    if !was_cut && !all_take_part {
+    if !was_fixed && !all_take_part {
         image.recovery.points.abandon();
     }
 }

@@ -202,6 +202,6 @@ pub(super) fn lead(image: &mut Image, key: (TopicId, i32), leader: NodeId) {
     if image.assigned.get(&key).is_some_and(|assigned| assigned.contains(&leader)) {
         image.reassignments.remove(&key);
     }
-    image.recovery.points.leader_changed();
+    image.recovery.points.leader_changed(image.level());
     image.changed.topics = image.applied;
 }

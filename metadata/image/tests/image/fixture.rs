@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 pub(crate) const NODE: NodeId = NodeId(1);
 pub(crate) const OTHER: NodeId = NodeId(2);
-const CLUSTER: ClusterId = ClusterId(Uuid::from_u128(7));
+pub(crate) const CLUSTER: ClusterId = ClusterId(Uuid::from_u128(7));
 
 /// An image with the present epochs of its brokers at hand.
 pub(crate) struct Cluster {
@@ -24,7 +24,7 @@ impl Cluster {
         Self::begun_by(Bootstrap { features: Vec::new(), ..Bootstrap::new(CLUSTER) }, register_first_release)
     }
 
-    fn begun_by(bootstrap: Bootstrap, register: fn(NodeId, u128) -> RegisterBroker) -> Self {
+    pub(crate) fn begun_by(bootstrap: Bootstrap, register: fn(NodeId, u128) -> RegisterBroker) -> Self {
         let mut cluster = Self { image: Image::new() };
         cluster.ok(bootstrap);
         cluster.ok(register(NODE, 1));

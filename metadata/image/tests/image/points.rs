@@ -30,18 +30,39 @@ pub(crate) fn publish(cluster: &mut Cluster) -> LogIndex {
     id
 }
 
-/// A cluster that records its entries, as the journal's writer does.
+/// A cluster with an open point, whose entries are replayed as by the journal's writer.
 struct Recorded {
     cluster: Cluster,
-    log: Vec<(LogIndex, Arc<Command>)>,
+    id: LogIndex,
+    replay: PointReplay,
 }
 
 impl Recorded {
+    fn begin(mut cluster: Cluster) -> Self {
+        let id = begin(&mut cluster);
+        Self { replay: PointReplay::new(id, cluster.image.clone()), id, cluster }
+    }
+
     fn ok(&mut self, command: impl Into<Command>) -> LogIndex {
         let command = command.into();
         self.cluster.ok(command.clone());
-        self.log.push((self.cluster.image.applied(), Arc::new(command)));
+        self.replay.push(self.cluster.image.applied(), Arc::new(command));
         self.cluster.image.applied()
+    }
+
+    fn reach(&mut self, stage: Stage) {
+        for node in [NODE, OTHER] {
+            self.ok(step(&self.cluster, node, PointStep::Reached(self.id, stage)));
+        }
+    }
+
+    /// Moves the empty partition 0 of `t`.
+    fn hand_over(&mut self, node: NodeId, to: NodeId) {
+        let topic = self.cluster.topic("t");
+        let moves = vec![MovePartition { topic, index: 0, to: Some(to), replicas: None }];
+        let asked_at = self.ok(MovePartitions { moves });
+        let partitions = vec![HandedOver { topic, index: 0, asked_at, end: 0 }];
+        self.ok(HandOver { node, broker_epoch: self.cluster.epoch(node), partitions });
     }
 
     fn commit(&mut self, first: u64, end: u64) -> LogIndex {
@@ -56,20 +77,15 @@ fn a_point_leaves_out_the_commits_and_trims_after_a_brokers_cut() {
     let mut cluster = Cluster::new();
     let stream = cluster.data(0);
     let oldest = cluster.commit(vec![range(stream, 0, 10)]);
-    let before = cluster.image.clone();
-    let mut recorded = Recorded { cluster, log: Vec::new() };
-    let id = recorded.ok(step(&recorded.cluster, NODE, PointStep::Begin { now_ms: 5 }));
+    let mut recorded = Recorded::begin(cluster);
+    let id = recorded.id;
+    recorded.reach(Stage::Held);
     let commits = recorded.commit(10, 20);
     recorded.commit(20, 30);
     recorded.ok(recorded.cluster.trim(stream, 25));
-    for node in [NODE, OTHER] {
-        let uploaded = Stage::Uploaded(Boundary { trims: id, commits });
-        recorded.ok(step(&recorded.cluster, node, PointStep::Reached(id, uploaded)));
-    }
+    recorded.reach(Stage::Uploaded(Boundary { trims: id, commits }));
 
-    let running = &recorded.cluster.image;
-    let open = running.open_point().filter(|open| open.is_complete()).unwrap();
-    let point = before.at_point(open, &recorded.log).unwrap();
+    let (running, point) = (&recorded.cluster.image, recorded.replay.finish().unwrap());
     point.check().unwrap();
     assert_eq!(point.stream(stream).map(|it| (it.start, it.end)), Some((0, 20)));
     assert_eq!(point.restore_point(), Some(Point { id, at_ms: 5 }));
@@ -101,20 +117,57 @@ fn a_released_object_is_protected_until_a_later_point_is_published() {
 }
 
 #[test]
-fn a_handover_abandons_a_point_only_until_all_brokers_have_cut() {
+fn at_level_10_a_handover_abandons_a_point_only_until_all_brokers_have_cut() {
     for (stage, survives) in [(Stage::Held, false), (Stage::Cut, true)] {
-        let mut cluster = Cluster::new();
-        cluster.ok(create_topic("moved", &[NODE]));
-        let topic = cluster.topic("moved");
-        let id = begin(&mut cluster);
-        reach(&mut cluster, id, stage);
-        cluster.ok(MovePartitions {
-            moves: vec![MovePartition { topic, index: 0, to: Some(OTHER), replicas: None }],
-        });
-        let partitions = vec![HandedOver { topic, index: 0, asked_at: cluster.image.applied(), end: 0 }];
-        cluster.ok(HandOver { node: NODE, broker_epoch: cluster.epoch(NODE), partitions });
-        assert_eq!(cluster.image.open_point().is_some(), survives, "{stage:?}");
+        let features = vec![(features::AQUIFER_VERSION.to_owned(), Level::RECOVERY.0)];
+        let mut recorded =
+            Recorded::begin(Cluster::begun_by(Bootstrap { features, ..Bootstrap::new(CLUSTER) }, register));
+        let ready = step(&recorded.cluster, NODE, PointStep::Reached(recorded.id, Stage::Ready));
+        assert!(recorded.cluster.image.check_level(&ready).is_err());
+        recorded.reach(stage);
+        recorded.hand_over(NODE, OTHER);
+        assert_eq!(recorded.cluster.image.open_point().is_some(), survives, "{stage:?}");
     }
+}
+
+#[test]
+fn a_point_has_the_records_of_a_new_leader_only_if_the_handover_preceded_the_barrier() {
+    for (stage, is_before_cut, end) in
+        [(Stage::Ready, true, Some(10)), (Stage::Held, false, Some(0)), (Stage::Held, true, None)]
+    {
+        let mut recorded = Recorded::begin(Cluster::new());
+        recorded.hand_over(NODE, OTHER);
+        recorded.reach(stage);
+        recorded.hand_over(OTHER, NODE);
+        recorded.reach(Stage::Held);
+        let (before, after) = (recorded.cluster.image.applied(), recorded.commit(0, 10));
+        recorded.reach(Stage::Uploaded(Boundary {
+            trims: before,
+            commits: if is_before_cut { after } else { before },
+        }));
+        let point = recorded.replay.finish().ok();
+        assert_eq!(point.map(|point| point.stream(recorded.cluster.data(0)).unwrap().end), end);
+    }
+}
+
+#[test]
+fn a_replay_that_waits_for_a_slow_broker_does_not_keep_the_later_commits_of_others() {
+    let mut recorded = Recorded::begin(Cluster::new());
+    recorded.reach(Stage::Held);
+    recorded.ok(step(
+        &recorded.cluster,
+        NODE,
+        PointStep::Reached(recorded.id, Stage::Uploaded(Boundary::default())),
+    ));
+    let (object, broker_epoch) = (recorded.cluster.image.next_object(), recorded.cluster.epoch(NODE));
+    let prepared =
+        recorded.ok(PrepareObjects { node: NODE, broker_epoch, count: 1, now_ms: 0, time_limit_ms: 1_000 });
+    let commit = Arc::new(Command::from(
+        recorded.cluster.commit_of(object, vec![range(recorded.cluster.data(0), 0, 10)]),
+    ));
+    recorded.replay.push(prepared.next(), Arc::clone(&commit));
+    assert!(recorded.replay.running().is_stored(object));
+    assert_eq!(Arc::strong_count(&commit), 1);
 }
 
 #[test]

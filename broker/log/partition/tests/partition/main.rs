@@ -22,6 +22,7 @@ mod machine;
 mod moved_tails;
 mod moves;
 mod offsets;
+mod points;
 mod registry;
 mod restarts;
 mod transactions;

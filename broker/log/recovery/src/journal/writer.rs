@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aquifer_client::Entries;
 use aquifer_image::{
-    Broker, Command, Image, Level, OpenPoint, Point, PointStep, Stage, TakePoint, encode_delta,
+    Broker, Image, Level, OpenPoint, Point, PointReplay, PointStep, Stage, TakePoint, encode_delta,
     encode_snapshot,
 };
 use aquifer_runtime::{Backoff, blocking};
@@ -28,6 +28,10 @@ const UPLOAD_LIMIT: Duration = Duration::from_secs(120);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// A whole image is written at least this often, so that deleted names and credentials leave the journal.
 const BASE_INTERVAL: Duration = Duration::from_secs(3600);
+/// In a busy cluster, most ranges change between two points. If even the first delta against an image of this size is too large, the
+/// writer saves the time for deltas, and the memory of their base, during the following points.
+const LARGE_IMAGE_BYTES: usize = 8 << 20;
+const POINTS_WITHOUT_BASE: u32 = 10;
 
 /// The last whole image that this broker has written.
 struct Base {
@@ -40,6 +44,8 @@ struct Base {
 pub(crate) struct Writer<'a> {
     parts: &'a RecoveryParts,
     base: Option<Base>,
+    /// For how many more points no base is kept.
+    without_base: u32,
     /// The last switch of the store before the previous listing, and the oldest listed point, at which the next listing starts.
     listed: Option<(LogIndex, LogIndex)>,
     /// The newest published point, and since when this broker knows it.
@@ -51,6 +57,7 @@ impl<'a> Writer<'a> {
         Self {
             parts,
             base: None,
+            without_base: 0,
             listed: None,
             seen: (parts.metadata.image().restore_point(), Instant::now()),
         }
@@ -138,12 +145,13 @@ impl<'a> Writer<'a> {
         let RecoveryParts { journal, streams, metadata, random, .. } = self.parts;
         let journal = Journal { store: streams.stores().current(&before), secret: journal.secret.as_ref() };
         let late = |_| format!("the brokers did not upload their WALs within {UPLOAD_LIMIT:?}");
-        let (open, log) = timeout(UPLOAD_LIMIT, self.until_uploaded(id, entries)).await.map_err(late)??;
-        if metadata.image().store_switched_at() != before.store_switched_at() {
+        let (switched_at, previous) = (before.store_switched_at(), before.restore_point().map(|it| it.id));
+        let uploading = Box::pin(self.until_uploaded(id, before, entries));
+        let replay = timeout(UPLOAD_LIMIT, uploading).await.map_err(late)??;
+        if metadata.image().store_switched_at() != switched_at {
             return Err(ABANDONED.into());
         }
 
-        let switched_at = before.store_switched_at();
         let oldest = self.listed.filter(|(switch, _)| *switch == switched_at).map(|(_, oldest)| oldest);
         let listing = journal.list_from(oldest).await?;
         self.listed = listing.first().map(|entry| (switched_at, entry.name.point.min(id)));
@@ -153,8 +161,9 @@ impl<'a> Writer<'a> {
         };
         let base =
             self.base.as_ref().filter(is_usable).map(|base| (base.point, base.image.clone(), base.bytes));
+        let is_first_delta = base.as_ref().is_some_and(|(point, ..)| Some(*point) == previous);
         let encoding = blocking(move || {
-            let image = before.at_point(&open, &log)?;
+            let image = replay.finish()?;
             let delta = base.map(|(point, base, bytes)| (point, encode_delta(&image, &base), bytes));
             let (base, encoded) = match delta {
                 Some((point, delta, bytes)) if delta.len() < bytes / 2 => (Some(point), delta),
@@ -166,7 +175,11 @@ impl<'a> Writer<'a> {
         let bytes = encoded.len();
         journal.write(name, encoded, random).await?;
         if name.base.is_none() {
-            self.base = Some(Base { point: id, image, bytes, written: Instant::now() });
+            let is_futile = is_first_delta && bytes >= LARGE_IMAGE_BYTES;
+            self.without_base =
+                if is_futile { POINTS_WITHOUT_BASE } else { self.without_base.saturating_sub(1) };
+            self.base =
+                (self.without_base == 0).then(|| Base { point: id, image, bytes, written: Instant::now() });
         }
 
         // A cluster that a restore has fenced must keep protecting the objects of its earlier points.
@@ -179,43 +192,52 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Collects the entries of the metadata log until all brokers have uploaded their parts of the point.
+    /// Follows the metadata log until all brokers have uploaded their parts of the point. `entries` follow `before`.
     async fn until_uploaded(
         &self,
         id: LogIndex,
+        mut before: Arc<Image>,
         mut entries: Entries,
-    ) -> Result<(OpenPoint, Vec<(LogIndex, Arc<Command>)>)> {
-        let (mut changes, mut log) = (self.parts.metadata.changes(), Vec::new());
+    ) -> Result<Box<PointReplay>> {
+        let mut changes = self.parts.metadata.changes();
         let missed = "this broker fell too far behind the metadata log";
-        let (open, through) = loop {
-            let image = changes.borrow_and_update().clone();
-            let open = image.open_point().filter(|open| open.point.id == id).ok_or(ABANDONED)?;
-            if open.is_complete() {
-                break (open.clone(), image.applied());
+        // The replay starts as late as possible, because it applies the entries a second time.
+        loop {
+            let (image, following) = self.parts.metadata.follow();
+            if viable(&image, id)?.has_reached(Stage::Held) {
+                break;
             }
-            for (&node, &(epoch, stage)) in &open.brokers {
-                let is_alive =
-                    image.broker(node).is_some_and(|broker| broker.is_live() && broker.epoch == epoch);
-                if !is_alive && !matches!(stage, Stage::Uploaded(_)) {
-                    return Err(format!("broker {node} stopped before it had uploaded its WAL").into());
-                }
-            }
-            tokio::select! {
-                biased;
-                next = entries.next() => log.extend(next.ok_or(missed)?),
-                changed = changes.changed() => changed.map_err(|_| missed)?,
-            }
-        };
-        while entries.position() < through {
-            log.extend(entries.next().await.ok_or(missed)?);
+            (before, entries) = (image, following);
+            changes.changed().await.map_err(|_| missed)?;
         }
-        Ok((open, log))
+        let mut replay = Box::new(PointReplay::new(id, Arc::unwrap_or_clone(before)));
+        while entries.position() < id || !viable(replay.running(), id)?.is_complete() {
+            let next = entries.next().await.ok_or(missed)?;
+            let replaying = blocking(move || {
+                next.into_iter().for_each(|(index, command)| replay.push(index, command));
+                replay
+            });
+            replay = replaying.await?;
+        }
+        Ok(replay)
     }
 
     async fn propose(&self, step: PointStep) -> Result<()> {
         let (node, broker_epoch) = self.parts.streams.registration();
         Ok(self.parts.metadata.propose(TakePoint { node, broker_epoch, step }).await.map(drop)?)
     }
+}
+
+/// The point `id`, if it can still be completed.
+fn viable(image: &Image, id: LogIndex) -> Result<&OpenPoint> {
+    let open = image.open_point().filter(|open| open.point.id == id).ok_or(ABANDONED)?;
+    for (&node, &(epoch, stage)) in &open.brokers {
+        let is_alive = image.broker(node).is_some_and(|broker| broker.is_live() && broker.epoch == epoch);
+        if !is_alive && !matches!(stage, Stage::Uploaded(_)) {
+            return Err(format!("broker {node} stopped before it had uploaded its WAL").into());
+        }
+    }
+    Ok(open)
 }
 
 const ABANDONED: &str = "the point was abandoned, because a partition was moving or opening, or because a broker or the quorum was too slow";

@@ -14,6 +14,7 @@
 
 mod checkpoints;
 mod job;
+mod point;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -34,7 +35,6 @@ use self::checkpoints::{Cleanup, Deadlines};
 use self::job::{CompletedUpload, Job, UploadError};
 use crate::segment;
 use crate::shared::Shared;
-use crate::signals::CutRequest;
 use crate::stream::{Cut, StreamInner};
 use crate::trim::TrimQueue;
 
@@ -67,6 +67,8 @@ pub(crate) struct Uploader {
     shared: Arc<Shared>,
     /// Jobs that wait until their batches are durable, and until another upload may begin.
     queued: VecDeque<Job>,
+    /// The jobs of a restore point, which join the queue at this time, or before any later job.
+    deferred: Option<(Instant, VecDeque<Job>)>,
     /// The committed end of the WAL, as seen last.
     committed: Lsn,
     /// Since when that end has been unchanged while jobs are waiting.
@@ -91,6 +93,7 @@ impl Uploader {
         Uploader {
             shared,
             queued: VecDeque::new(),
+            deferred: None,
             committed: Lsn(0),
             committed_since: Instant::now(),
             in_flight: FuturesOrdered::new(),
@@ -134,6 +137,7 @@ impl Uploader {
             let now = Instant::now();
             self.trim_without_upload();
             self.check_wal(now);
+            self.check_deferred(now);
             self.start_queued();
             let request = self.shared.signals.cut_request.lock().take();
             if let Some(request) = request {
@@ -205,7 +209,7 @@ impl Uploader {
             return false;
         }
         let since = *self.waiting_since.get_or_insert(now);
-        let full = uncut >= shared.context.config.upload_bytes;
+        let full = uncut >= shared.gauges.shortened(shared.context.config.upload_bytes);
         let age = now.duration_since(since);
         let old = age >= upload_age(shared);
         // Uploads begin early if the WAL is full, but not with a tiny object for each append, and not before all offloaded bytes have been
@@ -226,7 +230,11 @@ impl Uploader {
             || !self.queued.is_empty()
             || self.shared.gauges.wal_percent.load(Ordering::Relaxed) >= BUSY_PERCENT;
         let look = busy.then(|| now + CHECK_INTERVAL);
-        [age, look, self.trims.next_due(), self.deadlines.next().filter(|_| free)].into_iter().flatten().min()
+        let deferred = self.deferred.as_ref().map(|(at, _)| *at);
+        [age, look, deferred, self.trims.next_due(), self.deadlines.next().filter(|_| free)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Updates the gauge of the WAL's usage, and trims the offloaded parts that are due.
@@ -257,6 +265,8 @@ impl Uploader {
 
     /// Makes jobs of all dirty streams, and of those whose checkpoint is to be renewed.
     async fn cut(&mut self) {
+        self.queue_deferred();
+        self.shared.gauges.head_start_percent.store(0, Ordering::Relaxed);
         let shared = Arc::clone(&self.shared);
         let flush = shared.signals.flush_asked.load(Ordering::Acquire);
         let mut streams = shared.dirty.lock().clone();
@@ -286,26 +296,6 @@ impl Uploader {
         self.queued.extend(jobs);
     }
 
-    /// Cuts all streams for a restore point. The last job reports when everything before it is committed.
-    async fn cut_point(&mut self, request: CutRequest) {
-        // Jobs pile up while the store is slow, and the point would not be completed in time.
-        let is_behind = self.queued.len() > self.shared.context.config.uploads_in_flight;
-        if request.cut.is_closed() || is_behind {
-            return;
-        }
-        let dirty: Vec<_> = self.shared.dirty.lock().values().cloned().collect();
-        if dirty.iter().any(|stream| stream.is_waiting_for_owner()) {
-            return;
-        }
-        self.cut().await;
-        // A partition may have closed during the cut.
-        if !dirty.iter().any(|stream| stream.is_waiting_for_owner()) {
-            self.queued.push_back(Job { point: Some(request.committed), ..Job::default() });
-            // The point may have been abandoned meanwhile.
-            let _ = request.cut.send(());
-        }
-    }
-
     /// Whether jobs wait although the WAL has not committed anything for a while.
     fn is_stuck(&self, now: Instant) -> bool {
         self.has_place() && !self.queued.is_empty() && now >= self.committed_since + STUCK_AFTER
@@ -313,6 +303,7 @@ impl Uploader {
 
     /// Cancels the waiting jobs, and replaces them with jobs that contain only durable batches.
     async fn cut_durable(&mut self) {
+        self.queue_deferred();
         let shared = Arc::clone(&self.shared);
         for job in self.queued.drain(..).rev() {
             if let Some(flush) = job.flush {
@@ -392,7 +383,9 @@ impl Uploader {
 
 /// Batches are uploaded when the oldest has waited this long.
 fn upload_age(shared: &Shared) -> Duration {
-    shared.context.config.upload_age * if shared.tier.access.outage.is_on() { AWAY_AGE_TIMES } else { 1 }
+    let age =
+        shared.context.config.upload_age * if shared.tier.access.outage.is_on() { AWAY_AGE_TIMES } else { 1 };
+    age - age / 100 * shared.gauges.head_start_percent.load(Ordering::Relaxed)
 }
 
 /// Cuts each stream, and distributes the cuts over jobs. The last job is returned separately, and may be empty.

@@ -46,6 +46,7 @@ impl Context {
     ) -> Result<VerificationGuard, ApiError> {
         let transactions = self.transactions()?;
         if partitions.is_empty() || !(options.join || transactions.verifies_partitions()) {
+            self.services.partitions.wait_for_cut().await;
             return Ok(self.services.partitions.verification_guard());
         }
         let admitted = transactions.admit(transactional_id, producer, partitions, options.join).await;
