@@ -20,7 +20,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep};
 
+use crate::channel::Class;
 use crate::error::DialError;
+use crate::hello::{ConnectionType, HELLO_BYTES, Hello};
 use crate::transport::{Arrival, Transport, Wire};
 
 /// Bytes in flight in one direction of a connection, above which the writer waits.
@@ -51,6 +53,8 @@ struct World {
     /// Pending dials, which are woken when a link is restored.
     dialling: Vec<Waker>,
     delay: (Duration, Duration),
+    /// The additional delay of bulk calls and their responses, by receiver.
+    bulk_delays: BTreeMap<NodeId, Duration>,
     /// On average, one in this many writes breaks its connection. 0 disables the fault.
     break_one_in: u64,
 }
@@ -67,6 +71,8 @@ struct Listening {
 struct Pipe {
     from: NodeId,
     to: NodeId,
+    /// Whether the connection carries calls of [`Class::Bulk`]. `None` until its handshake.
+    is_bulk: Option<bool>,
     /// When each piece arrives, and its bytes.
     pieces: VecDeque<(Instant, Bytes)>,
     bytes: usize,
@@ -121,6 +127,11 @@ impl SimulatedNetwork {
     /// Every write arrives after a delay drawn from this range.
     pub fn set_delay(&self, least: Duration, most: Duration) {
         self.world.lock().delay = (least, most);
+    }
+
+    /// Delays the calls and responses of [`Class::Bulk`] on their way to `node`. Its metadata then lags, and its heartbeats do not.
+    pub fn set_bulk_delay(&self, node: NodeId, delay: Duration) {
+        self.world.lock().bulk_delays.insert(node, delay);
     }
 
     /// One of `n` writes breaks its connection; 0 breaks none.
@@ -181,7 +192,16 @@ impl World {
 
 impl Pipe {
     fn new(from: NodeId, to: NodeId) -> Self {
-        Self { from, to, pieces: VecDeque::new(), bytes: 0, end: None, reader: None, writer: None }
+        Self {
+            from,
+            to,
+            is_bulk: None,
+            pieces: VecDeque::new(),
+            bytes: 0,
+            end: None,
+            reader: None,
+            writer: None,
+        }
     }
 
     fn finish(&mut self, end: PipeEnd) {
@@ -327,7 +347,7 @@ impl AsyncWrite for SimulatedIo {
                 world.pipes.get_mut(&id).into_iter().for_each(|pipe| pipe.finish(PipeEnd::Reset));
             }
         }
-        let World { pipes, cut, .. } = &mut *world;
+        let World { pipes, cut, bulk_delays, .. } = &mut *world;
         let Some(pipe) = pipes.get_mut(&self.write) else {
             // The peer has closed the connection, but this end cannot notice while the link from the peer is
             // cut.
@@ -342,7 +362,14 @@ impl AsyncWrite for SimulatedIo {
             pipe.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let arrives = Instant::now() + network.draw_delay(delay);
+        let lag =
+            bulk_delays.get(&pipe.to).copied().filter(|_| pipe.is_bulk == Some(true)).unwrap_or_default();
+        if pipe.is_bulk.is_none() && count == HELLO_BYTES {
+            let hello = Hello::decode(Bytes::copy_from_slice(bytes));
+            pipe.is_bulk =
+                Some(hello.is_ok_and(|it| it.class == Class::Bulk && it.form == ConnectionType::Calls));
+        }
+        let arrives = Instant::now() + network.draw_delay(delay) + lag;
         // Preserve the order of writes.
         let arrives = pipe.pieces.back().map_or(arrives, |(before, _)| arrives.max(*before));
         pipe.pieces.push_back((arrives, Bytes::copy_from_slice(&bytes[..count])));

@@ -172,7 +172,8 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         unoffloaded_max_bytes: 2 << 20,
         upload_bytes: 64 << 10,
         upload_age: Duration::from_millis(upload_age_ms),
-        prepared_limit: Duration::from_secs(12),
+        // The limit must exceed the difference between two clocks.
+        prepared_limit: Duration::from_secs(if machine.lag.is_some() { 90 } else { 12 }),
         retain_after_offload: Duration::from_millis(500),
         tail_cache_bytes: 64 << 10,
         block_cache_bytes: 256 << 10,
@@ -191,6 +192,20 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         leftover_interval: Duration::from_secs(if idle_sweeper { 3_600 } else { 5 }),
         ..StreamsConfig::default()
     };
+    if machine.is_among_many {
+        return StreamsConfig {
+            upload_age: if durability == Durability::Wal {
+                Duration::from_secs(300)
+            } else {
+                config.upload_age
+            },
+            merge_from: 4,
+            merge_interval: Duration::from_secs(5),
+            sweep_interval: Duration::from_secs(10),
+            leftover_interval: Duration::from_secs(60),
+            ..config
+        };
+    }
     if !machine.is_busy {
         return config;
     }

@@ -14,6 +14,7 @@
 //!                           ├── operator: drains, joins, replaces, decommissions; upgrade: a new release, node by node
 //!                           ├── balancing: in runs of their own, the traffic changes and the load must follow
 //!                           ├── restore: in runs of their own, all disks are lost and a new cluster starts from the store
+//!                           ├── lagging: such runs with a slow broker among up to 100
 //!                           ├── forwarding: in some runs, Kafka servers and producers that stay with former leaders
 //!                           ├── groups: in some runs, the members of a consumer, streams or share group
 //!                           └── producers, consumers, groups ──> Checkers: one file per invariant ──> Trace, its hash
@@ -32,6 +33,7 @@ mod host;
 mod idle_compaction;
 mod inventory;
 mod journal;
+mod lagging;
 mod late_epochs;
 mod liveness;
 mod machine;
@@ -59,6 +61,7 @@ mod world;
 pub use aquifer_lifecycle::WalMode;
 pub use balancing::Pattern;
 pub use groups::{GroupPlan, GroupType};
+pub use lagging::Lag;
 pub use planted::Planted;
 pub use restore::Disaster;
 pub use scenario::{Away, Fault, Scenario};

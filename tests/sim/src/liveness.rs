@@ -14,6 +14,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
+use crate::clients::RecordId;
 use crate::operator::until_ok;
 use crate::planted::Planted;
 use crate::process::Process;
@@ -97,6 +98,9 @@ async fn probe(world: &World, index: i32) -> bool {
     let topic = topic_id(world);
     let leader = world.newest_image().and_then(|image| image.partition(topic, index)?.leader);
     let Some(process) = leader.and_then(|leader| world.process(leader)) else { return false };
+    // A restore scenario reads and parses all records.
+    let is_read = world.scenario.disaster.is_some();
+    let value = if is_read { RecordId { producer: 0, number: 0 }.value(0) } else { b"probe".to_vec() };
     let ready_for_too_long = async {
         let mut since = Instant::now();
         while since.elapsed() < ACKNOWLEDGEMENT_LIMIT {
@@ -109,7 +113,7 @@ async fn probe(world: &World, index: i32) -> bool {
     tokio::select! {
         biased;
         () = process.body.dead.cancelled() => false,
-        acknowledged = write(&process, topic, index) => acknowledged,
+        acknowledged = write(&process, topic, index, &value) => acknowledged,
         () = ready_for_too_long => {
             let text = format_args!("node {} has left a write waiting for {ACKNOWLEDGEMENT_LIMIT:?}", process.node);
             world.trace.violation(READY_ACKNOWLEDGES, text);
@@ -119,11 +123,11 @@ async fn probe(world: &World, index: i32) -> bool {
 }
 
 /// Retries while the broker leads the partition and refuses for lack of space or copies.
-async fn write(process: &Process, topic: TopicId, index: i32) -> bool {
+async fn write(process: &Process, topic: TopicId, index: i32, value: &[u8]) -> bool {
     let request = AppendRequest::client();
     while let Ok(partition) = process.partitions.get(topic, index) {
         let mut batch = BatchBuilder::new(Compression::None);
-        batch.push(NewRecord { timestamp_ms: NOON_MS, value: Some(b"probe"), ..NewRecord::default() });
+        batch.push(NewRecord { timestamp_ms: NOON_MS, value: Some(value), ..NewRecord::default() });
         match partition.append(batch.build(), &request) {
             Ok(appended) => return appended.ticket.wait().await.is_ok(),
             Err(AppendError::Full(_) | AppendError::NotEnoughReplicas { .. }) => sleep(POLL_INTERVAL).await,

@@ -16,6 +16,7 @@ use aquifer_types::{DiskId, NodeId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
+use crate::lagging::Lag;
 use crate::planted::Planted;
 use crate::process::Process;
 use crate::release::Releases;
@@ -63,6 +64,9 @@ pub(crate) struct Machine {
     pub(crate) weight: u16,
     /// Whether it receives the traffic of a balancing run, which needs larger sizes.
     pub(crate) is_busy: bool,
+    /// See [`Scenario::is_large`].
+    pub(crate) is_among_many: bool,
+    pub(crate) lag: Option<Lag>,
     /// Whether its process has a Kafka server.
     pub(crate) has_server: bool,
     /// The disk of the machine's own WAL.
@@ -142,6 +146,8 @@ impl Machine {
             rack: scenario.rack(node),
             weight: scenario.weight(node),
             is_busy: scenario.pattern.is_some(),
+            is_among_many: scenario.is_large(),
+            lag: scenario.lag,
             has_server: scenario.has_forwarding(),
             wal_disk: Mutex::new(blank(random, &faults)),
             mirror_disk: Mutex::new(blank(random, &faults)),

@@ -44,6 +44,9 @@ struct Arguments {
     /// Runs the recovery drills of the seeds instead of their fault scenarios.
     #[arg(long, conflicts_with_all = ["balancing", "restore"])]
     drills: bool,
+    /// Runs restore scenarios with a slow broker. Every 25th seed has 100 brokers.
+    #[arg(long, conflicts_with_all = ["balancing", "restore", "drills"])]
+    lagging: bool,
     /// Processes at once; without it, as many as there are cores.
     #[arg(long)]
     jobs: Option<usize>,
@@ -72,6 +75,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let kind = match arguments.restore || arguments.planted.is_some_and(Planted::needs_restore) {
+        _ if arguments.lagging || arguments.planted == Some(Planted::UnpausedBegin) => Kind::Lagging,
         true => Kind::Restore,
         false if arguments.balancing => Kind::Balancing,
         false if arguments.drills => Kind::Drill,

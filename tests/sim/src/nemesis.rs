@@ -87,7 +87,7 @@ pub(crate) fn a_while(world: &World) -> Duration {
     Duration::from_millis(world.random.below(most))
 }
 
-fn begin(world: &Arc<World>, fault: Fault) {
+pub(crate) fn begin(world: &Arc<World>, fault: Fault) {
     let node = world.any_node();
     let machine = &world.machines[&node];
     let (down, long) = (a_while(world), a_while(world));

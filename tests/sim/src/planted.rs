@@ -99,11 +99,15 @@ pub enum Planted {
     EarlyBoundary,
     /// A sweeper deletes objects that the newest restore point protects.
     UnprotectedPoint,
+    /// Some brokers report their pause before they pause, so their coordinators write after the cuts of the others.
+    EarlyBarrier,
+    /// A transaction begins on a slow broker that has not cut yet, although its coordinator has already continued.
+    UnpausedBegin,
 }
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 44] = [
+    pub const ALL: [Planted; 46] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -148,6 +152,8 @@ impl Planted {
         Planted::LateBoundary,
         Planted::EarlyBoundary,
         Planted::UnprotectedPoint,
+        Planted::EarlyBarrier,
+        Planted::UnpausedBegin,
     ];
 
     /// Whether the bug takes effect during a store outage.
@@ -165,7 +171,14 @@ impl Planted {
 
     /// Whether only a [restore scenario](crate::Scenario::restore) can find it.
     pub fn needs_restore(self) -> bool {
-        matches!(self, Self::LateBoundary | Self::EarlyBoundary | Self::UnprotectedPoint)
+        matches!(
+            self,
+            Self::LateBoundary
+                | Self::EarlyBoundary
+                | Self::UnprotectedPoint
+                | Self::EarlyBarrier
+                | Self::UnpausedBegin
+        )
     }
 
     /// The kind of group that the bug affects. Runs with any other planted bug have no group with epochs.
@@ -227,6 +240,8 @@ impl Planted {
             Self::LateBoundary => "late-boundary",
             Self::EarlyBoundary => "early-boundary",
             Self::UnprotectedPoint => "unprotected-point",
+            Self::EarlyBarrier => "early-barrier",
+            Self::UnpausedBegin => "unpaused-begin",
         }
     }
 }

@@ -16,40 +16,45 @@ use crate::world::World;
 
 /// How long a broker with a late boundary delays its report: long enough for another upload.
 const REPORT_DELAY: Duration = Duration::from_secs(2);
+/// How long after its false report a broker pauses: long enough for another transaction.
+const PAUSE_DELAY: Duration = Duration::from_millis(500);
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Wraps a controller's network if the planted bug moves boundaries. The leader forwards no proposals, so its boundary stays correct.
-pub(crate) fn move_boundaries(network: Arc<dyn Network>, planted: Option<Planted>) -> Arc<dyn Network> {
-    match planted {
-        Some(Planted::LateBoundary) => {
-            Arc::new(MovedBoundaries { network, commits: LogIndex(u64::MAX), delay: REPORT_DELAY })
-        }
-        Some(Planted::EarlyBoundary) => {
-            Arc::new(MovedBoundaries { network, commits: LogIndex(0), delay: Duration::ZERO })
-        }
-        _ => network,
+/// Wraps a controller's network if the planted bug falsifies reports. The leader forwards no proposals, so its reports stay correct.
+pub(crate) fn rewrite_reports(network: Arc<dyn Network>, planted: Option<Planted>) -> Arc<dyn Network> {
+    match planted.filter(|planted| planted.needs_restore()) {
+        Some(planted) => Arc::new(FalseReports { network, planted }),
+        None => network,
     }
 }
 
-struct MovedBoundaries {
+struct FalseReports {
     network: Arc<dyn Network>,
-    /// Replaces [`Boundary::commits`].
-    commits: LogIndex,
-    delay: Duration,
+    planted: Planted,
 }
 
-impl MovedBoundaries {
+impl FalseReports {
     fn rewrite(&self, request: &Request) -> Option<Request> {
         let Request::Propose(proposal) = request else { return None };
         let Command::TakePoint(take) = &**proposal.command() else { return None };
-        let PointStep::Reached(id, Stage::Uploaded(boundary)) = take.step else { return None };
-        let step = PointStep::Reached(id, Stage::Uploaded(Boundary { commits: self.commits, ..boundary }));
+        let PointStep::Reached(id, stage) = take.step else { return None };
+        let stage = match (self.planted, stage) {
+            (Planted::LateBoundary, Stage::Uploaded(it)) => {
+                Stage::Uploaded(Boundary { commits: LogIndex(u64::MAX), ..it })
+            }
+            (Planted::EarlyBoundary, Stage::Uploaded(it)) => {
+                Stage::Uploaded(Boundary { commits: LogIndex(0), ..it })
+            }
+            (Planted::EarlyBarrier, Stage::Ready) => Stage::Held,
+            _ => return None,
+        };
+        let step = PointStep::Reached(id, stage);
         let take = TakePoint { node: take.node, broker_epoch: take.broker_epoch, step };
         Some(Request::Propose(Proposal::new(Arc::new(take.into()))))
     }
 }
 
-impl Network for MovedBoundaries {
+impl Network for FalseReports {
     fn call<'a>(
         &'a self,
         peer: &'a Peer,
@@ -58,8 +63,14 @@ impl Network for MovedBoundaries {
     ) -> BoxFuture<'a, Result<Response, CallError>> {
         let Some(rewritten) = self.rewrite(&request) else { return self.network.call(peer, request, limit) };
         Box::pin(async move {
-            sleep(self.delay).await;
-            self.network.call(peer, rewritten, limit).await
+            if self.planted == Planted::LateBoundary {
+                sleep(REPORT_DELAY).await;
+            }
+            let response = self.network.call(peer, rewritten, limit).await;
+            if self.planted == Planted::EarlyBarrier {
+                sleep(PAUSE_DELAY).await;
+            }
+            response
         })
     }
 }

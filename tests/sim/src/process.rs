@@ -5,7 +5,7 @@ use std::time::Duration;
 use aquifer_client::MetadataClient;
 use aquifer_groups::Groups;
 use aquifer_heartbeat::Port;
-use aquifer_image::features::newest_levels;
+use aquifer_image::features::{AQUIFER_VERSION, newest_levels};
 use aquifer_lifecycle::{BrokerDeps, Layers, Result, Stop, Tasks, open_broker, quorum};
 use aquifer_objects::{RetryLimits, Store, StoreOptions};
 use aquifer_partition::Partitions;
@@ -148,7 +148,7 @@ async fn start_controller(
     tasks: &TaskGroup,
 ) -> Result<Quorum> {
     let formation = quorum::formation(port, servers, !machine.storage.is_blank()).await;
-    let config = QuorumConfig {
+    let mut config = QuorumConfig {
         leads_on_after_restart: machine.planted == Some(Planted::LeadsOn),
         // Often enough that a lagging follower receives a snapshot.
         snapshot_every: 200,
@@ -159,8 +159,14 @@ async fn start_controller(
         features: if machine.founds_first_release { Vec::new() } else { newest_levels() },
         ..QuorumConfig::new(machine.node, Storage::Memory(machine.storage.clone()), formation)
     };
+    if let Some(lag) = machine.lag {
+        // The slow broker would never catch up with the small sizes above.
+        config = QuorumConfig::new(machine.node, config.storage, config.formation);
+        config.features.retain(|(feature, _)| feature != AQUIFER_VERSION);
+        config.features.push((AQUIFER_VERSION.to_owned(), lag.first_level.0));
+    }
     let network = machine.releases.watch(PeerNetwork::new(port.peers.clone()));
-    let network = planted_points::move_boundaries(network, machine.planted);
+    let network = planted_points::rewrite_reports(network, machine.planted);
     let member = quorum::start_member(config, network, port, servers.to_vec(), random, tasks).await?;
     match machine.planted {
         Some(Planted::IdleController) => aquifer_heartbeat::start_controller(port, &member, SESSION, tasks),

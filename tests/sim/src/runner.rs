@@ -32,6 +32,7 @@ pub(crate) enum Kind {
     Faults,
     Balancing,
     Restore,
+    Lagging,
     Drill,
 }
 
@@ -41,6 +42,7 @@ impl Variant {
             Kind::Faults => Scenario::new(seed, self.planted),
             Kind::Balancing => Scenario::balancing(seed, self.planted),
             Kind::Restore => Scenario::restore(seed, self.planted),
+            Kind::Lagging => Scenario::lagging(seed, self.planted),
             Kind::Drill => Scenario::drill(seed),
         }
     }
@@ -51,6 +53,7 @@ impl Variant {
             Kind::Faults => None,
             Kind::Balancing => Some("--balancing"),
             Kind::Restore => Some("--restore"),
+            Kind::Lagging => Some("--lagging"),
             Kind::Drill => Some("--drills"),
         })
     }

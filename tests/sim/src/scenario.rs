@@ -9,6 +9,7 @@ use aquifer_types::NodeId;
 
 use crate::balancing::Pattern;
 use crate::groups::GroupPlan;
+use crate::lagging::Lag;
 use crate::planted::Planted;
 use crate::restore::Disaster;
 
@@ -163,6 +164,8 @@ pub struct Scenario {
     pub pattern: Option<Pattern>,
     /// How the cluster is restored, in a run that destroys it.
     pub disaster: Option<Disaster>,
+    /// The slow broker, in a restore scenario that has one.
+    pub lag: Option<Lag>,
     /// Whether the run is a sequence of disasters and of an operator's recoveries.
     pub is_drill: bool,
     /// How the WAL is mirrored.
@@ -259,6 +262,7 @@ impl Scenario {
             steered: false,
             pattern: None,
             disaster: None,
+            lag: None,
             is_drill: false,
             wal_mode: match random.below(8) {
                 _ if object => WalMode::Object,

@@ -104,7 +104,8 @@ async fn phases(world: &Arc<World>) {
     }
     let (enough, told) = watch::channel(false);
     world.spawn("looks", looks(world.clone(), LOOK_EVERY));
-    let clients = start_clients(world, &told);
+    let (stop_clients, clients_told) = watch::channel(false);
+    let clients = start_clients(world, &clients_told);
     groups::start(world);
     liveness::start(world);
     world.spawn("nemesis", nemesis::run(world.clone(), told));
@@ -120,6 +121,10 @@ async fn phases(world: &Arc<World>) {
     enough.send_replace(true);
     nemesis::mend(world);
     let mended_at = journal::position(world);
+    if let Some(begun) = &upgrade {
+        Box::pin(upgrade::under_load(world, begun)).await;
+    }
+    stop_clients.send_replace(true);
     if !until(HEALING_LIMIT, || clients.receiver_count() == 0).await {
         return served_not(world, "clients still wait for their last answer");
     }

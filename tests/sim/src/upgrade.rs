@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::event;
 use crate::machine::{Machine, Order};
 use crate::nemesis::a_while;
-use crate::operator::{is_safe_to_stop, until};
+use crate::operator::{is_done, is_safe_to_stop, until};
 use crate::world::World;
 
 /// How long a node may take to become safe to stop, or to return.
@@ -22,6 +22,10 @@ const REPLACE_LIMIT: Duration = Duration::from_secs(20);
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 /// How long raising the level may take after the faults have ended.
 const CALM_LIMIT: Duration = Duration::from_secs(60);
+/// Runs whose seed leaves this remainder, a quarter of the upgrades, keep their clients until the level is raised.
+const LOADED_SEEDS: (u64, u64) = (8, 20);
+/// How long these clients continue at the new level: long enough for uploads, and for their merge with older ones.
+const LOADED_TIME: Duration = Duration::from_secs(4);
 
 /// Starts the upgrade. The returned token is cancelled when the operator has finished or the faults have
 /// ended.
@@ -71,6 +75,15 @@ fn is_settled(world: &World) -> bool {
     on.all(|machine| {
         machine.process().is_some_and(|process| process.first_release == machine.runs_first_release())
     })
+}
+
+/// Completes the upgrade in some runs while the clients are still working. Few upgrades get that far during the faults.
+pub(crate) async fn under_load(world: &World, begun: &CancellationToken) {
+    if world.scenario.seed % LOADED_SEEDS.1 == LOADED_SEEDS.0 && until(CALM_LIMIT, || is_done(world)).await {
+        begun.cancelled().await;
+        in_calm(world).await;
+        sleep(LOADED_TIME).await;
+    }
 }
 
 /// After the faults have ended, upgrades the remaining nodes and checks that the level can be raised.

@@ -11,6 +11,7 @@ use aquifer_transactions::{
 };
 use aquifer_types::{NodeId, TopicId};
 use bytes::BytesMut;
+use futures::FutureExt;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
@@ -20,6 +21,7 @@ use super::{Guess, NoAnswer, RecordId, back_off, call};
 use crate::checkers::{Fate, Observation};
 use crate::event;
 use crate::late_epochs;
+use crate::planted::Planted;
 use crate::process::Process;
 use crate::world::World;
 
@@ -206,8 +208,10 @@ impl TransactionalProducer {
         loop {
             let (node, id, partitions) = (leader.0, self.transactional_id.clone(), partitions.clone());
             let (batch, joins) = (self.batch(identity, ids, sequence), self.protocol == Protocol::Two);
+            let ignores_pause = !joins && self.world.scenario.planted == Some(Planted::UnpausedBegin);
             let answer = call(&self.world, node, move |process| async move {
-                append(&process, index, batch, (&id, identity), partitions, joins).await
+                let verifies = !ignores_pause || process.streams.wait_for_cut().now_or_never().is_some();
+                append(&process, index, batch, (&id, identity), verifies.then_some(partitions), joins).await
             });
             let refusal = match answer.await {
                 Ok(Ok(())) => break,
@@ -351,7 +355,7 @@ async fn append(
     index: i32,
     batch: BytesMut,
     (id, identity): (&str, Identity),
-    partitions: Partitions,
+    to_verify: Option<Partitions>,
     joins: bool,
 ) -> Result<(), Refusal> {
     let topic = process.metadata.image().topic_by_name(TRANSFERS).map(|topic| topic.id);
@@ -361,7 +365,7 @@ async fn append(
     }
     let partition = process.partitions.get_for_append(topic, index).map_err(Refusal::Lookup)?;
     let mut admitted = process.partitions.verification_guard();
-    if !partition.has_transaction(identity.id, identity.epoch) {
+    if let Some(partitions) = to_verify.filter(|_| !partition.has_transaction(identity.id, identity.epoch)) {
         let asked = process.transactions.admit(id, identity, partitions, joins).await;
         admitted = asked.map_err(Refusal::Coordinator)?;
     }

@@ -38,7 +38,7 @@ use crate::simulation::{
     LOOK_EVERY, create_topic, create_topics, looks, served_not, start_clients, until_formed,
 };
 use crate::world::World;
-use crate::{event, journal, nemesis, outage};
+use crate::{event, journal, lagging, nemesis, outage};
 
 const USABLE: &str = "the newest restore point is usable";
 const SERVED: &str = "a restored cluster serves all partitions";
@@ -110,6 +110,7 @@ impl Scenario {
             controllers,
             brokers,
             late: None,
+            lag: None,
             racks: Vec::new(),
             wal_mode: if lacks_mirror { WalMode::Local } else { self.wal_mode },
             spool_bytes: LARGE_SPOOL_BYTES,
@@ -168,9 +169,12 @@ async fn phases(old: &Arc<World>, disaster: Disaster) -> Result<(), Violation> {
 /// Runs the clients, and from the first restore point on also the faults. Returns when nothing is left but the store.
 async fn work_until_disaster(world: &Arc<World>, producers: &mut [TransactionalProducer]) {
     let (_never, enough) = watch::channel(false);
-    world.spawn("looks", looks(world.clone(), LOOK_EVERY));
+    world.spawn("looks", looks(world.clone(), LOOK_EVERY * if world.scenario.is_large() { 5 } else { 1 }));
     let _clients = start_clients(world, &enough);
     let faults = async {
+        if let Some(lag) = world.scenario.lag {
+            return Box::pin(lagging::run(world, lag)).await;
+        }
         journal::check_progress(world, journal::position(world)).await;
         world.spawn("nemesis", nemesis::run(world.clone(), enough.clone()));
         // A long outage lasts for the second quarter of the time, or until the disaster.
