@@ -58,11 +58,11 @@ DEPLOY = [
 EXTENDED = [
     Part(
         "seeds",
-        "the simulation's seeds 500 to 1 999",
+        "the simulation's seeds 500 to 1 999, and more seeds with 100 brokers",
         function=simulation.more_seeds,
         covers="tests/sim metadata broker/log broker/coordination broker/serving/lifecycle "
         "storage-backends/wal",
-        minutes=15,
+        minutes=17,
     ),
     Part(
         "balancing",
@@ -115,6 +115,14 @@ EXTENDED = [
     ),
 ]
 
+# Only `--full` and its name select it.
+SOAK = Part(
+    "soak",
+    "12 nodes with kills and moves, for 2 minutes, or 30 with --full",
+    tests="package(aquifer-faults) and test(/^soak::/)",
+    installs="kafka streams",
+)
+
 
 def without_extended_tests(part: Part) -> Part:
     extended = " or ".join(f"({other.tests})" for other in EXTENDED if other.tests)
@@ -152,7 +160,7 @@ STANDARD = [
     Part(
         "faults",
         "kills, network partitions, failing stores and disks, clock jumps and power cuts",
-        tests="package(aquifer-faults)",
+        tests=f"package(aquifer-faults) and not ({SOAK.tests})",
         installs="minio hdfs kafka streams clients kcat kerberos faketime uml",
     ),
     Part("sim", "500 seeds, restores, drills and every planted bug", function=simulation.standard),

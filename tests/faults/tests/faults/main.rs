@@ -12,5 +12,6 @@ mod kills;
 mod outage;
 mod powercut;
 mod recovery;
+mod soak;
 mod store;
 mod tiers;

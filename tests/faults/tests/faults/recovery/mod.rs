@@ -1,8 +1,8 @@
 //! Disaster recovery with real processes and real clients, through the commands that an operator runs.
 
 mod bank;
-mod clients;
-mod cluster;
+pub(crate) mod clients;
+pub(crate) mod cluster;
 mod majority;
 mod records;
 mod restore;
