@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   command    'C' | version | MessagePack, structs as named maps
+//!   packed     'C' | version | 0xc1 | a command with its lists in columns
 //!   snapshot   'S' | version | CRC32C of the rest, big endian | MessagePack, structs as named maps
 //!   delta      'D' | the same, with the changed part of a snapshot and the removed keys
 //! ```
@@ -76,7 +77,22 @@ const COMMAND: Kind = Kind { name: "command", mark: b'C' };
 const SNAPSHOT: Kind = Kind { name: "snapshot", mark: b'S' };
 const DELTA: Kind = Kind { name: "delta", mark: b'D' };
 
-/// Encodes a command.
+/// Precedes a [packed command](crate::columns). No MessagePack value starts with this byte.
+const PACKED: u8 = 0xc1;
+
+/// Encodes a command in the smallest form that a cluster at `level` can read.
+pub fn encode_command_at(command: &Command, level: Level) -> Vec<u8> {
+    let version = command.level().max(Level::THROUGHPUT).version();
+    let pack = || crate::columns::pack(command, vec![COMMAND.mark, version, PACKED]);
+    (level >= Level::THROUGHPUT).then(pack).flatten().unwrap_or_else(|| encode_command(command))
+}
+
+/// Whether an encoded command has the form that needs [`Level::THROUGHPUT`].
+pub fn is_packed(bytes: &[u8]) -> bool {
+    matches!(bytes, [_, _, PACKED, ..])
+}
+
+/// Encodes a command for every release that knows the command.
 pub fn encode_command(command: &Command) -> Vec<u8> {
     let mut bytes = vec![COMMAND.mark, command.level().version()];
     let is_frequent =
@@ -90,7 +106,12 @@ pub fn encode_command(command: &Command) -> Vec<u8> {
 
 /// Decodes a command.
 pub fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
-    COMMAND.read(bytes, COMMAND.body(bytes)?)
+    match COMMAND.body(bytes)? {
+        [PACKED, body @ ..] => {
+            crate::columns::unpack(body).map_err(|reason| COMMAND.malformed(bytes, reason))
+        }
+        body => COMMAND.read(bytes, body),
+    }
 }
 
 /// Encodes an image. Equal images produce equal bytes.

@@ -24,6 +24,7 @@ mod backlog;
 mod balancing;
 mod check;
 mod codec;
+mod columns;
 mod command;
 mod deleted;
 mod delta;
@@ -51,7 +52,8 @@ mod supported;
 pub use balancing::{DEFAULT_WEIGHT, MAX_WEIGHT};
 pub use check::Violation;
 pub use codec::{
-    DecodeError, decode_command, decode_delta, decode_snapshot, encode_command, encode_delta, encode_snapshot,
+    DecodeError, decode_command, decode_delta, decode_snapshot, encode_command, encode_command_at,
+    encode_delta, encode_snapshot, is_packed,
 };
 pub use command::*;
 pub use deleted::DeletedTopic;

@@ -17,6 +17,7 @@ mod recovery;
 mod security;
 mod spool;
 mod takeover;
+mod urgency;
 
 pub use self::balancing::*;
 pub use self::features::*;

@@ -2,6 +2,7 @@
 
 mod balancing;
 mod brokers;
+mod columns;
 mod deleted;
 mod features;
 mod fixture;
