@@ -83,6 +83,12 @@ impl MetadataClient {
                 Source::Remote(_) => OnEnd::StopGroup,
             };
             tasks.spawn("metadata-follower", on_end, follower.run(tasks.stopping().clone()));
+            if let Source::Remote(quorum) = source.clone() {
+                let stopping = tasks.stopping().clone();
+                tasks.spawn("metadata-controllers", OnEnd::Continue, async move {
+                    stopping.run_until_cancelled(quorum.watch_controllers()).await.map_or(Ok(()), Err)
+                });
+            }
             let client = Self { source, images, tap, config, random: random.clone() };
             let mut changes = client.changes();
             let formed = changes.wait_for(|image| image.cluster_id().is_some());
@@ -131,10 +137,11 @@ impl MetadataClient {
     fn propose_command(&self, command: Arc<Command>) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
         Box::pin(async move {
             self.image().check_level(&command)?;
+            let level = self.image().level();
             let deadline = Instant::now() + self.config.propose_limit;
             let mut backoff = JitteredBackoff::new(RETRY);
             loop {
-                let proposed = timeout_at(deadline, self.source.propose(command.clone())).await;
+                let proposed = timeout_at(deadline, self.source.propose(command.clone(), level)).await;
                 let Ok(proposed) = proposed else {
                     return Err(ProposeError::Unknown {
                         reason: format!("no response within {:?}", self.config.propose_limit),

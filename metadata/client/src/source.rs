@@ -1,8 +1,8 @@
 use std::sync::Arc;
 
-use aquifer_image::Command;
+use aquifer_image::{Command, Level};
 use aquifer_quorum::{
-    Committed, Described, FeedChunk, FeedEnded, ProposeError, Quorum, ReadIndexError, RemoteQuorum,
+    Committed, Described, FeedChunk, FeedEnded, Proposal, ProposeError, Quorum, ReadIndexError, RemoteQuorum,
 };
 use aquifer_types::LogIndex;
 use futures::future::BoxFuture;
@@ -40,10 +40,14 @@ impl Source {
         }
     }
 
-    pub(crate) fn propose(&self, command: Arc<Command>) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+    pub(crate) fn propose(
+        &self,
+        command: Arc<Command>,
+        level: Level,
+    ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         match self {
             Self::Member(quorum) => Box::pin(quorum.propose(command)),
-            Self::Remote(quorum) => quorum.propose(command),
+            Self::Remote(quorum) => quorum.propose(Proposal::at(command, level)),
         }
     }
 

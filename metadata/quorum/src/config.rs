@@ -22,7 +22,7 @@ pub const FEED_BYTES: usize = 32 << 20;
 pub const FEED_CHUNK: usize = 1_024;
 /// Encoded bytes of the commands in one answer of the feed. The last command may exceed the limit.
 pub(crate) const FEED_CHUNK_BYTES: usize = 4 << 20;
-/// Bytes of log after which a snapshot is written, unless half of the last snapshot's size is more.
+/// Bytes of log after which a snapshot is written, unless the last snapshot is larger.
 pub const SNAPSHOT_BYTES: usize = 64 << 20;
 /// Proposals are rejected below this much free space, which is reserved for elections, snapshots and
 /// restarts.

@@ -4,7 +4,7 @@
 //!   lock                    held while the process lives
 //!   identity.json           format, node, cluster
 //!   meta.properties         the same for Kafka's tools; Aquifer does not read it
-//!   log/                    sled
+//!   log/                    sled, and in large/ the entries to which it refers
 //!   snapshot-INDEX.aqfsnap  the current snapshot
 //! ```
 

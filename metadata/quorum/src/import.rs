@@ -11,7 +11,7 @@ use openraft::{BasicNode, Membership};
 
 use crate::directory::{Directory, Identity, io_error};
 use crate::error::StartError;
-use crate::log::{LogBackend as _, MemoryStorage, RaftLog, SledLog};
+use crate::log::{LogBackend as _, MemoryStorage, RaftLog, open_on_disk};
 use crate::raft::{LogId, SnapshotMeta, StoredMembership, Vote};
 use crate::snapshot::{SnapshotFiles, Snapshots};
 use crate::transport::raft_id;
@@ -94,7 +94,7 @@ fn write_directory(dir: &Path, founder: Founder<'_>, image: &Image) -> Result<u6
         .store(&meta, encode_snapshot(image).into())
         .map_err(io_error("write a snapshot in", dir))?;
     directory.set_identity(&Identity::new(founder.node, Some(cluster), founder.directory_id))?;
-    let log = SledLog::open(&log_path).map_err(io_error("create the log in", &log_path))?;
+    let log = open_on_disk(&log_path).map_err(io_error("create the log in", &log_path))?;
     let created = RaftLog::create_after(&log, &vote, &meta.last_log_id.expect("the state has an entry"));
     log.close();
     created.map_err(io_error("write the log in", &log_path))?;

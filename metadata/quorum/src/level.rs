@@ -1,6 +1,6 @@
 //! Keeps commands out of the log if a member could not read them.
 
-use aquifer_image::{Command, Level, Rejection};
+use aquifer_image::{Command, Rejection};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use openraft::ReadPolicy;
@@ -12,7 +12,7 @@ impl Quorum {
     /// Runs on the leader before it appends a command. A member of an older release would reject an unknown
     /// command and all later entries.
     pub(crate) async fn check_level(&self, command: &Command) -> Result<(), Rejection> {
-        if command.level() == Level::FIRST {
+        if command.level() <= self.inner().machine.level() {
             return Ok(());
         }
         match self.image().check_level(command) {

@@ -37,6 +37,7 @@ mod log;
 mod machine;
 mod network;
 mod observers;
+mod pacing;
 mod port;
 mod quorum;
 mod raft;

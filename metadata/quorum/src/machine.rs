@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use aquifer_image::{Image, Supported};
+use aquifer_image::{Image, Level, Supported};
 use aquifer_types::LogIndex;
 use futures::{Stream, StreamExt as _};
 use openraft::EntryPayload;
@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::feed::{Batch, Feed};
+use crate::pacing::Pacing;
 use crate::raft::{Entry, LogId, Reply, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::snapshot::{EncodedImage, Snapshots, last_index};
 
@@ -26,6 +27,7 @@ struct Shared {
     state: Mutex<State>,
     /// The index of the last applied entry. Sent after the state has changed.
     applied: watch::Sender<LogIndex>,
+    pacing: Pacing,
     snapshots: Snapshots,
 }
 
@@ -57,7 +59,8 @@ impl Machine {
             loaded: index,
             feed: Feed::new(index, feed_bytes),
         };
-        let shared = Shared { state: Mutex::new(state), applied: watch::Sender::new(index), snapshots };
+        let (applied, pacing) = (watch::Sender::new(index), Pacing::default());
+        let shared = Shared { state: Mutex::new(state), applied, pacing, snapshots };
         Self { shared: Arc::new(shared) }
     }
 
@@ -69,6 +72,21 @@ impl Machine {
     /// The image as of the last applied entry.
     pub(crate) fn image(&self) -> Image {
         self.state().image.clone()
+    }
+
+    pub(crate) fn level(&self) -> Level {
+        self.state().image.level()
+    }
+
+    pub(crate) fn pacing(&self) -> &Pacing {
+        &self.shared.pacing
+    }
+
+    /// Whether one response from memory brings a reader from `after` to the last applied entry.
+    pub(crate) fn is_near(&self, after: LogIndex) -> bool {
+        let state = self.state();
+        let applied = state.image.applied();
+        state.feed.after(after, applied).is_some_and(|batch| batch.through == applied)
     }
 
     /// Watches the index of the last applied entry.
@@ -151,11 +169,15 @@ impl RaftStateMachine<TypeConfig> for Machine {
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
             let index = LogIndex(entry.log_id.index);
+            let is_routine = matches!(&entry.payload, EntryPayload::Normal(it) if it.command().is_routine());
             let reply = self.apply_entry(entry);
             if self.state().image.changed().features == index {
                 self.check_release()?;
             }
             self.shared.applied.send_replace(index);
+            if !is_routine {
+                self.shared.pacing.flush(index);
+            }
             if let Some(responder) = responder {
                 responder.send(reply);
             }

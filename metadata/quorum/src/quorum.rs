@@ -170,11 +170,11 @@ impl Quorum {
     /// The outer error means that there is no outcome; [`ProposeError::effect`] indicates whether the command
     /// may still take effect. The inner result is the image's verdict. Returns within `propose_limit`.
     pub async fn propose(&self, command: impl Into<Arc<Command>>) -> Result<Committed, ProposeError> {
-        self.propose_anywhere(Proposal::new(command.into())).await
+        self.submit(Proposal::at(command.into(), self.inner.machine.level())).await
     }
 
     /// Boxed: otherwise each crate that proposes something has its own copy of raft's code.
-    fn propose_anywhere(&self, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+    pub(crate) fn submit(&self, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         Box::pin(async move {
             match self.propose_here(proposal.clone()).await {
                 Err(ProposeError::NoLeader { leader: Some(leader) }) if leader != self.inner.node => {

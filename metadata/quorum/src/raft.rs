@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use aquifer_image::{Command, DecodeError, Outcome, Rejection, decode_command, encode_command};
+use aquifer_image::{Command, DecodeError, Level, Outcome, Rejection, decode_command, encode_command_at};
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
@@ -33,9 +33,14 @@ pub struct Proposal {
 }
 
 impl Proposal {
-    /// Encodes `command`.
+    /// Encodes `command` for a cluster at any level.
     pub fn new(command: Arc<Command>) -> Self {
-        let encoded = Bytes::from(encode_command(&command));
+        Self::at(command, Level::FIRST)
+    }
+
+    /// Encodes `command` for a cluster that has reached `level`.
+    pub fn at(command: Arc<Command>, level: Level) -> Self {
+        let encoded = Bytes::from(encode_command_at(&command, level));
         Self { command, encoded }
     }
 

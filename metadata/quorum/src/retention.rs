@@ -21,8 +21,8 @@ use crate::transfer::load_limit;
 
 /// The interval in entries is `snapshot_every` for each such amount of snapshot.
 const SNAPSHOT_BYTES_PER_COUNT: u64 = 16 << 20;
-/// Holds are overridden when the log exceeds this many snapshot intervals.
-const MAX_HELD_INTERVALS: u64 = 8;
+/// Holds are overridden when the log exceeds this multiple of [`kept_bytes`].
+const MAX_HELD_FACTOR: u64 = 8;
 /// The limits of one purge. Raft appends nothing while it purges.
 const PURGE_BYTES: u64 = 4 << 20;
 const PURGE_ENTRIES: u64 = 1_024;
@@ -48,8 +48,10 @@ impl RetentionPolicy {
     /// Whether the log from `snapshot` to `applied` justifies replacing a snapshot of `snapshot_bytes`.
     fn snapshot_is_due(&self, log: &EntrySizes, snapshot: u64, snapshot_bytes: u64, applied: u64) -> bool {
         let entries = self.snapshot_every.saturating_mul((snapshot_bytes / SNAPSHOT_BYTES_PER_COUNT).max(1));
+        // A longer interval writes less, but a starting node has more entries to apply.
+        let interval = snapshot_bytes.max(SNAPSHOT_BYTES as u64);
         applied.saturating_sub(snapshot) >= entries
-            || log.end_of(applied).saturating_sub(log.end_of(snapshot)) >= interval_bytes(snapshot_bytes)
+            || log.end_of(applied).saturating_sub(log.end_of(snapshot)) >= interval
     }
 
     /// The last entry that the next purge removes. Some node still needs the entries after `held`.
@@ -60,11 +62,11 @@ impl RetentionPolicy {
         snapshot_bytes: u64,
         held: Option<u64>,
     ) -> Option<u64> {
-        let (first, interval) = (log.first()?, interval_bytes(snapshot_bytes));
-        let by_bytes = log.last_within(log.end_of(snapshot).saturating_sub(interval));
+        let (first, kept) = (log.first()?, kept_bytes(snapshot_bytes));
+        let by_bytes = log.last_within(log.end_of(snapshot).saturating_sub(kept));
         let mut last = snapshot.checked_sub(self.log_keep).max(by_bytes)?;
         if let Some(held) = held {
-            let excess = log.last_within(log.end().saturating_sub(MAX_HELD_INTERVALS * interval));
+            let excess = log.last_within(log.end().saturating_sub(MAX_HELD_FACTOR * kept));
             last = last.min(held.max(excess.unwrap_or(0)));
         }
         let (entries, bytes) = (last.checked_sub(first)? + 1, log.end_of(last) - log.start());
@@ -76,8 +78,8 @@ impl RetentionPolicy {
     }
 }
 
-/// The bytes of log between two snapshots. A longer interval writes less, but a starting node has more entries to apply.
-fn interval_bytes(snapshot_bytes: u64) -> u64 {
+/// The most bytes of log that are kept before the snapshot.
+fn kept_bytes(snapshot_bytes: u64) -> u64 {
     (snapshot_bytes / 2).max(SNAPSHOT_BYTES as u64)
 }
 
@@ -209,8 +211,8 @@ mod tests {
             |log: &EntrySizes, bytes| (0..).find(|applied| POLICY.snapshot_is_due(log, 0, bytes, *applied));
         let (large, small) = (log(3_000, 1 << 20), log(200_000, 50));
         assert_eq!(
-            [MIB, 256 * MIB, 4_096 * MIB].map(|bytes| due_at(&large, bytes)),
-            [64, 128, 2_048].map(Some)
+            [MIB, 256 * MIB, 2_048 * MIB].map(|bytes| due_at(&large, bytes)),
+            [64, 256, 2_048].map(Some)
         );
         assert_eq!([MIB, 256 * MIB].map(|bytes| due_at(&small, bytes)), [10_000, 160_000].map(Some));
     }

@@ -23,7 +23,7 @@ use crate::config::{
 };
 use crate::directory::{Directory, Identity, io_error};
 use crate::error::{FeedEnded, StartError};
-use crate::log::{EntryError, LogBackend, RaftLog, SledLog, Watched};
+use crate::log::{EntryError, LogBackend, RaftLog, Watched, open_on_disk};
 use crate::machine::Machine;
 use crate::network::Network;
 use crate::observers::Observers;
@@ -285,7 +285,7 @@ fn open(config: &QuorumConfig, drawn: ClusterId, drawn_directory: u32) -> Result
                 directory.set_identity(&identity)?;
             }
             let snapshots: Arc<dyn SnapshotPlace> = Arc::new(SnapshotFiles::new(dir));
-            let backend = SledLog::open(&log_path).map_err(|error| match error.kind() {
+            let backend = open_on_disk(&log_path).map_err(|error| match error.kind() {
                 std::io::ErrorKind::InvalidData => {
                     StartError::Damaged { path: log_path.clone(), reason: error.to_string() }
                 }

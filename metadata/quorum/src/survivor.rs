@@ -12,7 +12,7 @@ use openraft::EntryPayload;
 use crate::directory::{Directory, io_error, sync_directory};
 use crate::error::StartError;
 use crate::import::create_from_image;
-use crate::log::{LogBackend as _, RaftLog, SledLog};
+use crate::log::{LogBackend as _, RaftLog, open_on_disk};
 use crate::snapshot::{SnapshotFiles, Snapshots};
 use crate::transport::node_id;
 
@@ -54,7 +54,7 @@ impl Survivor {
         let (meta, mut image) = snapshot.unwrap_or_default();
         let mut voters: Vec<_> = meta.last_membership.voter_ids().map(node_id).collect();
 
-        let backend = Arc::new(SledLog::open(&log_path).map_err(io_error("open the log in", &log_path))?);
+        let backend = Arc::new(open_on_disk(&log_path).map_err(io_error("open the log in", &log_path))?);
         let after = meta.last_log_id.map(|last| last.index);
         let replayed = RaftLog::replay(backend.clone(), after, |entry| match entry.payload {
             EntryPayload::Normal(proposal) => {

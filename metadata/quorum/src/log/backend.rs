@@ -28,6 +28,7 @@ pub(crate) struct WriteBatch {
 ///
 /// Contract:
 /// - `write` is atomic and its effect visible to reads at once. It is not durable before a `sync` that began later.
+/// - A batch that only puts entries counts as one write for each entry.
 /// - Durability is ordered: after a crash the store holds a prefix of the writes that includes everything
 ///   written before the last successful `sync` began.
 /// - `sync` blocks; it is called from one task at a time, `write` and reads may run beside it.

@@ -57,6 +57,11 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
     bytes
 }
 
+/// Whether an encoded entry contains a packed command.
+pub(super) fn is_packed(bytes: &[u8]) -> bool {
+    bytes.starts_with(&[FORMAT, COMMAND]) && bytes.get(HEADER..).is_some_and(aquifer_image::is_packed)
+}
+
 /// Checks the entry kept under `index`, and returns its command without decoding it. Raft's own entries have no command.
 pub(super) fn encoded_command(index: u64, bytes: Vec<u8>) -> Result<Option<Bytes>, EntryError> {
     let (_, kind, body) = split(index, bytes)?;

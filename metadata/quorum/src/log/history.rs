@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use aquifer_image::{Command, RemoveObjects};
+use aquifer_image::{Command, Level, TrimStreams};
 use aquifer_runtime::{OnEnd, TaskGroup};
-use aquifer_types::ObjectId;
+use aquifer_types::{BrokerEpoch, NodeId, StreamId};
 use openraft::EntryPayload;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::testing::{blank_ent, log_id};
 use proptest::prelude::*;
 
 use super::backend::LogBackend;
-use super::{MemoryStorage, RaftLog, SledLog};
+use super::{MemoryStorage, RaftLog, open_on_disk};
 use crate::raft::{Entry, Proposal, TypeConfig, Vote};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends commands with these numbers of object ids, so that entries span one or many pieces.
+    /// Appends commands with these numbers of trims, so that entries span one or many pieces, or are stored in a file.
     Append(Vec<u16>),
     /// Removes this many entries from the end.
     Truncate(u64),
@@ -53,17 +53,19 @@ impl Model {
     }
 }
 
-fn entry(index: u64, objects: u16) -> Entry {
+fn entry(index: u64, trims: u16) -> Entry {
     let mut entry = blank_ent::<TypeConfig>(1, 7, index);
-    let objects = (0..u64::from(objects)).map(|id| ObjectId(u64::MAX - id)).collect();
-    entry.payload = EntryPayload::Normal(Proposal::new(Arc::new(Command::from(RemoveObjects { objects }))));
+    let trims = (0..u64::from(trims)).map(|id| (StreamId(u64::MAX - id), index)).collect();
+    let command = TrimStreams { node: NodeId(1), broker_epoch: BrokerEpoch(1), now_ms: 0, trims };
+    let level = if index.is_multiple_of(2) { Level::THROUGHPUT } else { Level::FIRST };
+    entry.payload = EntryPayload::Normal(Proposal::at(Arc::new(command.into()), level));
     entry
 }
 
-fn objects_of(entry: &Entry) -> u16 {
+fn trims_of(entry: &Entry) -> u16 {
     match &entry.payload {
         EntryPayload::Normal(proposal) => match &**proposal.command() {
-            Command::RemoveObjects(command) => u16::try_from(command.objects.len()).unwrap(),
+            Command::TrimStreams(command) => u16::try_from(command.trims.len()).unwrap(),
             other => panic!("{other:?}"),
         },
         other => panic!("{other}"),
@@ -129,12 +131,12 @@ async fn check(log: &mut RaftLog, model: &Model) {
     assert_eq!(state.last_log_id.map(|last| last.index + 1).unwrap_or(0), model.next());
     assert_eq!(log.read_vote().await.unwrap(), model.vote.map(|term| Vote::new(term, 7)));
     let found = log.try_get_log_entries(..).await.unwrap();
-    let found: BTreeMap<_, _> = found.iter().map(|entry| (entry.log_id.index, objects_of(entry))).collect();
+    let found: BTreeMap<_, _> = found.iter().map(|entry| (entry.log_id.index, trims_of(entry))).collect();
     assert_eq!(found, model.entries);
 }
 
 fn sled_in(dir: &Path) -> Arc<dyn LogBackend> {
-    Arc::new(SledLog::open(dir).unwrap())
+    Arc::new(open_on_disk(dir).unwrap())
 }
 
 proptest! {

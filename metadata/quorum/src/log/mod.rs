@@ -9,6 +9,7 @@
 
 mod backend;
 mod entry;
+mod large;
 mod memory;
 mod sizes;
 mod sled;
@@ -19,9 +20,9 @@ mod watched;
 
 pub(crate) use backend::LogBackend;
 pub(crate) use entry::{EntryError, FORMAT};
+pub(crate) use large::open_on_disk;
 pub use memory::MemoryStorage;
 pub(crate) use sizes::EntrySizes;
-pub(crate) use sled::SledLog;
 pub(crate) use store::RaftLog;
 pub(crate) use view::LogView;
 pub(crate) use watched::Watched;

@@ -17,7 +17,7 @@ const COLLECT_EVERY_MS: u64 = 2_000;
 /// Entries are split into pieces of this size. sled writes whole leaves of up to 20 pieces, and stores a leaf
 /// larger than a quarter of its 512 KiB segment in a separate file that it *never* syncs. This size keeps
 /// leaves below that threshold.
-const PIECE_BYTES: usize = 4 << 10;
+pub(super) const PIECE_BYTES: usize = 4 << 10;
 /// The number and interval of the polls for sled to release a closed store's file.
 const RELEASE_LOOKS: u32 = 200;
 const RELEASE_PAUSE: Duration = Duration::from_millis(10);
@@ -124,8 +124,10 @@ impl LogBackend for SledLog {
         // One key is atomic by itself, and a batch costs two more writes to the file: sled begins a new buffer
         // before and after it.
         match (change.remove.is_empty(), &change.put[..], &change.state[..]) {
-            (true, [(index, entry)], []) if entry.len() <= PIECE_BYTES => {
-                db.insert(piece_key(*index, 0), &entry[..]).map_err(to_io)?;
+            (true, entries, []) if entries.iter().all(|(_, entry)| entry.len() <= PIECE_BYTES) => {
+                for (index, entry) in entries {
+                    db.insert(piece_key(*index, 0), &entry[..]).map_err(to_io)?;
+                }
                 return Ok(());
             }
             (true, [], [(key, value)]) => {

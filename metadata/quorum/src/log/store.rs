@@ -28,6 +28,8 @@ const CACHE_ENTRIES: usize = 4_096;
 const MESSAGE_BYTES: usize = 1 << 20;
 /// Encoded bytes of the entries kept decoded.
 const CACHE_BYTES: usize = 16 << 20;
+/// A packed command counts this many times, because it grows more when it is decoded.
+const PACKED_WEIGHT: usize = 4;
 /// Entries that are read at a time when a long range is checked or applied.
 const READ_ENTRIES: u64 = 64;
 /// The newest entries, which are decoded when the log is opened. Only the checksums of older entries are verified.
@@ -198,6 +200,9 @@ impl State {
     fn push(&mut self, entry: Entry, size: usize) {
         self.first.get_or_insert(entry.log_id.index);
         self.last = Some(entry.log_id());
+        let is_packed =
+            matches!(&entry.payload, EntryPayload::Normal(it) if aquifer_image::is_packed(it.encoded()));
+        let size = if is_packed { size * PACKED_WEIGHT } else { size };
         self.cache.push_back((entry, size));
         self.cache_bytes += size;
         while self.cache.len() > CACHE_ENTRIES || (self.cache_bytes > CACHE_BYTES && self.cache.len() > 1) {
@@ -361,6 +366,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         let mut batch = state_write(StateKey::Purged, &upto);
         batch.remove = start..upto.index + 1;
         self.shared.backend.write(batch)?;
+        // With a full queue, a sync follows anyway.
+        let _ = self.shared.sync.try_send(Waiter::Purge);
         self.shared.sizes.lock().purge(upto.index);
         while state.cache.front().is_some_and(|(entry, _)| entry.log_id.index <= upto.index) {
             state.drop_first();

@@ -14,6 +14,8 @@ const QUEUE: usize = 1_024;
 pub(super) enum Waiter {
     Append(IOFlushed<TypeConfig>),
     Vote(oneshot::Sender<io::Result<()>>),
+    /// Nothing waits for a purge, but its space is freed only when it is durable.
+    Purge,
 }
 
 pub(super) type SyncQueue = mpsc::Sender<Waiter>;
@@ -52,6 +54,7 @@ pub(super) async fn run(
                 Waiter::Append(callback) => callback.io_completed(result),
                 // The receiver is gone only if raft is.
                 Waiter::Vote(sender) => drop(sender.send(result)),
+                Waiter::Purge => {}
             }
         }
     }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::backend::{LogBackend, WriteBatch};
 use super::memory::Opening;
-use super::{EntryError, FORMAT, MemoryStorage, RaftLog, SledLog};
+use super::{EntryError, FORMAT, MemoryStorage, RaftLog, open_on_disk};
 use crate::machine::Machine;
 use crate::raft::{Entry, Proposal, TypeConfig, Vote};
 use crate::snapshot::{SnapshotFiles, SnapshotPlace, Snapshots};
@@ -22,7 +22,7 @@ struct InMemory;
 impl StoreBuilder<TypeConfig, RaftLog, Machine, TempDir> for OnSled {
     async fn build(&self) -> Result<(TempDir, RaftLog, Machine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
-        let backend = Arc::new(SledLog::open(&dir.path().join("log")).unwrap());
+        let backend = Arc::new(open_on_disk(&dir.path().join("log")).unwrap());
         let (log, machine) = store(backend, Arc::new(SnapshotFiles::new(dir.path())));
         Ok((dir, log, machine))
     }
@@ -50,7 +50,7 @@ fn open(backend: Arc<dyn LogBackend>) -> RaftLog {
 /// Both backends, each empty.
 fn backends() -> Vec<(Option<TempDir>, Arc<dyn LogBackend>)> {
     let dir = tempfile::tempdir().unwrap();
-    let sled = Arc::new(SledLog::open(&dir.path().join("log")).unwrap());
+    let sled = Arc::new(open_on_disk(&dir.path().join("log")).unwrap());
     vec![(Some(dir), sled), (None, Arc::new(MemoryStorage::new().open()))]
 }
 
@@ -73,7 +73,7 @@ async fn what_was_synced_is_there_after_a_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("log");
     {
-        let backend = Arc::new(SledLog::open(&path).unwrap());
+        let backend = Arc::new(open_on_disk(&path).unwrap());
         let mut log = open(backend.clone());
         log.save_vote(&Vote::new(3, 7)).await.unwrap();
         log.blocking_append((0..50).map(blank)).await.unwrap();
@@ -83,7 +83,7 @@ async fn what_was_synced_is_there_after_a_reopening() {
         log.blocking_append([blank(40)]).await.unwrap();
         backend.close();
     }
-    let mut log = open(Arc::new(SledLog::open(&path).unwrap()));
+    let mut log = open(Arc::new(open_on_disk(&path).unwrap()));
     assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new(3, 7)));
     assert_eq!(log.read_committed().await.unwrap().unwrap().index, 30);
     let state = log.get_log_state().await.unwrap();
@@ -156,7 +156,7 @@ async fn an_entry_of_the_largest_size_comes_back_whole() {
 async fn sled_never_keeps_anything_outside_the_file_that_is_synced() {
     use aquifer_image::{Command, RemoveObjects};
     let dir = tempfile::tempdir().unwrap();
-    let backend: Arc<dyn LogBackend> = Arc::new(SledLog::open(dir.path()).unwrap());
+    let backend: Arc<dyn LogBackend> = Arc::new(open_on_disk(dir.path()).unwrap());
     let mut log = open(backend);
     for round in 0..20u64 {
         let entries = (round * 8..round * 8 + 8).map(|index| {

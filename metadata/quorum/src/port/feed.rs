@@ -82,7 +82,14 @@ async fn answer(quorum: WeakQuorum, reader: NodeId, request: Bytes) -> Result<By
     let (FeedRequest { after, supported, accepts_parts, resume }, _) =
         decode_framed(request).map_err(Declined)?;
     quorum.inner().observers.asks(reader, after);
-    let applied = match tokio::time::timeout(HOLD, quorum.image_after(after)).await {
+    let next_image = async {
+        let machine = &quorum.inner().machine;
+        if machine.is_near(after) {
+            machine.pacing().wait(reader, after).await;
+        }
+        quorum.image_after(after).await
+    };
+    let (applied, is_supported) = match tokio::time::timeout(HOLD, next_image).await {
         // This member may be isolated, and another controller may have newer entries.
         Err(_) if quorum.silence() >= HOLD => {
             return Err(Declined("this controller has no contact with a quorum leader".to_owned()));
@@ -91,10 +98,10 @@ async fn answer(quorum: WeakQuorum, reader: NodeId, request: Bytes) -> Result<By
         Err(_) if let Err(full) = quorum.check_space() => return Err(Declined(full.to_string())),
         Err(_) => return Ok(reply(&FeedReply::Nothing, &Bytes::new())),
         Ok(Err(ended)) => return Err(Declined(ended.to_string())),
-        Ok(Ok(image)) => image.applied(),
+        Ok(Ok(image)) => (image.applied(), image.check_release(reader, &supported)),
     };
     // Reject a reader whose release would misread the entries.
-    if let Err(too_old) = quorum.image().check_release(reader, &supported) {
+    if let Err(too_old) = is_supported {
         if supported != Supported::default() {
             return Ok(reply(&FeedReply::Refused(too_old), &Bytes::new()));
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aquifer_peer::{Declined, Listener, Peers};
-use aquifer_types::{ClusterId, NodeId};
+use aquifer_types::{ClusterId, LogIndex, NodeId};
 use futures::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,8 @@ const ASK_LIMIT: Duration = Duration::from_secs(2);
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// Rounds between log messages while waiting.
 const NOTICE_ROUNDS: u32 = 25;
+/// A controller that has had no contact with the quorum for this long may be isolated.
+const SILENCE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Whether a controller already belongs to a cluster, as it reports to the others.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -31,13 +33,21 @@ pub(super) enum FormationStatus {
         cluster: Option<ClusterId>,
         /// The known members of the cluster.
         members: Vec<Peer>,
+        /// Its last applied entry, if it is a voter that can follow the log. Earlier releases do not report it.
+        #[serde(default)]
+        applied: Option<LogIndex>,
     },
 }
 
 pub(super) async fn standing(quorum: WeakQuorum) -> Result<FormationStatus, Declined> {
     let quorum = super::network::upgrade(&quorum)?;
-    let (cluster, members) = (quorum.image().cluster_id(), quorum.members());
-    Ok(FormationStatus::Member { cluster, members })
+    let follows = quorum.is_voter() && quorum.silence() < SILENCE_LIMIT && quorum.check_space().is_ok();
+    let (image, members) = (quorum.image(), quorum.members());
+    Ok(FormationStatus::Member {
+        cluster: image.cluster_id(),
+        members,
+        applied: follows.then(|| image.applied()),
+    })
 }
 
 /// Decides whether a controller with an empty directory bootstraps the cluster or joins it.

@@ -3,6 +3,7 @@
 //! Raft and the feed use untyped calls: their messages can have a snapshot as a body, and the encoded size decides which channel
 //! carries a message, or whether decoding it may block the thread.
 
+mod controllers;
 mod download;
 mod feed;
 mod formation;

@@ -90,12 +90,9 @@ pub fn serve(quorum: &Quorum, listener: &Listener) {
     }
     let member = || quorum.downgrade();
     FORMATION.serve(listener, member(), |member, _, ()| formation::standing(member));
-    PROPOSE.serve(listener, member(), |member, _, command| remote::propose(member, command));
-    READ_INDEX.serve(
-        listener,
-        member(),
-        |member, _, ()| async move { Ok(upgrade(&member)?.read_index().await) },
-    );
+    PROPOSE
+        .serve(listener, member(), |member, caller, command| remote::propose(member, caller.node, command));
+    READ_INDEX.serve(listener, member(), |member, caller, ()| remote::read_index(member, caller.node));
     DESCRIBE.serve(listener, member(), |member, _, ()| async move { Ok(upgrade(&member)?.describe().await) });
     feed::serve(quorum, listener);
 }

@@ -4,7 +4,9 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use aquifer_image::TrimStreams;
 use aquifer_quorum::{Quorum, QuorumConfig};
+use aquifer_types::{BrokerEpoch, NodeId, StreamId};
 use futures::future::join_all;
 
 use crate::support::{Lab, get, set, single};
@@ -36,6 +38,12 @@ async fn count_up(quorum: &Quorum, proposer: usize) {
     let name = format!("p{proposer}");
     let mut next = get(quorum, &name).map_or(0, |value| value.parse::<u64>().unwrap()) + 1;
     loop {
+        if proposer == 0 {
+            // The image rejects this command, but the log stores it first, in a file beside sled.
+            let trims = vec![(StreamId(1), next); 1_100];
+            let large = TrimStreams { node: NodeId(1), broker_epoch: BrokerEpoch(1), now_ms: 0, trims };
+            quorum.propose(aquifer_image::Command::from(large)).await.unwrap().1.unwrap_err();
+        }
         quorum.propose(set(&name, &next.to_string())).await.unwrap().1.unwrap();
         // One write per line: a kill may cut only the last one.
         let line = format!("acked {name} {next}\n");

@@ -1,13 +1,15 @@
 //! Commands that an older member cannot read are not written, and a member that cannot read the log is not
 //! admitted.
 
-use aquifer_image::{Command, FeatureChange, FeatureUpdate, Level, Rejection, Supported, UpdateFeatures};
+use aquifer_image::{
+    Command, FeatureChange, FeatureUpdate, Level, Rejection, Supported, TrimStreams, UpdateFeatures,
+};
 use aquifer_quorum::{
     Formation, Joining, MemoryStorage, NotJoined, Peer, Quorum, QuorumConfig, Request, Response, Storage,
 };
-use aquifer_types::NodeId;
+use aquifer_types::{BrokerEpoch, NodeId, StreamId};
 
-use crate::support::{Lab, commit, leader_of, propose, set, until};
+use crate::support::{Lab, commit, leader_of, propose, set, single, until};
 
 /// Three members of a cluster that begins with those levels.
 async fn three(lab: &Lab, features: Vec<(String, i16)>) -> Vec<Quorum> {
@@ -74,6 +76,24 @@ async fn the_leader_knows_what_the_members_support_and_lets_nobody_in_who_could_
     for member in &members {
         member.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_keeps_its_earlier_layout_until_the_level_is_raised() {
+    let (lab, dir) = (Lab::new(), tempfile::tempdir().unwrap());
+    let features = vec![("aquifer.version".to_owned(), Level::RECOVERY.0)];
+    let member = lab.start(QuorumConfig { features, ..single(dir.path()) }).await.unwrap();
+    let trims = vec![(StreamId(1), 1); 2_000];
+    let large = TrimStreams { node: NodeId(1), broker_epoch: BrokerEpoch(1), now_ms: 0, trims };
+    let _ = propose(&member, large.clone().into()).await;
+    assert!(!dir.path().join("log/large").exists());
+    commit(&member, update("aquifer.version", Level::THROUGHPUT.0).into()).await;
+    let (last, _) = propose(&member, large.into()).await;
+    assert!(dir.path().join("log/large").exists());
+    member.shutdown().await;
+    let member = lab.start(single(dir.path())).await.unwrap();
+    assert!(member.image().applied() >= last);
+    member.shutdown().await;
 }
 
 /// This happens to a member with an older release that was down when the level was raised.

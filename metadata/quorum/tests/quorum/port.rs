@@ -7,8 +7,8 @@ use std::time::Duration;
 use aquifer_image::{ResumeBroker, Supported, UnregisterBroker};
 use aquifer_peer::{Listener, Peers, Security, TcpTransport};
 use aquifer_quorum::{
-    CallError, FeedChunk, Formation, Joining, Peer, PeerNetwork, Quorum, QuorumConfig, RemoteQuorum, Request,
-    Role, Storage, agree_on_formation, serve, stay_joined,
+    CallError, FeedChunk, Formation, Joining, Peer, PeerNetwork, Proposal, Quorum, QuorumConfig,
+    RemoteQuorum, Request, Role, Storage, agree_on_formation, serve, stay_joined,
 };
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_services::free_port;
@@ -234,7 +234,7 @@ async fn a_broker_that_is_no_member_follows_and_proposes() {
     let servers = [controller.address.clone()];
     let quorum = controller.start(dir.path(), &servers).await;
     let remote = RemoteQuorum::new(broker.peers.clone(), servers.to_vec(), Duration::from_secs(10));
-    let (index, verdict) = remote.propose(Arc::new(set("from-afar", "x"))).await.unwrap();
+    let (index, verdict) = remote.propose(Proposal::new(Arc::new(set("from-afar", "x")))).await.unwrap();
     verdict.unwrap();
     assert_eq!(get(&quorum, "from-afar").as_deref(), Some("x"));
     assert!(remote.read_index().await.unwrap() >= index);
@@ -260,9 +260,9 @@ async fn a_broker_that_is_no_member_follows_and_proposes() {
     controller.stop(quorum).await;
     let controller = Port::open_at(1, 2, &address).await;
     let quorum = controller.start(dir.path(), &servers).await;
-    let mut proposed = remote.propose(Arc::new(set("again", "x"))).await;
+    let mut proposed = remote.propose(Proposal::new(Arc::new(set("again", "x")))).await;
     while proposed.is_err() {
-        proposed = remote.propose(Arc::new(set("again", "x"))).await;
+        proposed = remote.propose(Proposal::new(Arc::new(set("again", "x")))).await;
     }
     assert_eq!(get(&quorum, "again").as_deref(), Some("x"));
 }

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_image::{Command, RemoveObjects};
 use aquifer_peer::{Listener, Peers, SimulatedNetwork};
 use aquifer_quorum::{
-    FeedChunk, Formation, MemoryStorage, PeerNetwork, Quorum, QuorumConfig, RemoteQuorum, Role, Storage,
-    serve, succeed_dead_leaders,
+    FeedChunk, Formation, MemoryStorage, PeerNetwork, Proposal, Quorum, QuorumConfig, RemoteQuorum, Role,
+    Storage, serve, succeed_dead_leaders,
 };
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_types::{LogIndex, NodeId};
 use futures::future::join_all;
-use tokio::time::Instant;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
 use crate::support::{agree, commit, get, leader_of, set, until};
 
@@ -76,6 +78,51 @@ impl Controllers {
     }
 }
 
+/// A broker that follows the feed.
+struct Follower {
+    remote: RemoteQuorum,
+    /// Its position, and the number of responses that it has received.
+    progress: watch::Receiver<(LogIndex, u32)>,
+}
+
+impl Follower {
+    /// Starts six brokers at the same controller, and gives them time to spread.
+    async fn start_six(controllers: &Controllers) -> Vec<Self> {
+        let followers = (11..17).map(|node| Self::start(controllers, NodeId(node))).collect();
+        sleep(Duration::from_secs(20)).await;
+        followers
+    }
+
+    fn start(Controllers { network, tasks, .. }: &Controllers, node: NodeId) -> Self {
+        let (peers, listener) = open(network, node, tasks);
+        let remote = RemoteQuorum::new(peers, vec![address(NodeId(1))], Duration::from_secs(10));
+        let (sender, progress) = watch::channel((LogIndex(0), 0));
+        let (follower, stopping) = (Self { remote: remote.clone(), progress }, tasks.stopping().clone());
+        tasks.spawn("follower", OnEnd::Continue, async move {
+            let (_listener, mut after) = (listener, LogIndex(0));
+            let pulling = async {
+                while let Ok(FeedChunk::Entries { through, .. }) = remote.pull(after).await {
+                    after = through;
+                    sender.send_modify(|progress| *progress = (through, progress.1 + 1));
+                }
+            };
+            stopping.run_until_cancelled(futures::future::join(pulling, remote.watch_controllers())).await;
+            Ok::<_, String>(())
+        });
+        follower
+    }
+
+    async fn receives(&self, index: LogIndex, within_ms: u64) {
+        let (before, mut progress) = (Instant::now(), self.progress.clone());
+        progress.wait_for(|(position, _)| *position >= index).await.unwrap();
+        assert!(before.elapsed() <= Duration::from_millis(within_ms), "after {:?}", before.elapsed());
+    }
+}
+
+fn routine() -> Command {
+    RemoveObjects { objects: Vec::new() }.into()
+}
+
 /// A node's port on the network.
 fn open(network: &SimulatedNetwork, node: NodeId, tasks: &TaskGroup) -> (Peers, Listener) {
     let transport = network.transport(node, &address(node));
@@ -117,7 +164,7 @@ async fn a_leader_whose_connections_break_and_who_lives_leads_on() {
     let term = controllers.members[0].status().term;
     for _ in 0..5 {
         controllers.network.reset(leader);
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_secs(1)).await;
     }
     for member in &controllers.members {
         assert_eq!((member.status().leader, member.status().term), (Some(leader), term));
@@ -130,10 +177,10 @@ async fn a_leader_that_is_cut_off_knows_for_how_long_it_heard_no_majority() {
     let controllers = Controllers::start(3).await;
     let leader = controllers.leader().await;
     let cut_off = leader_of(&controllers.members).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    sleep(Duration::from_secs(5)).await;
     assert!(cut_off.silence() < Duration::from_secs(1), "{:?}", cut_off.silence());
     controllers.cut_off(leader);
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    sleep(Duration::from_secs(5)).await;
     assert!(cut_off.silence() > Duration::from_secs(4), "{:?}", cut_off.silence());
     controllers.network.heal();
     until("it hears of a leader again", || cut_off.silence() < Duration::from_secs(1)).await;
@@ -147,15 +194,15 @@ async fn a_broker_leaves_a_controller_that_is_cut_off_from_the_others() {
     let asked = controllers.others(leader)[0].node();
     let (peers, _listener) = open(&controllers.network, NodeId(9), &controllers.tasks);
     let remote = RemoteQuorum::new(peers, vec![address(asked)], Duration::from_secs(10));
-    while remote.propose(Arc::new(set("before", "x"))).await.is_err() {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+    while remote.propose(Proposal::new(Arc::new(set("before", "x")))).await.is_err() {
+        sleep(Duration::from_millis(100)).await;
     }
     let asked = remote.controllers()[0];
     assert_ne!(asked, leader);
     controllers.cut_off(asked);
     let proposing = async {
-        while remote.propose(Arc::new(set("after", "x"))).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+        while remote.propose(Proposal::new(Arc::new(set("after", "x")))).await.is_err() {
+            sleep(Duration::from_millis(100)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), proposing).await.expect("another controller is asked");
@@ -195,7 +242,7 @@ async fn a_leader_takes_every_proposal_while_all_disks_are_slow() {
     for seed in 1..=4 {
         let controllers = Controllers::start(seed).await;
         // The first elections are over, and all have written down whom they follow.
-        tokio::time::sleep(Duration::from_secs(10)).await;
+        sleep(Duration::from_secs(10)).await;
         let leader = leader_of(&controllers.members).await;
         for disk in &controllers.disks {
             disk.set_sync_time(&Random::seeded(seed), Duration::from_secs(2));
@@ -205,7 +252,7 @@ async fn a_leader_takes_every_proposal_while_all_disks_are_slow() {
         let proposals = (0..200).map(|n| {
             let leader = &leader;
             async move {
-                tokio::time::sleep(n * Duration::from_millis(100)).await;
+                sleep(n * Duration::from_millis(100)).await;
                 let before = Instant::now();
                 leader.propose(set("n", &n.to_string())).await.map(|_| before.elapsed())
             }
@@ -234,4 +281,51 @@ async fn a_lead_that_is_given_to_one_who_is_cut_off_is_soon_taken_by_another() {
         assert!(before.elapsed() < 3 * patience(), "after {:?}", before.elapsed());
         controllers.stop().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn routine_entries_are_batched_unless_a_broker_waits_for_them() {
+    let controllers = Controllers::start(2).await;
+    let followers = Follower::start_six(&controllers).await;
+    let leader = leader_of(&controllers.members).await;
+    for follower in &followers {
+        let (before, responses) = (Instant::now(), follower.progress.borrow().1);
+        while before.elapsed() < Duration::from_millis(500) {
+            commit(&leader, routine()).await;
+            sleep(Duration::from_millis(5)).await;
+        }
+        assert!((4..=6).contains(&(follower.progress.borrow().1 - responses)));
+        follower.receives(commit(&leader, routine()).await, 120).await;
+
+        follower.receives(commit(&leader, set("urgent", "x")).await, 20).await;
+        let (own, _) = follower.remote.propose(Proposal::new(Arc::new(routine()))).await.unwrap();
+        follower.receives(own, 20).await;
+        commit(&leader, routine()).await;
+        follower.receives(follower.remote.read_index().await.unwrap(), 20).await;
+    }
+    controllers.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn brokers_spread_over_the_controllers_that_are_up_to_date() {
+    let controllers = Controllers::start(4).await;
+    let followers = Follower::start_six(&controllers).await;
+    let share = |node| followers.iter().filter(|follower| follower.remote.controllers()[0] == node).count();
+    assert!((1..=3).all(|node| (1..=3).contains(&share(NodeId(node)))));
+    let leader = leader_of(&controllers.members).await;
+    let other = controllers.others(leader.node())[0].node();
+    let all_receive_an_entry = async |within_ms| {
+        let index = commit(&leader, set("urgent", "x")).await;
+        join_all(followers.iter().map(|follower| follower.receives(index, within_ms))).await;
+        assert_eq!(share(other), 0);
+    };
+
+    controllers.cut_off(other);
+    all_receive_an_entry(1_500).await;
+    controllers.network.heal();
+    until("the brokers return", || share(other) > 0).await;
+    sleep(Duration::from_secs(20)).await;
+    controllers.network.kill(&address(other));
+    all_receive_an_entry(100).await;
+    controllers.stop().await;
 }
