@@ -37,6 +37,15 @@ impl Meter {
         })
     }
 
+    /// The bytes that they have sent to drives, in whole pages. The file system's journal is not included.
+    pub(crate) fn written_bytes(&self) -> Result<f64, BenchError> {
+        self.sum(|process| {
+            let text = read(process, "io")?;
+            let bytes = text.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
+            bytes.ok_or_else(|| BenchError::Wrong(format!("/proc/{process}/io reads '{text}'")))
+        })
+    }
+
     /// Resident memory now, in bytes.
     pub(crate) fn resident_bytes(&self) -> Result<f64, BenchError> {
         self.sum(|process| status(process, "VmRSS:"))

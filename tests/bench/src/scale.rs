@@ -1,11 +1,13 @@
-//! The benchmarks of scale: the metadata of a long history, the throughput of merging, the effect of merging on producers, and the
-//! speed of the balancer.
+//! The benchmarks of scale: the metadata of a long history and of many busy brokers, the throughput of merging, the effect of merging
+//! on producers, and the speed of the balancer.
 //!
-//! `history`, `merging` and `planner` link the product's crates, because no machine that runs a benchmark can store the data that they describe.
+//! All but `latency` link the product's crates, because no machine that runs a benchmark can store the data that they describe.
 
+mod cluster;
 mod history;
 mod latency;
 mod merging;
+mod node;
 mod planner;
 mod table;
 
@@ -48,15 +50,17 @@ pub(crate) struct ScaleArgs {
 enum Benchmark {
     /// Measure the metadata of long histories: its size, its memory, and the times to start and to join
     History(history::HistoryArgs),
+    /// Measure what the metadata of many busy brokers costs the controllers and a broker
+    Cluster(cluster::ClusterArgs),
     /// Measure merging, sealing and reads of sealed records on a simulated store with latency
     Merging(merging::MergingArgs),
     /// Compare the acknowledgement latency of a broker that merges with that of a broker that does not
     Latency(latency::LatencyArgs),
     /// Measure how long the balancer takes to plan for a large cluster
     Planner(planner::PlannerArgs),
-    /// Serve as a node for `history`
+    /// Serve as a node for `history` and `cluster`
     #[command(hide = true)]
-    Node(history::NodeArgs),
+    Node(node::NodeArgs),
 }
 
 /// Runs one benchmark, and returns its output. Progress goes to `log`.
@@ -69,10 +73,11 @@ pub(crate) fn run(args: &ScaleArgs, default_parent: &Path, log: &dyn Fn(&str)) -
     };
     let tables = match &args.benchmark {
         Benchmark::History(history) => history::run(history, directory()?.path(), log)?,
+        Benchmark::Cluster(cluster) => cluster::run(cluster, directory()?.path(), log)?,
         Benchmark::Merging(merging) => merging::run(merging, log)?,
         Benchmark::Latency(latency) => latency::run(latency, directory()?.path(), log)?,
         Benchmark::Planner(planner) => planner::run(planner, log)?,
-        Benchmark::Node(node) => return history::serve(node).map(|()| String::new()),
+        Benchmark::Node(node) => return node::serve(node).map(|()| String::new()),
     };
     let (text, json) = (table::markdown(&tables), table::json(&tables));
     match &args.json {

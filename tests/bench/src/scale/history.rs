@@ -1,7 +1,6 @@
 //! Measures the metadata of a cluster that has stored a given amount of data and is still under load.
 
-mod build;
-mod node;
+pub(super) mod build;
 mod shape;
 
 use std::fs;
@@ -14,9 +13,8 @@ use aquifer_types::NodeId;
 use clap::Args;
 
 use self::build::{Method, build};
-use self::node::{FIRST_CONTROLLER, Node, Role};
-pub(super) use self::node::{NodeArgs, serve};
 use self::shape::Shape;
+use super::node::{FIRST_CONTROLLER, Node, Role};
 use super::table::{Column, Table};
 use super::{BROKER_PARTITIONS, MIB, TERA, failed};
 use crate::BenchError;

@@ -37,6 +37,15 @@ fn nodes_start_from_a_history_and_join_it() {
     }
 }
 
+/// The benchmark itself fails unless all nodes, and a controller that was killed, have the metadata that its model expects.
+#[test]
+fn the_quorum_carries_the_whole_life_of_ranges() {
+    let table = scale("Roles", "cluster --brokers 4 --partitions 500 --rate 1000 --terabytes 4 --secs 4");
+    assert!(figure(&table["broker"], "resident MiB") > 0.0, "{table}");
+    let controllers = table.as_object().expect("columns").iter().filter(|(role, _)| *role != "broker");
+    assert!(controllers.map(|(_, column)| figure(column, "feed MB/s")).sum::<f64>() > 0.0, "{table}");
+}
+
 #[test]
 fn merging_keeps_up_and_sealed_records_take_few_round_trips() {
     let table =

@@ -16,8 +16,8 @@ use crate::scale::{CHECKPOINT_BYTES, RECORD_BYTES, failed};
 
 /// The approximate sizes in an object: of an entry of its index, and of a range in a manifest.
 const INDEX_ENTRY_BYTES: u64 = 64;
-const SEALED_RANGE_BYTES: u64 = 60;
-const PREPARED_LIMIT_MS: i64 = 3_600_000;
+pub(in crate::scale) const SEALED_RANGE_BYTES: u64 = 60;
+pub(in crate::scale) const PREPARED_LIMIT_MS: i64 = 3_600_000;
 
 /// How a history is built. Both methods end with the same uploads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,13 +84,7 @@ impl History<'_> {
     /// Registers a broker, and creates a topic that it leads.
     fn add_broker(&mut self, number: u64, random: &Random) -> Result<Broker, BenchError> {
         let (node, id) = (NodeId(number as u32 + 1), TopicId(random.uuid()));
-        let endpoint = Endpoint {
-            listener: "PLAINTEXT".to_owned(),
-            host: "localhost".to_owned(),
-            port: 9092,
-            security: SecurityProtocol::Plaintext,
-        };
-        self.apply(RegisterBroker::new(node, random.uuid(), vec![endpoint], None))?;
+        self.apply(registration(node, random))?;
         let (name, leaders) = (format!("topic-{number}"), vec![node; self.shape.partitions as usize]);
         self.apply(CreateTopic { name, id, replication_factor: 1, configs: Vec::new(), leaders })?;
         let streams = self.image.partitions_of(id).map(|(_, partition)| (partition.data, partition.meta));
@@ -242,8 +236,14 @@ impl History<'_> {
     }
 }
 
+pub(in crate::scale) fn registration(node: NodeId, random: &Random) -> RegisterBroker {
+    let (listener, host) = ("PLAINTEXT".to_owned(), "localhost".to_owned());
+    let endpoint = Endpoint { listener, host, port: 9092, security: SecurityProtocol::Plaintext };
+    RegisterBroker::new(node, random.uuid(), vec![endpoint], None)
+}
+
 /// The size of an object with these ranges, and of its index. Each block has an entry in the index.
-fn sizes(ranges: &[StreamRange]) -> (u64, u32) {
+pub(in crate::scale) fn sizes(ranges: &[StreamRange]) -> (u64, u32) {
     let block_bytes = aquifer_format::BLOCK_TARGET_BYTES as u64;
     let index_bytes =
         INDEX_ENTRY_BYTES * ranges.iter().map(|range| range.bytes.div_ceil(block_bytes)).sum::<u64>();
