@@ -1,10 +1,10 @@
 //! Which commands other nodes may be waiting for.
 
-use super::Command;
+use crate::{Command, PointStep, Stage, TakePoint};
 
 impl Command {
-    /// Whether only the proposer waits for this command, so that the other brokers may receive it a little later. A move, a takeover
-    /// and a restore point depend on such commands too, but each of them ends with a command that is not routine.
+    /// Whether brokers other than the proposer may receive this command a little later. Moves, takeovers and the pause of a restore
+    /// point depend on such commands too, but each of them ends with a command that is not routine.
     pub fn is_routine(&self) -> bool {
         matches!(
             self,
@@ -16,6 +16,7 @@ impl Command {
                 | Self::UnsealRanges(_)
                 | Self::TrimStreams(_)
                 | Self::RemoveObjects(_)
+                | Self::TakePoint(TakePoint { step: PointStep::Reached(_, Stage::Uploaded(_)), .. })
         )
     }
 }
