@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use aquifer_types::{NodeId, ObjectId};
 
-use crate::entities::{ObjectState, SegmentState, Share, Stream, StreamKind};
+use crate::entities::{ObjectState, Partition, SegmentState, Share, Stream, StreamKind};
 use crate::image::Image;
 use crate::manifests::{Extent, Summary};
 use crate::names::check_topic_name;
 use crate::snapshot::derive;
+use crate::table::{Entry, Pair};
 
 /// A broken invariant: a bug of ours, or a damaged snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -84,11 +85,14 @@ impl Image {
         }
         let deleted: usize = self.deleted_topics().map(|deleted| deleted.partitions.len()).sum();
         ensure!(self.streams.len() == 2 * (partitions + deleted), "a stream belongs to no partition");
-        for stream in self.streams() {
-            let streams = self.partition_of(stream).map(|partition| [partition.data, partition.meta]);
+        for (stream, leader) in self.streams.iter() {
+            let owns =
+                |it: &&Partition| it.data == stream.data_stream() && [it.data, it.meta].contains(&stream.id);
+            let partition = self.partition_of(stream).filter(owns);
+            ensure!(partition.is_some(), "stream {} has no partition", stream.id);
             ensure!(
-                streams.is_some_and(|ids| ids.contains(&stream.id)),
-                "stream {} has no partition",
+                partition.and_then(|it| it.leader) == leader,
+                "stream {} is indexed under the wrong leader",
                 stream.id
             );
         }
@@ -98,9 +102,9 @@ impl Image {
     /// Ranges are contiguous, end at the committed end, are not fully trimmed, and match the stream's totals.
     fn check_streams(&self) -> Result<(), Violation> {
         let mut ranges_seen = 0;
-        for (&id, stream) in &self.streams {
+        for stream in self.streams() {
+            let Stream { id, start, end, .. } = *stream;
             ensure!(id.0 < self.next_stream, "stream id {id} was never allocated");
-            let Stream { start, end, .. } = *stream;
             let (mut next, mut bytes, mut records, mut ranges) = (None, 0, 0, 0);
             for extent in self.extents(id, 0) {
                 let (first, extent_end) = (extent.first(), extent.end());
@@ -135,14 +139,14 @@ impl Image {
             ensure!(totals == (bytes, records, ranges), "stream {id}: totals {totals:?} are wrong");
             ranges_seen += ranges;
         }
-        ensure!(ranges_seen == self.ranges.len() as u64, "a range belongs to no stream");
+        ensure!(ranges_seen == self.range_count() as u64, "the number of listed ranges is wrong");
         Ok(())
     }
 
     /// An object is committed exactly while a live range is in it, and its counts are those of the ranges.
     fn check_objects(&self) -> Result<(), Violation> {
         let mut live: BTreeMap<ObjectId, (u64, u64)> = BTreeMap::new();
-        for range in self.ranges.values() {
+        for range in self.streams.all_ranges() {
             let (ranges, bytes) = live.entry(range.object).or_default();
             (*ranges, *bytes) = (*ranges + 1, *bytes + range.bytes);
         }
@@ -253,8 +257,8 @@ impl Image {
         ensure!(self.next_stream >= older.next_stream, "the next stream id decreased");
         ensure!(self.next_object >= older.next_object, "the next object id decreased");
         ensure!(self.next_producer >= older.next_producer, "the next producer id decreased");
-        for (id, old) in &older.streams {
-            if let Some(new) = self.stream(*id) {
+        for Pair { id, old, new } in self.streams.compare(&older.streams) {
+            if let Some((old, new)) = old.map(Entry::stream).zip(new.map(Entry::stream)) {
                 ensure!(new.start >= old.start, "stream {id}: the start offset decreased to {}", new.start);
                 ensure!(new.end >= old.end, "stream {id}: the committed end offset decreased to {}", new.end);
                 ensure!(
@@ -298,7 +302,8 @@ mod tests {
     use aquifer_types::{LogIndex, StreamId, TopicId};
 
     use super::*;
-    use crate::entities::{Commit, RangeMeta};
+    use crate::entities::{Commit, CommittedRange};
+    use crate::stream_rows::StreamRows;
 
     /// The first violation after `spoil` has corrupted the image. One corruption can break several
     /// invariants.
@@ -312,8 +317,11 @@ mod tests {
     #[test]
     fn facts_that_belong_to_nothing_are_found() {
         let (stream, object) = (StreamId(1), ObjectId(1));
-        let range = RangeMeta { end: 5, object, records: 5, bytes: 5, max_timestamp_ms: 0 };
-        let text = violation(|image| _ = image.ranges.insert((stream, 0), range));
+        let range =
+            CommittedRange { stream, first: 0, end: 5, object, records: 5, bytes: 5, max_timestamp_ms: 0 };
+        let mut rows = StreamRows::default();
+        rows.ranges.extend([((), range)]);
+        let text = rows.load_into(&mut Image::new()).unwrap_err();
         assert!(text.ends_with("a range belongs to no stream"), "{text}");
 
         let commit = Commit { at_ms: 0, size_bytes: 0, fingerprint: 0, index_bytes: 0, is_upload: false };

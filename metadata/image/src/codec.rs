@@ -22,6 +22,7 @@ use crate::delta;
 use crate::features::Level;
 use crate::image::Image;
 use crate::snapshot::{SnapshotRead, SnapshotWritten, complete};
+use crate::table::StreamTable;
 
 /// Why bytes could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -116,26 +117,29 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
 
 /// Encodes an image. Equal images produce equal bytes.
 pub fn encode_snapshot(image: &Image) -> Vec<u8> {
-    SNAPSHOT.write_checked(image.level(), &SnapshotWritten::of(image))
+    let empty = StreamTable::default();
+    SNAPSHOT.write_checked(image.level(), &SnapshotWritten::of(image, &image.streams.compare(&empty)))
 }
 
 /// Decodes an image, and checks its invariants.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Image, DecodeError> {
     let snapshot: SnapshotRead = SNAPSHOT.read_checked(bytes)?;
-    complete(snapshot.into_facts()).map_err(|reason| SNAPSHOT.malformed(bytes, reason))
+    let (image, rows) = snapshot.into_facts();
+    complete(image, rows).map_err(|reason| SNAPSHOT.malformed(bytes, reason))
 }
 
 /// The bytes of the difference between `image` and an earlier image `base`.
 pub fn encode_delta(image: &Image, base: &Image) -> Vec<u8> {
-    let (changed, removed) = delta::subtract(image, base);
-    DELTA.write_checked(image.level(), &(SnapshotWritten::of(&changed), removed))
+    let streams = image.streams.compare(&base.streams);
+    let (changed, removed) = delta::subtract(image, base, &streams);
+    DELTA.write_checked(image.level(), &(SnapshotWritten::of(&changed, &streams), removed))
 }
 
 /// The image that results from `base` and the bytes of a delta, checked like a snapshot.
 pub fn decode_delta(bytes: &[u8], base: &Image) -> Result<Image, DecodeError> {
     let (changed, removed): (SnapshotRead, delta::Removed) = DELTA.read_checked(bytes)?;
-    complete(delta::add(base, changed.into_facts(), &removed))
-        .map_err(|reason| DELTA.malformed(bytes, reason))
+    let (changed, rows) = changed.into_facts();
+    complete(delta::add(base, changed, &removed), rows).map_err(|reason| DELTA.malformed(bytes, reason))
 }
 
 struct Kind {

@@ -8,6 +8,7 @@ use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 
 use crate::Image;
+use crate::table::{Pair, StreamTable};
 
 /// The keys that the earlier image has and the later one lacks.
 #[derive(Default, Serialize, Deserialize)]
@@ -21,14 +22,20 @@ pub(crate) struct Removed {
 }
 
 /// The primary state of `image` without the rows that equal those of `base`. The cost depends on the changes,
-/// if the images share their memory.
-pub(crate) fn subtract(image: &Image, base: &Image) -> (Image, Removed) {
-    let mut removed = Removed::default();
+/// if the images share their memory. The streams remain whole, because their rows are written from the comparison `streams`.
+pub(crate) fn subtract(image: &Image, base: &Image, streams: &[Pair<'_>]) -> (Image, Removed) {
+    let mut removed = Removed {
+        streams: streams.iter().filter(|pair| pair.new.is_none()).map(|pair| pair.id).collect(),
+        ranges: streams
+            .iter()
+            .flat_map(Pair::removed_ranges)
+            .map(|range| (range.stream, range.first))
+            .collect(),
+        ..Removed::default()
+    };
     let changed = Image {
         topics: changed_rows(&base.topics, &image.topics, &mut removed.topics),
         partitions: changed_rows(&base.partitions, &image.partitions, &mut removed.partitions),
-        streams: changed_rows(&base.streams, &image.streams, &mut removed.streams),
-        ranges: changed_rows(&base.ranges, &image.ranges, &mut removed.ranges),
         manifests: changed_rows(&base.manifests, &image.manifests, &mut removed.manifests),
         objects: changed_rows(&base.objects, &image.objects, &mut removed.objects),
         ..image.clone()
@@ -36,17 +43,32 @@ pub(crate) fn subtract(image: &Image, base: &Image) -> (Image, Removed) {
     (changed, removed)
 }
 
-/// The inverse of [`subtract`]. The derived indexes of the result are empty.
+/// The inverse of [`subtract`]. The result still lacks the new rows of the streams, and the derived indexes.
 pub(crate) fn add(base: &Image, changed: Image, removed: &Removed) -> Image {
     Image {
         topics: patched(&base.topics, changed.topics, &removed.topics),
         partitions: patched(&base.partitions, changed.partitions, &removed.partitions),
-        streams: patched(&base.streams, changed.streams, &removed.streams),
-        ranges: patched(&base.ranges, changed.ranges, &removed.ranges),
+        streams: remaining_streams(&base.streams, removed),
         manifests: patched(&base.manifests, changed.manifests, &removed.manifests),
         objects: patched(&base.objects, changed.objects, &removed.objects),
         ..changed
     }
+}
+
+fn remaining_streams(base: &StreamTable, removed: &Removed) -> StreamTable {
+    let mut table = base.clone();
+    for &id in &removed.streams {
+        table.remove(id);
+    }
+    for keys in removed.ranges.chunk_by(|key, next| key.0 == next.0 && key.1 < next.1) {
+        let Some(mut entry) = table.get_mut(keys[0].0) else { continue };
+        let kept: Vec<_> = entry
+            .ranges(0)
+            .filter(|range| keys.binary_search(&(range.stream, range.first)).is_err())
+            .collect();
+        entry.replace(0..u64::MAX, &kept);
+    }
+    table
 }
 
 fn changed_rows<K: Ord + Copy, V: Clone + PartialEq>(

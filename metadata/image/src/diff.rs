@@ -5,6 +5,7 @@ use imbl::ordmap::DiffItem;
 
 use crate::entities::{Partition, Topic};
 use crate::image::Image;
+use crate::table::Pair;
 
 /// A topic that differs between two images.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,18 +61,6 @@ pub(crate) fn partition_changes<'a>(
 impl Image {
     /// The streams that were added, changed or removed since an older image. The cost depends on the changes, not on the number of streams.
     pub fn stream_changes<'a>(&'a self, older: &'a Image) -> impl Iterator<Item = StreamId> {
-        older.streams.diff(&self.streams).map(|item| match item {
-            DiffItem::Add(id, _) | DiffItem::Update { new: (id, _), .. } | DiffItem::Remove(id, _) => *id,
-        })
-    }
-
-    /// The stream of each listed range that was added, moved or removed since an older image. A range that moves to another object does
-    /// not change its stream, so [`stream_changes`](Self::stream_changes) does not report it.
-    pub fn range_changes<'a>(&'a self, older: &'a Image) -> impl Iterator<Item = StreamId> {
-        older.ranges.diff(&self.ranges).map(|item| match item {
-            DiffItem::Add(key, _) | DiffItem::Update { new: (key, _), .. } | DiffItem::Remove(key, _) => {
-                key.0
-            }
-        })
+        self.streams.compare(&older.streams).into_iter().filter(Pair::streams_differ).map(|pair| pair.id)
     }
 }

@@ -1,5 +1,6 @@
 //! The entities of the image. They are plain data, which the image keeps consistent.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -209,6 +210,16 @@ pub struct Stream {
     pub deleted: bool,
 }
 
+impl Stream {
+    /// The data stream of its partition. The two streams of a partition have consecutive ids.
+    pub(crate) fn data_stream(&self) -> StreamId {
+        match self.kind {
+            StreamKind::Data => self.id,
+            StreamKind::Meta => StreamId(self.id.0.wrapping_sub(1)),
+        }
+    }
+}
+
 /// A live range of a stream. Ranges of a stream are contiguous, and end at its committed end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommittedRange {
@@ -226,16 +237,6 @@ pub struct CommittedRange {
     pub bytes: u64,
     /// Largest record timestamp, or -1.
     pub max_timestamp_ms: i64,
-}
-
-/// A range's value in the image, under the key (stream, first offset).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RangeMeta {
-    pub(crate) end: u64,
-    pub(crate) object: ObjectId,
-    pub(crate) records: u64,
-    pub(crate) bytes: u64,
-    pub(crate) max_timestamp_ms: i64,
 }
 
 /// The record of a commit, kept to recognise retries.
@@ -262,6 +263,28 @@ pub struct Share {
     pub ranges: u64,
     /// The bytes of their batches.
     pub bytes: u64,
+}
+
+impl Share {
+    /// Adds a range of `bytes` bytes.
+    pub(crate) fn count(&mut self, bytes: u64) {
+        self.ranges += 1;
+        self.bytes += bytes;
+    }
+}
+
+/// The shares that some ranges have of their objects.
+#[derive(Debug, Default)]
+pub(crate) struct Shares(BTreeMap<ObjectId, Share>);
+
+impl Shares {
+    pub(crate) fn add(&mut self, range: &CommittedRange) {
+        self.0.entry(range.object).or_default().count(range.bytes);
+    }
+
+    pub(crate) fn by_object(self) -> BTreeMap<ObjectId, Share> {
+        self.0
+    }
 }
 
 /// The lifecycle state of an object.

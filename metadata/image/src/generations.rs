@@ -85,7 +85,7 @@ impl Image {
 
     /// Whether any stream has a range in a committed object.
     pub fn has_ranges(&self) -> bool {
-        !self.ranges.is_empty()
+        self.range_count() > 0
     }
 
     /// Whether the store must have this object: it is committed, and not in the spool.

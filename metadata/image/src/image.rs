@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use crate::command::ConfigResource;
 use crate::diff::{PartitionChange, TopicChange, partition_changes, topic_changes};
 use crate::entities::{
-    Broker, CommittedRange, ObjectState, Parked, Partition, RangeMeta, Reassignment, Segment, Stream, Topic,
-    is_default,
+    Broker, CommittedRange, ObjectState, Parked, Partition, Reassignment, Segment, Stream, Topic, is_default,
 };
 use crate::generations::Generations;
 use crate::manifests::Manifest;
 use crate::security::Security;
+use crate::table::{Entry, StreamTable};
 
 /// Configs of one resource, by name.
 pub type Configs = OrdMap<String, String>;
@@ -72,8 +72,7 @@ pub struct Image {
     pub(crate) reassignments: OrdMap<(TopicId, i32), Reassignment>,
     /// The configs of brokers and groups. A topic's configs are stored in the topic.
     pub(crate) configs: OrdMap<ConfigResource, Configs>,
-    pub(crate) streams: OrdMap<StreamId, Stream>,
-    pub(crate) ranges: OrdMap<(StreamId, u64), RangeMeta>,
+    pub(crate) streams: StreamTable,
     /// By stream and first offset.
     pub(crate) manifests: OrdMap<(StreamId, u64), Manifest>,
     pub(crate) objects: OrdMap<ObjectId, ObjectState>,
@@ -112,7 +111,7 @@ impl Image {
     pub fn is_store_settled(&self, node: NodeId) -> bool {
         let sees = |broker: &Broker| broker.node != node && broker.is_live() && broker.store.is_some();
         self.has_had_second_store()
-            || !self.ranges.is_empty()
+            || self.range_count() > 0
             || !self.manifests.is_empty()
             || self.brokers().any(sees)
     }
@@ -268,12 +267,12 @@ impl Image {
 
     /// A stream.
     pub fn stream(&self, id: StreamId) -> Option<&Stream> {
-        self.streams.get(&id)
+        self.streams.get(id).map(Entry::stream)
     }
 
     /// All streams, by id.
     pub fn streams(&self) -> impl Iterator<Item = &Stream> {
-        self.streams.values()
+        self.streams.iter().map(|(stream, _)| stream)
     }
 
     /// The id of the next stream. A missing stream with a lower id was deleted.
@@ -284,28 +283,22 @@ impl Image {
     /// The leader of the stream's partition, or its last leader if the topic is deleted. `None` without a
     /// leader or a stream.
     pub fn stream_leader(&self, id: StreamId) -> Option<NodeId> {
-        self.partition_of(self.stream(id)?)?.leader
+        self.streams.leader(id)
     }
 
     /// The stream's listed ranges that end after `from`, in offset order. [`extents`](Self::extents) also has the sealed ones.
     pub fn ranges(&self, stream: StreamId, from: u64) -> impl DoubleEndedIterator<Item = CommittedRange> {
-        let first = match self.ranges.get_prev(&(stream, from)) {
-            Some((&(found, first), meta)) if found == stream && meta.end > from => first,
-            _ => from,
-        };
-        self.ranges.range((stream, first)..=(stream, u64::MAX)).map(|(key, meta)| meta.at(key))
+        self.streams.ranges(stream, from)
     }
 
     /// The listed range that contains an offset.
     pub fn range_at(&self, stream: StreamId, offset: u64) -> Option<CommittedRange> {
-        let (key, meta) = self.ranges.get_prev(&(stream, offset))?;
-        (key.0 == stream && meta.end > offset).then(|| meta.at(key))
+        self.ranges(stream, offset).next().filter(|range| range.first <= offset)
     }
 
     /// The newest live range of a stream: where a meta stream's last checkpoint is.
     pub fn last_range(&self, stream: StreamId) -> Option<CommittedRange> {
-        let (key, meta) = self.ranges.get_prev(&(stream, u64::MAX))?;
-        (key.0 == stream).then(|| meta.at(key))
+        self.ranges(stream, 0).next_back()
     }
 
     /// An object's state.
@@ -392,19 +385,5 @@ impl Image {
     /// The WAL segments that a node owns, by id.
     pub fn segments_of(&self, owner: NodeId) -> impl Iterator<Item = &Segment> {
         self.segments().filter(move |segment| segment.owner == owner)
-    }
-}
-
-impl RangeMeta {
-    pub(crate) fn at(&self, &(stream, first): &(StreamId, u64)) -> CommittedRange {
-        CommittedRange {
-            stream,
-            first,
-            end: self.end,
-            object: self.object,
-            records: self.records,
-            bytes: self.bytes,
-            max_timestamp_ms: self.max_timestamp_ms,
-        }
     }
 }

@@ -47,7 +47,9 @@ mod salvage;
 mod security;
 mod snapshot;
 mod store_change;
+mod stream_rows;
 mod supported;
+mod table;
 
 pub use balancing::{DEFAULT_WEIGHT, MAX_WEIGHT};
 pub use check::Violation;

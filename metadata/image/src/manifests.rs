@@ -193,7 +193,7 @@ impl Image {
 
     /// The number of listed ranges of all streams.
     pub fn range_count(&self) -> usize {
-        self.ranges.len()
+        self.streams.range_count()
     }
 
     /// The number of objects in any state.

@@ -11,7 +11,7 @@ use imbl::OrdMap;
 use serde::de::{DeserializeOwned, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::entities::{Commit, ObjectState, RangeMeta, Share};
+use crate::entities::{Commit, CommittedRange, ObjectState, Share};
 use crate::manifests::{Head, Manifest, ManifestBlock, Summary};
 
 /// The value of a table with a compact form.
@@ -50,8 +50,8 @@ impl Delta {
 /// A table that is written in its compact form.
 pub(crate) struct Packing<'a, V: Packable>(pub(crate) &'a OrdMap<V::Key, V>);
 
-/// A table that was read from its compact form.
-pub(crate) struct Unpacked<V: Packable>(pub(crate) OrdMap<V::Key, V>);
+/// A table that was read from its compact form into the collection `T`.
+pub(crate) struct Unpacked<V: Packable, T = OrdMap<<V as Packable>::Key, V>>(pub(crate) T, PhantomData<V>);
 
 impl<V: Packable> Serialize for Packing<'_, V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -60,40 +60,37 @@ impl<V: Packable> Serialize for Packing<'_, V> {
     }
 }
 
-impl<'de, V: Packable> Deserialize<'de> for Unpacked<V> {
+impl<'de, V: Packable, T: Default + Extend<(V::Key, V)>> Deserialize<'de> for Unpacked<V, T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_seq(RowVisitor(PhantomData))
+        deserializer.deserialize_seq(Self(T::default(), PhantomData))
     }
 }
 
-struct RowVisitor<V>(PhantomData<V>);
-
-impl<'de, V: Packable> Visitor<'de> for RowVisitor<V> {
-    type Value = Unpacked<V>;
+impl<'de, V: Packable, T: Extend<(V::Key, V)>> Visitor<'de> for Unpacked<V, T> {
+    type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the rows of a table")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut rows: A) -> Result<Self::Value, A::Error> {
-        let (mut table, mut previous) = (OrdMap::new(), Previous::default());
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut rows: A) -> Result<Self, A::Error> {
+        let mut previous = Previous::default();
         while let Some(row) = rows.next_element()? {
-            let (key, value) = V::unpack(row, &mut previous);
-            table.insert(key, value);
+            self.0.extend([V::unpack(row, &mut previous)]);
         }
-        Ok(Unpacked(table))
+        Ok(self)
     }
 }
 
-impl Packable for RangeMeta {
-    type Key = (StreamId, u64);
+impl Packable for CommittedRange {
+    type Key = ();
     /// Stream, first offset, end, object, timestamp, records and bytes.
     type Row = (i64, i64, i64, i64, i64, u64, u64);
 
-    fn pack(&self, &(stream, first): &Self::Key, previous: &mut Previous) -> Self::Row {
+    fn pack(&self, (): &(), previous: &mut Previous) -> Self::Row {
         (
-            previous.stream.pack(stream.0),
-            previous.offset.pack(first),
+            previous.stream.pack(self.stream.0),
+            previous.offset.pack(self.first),
             previous.offset.pack(self.end),
             previous.object.pack(self.object.0),
             previous.time.pack(self.max_timestamp_ms.cast_unsigned()),
@@ -104,12 +101,10 @@ impl Packable for RangeMeta {
 
     fn unpack(row: Self::Row, previous: &mut Previous) -> (Self::Key, Self) {
         let (stream, first, end, object, time, records, bytes) = row;
-        let key = (StreamId(previous.stream.unpack(stream)), previous.offset.unpack(first));
+        let (stream, first) = (StreamId(previous.stream.unpack(stream)), previous.offset.unpack(first));
         let (end, object) = (previous.offset.unpack(end), ObjectId(previous.object.unpack(object)));
-        (
-            key,
-            Self { end, object, records, bytes, max_timestamp_ms: previous.time.unpack(time).cast_signed() },
-        )
+        let max_timestamp_ms = previous.time.unpack(time).cast_signed();
+        ((), Self { stream, first, end, object, records, bytes, max_timestamp_ms })
     }
 }
 

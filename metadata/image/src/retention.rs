@@ -1,6 +1,7 @@
 //! Retention by time and size: decides which committed ranges of a stream have expired.
 
-use aquifer_types::StreamId;
+use aquifer_types::{ObjectId, StreamId};
+use imbl::OrdMap;
 
 use crate::entities::{CommittedRange, ObjectState};
 use crate::image::Image;
@@ -17,8 +18,15 @@ pub struct Retention {
 
 /// The timestamp of a live range's newest record, or the commit time if its records have no timestamps.
 pub fn time_ms(image: &Image, range: &CommittedRange) -> i64 {
-    match image.object(range.object) {
-        _ if range.max_timestamp_ms >= 0 => range.max_timestamp_ms,
+    time_among(&image.objects, range)
+}
+
+/// Like [`time_ms`], for a caller that is changing other parts of the image.
+pub(crate) fn time_among(objects: &OrdMap<ObjectId, ObjectState>, range: &CommittedRange) -> i64 {
+    if range.max_timestamp_ms >= 0 {
+        return range.max_timestamp_ms;
+    }
+    match objects.get(&range.object) {
         Some(ObjectState::Committed { commit, .. }) => commit.at_ms,
         // A live range's object is always committed. Without a commit time, never expire the range.
         _ => i64::MAX,

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use aquifer_types::{ObjectId, StreamId};
 
-use crate::entities::RangeMeta;
 use crate::snapshot::derive;
 use crate::{Commit, CommittedRange, Image, Manifest, ObjectState, Share};
 
@@ -36,17 +35,12 @@ impl Image {
         for manifest in &salvage.manifests {
             self.manifests.remove(&(manifest.stream, manifest.summary.first));
         }
-        for &CommittedRange { stream, first, end, object, records, bytes, max_timestamp_ms } in
-            &salvage.ranges
-        {
-            let replaced: Vec<_> =
-                self.ranges.range((stream, first)..(stream, end)).map(|it| *it.0).collect();
-            for key in replaced {
-                self.ranges.remove(&key);
-            }
-            self.ranges.insert((stream, first), RangeMeta { end, object, records, bytes, max_timestamp_ms });
-        }
-        for stream in self.streams.keys().copied().collect::<Vec<_>>() {
+        self.streams.update(
+            &salvage.ranges,
+            |range| range.stream,
+            |mut entry, range| entry.replace(range.first..range.end, &[*range]),
+        );
+        for stream in self.streams().map(|stream| stream.id).collect::<Vec<_>>() {
             self.recount_stream(stream);
         }
         self.recount_objects(salvage.sealed.as_ref(), now_ms);
@@ -57,14 +51,16 @@ impl Image {
         let summaries = self.extents(id, 0).map(|extent| extent.summary(self));
         let (records, bytes) = summaries.fold((0, 0), |sum, it| (sum.0 + it.records, sum.1 + it.bytes));
         let ranges = self.ranges(id, 0).count() as u64;
-        let stream = self.streams.get_mut(&id).expect("the caller has listed it");
+        let mut entry = self.streams.get_mut(id).expect("the caller has listed it");
+        let stream = entry.stream();
         (stream.ranges, stream.records, stream.bytes) = (ranges, records, bytes);
     }
 
     fn recount_objects(&mut self, new_sealed: Option<&BTreeMap<ObjectId, Share>>, now_ms: i64) {
         let mut listed = BTreeMap::<ObjectId, Share>::new();
         let manifests = self.all_manifests().map(|manifest| (manifest.block.object, 0));
-        for (object, bytes) in self.ranges.values().map(|range| (range.object, range.bytes)).chain(manifests)
+        for (object, bytes) in
+            self.streams.all_ranges().map(|range| (range.object, range.bytes)).chain(manifests)
         {
             let share = listed.entry(object).or_default();
             (share.ranges, share.bytes) = (share.ranges + 1, share.bytes + bytes);

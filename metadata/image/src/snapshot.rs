@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::ConfigResource;
 use crate::entities::{
-    Broker, ObjectState, Parked, Partition, RangeMeta, Reassignment, Segment, Stream, Topic, is_default,
+    Broker, CommittedRange, ObjectState, Parked, Partition, Reassignment, Segment, Stream, Topic, is_default,
 };
 use crate::features::Level;
 use crate::generations::Generations;
@@ -18,6 +18,8 @@ use crate::manifests::Manifest;
 use crate::packed::{Packing, Unpacked};
 use crate::recovery::Recovery;
 use crate::security::Security;
+use crate::stream_rows::{NewRows, RangeRow, Runs, StreamRows};
+use crate::table::Pair;
 
 /// The serialized form, which borrows from the image. Its fields match [`SnapshotRead`].
 #[derive(Serialize)]
@@ -51,14 +53,14 @@ pub(crate) struct SnapshotWritten<'a> {
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     reassignments: &'a OrdMap<(TopicId, i32), Reassignment>,
     configs: &'a OrdMap<ConfigResource, Configs>,
-    streams: &'a OrdMap<StreamId, Stream>,
+    streams: NewRows<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    ranges: Option<&'a OrdMap<(StreamId, u64), RangeMeta>>,
+    ranges: Option<NewRows<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     objects: Option<&'a OrdMap<ObjectId, ObjectState>>,
     /// Replaces `ranges` and `objects` from [`Level::SCALE`] on.
     #[serde(skip_serializing_if = "Option::is_none")]
-    packed: Option<(Packing<'a, RangeMeta>, Packing<'a, ObjectState>, Packing<'a, Manifest>)>,
+    packed: Option<(NewRows<'a>, Packing<'a, ObjectState>, Packing<'a, Manifest>)>,
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     parked: &'a OrdMap<ObjectId, Arc<Parked>>,
     segments: &'a OrdMap<SegmentId, Arc<Segment>>,
@@ -97,19 +99,20 @@ pub(crate) struct SnapshotRead {
     #[serde(default)]
     reassignments: OrdMap<(TopicId, i32), Reassignment>,
     configs: OrdMap<ConfigResource, Configs>,
-    streams: OrdMap<StreamId, Stream>,
+    streams: BTreeMap<StreamId, Stream>,
     #[serde(default)]
-    ranges: OrdMap<(StreamId, u64), RangeMeta>,
+    ranges: BTreeMap<(StreamId, u64), RangeRow>,
     #[serde(default)]
     objects: OrdMap<ObjectId, ObjectState>,
-    packed: Option<(Unpacked<RangeMeta>, Unpacked<ObjectState>, Unpacked<Manifest>)>,
+    packed: Option<(Unpacked<CommittedRange, Runs>, Unpacked<ObjectState>, Unpacked<Manifest>)>,
     #[serde(default)]
     parked: OrdMap<ObjectId, Arc<Parked>>,
     segments: OrdMap<SegmentId, Arc<Segment>>,
 }
 
 impl<'a> SnapshotWritten<'a> {
-    pub(crate) fn of(image: &'a Image) -> Self {
+    /// `streams` compares the image's streams with those of the base.
+    pub(crate) fn of(image: &'a Image, streams: &'a [Pair<'a>]) -> Self {
         let is_packed = image.level() >= Level::SCALE;
         Self {
             applied: image.applied,
@@ -132,11 +135,11 @@ impl<'a> SnapshotWritten<'a> {
             assigned: &image.assigned,
             reassignments: &image.reassignments,
             configs: &image.configs,
-            streams: &image.streams,
-            ranges: (!is_packed).then_some(&image.ranges),
+            streams: NewRows::Streams(streams),
+            ranges: (!is_packed).then_some(NewRows::Ranges(streams)),
             objects: (!is_packed).then_some(&image.objects),
             packed: is_packed.then_some((
-                Packing(&image.ranges),
+                NewRows::PackedRanges(streams),
                 Packing(&image.objects),
                 Packing(&image.manifests),
             )),
@@ -147,13 +150,17 @@ impl<'a> SnapshotWritten<'a> {
 }
 
 impl SnapshotRead {
-    /// The image without its derived indexes, unchecked.
-    pub(crate) fn into_facts(self) -> Image {
+    /// The image without its streams and its derived indexes, and the rows of its streams. Both are unchecked.
+    pub(crate) fn into_facts(self) -> (Image, StreamRows) {
         let (ranges, objects, manifests) = match self.packed {
             Some((ranges, objects, manifests)) => (ranges.0, objects.0, manifests.0),
-            None => (self.ranges, self.objects, OrdMap::new()),
+            None => {
+                let mut ranges = Runs::default();
+                ranges.extend(self.ranges.into_iter().map(|(key, row)| ((), row.at(key))));
+                (ranges, self.objects, OrdMap::new())
+            }
         };
-        Image {
+        let image = Image {
             applied: self.applied,
             cluster_id: self.cluster_id,
             features: self.features,
@@ -174,19 +181,19 @@ impl SnapshotRead {
             assigned: self.assigned,
             reassignments: self.reassignments,
             configs: self.configs,
-            streams: self.streams,
-            ranges,
             manifests,
             objects,
             parked: self.parked,
             segments: self.segments,
             ..Image::default()
-        }
+        };
+        (image, StreamRows { streams: self.streams, ranges })
     }
 }
 
-/// Rebuilds the derived indexes, and checks the image's invariants.
-pub(crate) fn complete(mut image: Image) -> Result<Image, String> {
+/// Adds the rows of the streams, rebuilds the derived indexes, and checks the image's invariants.
+pub(crate) fn complete(mut image: Image, rows: StreamRows) -> Result<Image, String> {
+    rows.load_into(&mut image)?;
     derive(&mut image);
     image.check().map(|()| image).map_err(|violation| violation.to_string())
 }
@@ -204,6 +211,10 @@ pub(crate) fn derive(image: &mut Image) {
         }
     }
     image.led = led.into_iter().collect();
+    let deleted = image.recovery.deleted.values().flat_map(|deleted| &deleted.partitions);
+    for partition in image.partitions.values().chain(deleted) {
+        image.streams.follow_leader(partition);
+    }
     image.prepared.clear();
     image.marked.clear();
     image.sparse.clear();

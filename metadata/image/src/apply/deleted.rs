@@ -57,6 +57,7 @@ pub(super) fn undelete(image: &mut Image, command: &UndeleteTopic) -> Result<Out
     let leader_epoch = leader_epoch.max(image.restored().map(|it| it.leader_epoch).unwrap_or_default());
     for ((index, partition), leader) in (0..).zip(&deleted.partitions).zip(leaders) {
         let partition = Partition { leader: Some(leader), leader_epoch, moving: None, ..*partition };
+        image.streams.follow_leader(&partition);
         image.partitions.insert((id, index), partition);
         image.led.entry(leader).or_default().insert((id, index));
     }
@@ -88,6 +89,6 @@ fn not_in_grace(id: TopicId) -> Rejection {
 
 fn flag_streams(image: &mut Image, partitions: &[Partition], deleted: bool) {
     for stream in partitions.iter().flat_map(|partition| [partition.data, partition.meta]) {
-        image.streams.get_mut(&stream).expect("a partition has its streams").deleted = deleted;
+        image.streams.get_mut(stream).expect("a partition has its streams").stream().deleted = deleted;
     }
 }

@@ -3,18 +3,19 @@
 //! Both commands describe the same ranges in another way, so the summaries before and after must be equal. That comparison is the only
 //! protection that they need against stale, repeated and concurrent proposals.
 
-use std::collections::BTreeMap;
-
 use aquifer_types::{ObjectId, StreamId};
 
 use super::objects::{self, CommitStatus};
 use super::{check_count, check_epoch};
 use crate::command::{ManifestSplit, NewManifest, Outcome, SealRanges, UnsealRanges};
-use crate::entities::{Commit, CommittedRange, ObjectState, RangeMeta, Share};
+use crate::entities::{Commit, CommittedRange, ObjectState, Share, Shares};
 use crate::image::Image;
 use crate::limits::{MAX_RANGES_PER_MANIFEST, MAX_RANGES_PER_OBJECT, MAX_UNSEALED_RANGES};
 use crate::manifests::{Extent, Manifest, ManifestBlock, Summary};
 use crate::rejection::Rejection;
+
+/// A manifest counts as a live range of its object, without bytes.
+const REFERENCE: Share = Share { ranges: 1, bytes: 0 };
 
 pub(super) fn seal(image: &mut Image, command: &SealRanges) -> Result<Outcome, Rejection> {
     let SealRanges { node, broker_epoch, object, size_bytes, now_ms, ref manifests } = *command;
@@ -22,13 +23,12 @@ pub(super) fn seal(image: &mut Image, command: &SealRanges) -> Result<Outcome, R
     let words = manifests.iter().flat_map(|new| [new.position, new.size, new.summary.digest]);
     let fingerprint = objects::fingerprint(size_bytes, words);
     let standing = objects::standing(image, object, (node, broker_epoch), fingerprint)?;
-    let CommitStatus::New { deadline_ms } = standing else { return Ok(Outcome::Done) };
+    let CommitStatus::New(new) = standing else { return Ok(Outcome::Done) };
     check_manifests(command)?;
 
     let commit = Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes: 0, is_upload: false };
-    objects::enter(image, object, deadline_ms, commit);
     // This reference keeps the object committed while one of its manifests replaces another.
-    *counts(image, object).0 += 1;
+    objects::enter(image, object, new.deadline_ms, commit, REFERENCE);
     for manifest in manifests {
         replace(image, object, *manifest, now_ms);
     }
@@ -62,11 +62,12 @@ fn replace(image: &mut Image, object: ObjectId, new: NewManifest, now_ms: i64) {
     if !is_unchanged || image.stream(stream).is_none() || old.iter().any(is_spooled) {
         return;
     }
+    let mut entry = image.streams.get_mut(stream).expect("the stream was looked up");
+    entry.stream().ranges -= old.iter().filter(|extent| matches!(extent, Extent::Listed(_))).count() as u64;
+    entry.replace(first..end, &[]);
     for extent in old {
         match extent {
             Extent::Listed(range) => {
-                image.ranges.remove(&(stream, range.first));
-                image.streams.get_mut(&stream).expect("the stream was looked up").ranges -= 1;
                 let (_, sealed) = counts(image, range.object);
                 (sealed.ranges, sealed.bytes) = (sealed.ranges + 1, sealed.bytes + range.bytes);
             }
@@ -81,6 +82,7 @@ pub(super) fn unseal(image: &mut Image, command: &UnsealRanges) -> Result<Outcom
     check_epoch(image, command.node, command.broker_epoch)?;
     let ranges = command.splits.iter().map(|split| split.ranges.len().max(1)).sum();
     check_count("ranges to unseal", ranges, 0, MAX_UNSEALED_RANGES)?;
+    let mut released = Shares::default();
     for split in &command.splits {
         let Some(manifest) = manifest_to_split(image, split) else { continue };
         // The remainders are inserted before the old entry's reference is dropped, so that the manifest's object stays committed.
@@ -89,11 +91,10 @@ pub(super) fn unseal(image: &mut Image, command: &UnsealRanges) -> Result<Outcom
             insert(image, Manifest { summary, ..manifest });
         }
         drop_reference(image, manifest.block.object, command.now_ms);
-        for range in &split.ranges {
-            list_or_release(image, range, command.now_ms);
-        }
+        list_or_release(image, manifest.stream, &split.ranges, &mut released);
         note_releasable(image, manifest.stream);
     }
+    objects::release_all(image, released, command.now_ms);
     Ok(Outcome::Done)
 }
 
@@ -107,34 +108,34 @@ fn manifest_to_split(image: &Image, split: &ManifestSplit) -> Option<Manifest> {
         return None;
     }
     // The remainders are the proposer's claim. A wrong claim must not make the counts of an object negative.
-    let mut unsealed = BTreeMap::<ObjectId, Share>::new();
-    for range in &split.ranges {
-        let share = unsealed.entry(range.object).or_default();
-        (share.ranges, share.bytes) = (share.ranges + 1, share.bytes + range.bytes);
-    }
+    let mut unsealed = Shares::default();
+    split.ranges.iter().for_each(|range| unsealed.add(range));
     let is_counted = |(object, share): (&ObjectId, &Share)| {
         matches!(image.object(*object), Some(ObjectState::Committed { sealed, .. })
             if sealed.ranges >= share.ranges && sealed.bytes >= share.bytes)
     };
-    (split.ranges.iter().all(|range| range.stream == stream) && unsealed.iter().all(is_counted))
+    (split.ranges.iter().all(|range| range.stream == stream) && unsealed.by_object().iter().all(is_counted))
         .then_some(manifest)
 }
 
-/// Lists an unsealed range in the image, or releases it if its stream no longer needs it.
-fn list_or_release(image: &mut Image, range: &CommittedRange, now_ms: i64) {
-    let CommittedRange { stream, first, end, object, records, bytes, max_timestamp_ms } = *range;
-    let (_, sealed) = counts(image, object);
-    (sealed.ranges, sealed.bytes) = (sealed.ranges - 1, sealed.bytes - bytes);
-    match image.streams.get_mut(&stream) {
-        Some(live) if end > live.start => {
-            live.ranges += 1;
-            image.ranges.insert((stream, first), RangeMeta { end, object, records, bytes, max_timestamp_ms });
-            return;
-        }
-        Some(live) => (live.records, live.bytes) = (live.records - records, live.bytes - bytes),
-        None => {}
+/// Lists adjacent unsealed ranges in the image, except those that their stream no longer needs.
+fn list_or_release(image: &mut Image, id: StreamId, ranges: &[CommittedRange], released: &mut Shares) {
+    for range in ranges {
+        let (_, sealed) = counts(image, range.object);
+        (sealed.ranges, sealed.bytes) = (sealed.ranges - 1, sealed.bytes - range.bytes);
     }
-    objects::release(image, object, bytes, now_ms);
+    let start = image.stream(id).map_or(u64::MAX, |stream| stream.start);
+    let (unneeded, needed) = ranges.split_at(ranges.partition_point(|range| range.end <= start));
+    unneeded.iter().for_each(|range| released.add(range));
+    let Some(mut entry) = image.streams.get_mut(id) else { return };
+    let stream = entry.stream();
+    stream.ranges += needed.len() as u64;
+    for range in unneeded {
+        (stream.records, stream.bytes) = (stream.records - range.records, stream.bytes - range.bytes);
+    }
+    if let Some((first, last)) = needed.first().zip(needed.last()) {
+        entry.replace(first.first..last.end, needed);
+    }
 }
 
 /// Updates the index of streams with sealed ranges to release.
@@ -156,9 +157,8 @@ fn remove(image: &mut Image, manifest: &Manifest, now_ms: i64) {
     drop_reference(image, manifest.block.object, now_ms);
 }
 
-/// A manifest counts as a live range of its object, without bytes.
 fn drop_reference(image: &mut Image, object: ObjectId, now_ms: i64) {
-    objects::release(image, object, 0, now_ms);
+    objects::release(image, object, REFERENCE, now_ms);
 }
 
 /// The number of live ranges of a referenced object, and the share of them that is sealed.

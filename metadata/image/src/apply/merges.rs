@@ -8,30 +8,50 @@ use std::collections::BTreeSet;
 use super::objects::{self, CommitStatus};
 use super::{check_count, check_epoch};
 use crate::command::{KeptRecords, MarkCompacted, MergeRanges, MergedRange, Outcome, objects_read};
-use crate::entities::{Commit, RangeMeta};
+use crate::entities::{Commit, CommittedRange, Share, Shares, Stream};
 use crate::features::Level;
 use crate::image::Image;
 use crate::limits::{MAX_RANGES_PER_OBJECT, MAX_TRIMS_PER_COMMAND};
 use crate::rejection::Rejection;
-use crate::retention::time_ms;
+use crate::retention::time_among;
+use crate::table::EntryMut;
 
 pub(super) fn merge(image: &mut Image, command: &MergeRanges) -> Result<Outcome, Rejection> {
     let MergeRanges { node, broker_epoch, object, size_bytes, now_ms, ref ranges, index_bytes } = *command;
     check_epoch(image, node, broker_epoch)?;
     let fingerprint = objects::fingerprint(size_bytes, ranges.iter().flat_map(words));
     let standing = objects::standing(image, object, (node, broker_epoch), fingerprint)?;
-    let CommitStatus::New { deadline_ms } = standing else { return Ok(Outcome::Done) };
+    let CommitStatus::New(new) = standing else { return Ok(Outcome::Done) };
     check(command)?;
-    objects::enter(
-        image,
-        object,
-        deadline_ms,
-        Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes, is_upload: false },
-    );
-    for range in ranges {
-        replace(image, command, *range);
-    }
-    objects::review(image, object, now_ms);
+    let (level, mut live, mut released) = (image.level(), Share::default(), Shares::default());
+    let mut sources = Vec::new();
+    let merge_one = |mut entry: EntryMut<'_>, merged: &MergedRange| {
+        let MergedRange { stream, first, end, kept, .. } = *merged;
+        sources.clear();
+        sources.extend(entry.ranges(first).take_while(|range| range.first < end));
+        if !are_unchanged(&sources, merged, level) {
+            return;
+        }
+        let mut sum =
+            CommittedRange { stream, first, end, object, records: 0, bytes: 0, max_timestamp_ms: -1 };
+        for range in &sources {
+            sum.records += range.records;
+            sum.bytes += range.bytes;
+            // Records without timestamps age from their original commit, not from the merge.
+            sum.max_timestamp_ms = sum.max_timestamp_ms.max(time_among(&image.objects, range));
+            released.add(range);
+        }
+        if let Some(kept) = kept {
+            compact(entry.stream(), &mut sum, kept);
+        }
+        entry.stream().ranges -= sources.len() as u64 - 1;
+        entry.replace(first..end, &[sum]);
+        live.count(sum.bytes);
+    };
+    image.streams.update(ranges, |merged| merged.stream, merge_one);
+    objects::release_all(image, released, now_ms);
+    let commit = Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes, is_upload: false };
+    objects::enter(image, object, new.deadline_ms, commit, live);
     Ok(Outcome::Done)
 }
 
@@ -62,50 +82,36 @@ fn check(command: &MergeRanges) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Replaces the source ranges with the merged range, unless they have changed meanwhile.
-fn replace(image: &mut Image, command: &MergeRanges, merged: MergedRange) {
-    let MergedRange { stream: id, first, end, read, kept } = merged;
-    let old = image.ranges.range((id, first)..(id, end.max(first)));
-    let old: Vec<_> = old.map(|(key, range)| (*key, *range)).collect();
-    let begins = old.first().is_some_and(|(key, _)| key.1 == first);
-    let ends = old.last().is_some_and(|(_, range)| range.end == end);
+/// Whether the ranges at the offsets of a merged range are still those that the proposer read.
+fn are_unchanged(sources: &[CommittedRange], merged: &MergedRange, level: Level) -> bool {
+    let begins = sources.first().is_some_and(|range| range.first == merged.first);
+    let ends = sources.last().is_some_and(|range| range.end == merged.end);
     // Sealed ranges may lie between listed ones.
-    let adjacent = old.windows(2).all(|pair| pair[0].1.end == pair[1].0.1);
-    let as_read = match read {
-        0 => image.level() < Level::TRANSACTIONS,
-        read => read == objects_read(old.iter().map(|(_, range)| range.object)),
+    let adjacent = sources.windows(2).all(|pair| pair[0].end == pair[1].first);
+    let as_read = match merged.read {
+        0 => level < Level::TRANSACTIONS,
+        read => read == objects_read(sources.iter().map(|range| range.object)),
     };
-    if !(begins && ends && adjacent && as_read) {
-        return;
+    begins && ends && adjacent && as_read
+}
+
+/// Reduces a merged range, and the totals of its stream, to what compaction has kept.
+fn compact(stream: &mut Stream, range: &mut CommittedRange, kept: KeptRecords) {
+    stream.records = stream.records - range.records + kept.records;
+    stream.bytes = stream.bytes - range.bytes + kept.bytes;
+    (range.records, range.bytes) = (kept.records, kept.bytes);
+    // Without a timestamp, the range would otherwise age from this command.
+    if kept.max_timestamp_ms >= 0 {
+        range.max_timestamp_ms = kept.max_timestamp_ms;
     }
-    let mut sum = RangeMeta { end, object: command.object, records: 0, bytes: 0, max_timestamp_ms: -1 };
-    for &(key, range) in &old {
-        // Records without timestamps age from their original commit, not from the merge.
-        let time_ms = time_ms(image, &range.at(&key));
-        sum.records += range.records;
-        sum.bytes += range.bytes;
-        sum.max_timestamp_ms = sum.max_timestamp_ms.max(time_ms);
-        objects::take_range(image, key, range, command.now_ms);
-    }
-    let stream = image.streams.get_mut(&id).expect("a range belongs to a stream that exists");
-    stream.ranges -= old.len() as u64 - 1;
-    if let Some(KeptRecords { records, bytes, max_timestamp_ms }) = kept {
-        stream.records = stream.records - sum.records + records;
-        stream.bytes = stream.bytes - sum.bytes + bytes;
-        (sum.records, sum.bytes) = (records, bytes);
-        // Without a timestamp, the range would otherwise age from this command.
-        if max_timestamp_ms >= 0 {
-            sum.max_timestamp_ms = max_timestamp_ms;
-        }
-    }
-    objects::put_range(image, (id, first), sum);
 }
 
 pub(super) fn mark_compacted(image: &mut Image, command: &MarkCompacted) -> Result<Outcome, Rejection> {
     check_epoch(image, command.node, command.broker_epoch)?;
     check_count("streams to mark as compacted", command.streams.len(), 0, MAX_TRIMS_PER_COMMAND)?;
     for &(id, compacted) in &command.streams {
-        if let Some(stream) = image.streams.get_mut(&id) {
+        if let Some(mut entry) = image.streams.get_mut(id) {
+            let stream = entry.stream();
             stream.compacted = stream.compacted.max(compacted.min(stream.end));
         }
     }

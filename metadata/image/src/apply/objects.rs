@@ -10,13 +10,14 @@ use crate::command::{
     AdoptStore, CommitObject, ExpirePrepared, Outcome, PrepareObjects, RemoveObjects, StreamRange,
     TrimStreams,
 };
-use crate::entities::{Commit, ObjectState, RangeMeta, Share, Stream, StreamKind};
+use crate::entities::{Commit, CommittedRange, ObjectState, Share, Shares, Stream, StreamKind};
 use crate::features::Level;
 use crate::image::Image;
 use crate::limits::{
     MAX_OBJECT_BYTES, MAX_OBJECTS_PER_COMMAND, MAX_OFFSET, MAX_RANGES_PER_OBJECT, MAX_TRIMS_PER_COMMAND,
 };
 use crate::rejection::Rejection;
+use crate::table::EntryMut;
 
 pub(super) fn adopt_store(image: &mut Image, command: &AdoptStore) -> Result<Outcome, Rejection> {
     let AdoptStore { node, broker_epoch, store: seen } = *command;
@@ -54,7 +55,7 @@ pub(super) fn commit(image: &mut Image, command: &CommitObject) -> Result<Outcom
     check_epoch(image, command.node, command.broker_epoch)?;
     match check_commit(image, command, command.node)? {
         CommitStatus::Repeated => {}
-        CommitStatus::New { deadline_ms } => carry_out(image, command, deadline_ms),
+        CommitStatus::New(new) => carry_out(image, command, new),
     }
     Ok(Outcome::ObjectCommitted { gone: gone(image, command) })
 }
@@ -64,7 +65,14 @@ pub(super) enum CommitStatus {
     /// The commit was already applied.
     Repeated,
     /// The commit has not been applied yet.
-    New { deadline_ms: i64 },
+    New(NewCommit),
+}
+
+/// What the check of a new commit has determined.
+#[derive(Clone, Copy)]
+pub(super) struct NewCommit {
+    pub(super) deadline_ms: i64,
+    fingerprint: u64,
 }
 
 /// Runs the checks of a commit that do not depend on its proposer. `leader` must lead the streams.
@@ -75,7 +83,7 @@ pub(super) fn check_commit(
 ) -> Result<CommitStatus, Rejection> {
     let by = (command.node, command.broker_epoch);
     let standing = standing(image, command.object, by, fingerprint_of(command))?;
-    if let CommitStatus::New { .. } = standing {
+    if let CommitStatus::New(_) = standing {
         check_ranges(image, command, leader)?;
     }
     Ok(standing)
@@ -92,7 +100,7 @@ pub(super) fn standing(
         None => Err(Rejection::UnknownObject { object }),
         Some(&ObjectState::Prepared { node: owner, broker_epoch: owner_epoch, deadline_ms }) => {
             if (owner, owner_epoch) == by {
-                Ok(CommitStatus::New { deadline_ms })
+                Ok(CommitStatus::New(NewCommit { deadline_ms, fingerprint }))
             } else {
                 Err(Rejection::ForeignObject { object, owner, owner_epoch })
             }
@@ -112,56 +120,45 @@ pub(super) fn standing(
 }
 
 /// Makes the ranges of a checked commit part of their streams.
-pub(super) fn carry_out(image: &mut Image, command: &CommitObject, deadline_ms: i64) {
-    let CommitObject { object, size_bytes, now_ms, index_bytes, .. } = *command;
-    let is_upload = image.level() >= Level::THROUGHPUT;
-    enter(
-        image,
-        object,
-        deadline_ms,
-        Commit { at_ms: now_ms, size_bytes, fingerprint: fingerprint_of(command), index_bytes, is_upload },
-    );
-    for range in &command.ranges {
-        add_range(image, object, range, now_ms);
-    }
-    if image.level() >= Level::SPOOL {
-        note_replay(image, &command.ranges);
-    }
-    review(image, object, now_ms);
+pub(super) fn carry_out(image: &mut Image, command: &CommitObject, new: NewCommit) {
+    let CommitObject { object, size_bytes, now_ms, index_bytes, ref ranges, .. } = *command;
+    let (level, mut live, mut trims) = (image.level(), Share::default(), Trims::default());
+    let mut checkpointed = Vec::new();
+    let add = |mut entry: EntryMut<'_>, range: &StreamRange| {
+        if range.replaces_older {
+            trims.raise_start(&mut entry, range.first);
+        }
+        add_range(&mut entry, object, range, &mut live);
+        if level >= Level::SPOOL {
+            let stream = entry.stream();
+            // A checkpoint that refers to earlier entries of its stream does not replace them.
+            if range.replaces_older || (level >= Level::SCALE && stream.kind == StreamKind::Meta) {
+                checkpointed.push(stream.data_stream());
+            } else {
+                stream.replay_from.get_or_insert(range.first);
+            }
+        }
+    };
+    image.streams.update(ranges, |range| range.stream, add);
+    // A checkpoint covers all records up to those of its own commit.
+    image.streams.update(&checkpointed, |id| *id, |mut entry, _| entry.stream().replay_from = None);
+    trims.finish(image, now_ms);
+    let is_upload = level >= Level::THROUGHPUT;
+    let commit = Commit { at_ms: now_ms, size_bytes, fingerprint: new.fingerprint, index_bytes, is_upload };
+    enter(image, object, new.deadline_ms, commit, live);
 }
 
-/// Tracks the records that follow their partition's newest checkpoint. A checkpoint covers all records up to
-/// those of its own commit.
-fn note_replay(image: &mut Image, ranges: &[StreamRange]) {
-    // A checkpoint that refers to earlier entries of its stream does not replace them.
-    let is_meta = |id| image.stream(id).is_some_and(|stream| stream.kind == StreamKind::Meta);
-    let (checkpoints, records): (Vec<&StreamRange>, _) = ranges
-        .iter()
-        .partition(|range| range.replaces_older || (image.level() >= Level::SCALE && is_meta(range.stream)));
-    for range in records {
-        if let Some(stream) = image.streams.get_mut(&range.stream) {
-            stream.replay_from.get_or_insert(range.first);
-        }
-    }
-    for range in checkpoints {
-        let partition = image.stream(range.stream).and_then(|meta| image.partition_of(meta));
-        if let Some(stream) =
-            partition.map(|partition| partition.data).and_then(|data| image.streams.get_mut(&data))
-        {
-            stream.replay_from = None;
-        }
-    }
-}
-
-/// Marks a prepared object as committed. The caller adds its ranges.
-pub(super) fn enter(image: &mut Image, object: ObjectId, deadline_ms: i64, commit: Commit) {
+/// Marks a prepared object as committed, with the given live ranges.
+pub(super) fn enter(image: &mut Image, object: ObjectId, deadline_ms: i64, commit: Commit, live: Share) {
     image.prepared.remove(&(deadline_ms, object));
-    let sealed = Share::default();
-    image.objects.insert(object, ObjectState::Committed { commit, live_ranges: 0, live_bytes: 0, sealed });
+    let (live_ranges, live_bytes, sealed) = (live.ranges, live.bytes, Share::default());
+    image.objects.insert(object, ObjectState::Committed { commit, live_ranges, live_bytes, sealed });
+    review(image, object, commit.at_ms);
 }
 
 fn gone(image: &Image, command: &CommitObject) -> Vec<StreamId> {
-    command.ranges.iter().map(|range| range.stream).filter(|id| image.stream(*id).is_none()).collect()
+    let mut cursor = image.streams.cursor();
+    command.ranges.iter().map(|range| range.stream).filter(|id| cursor.get(*id).is_none()).collect()
 }
 
 /// Checks that each range is valid, and continues its stream if the stream exists (invariant O).
@@ -174,11 +171,13 @@ fn check_ranges(image: &Image, command: &CommitObject, leader: NodeId) -> Result
         return Err(Rejection::OutOfLimits { what, given, least: 0, most });
     }
     let mut streams: Vec<StreamId> = ranges.iter().map(|range| range.stream).collect();
-    streams.sort_unstable();
+    // The stable sort takes linear time for a few ascending runs.
+    streams.sort();
     if let Some(twice) = streams.windows(2).find(|pair| pair[0] == pair[1]) {
         let reason = "the object has two ranges of it".to_owned();
         return Err(Rejection::InvalidRange { object, stream: twice[0], reason });
     }
+    let mut cursor = image.streams.cursor();
     for range in ranges {
         let StreamRange { stream, first, end, records, bytes, .. } = *range;
         let invalid = |reason| Rejection::InvalidRange { object, stream, reason };
@@ -192,8 +191,8 @@ fn check_ranges(image: &Image, command: &CommitObject, leader: NodeId) -> Result
             let size = command.size_bytes;
             return Err(invalid(format!("{bytes} bytes do not fit into an object of {size} bytes")));
         }
-        let Some(found) = image.stream(stream) else { continue };
-        check_leads(image, leader, found)?;
+        let Some((found, led_by)) = cursor.get(stream) else { continue };
+        check_leads(leader, found, led_by)?;
         if found.end != first {
             let committed_end = found.end;
             return Err(Rejection::NotContinuous { object, stream, first, committed_end });
@@ -202,8 +201,7 @@ fn check_ranges(image: &Image, command: &CommitObject, leader: NodeId) -> Result
     Ok(())
 }
 
-fn check_leads(image: &Image, node: NodeId, stream: &Stream) -> Result<(), Rejection> {
-    let leader = image.stream_leader(stream.id);
+fn check_leads(node: NodeId, stream: &Stream, leader: Option<NodeId>) -> Result<(), Rejection> {
     if leader == Some(node) {
         return Ok(());
     }
@@ -212,102 +210,103 @@ fn check_leads(image: &Image, node: NodeId, stream: &Stream) -> Result<(), Rejec
 }
 
 /// Advances the stream's end past a validated range. The range is live unless it is already fully trimmed.
-fn add_range(image: &mut Image, object: ObjectId, range: &StreamRange, now_ms: i64) {
-    let StreamRange { stream: id, first, end, records, bytes, max_timestamp_ms, replaces_older } = *range;
-    let Some(stream) = image.streams.get_mut(&id) else { return };
+fn add_range(entry: &mut EntryMut<'_>, object: ObjectId, range: &StreamRange, live: &mut Share) {
+    let StreamRange { stream: id, first, end, records, bytes, max_timestamp_ms, .. } = *range;
+    let stream = entry.stream();
     stream.end = end;
     if end > stream.start {
         stream.bytes += bytes;
         stream.records += records;
         stream.ranges += 1;
-        put_range(image, (id, first), RangeMeta { end, object, records, bytes, max_timestamp_ms });
-    }
-    if replaces_older {
-        raise_start(image, id, first, now_ms);
+        live.count(bytes);
+        entry.push(CommittedRange { stream: id, first, end, object, records, bytes, max_timestamp_ms });
     }
 }
 
-/// Records a live range of the object that is being committed.
-pub(super) fn put_range(image: &mut Image, key: (StreamId, u64), range: RangeMeta) {
-    image.ranges.insert(key, range);
-    let Some(ObjectState::Committed { live_ranges, live_bytes, .. }) = image.objects.get_mut(&range.object)
-    else {
-        unreachable!("ranges are added to the object that is being committed");
-    };
-    *live_ranges += 1;
-    *live_bytes += range.bytes;
+/// Subtracts ranges that were trimmed, merged or deleted from their objects.
+pub(super) fn release_all(image: &mut Image, released: Shares, now_ms: i64) {
+    for (object, share) in released.by_object() {
+        release(image, object, share, now_ms);
+    }
 }
 
-/// Removes a range that was trimmed or merged. Its object may become unreferenced.
-pub(super) fn take_range(image: &mut Image, key: (StreamId, u64), range: RangeMeta, now_ms: i64) {
-    image.ranges.remove(&key);
-    release(image, range.object, range.bytes, now_ms);
-}
-
-/// Subtracts a live range of `bytes` bytes from an object.
-pub(super) fn release(image: &mut Image, object: ObjectId, bytes: u64, now_ms: i64) {
+/// Subtracts live ranges from an object, which may become unreferenced.
+pub(super) fn release(image: &mut Image, object: ObjectId, share: Share, now_ms: i64) {
     let Some(ObjectState::Committed { live_ranges, live_bytes, .. }) = image.objects.get_mut(&object) else {
         unreachable!("a live range keeps its object committed");
     };
-    *live_ranges -= 1;
-    *live_bytes -= bytes;
+    *live_ranges -= share.ranges;
+    *live_bytes -= share.bytes;
     review(image, object, now_ms);
 }
 
 pub(super) fn trim(image: &mut Image, command: &TrimStreams) -> Result<Outcome, Rejection> {
     check_epoch(image, command.node, command.broker_epoch)?;
     check_count("streams to trim", command.trims.len(), 0, MAX_TRIMS_PER_COMMAND)?;
-    let mut gone = Vec::new();
+    let (mut gone, mut cursor) = (Vec::new(), image.streams.cursor());
     for &(id, start) in &command.trims {
         if start > MAX_OFFSET {
             return Err(Rejection::InvalidTrim { stream: id, start });
         }
-        match image.stream(id) {
+        match cursor.get(id) {
             None => gone.push(id),
-            Some(stream) => check_leads(image, command.node, stream)?,
+            Some((stream, leader)) => check_leads(command.node, stream, leader)?,
         }
     }
-    for &(id, start) in &command.trims {
-        raise_start(image, id, start, command.now_ms);
-    }
+    let mut trims = Trims::default();
+    image.streams.update(
+        &command.trims,
+        |trim| trim.0,
+        |mut entry, trim| trims.raise_start(&mut entry, trim.1),
+    );
+    trims.finish(image, command.now_ms);
     Ok(Outcome::StreamsTrimmed { gone })
 }
 
-/// Raises a stream's start and releases the ranges that lie wholly below it.
-fn raise_start(image: &mut Image, id: StreamId, start: u64, now_ms: i64) {
-    let Some(stream) = image.streams.get_mut(&id) else { return };
-    if start <= stream.start {
-        return;
-    }
-    stream.start = start;
-    release_while(image, id, now_ms, |range| range.end <= start);
-    note_releasable(image, id);
+/// Collects the effects that the trims of one command have outside their streams.
+#[derive(Default)]
+struct Trims {
+    released: Shares,
+    /// The streams whose start has passed offsets outside their released ranges. These offsets may be sealed.
+    maybe_releasable: Vec<StreamId>,
 }
 
-/// Releases the listed ranges of a stream that is about to be removed. Its sealed ranges are left for a broker to release.
-pub(super) fn release_all(image: &mut Image, id: StreamId, now_ms: i64) {
-    release_while(image, id, now_ms, |_| true);
-    if image.manifests(id, 0).next().is_some() {
-        image.releasable.insert(id);
-    }
-}
-
-/// Releases a stream's ranges, oldest first, while `unwanted` returns true.
-fn release_while(image: &mut Image, id: StreamId, now_ms: i64, unwanted: impl Fn(&RangeMeta) -> bool) {
-    while let Some((&key, &range)) = image.ranges.get_next(&(id, 0)) {
-        if key.0 != id || !unwanted(&range) {
+impl Trims {
+    /// Raises a stream's start and removes the listed ranges that lie wholly below it.
+    fn raise_start(&mut self, entry: &mut EntryMut<'_>, start: u64) {
+        let mut listed_until = entry.stream().start;
+        if start <= listed_until {
             return;
         }
-        let stream = image.streams.get_mut(&id).expect("a range belongs to a stream that exists");
-        stream.bytes -= range.bytes;
-        stream.records -= range.records;
-        stream.ranges -= 1;
-        take_range(image, key, range, now_ms);
+        let (mut removed, mut records) = (Share::default(), 0);
+        entry.remove_until(start, |range| {
+            self.released.add(range);
+            removed.count(range.bytes);
+            records += range.records;
+            if range.first <= listed_until {
+                listed_until = range.end;
+            }
+        });
+        let stream = entry.stream();
+        stream.start = start;
+        stream.bytes -= removed.bytes;
+        stream.records -= records;
+        stream.ranges -= removed.ranges;
+        if listed_until < start {
+            self.maybe_releasable.push(stream.id);
+        }
+    }
+
+    fn finish(self, image: &mut Image, now_ms: i64) {
+        release_all(image, self.released, now_ms);
+        for stream in self.maybe_releasable {
+            note_releasable(image, stream);
+        }
     }
 }
 
 /// Marks a committed object that has no live range, and updates the index of sparse objects.
-pub(super) fn review(image: &mut Image, id: ObjectId, now_ms: i64) {
+fn review(image: &mut Image, id: ObjectId, now_ms: i64) {
     let Some(&state) = image.objects.get(&id) else { return };
     match (state.is_sparse(), image.sparse.contains(&id)) {
         (true, false) => drop(image.sparse.insert(id)),
@@ -373,8 +372,21 @@ fn fingerprint_of(command: &CommitObject) -> u64 {
 /// FNV-1a over the content of a commit, to distinguish a retry from a conflicting commit. It must be stable
 /// across releases and platforms, which std's hashers do not guarantee.
 pub(crate) fn fingerprint(size_bytes: u64, words: impl Iterator<Item = u64>) -> u64 {
-    let bytes = std::iter::once(size_bytes).chain(words).flat_map(u64::to_be_bytes);
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    })
+    words.fold(hash_word(0xcbf2_9ce4_8422_2325, size_bytes), hash_word)
+}
+
+/// Hashes the big-endian bytes of a word. A zero byte only multiplies the hash by the prime, so the leading zeros take one step.
+fn hash_word(hash: u64, word: u64) -> u64 {
+    const PRIME: u64 = 0x0000_0100_0000_01b3;
+    const POWERS: [u64; 9] = {
+        let (mut powers, mut exponent) = ([1; 9], 1);
+        while exponent < powers.len() {
+            powers[exponent] = PRIME.wrapping_pow(exponent as u32);
+            exponent += 1;
+        }
+        powers
+    };
+    let zeros = word.leading_zeros() as usize / 8;
+    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(PRIME);
+    word.to_be_bytes()[zeros..].iter().fold(hash.wrapping_mul(POWERS[zeros]), step)
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use aquifer_types::{NodeId, TopicId};
 
-use super::objects::{self, CommitStatus};
+use super::objects::{self, CommitStatus, NewCommit};
 use super::{check_count, check_epoch};
 use crate::command::{CommitObject, CommitRecovered, Outcome, RecoveredObject, SegmentEnd, TakeOver};
 use crate::entities::{Segment, SegmentState};
@@ -25,10 +25,10 @@ pub(super) fn take_over(image: &mut Image, command: &TakeOver) -> Result<Outcome
     }
     check_segments(image, command)?;
     check_leaders(image, command)?;
-    let deadlines = check_commits(image, command, &commits)?;
+    let checked = check_commits(image, command, &commits)?;
 
-    for (commit, deadline_ms) in commits.iter().zip(deadlines) {
-        objects::carry_out(image, commit, deadline_ms);
+    for (commit, new) in commits.iter().zip(checked) {
+        objects::carry_out(image, commit, new);
     }
     // The segments are closed, and all of their records are committed.
     for end in &command.segments {
@@ -56,8 +56,8 @@ pub(super) fn commit_recovered(image: &mut Image, command: &CommitRecovered) -> 
     }
     // A conflict is reported first, because it explains why the ranges no longer fit.
     check_segments(image, &takeover)?;
-    if let CommitStatus::New { deadline_ms } = status? {
-        objects::carry_out(image, &commit, deadline_ms);
+    if let CommitStatus::New(new) = status? {
+        objects::carry_out(image, &commit, new);
     }
     Ok(Outcome::Done)
 }
@@ -128,13 +128,17 @@ fn check_segments(image: &Image, command: &TakeOver) -> Result<(), Rejection> {
 
 /// Checks that each range continues a stream that the owner leads. No stream may be in two objects, so that
 /// their order does not matter.
-fn check_commits(image: &Image, command: &TakeOver, commits: &[CommitObject]) -> Result<Vec<i64>, Rejection> {
-    let (mut streams, mut ids, mut deadlines) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+fn check_commits(
+    image: &Image,
+    command: &TakeOver,
+    commits: &[CommitObject],
+) -> Result<Vec<NewCommit>, Rejection> {
+    let (mut streams, mut ids, mut checked) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for commit in commits {
-        let CommitStatus::New { deadline_ms } = objects::check_commit(image, commit, command.owner)? else {
+        let CommitStatus::New(new) = objects::check_commit(image, commit, command.owner)? else {
             return Err(conflict(command, format!("object {} is already committed", commit.object)));
         };
-        deadlines.push(deadline_ms);
+        checked.push(new);
         let once =
             ids.insert(commit.object) && commit.ranges.iter().all(|range| streams.insert(range.stream));
         if !once {
@@ -144,7 +148,7 @@ fn check_commits(image: &Image, command: &TakeOver, commits: &[CommitObject]) ->
             ));
         }
     }
-    Ok(deadlines)
+    Ok(checked)
 }
 
 /// Checks that partitions move only from a fenced owner to live brokers, and each only once.
@@ -197,6 +201,7 @@ pub(super) fn lead(image: &mut Image, key: (TopicId, i32), leader: NodeId) {
     }
     partition.leader_epoch = partition.leader_epoch.next();
     partition.moving = None;
+    image.streams.follow_leader(partition);
     image.moving.remove(&key);
     image.led.entry(leader).or_default().insert(key);
     if image.assigned.get(&key).is_some_and(|assigned| assigned.contains(&leader)) {

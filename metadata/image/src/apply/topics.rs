@@ -5,10 +5,11 @@ use std::sync::Arc;
 use aquifer_types::{LeaderEpoch, NodeId, StreamId, TopicId};
 
 use super::check_count;
+use super::manifests::note_releasable;
 use super::objects::release_all;
 use super::registry::check_config;
 use crate::command::{CreatePartitions, CreateTopic, DeleteTopic, Outcome};
-use crate::entities::{Partition, Stream, StreamKind, Topic};
+use crate::entities::{Partition, Shares, Stream, StreamKind, Topic};
 use crate::features::Level;
 use crate::image::Image;
 use crate::limits::{MAX_CONFIGS_PER_RESOURCE, MAX_PARTITIONS_PER_CLUSTER, MAX_PARTITIONS_PER_TOPIC};
@@ -140,7 +141,7 @@ fn add_partitions(image: &mut Image, id: TopicId, leaders: &[NodeId]) {
         let mut stream = |kind| {
             let stream = StreamId(image.next_stream);
             image.next_stream += 1;
-            image.streams.insert(stream, Stream::new(stream, kind, id, index));
+            image.streams.insert(Stream::new(stream, kind, id, index), Some(leader));
             stream
         };
         let (data, meta) = (stream(StreamKind::Data), stream(StreamKind::Meta));
@@ -184,15 +185,19 @@ pub(super) fn unlist(image: &mut Image, id: TopicId) -> Result<(Arc<Topic>, Vec<
     Ok((topic, partitions))
 }
 
+/// Removes streams and releases their listed ranges. Their sealed ranges are left for a broker to release.
 pub(super) fn remove_streams(image: &mut Image, partitions: &[Partition], now_ms: i64) {
+    let mut released = Shares::default();
     for stream in partitions.iter().flat_map(|partition| [partition.data, partition.meta]) {
-        release_all(image, stream, now_ms);
-        image.streams.remove(&stream);
+        image.ranges(stream, 0).for_each(|range| released.add(&range));
+        image.streams.remove(stream);
+        note_releasable(image, stream);
     }
+    release_all(image, released, now_ms);
 }
 
 impl Stream {
-    fn new(id: StreamId, kind: StreamKind, topic: TopicId, partition: i32) -> Self {
+    pub(crate) fn new(id: StreamId, kind: StreamKind, topic: TopicId, partition: i32) -> Self {
         Self {
             id,
             kind,

@@ -26,3 +26,4 @@ mod spool;
 mod store_change;
 mod takeover;
 mod topics;
+mod workload;
