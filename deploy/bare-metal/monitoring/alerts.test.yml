@@ -19,6 +19,7 @@ tests:
       - {series: 'aquifer_store_failures_total{job="aquifer", instance="n1", kind="timeout"}', values: 3x120}
       - {series: 'aquifer_objects_damaged_total{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_merge_backlog_seconds{job="aquifer", instance="n1"}', values: 600x120}
+      - {series: 'aquifer_merge_throttling{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_metadata_ranges{job="aquifer", instance="n1"}', values: 2e6x120}
       - {series: 'aquifer_wal_copies{job="aquifer", instance="n1"}', values: 2x120}
       - {series: 'aquifer_wal_stalled_seconds{job="aquifer", instance="n1"}', values: 0x120}
@@ -128,6 +129,7 @@ tests:
       - {series: 'aquifer_store_failures_total{job="aquifer", instance="n1", kind="timeout"}', values: 0+60x120}
       - {series: 'aquifer_objects_damaged_total{job="aquifer", instance="n1"}', values: 0+1x120}
       - {series: 'aquifer_merge_backlog_seconds{job="aquifer", instance="n1"}', values: 0+60x120}
+      - {series: 'aquifer_merge_throttling{job="aquifer", instance="n1"}', values: 1x120}
       - {series: 'aquifer_metadata_ranges{job="aquifer", instance="n1"}', values: 9e6x120}
       - {series: 'aquifer_wal_copies{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_wal_stalled_seconds{job="aquifer", instance="n1"}', values: 0+60x120}
@@ -168,6 +170,7 @@ tests:
           - {labels: '{alertname="AquiferStoreFails"}', value: 1}
           - {labels: '{alertname="AquiferObjectDamaged"}', value: 1}
           - {labels: '{alertname="AquiferMergesBehind"}', value: 1}
+          - {labels: '{alertname="AquiferMergesThrottleProducers"}', value: 1}
           - {labels: '{alertname="AquiferTooManyRanges"}', value: 1}
           - {labels: '{alertname="AquiferCopiesMissing"}', value: 1}
           - {labels: '{alertname="AquiferWritesStalled"}', value: 1}

@@ -108,11 +108,18 @@ groups:
         expr: aquifer_merge_backlog_seconds > 900
         labels: {severity: warning}
         annotations:
-          summary: "Merging on {{ $labels.instance }} has been behind the uploads for {{ $value | humanizeDuration }}, so the metadata may keep growing."
+          summary: "Merging on {{ $labels.instance }} has been behind the uploads for {{ $value | humanizeDuration }}, so its producers may soon be throttled."
+          action: "Check the node's log for failed merges, and the throughput of the object store. See docs/operate/monitoring.md#merge-backlog-and-metadata-size."
+
+      - alert: AquiferMergesThrottleProducers
+        expr: max_over_time(aquifer_merge_throttling[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} throttles its producers, because merging is too far behind the uploads."
           action: "Check the node's log for failed merges, and the throughput of the object store. See docs/operate/monitoring.md#merge-backlog-and-metadata-size."
 
       - alert: AquiferTooManyRanges
-        expr: max by (job) (aquifer_metadata_ranges) > 8e6
+        expr: max by (job) (aquifer_metadata_ranges) > clamp_min(250e3 * count by (job) (aquifer_metadata_ranges), 8e6)
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_runtime::{Backoff, OnEnd, TaskGroup};
+use aquifer_runtime::{Backoff, OnEnd, Pool, TaskGroup};
 use aquifer_types::NodeId;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -51,6 +51,8 @@ pub(crate) struct Inner {
     pub(crate) news: broadcast::Sender<Gone>,
     addresses: Mutex<BTreeMap<NodeId, Addresses>>,
     links: Mutex<HashMap<(NodeId, Class), Dial>>,
+    /// Runs the links. All callers share a link, so it must not stay on the background threads of the caller that has dialed.
+    threads: Pool,
 }
 
 /// An established or pending connection, shared by all callers.
@@ -102,6 +104,7 @@ impl Peers {
             news: broadcast::Sender::new(NEWS),
             addresses: Mutex::default(),
             links: Mutex::default(),
+            threads: Pool::current(),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -312,6 +315,8 @@ impl Peers {
                             None => Err(silent(&address, DIAL_LIMIT)),
                         }
                     };
+                    let threads = self.inner.threads.clone();
+                    let connect = async move { threads.run(connect.boxed(), || true).await };
                     let dial = Dial { begun: Instant::now(), link: connect.boxed().shared() };
                     let link = dial.link.clone();
                     links.insert((node, class), dial);

@@ -17,6 +17,7 @@ options! {
             ours("store.upload.bytes.in.flight", Kind::Bytes { min: MIB, max: 1 << 40 }).default("128MiB"),
         /// The maximum total size of the parts that background work, such as merging, uploads concurrently. This budget is separate
         /// from `store.upload.bytes.in.flight`. Background uploads to S3 reach at most this size per round trip of a part.
+        /// A merge may use one thread for each 128 MiB.
         pub background_upload_bytes_in_flight: usize =
             ours("store.background.bytes.in.flight", Kind::Bytes { min: MIB, max: 1 << 40 }).default("128MiB"),
         /// The maximum total size of concurrent reads from the object store. Further reads wait.

@@ -32,6 +32,10 @@ impl ByteLimit {
         Arc::clone(&self.free).acquire_many_owned(wanted).await.expect("the semaphore is never closed")
     }
 
+    pub(crate) fn total_bytes(&self) -> u64 {
+        (self.total * PERMIT_BYTES) as u64
+    }
+
     pub(crate) fn in_flight(&self) -> u64 {
         ((self.total - self.free.available_permits()) * PERMIT_BYTES) as u64
     }

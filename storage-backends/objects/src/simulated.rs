@@ -109,6 +109,8 @@ struct State {
     clock: Clock,
     objects: BTreeMap<String, (Bytes, i64)>,
     deleted: BTreeSet<String>,
+    unreadable: BTreeSet<String>,
+    stalls_downloads: bool,
     /// The real objects while a substitute answers in the place of the store.
     hidden: Option<BTreeMap<String, (Bytes, i64)>>,
     /// Writes in flight, by arrival time and sequence number.
@@ -150,6 +152,8 @@ impl SimulatedStore {
             clock,
             objects: BTreeMap::new(),
             deleted: BTreeSet::new(),
+            unreadable: BTreeSet::new(),
+            stalls_downloads: false,
             hidden: None,
             writes: BTreeMap::new(),
             issued: 0,
@@ -234,6 +238,20 @@ impl SimulatedStore {
         self.state().objects.remove(key);
     }
 
+    /// Sets whether downloads receive no data, while all other requests succeed.
+    pub fn stall_downloads(&self, stalls: bool) {
+        self.state().stalls_downloads = stalls;
+    }
+
+    /// Makes all ranged reads of an object fail, as if the servers with its data were down.
+    pub fn refuse_reads(&self, key: &str) {
+        self.state().unreadable.insert(key.to_owned());
+    }
+
+    pub(crate) fn is_unreadable(&self, key: &str) -> bool {
+        self.state().unreadable.contains(key)
+    }
+
     pub(crate) fn request(&self, process: u64, request: Request) -> SimulatedOutcome {
         let mut state = self.settled();
         state.traffic.count(request);
@@ -257,7 +275,7 @@ impl SimulatedStore {
     /// Whether the connection of a download survives the next chunk. `None` if the store is silent.
     pub(crate) fn transfer(&self, process: u64) -> Option<bool> {
         let state = self.state();
-        let silent = state.dead.contains(&process) || state.faults.down;
+        let silent = state.dead.contains(&process) || state.faults.down || state.stalls_downloads;
         (!silent).then(|| state.transfer_random.below(1000) >= state.faults.refused_per_mille)
     }
 

@@ -36,6 +36,13 @@ pub struct Upload {
     dead: bool,
 }
 
+impl Store {
+    /// The budget that all [background uploads](Self::background_upload) share.
+    pub fn background_budget_bytes(&self) -> u64 {
+        self.inner.upload_limit(Priority::Background).total_bytes()
+    }
+}
+
 impl Upload {
     pub(crate) fn begin(
         store: Store,

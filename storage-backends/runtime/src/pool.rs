@@ -6,7 +6,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use rustix::process::{getpid, getpriority_process, setpriority_process};
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
@@ -70,6 +70,13 @@ impl Pool {
     /// A pool without threads, for the single-threaded simulator. Tasks stay on their original runtime.
     pub fn none() -> Self {
         Self(None)
+    }
+
+    /// The caller's own threads, for work that must return to them. A single-threaded runtime has [none](Self::none).
+    pub fn current() -> Self {
+        let handle =
+            Handle::try_current().ok().filter(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
+        Self(handle.map(|handle| Arc::new(Owned { handle, runtime: None })))
     }
 
     /// For libraries that want to know where their tasks run; `None` without threads. It must not outlive the pool.
@@ -183,6 +190,13 @@ mod tests {
         }
         let panics = pool.run(async { panic!("a bug") }, || true);
         assert!(AssertUnwindSafe(panics).catch_unwind().await.is_err());
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn work_in_a_pool_can_return_to_the_original_threads() {
+        let (home, pool) = (Pool::current(), Pool::start("a pool").expect("threads"));
+        let both = async move { (on_pool(), home.run(async { on_pool() }, || true).await) };
+        assert_eq!(pool.run(both, || true).await, (true, false));
     }
 
     #[tokio::test]

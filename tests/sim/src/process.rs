@@ -62,6 +62,8 @@ impl Body {
         let options = StoreOptions {
             time_limit: Duration::from_secs(3),
             retry: RetryLimits { within: Duration::from_secs(20), ..RetryLimits::default() },
+            // A merge that is behind has up to three lanes.
+            background_upload_bytes_in_flight: 384 << 20,
             ..StoreOptions::default()
         };
         let (store, store_process) = machine.store.attach(&options, machine.clock.clone(), random.clone());

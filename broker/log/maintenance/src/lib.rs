@@ -11,6 +11,7 @@
 //! This crate does not depend on `aquifer-stream`. Its tasks cannot reach the WAL or the log caches, except through [`OpenStreams`].
 //! The tests of `aquifer-stream` run these tasks together with real streams.
 
+mod contents;
 mod merge;
 mod purge;
 mod reclaim;

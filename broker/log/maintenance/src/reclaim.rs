@@ -18,6 +18,7 @@ use aquifer_types::{ObjectId, StreamId};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use crate::contents::ranges_in;
 use crate::run::next_run;
 
 /// Smaller objects are not worth an entry of the metadata log.
@@ -95,16 +96,16 @@ fn choose(
 
 /// Moves all live ranges out of the objects. An object takes only one run of each stream, so this may write several.
 async fn round(reclaimer: &Reclaimer, image: &Image, objects: &BTreeSet<ObjectId>) -> Result<(), String> {
-    let mut left = BTreeMap::<StreamId, VecDeque<Run>>::new();
-    for (at, stream) in image.streams().enumerate() {
-        let runs = runs_in(reclaimer, image, stream.id, objects);
-        if !runs.is_empty() {
-            left.insert(stream.id, runs);
-        }
-        if at % 64 == 63 {
-            tokio::task::yield_now().await;
+    let mut live = BTreeMap::<StreamId, Vec<CommittedRange>>::new();
+    for &object in objects {
+        for (stream, first) in ranges_in(&reclaimer.cold, object).await.map_err(|error| error.to_string())? {
+            if let Some(range) = image.range_at(stream, first).filter(|range| range.object == object) {
+                live.entry(stream).or_default().push(range);
+            }
         }
     }
+    let mut left: BTreeMap<_, _> =
+        live.into_iter().map(|(stream, ranges)| (stream, runs_of(reclaimer, image, ranges))).collect();
     while !left.is_empty() {
         // Ranges may have been deleted or superseded meanwhile, and their objects with them.
         let image = reclaimer.context.metadata.image();
@@ -119,18 +120,14 @@ async fn round(reclaimer: &Reclaimer, image: &Image, objects: &BTreeSet<ObjectId
     Ok(())
 }
 
-/// A stream's ranges in the objects, in runs that may each become one range. The rule of merges applies, so that retention is not delayed.
-fn runs_in(
-    reclaimer: &Reclaimer,
-    image: &Image,
-    stream: StreamId,
-    objects: &BTreeSet<ObjectId>,
-) -> VecDeque<Run> {
-    let ranges: Vec<_> = image.ranges(stream, 0).filter(|range| objects.contains(&range.object)).collect();
+/// Divides ranges of a stream into runs that may each become one range. The rule of merges applies, so that retention is not delayed.
+fn runs_of(reclaimer: &Reclaimer, image: &Image, mut ranges: Vec<CommittedRange>) -> VecDeque<Run> {
+    ranges.sort_unstable_by_key(|range| range.first);
     let mut runs = VecDeque::new();
     for mut adjacent in ranges.chunk_by(|before, next| before.end == next.first) {
         while let (Some(first), Some(last)) = (adjacent.first(), adjacent.last()) {
-            let length = next_run(&reclaimer.context, image, stream, first.first, last.end).len().max(1);
+            let length =
+                next_run(&reclaimer.context, image, first.stream, first.first, last.end).len().max(1);
             let (run, rest) = adjacent.split_at(length);
             runs.push_back(run.to_vec());
             adjacent = rest;

@@ -157,7 +157,7 @@ pub enum AppendError {
         /// First sequence of the batch.
         sequence: i32,
     },
-    /// The WAL has reached its limit of data that awaits upload. (An error code that every client retries.)
+    /// The WAL has reached its limit of data that awaits upload, or merging is too far behind. (An error code that every client retries.)
     #[error("{0}")]
     Full(String),
     /// Nothing can be made durable here until the broker restarts. (KAFKA_STORAGE_ERROR)

@@ -319,6 +319,9 @@ impl Partition {
         let config = self.config();
         if request.origin == Origin::Client {
             self.check_copies(request.acks, config.min_insync_replicas)?;
+            if request.reserved_bytes == 0 {
+                self.stream.check_merge_backlog().map_err(AppendError::Full)?;
+            }
         }
         let now_ms = self.shared.clock.wall_ms();
         let validator = Validator {

@@ -10,7 +10,7 @@ use crate::StreamsConfig;
 /// The longest throttle time, reached just before appends are refused.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// The back-pressure on producers, which depends on how full the WAL is.
+/// The back-pressure on producers, which depends on how full the WAL is, and on the [merge backlog](aquifer_tier::Tier::merge_pressure).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Backpressure {
     /// Producers are not throttled.

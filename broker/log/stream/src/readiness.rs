@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_tier::Context;
+use aquifer_tier::{Context, MERGE_BACKLOG_ADVICE};
 use aquifer_wal::Wal;
 use tokio::time::{Instant, sleep};
 
 use crate::gauges::{Gauges, Stall};
 use crate::segment::Segments;
-use crate::shared::Committed;
-use crate::{Backpressure, Durability, Streams};
+use crate::shared::{Committed, Shared};
+use crate::{Durability, Stream, Streams};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// A broker is not ready once a stall has lasted this long. Replacing a mirror takes less, even during a quorum election.
@@ -24,12 +24,19 @@ const UNREADY_AFTER: Duration = Duration::from_secs(5);
 const SMALL_BATCH_BYTES: u64 = 4 << 10;
 
 impl Streams {
+    /// The explanation for the operator, if the merge backlog throttles producers.
+    pub fn merge_concern(&self) -> Option<String> {
+        (self.0.tier.merge_pressure() > 0.0)
+            .then(|| format!("producers are throttled, because {MERGE_BACKLOG_ADVICE}"))
+    }
+
     /// Checks that this broker acknowledges writes. Cheap.
     ///
     /// # Errors
     /// The reason why it does not, for the operator.
     pub fn write_readiness(&self) -> Result<(), String> {
-        if self.backpressure() == Backpressure::Refuse {
+        check_merge_backlog(&self.0)?;
+        if self.0.is_wal_full() {
             let why = match (self.store_refusal(), self.outage()) {
                 (Some(refusal), _) => format!(": {refusal}"),
                 (None, Some(_)) => {
@@ -47,6 +54,23 @@ impl Streams {
             true => Ok(()),
             false => Err(format!("no write has been acknowledged for {} s: {cause}", duration.as_secs())),
         }
+    }
+}
+
+impl Stream {
+    /// Checks that the merge backlog allows a producer's append without a reservation. Cheap.
+    ///
+    /// # Errors
+    /// The reason why producers are blocked.
+    pub fn check_merge_backlog(&self) -> Result<(), String> {
+        check_merge_backlog(&self.0.shared)
+    }
+}
+
+fn check_merge_backlog(shared: &Shared) -> Result<(), String> {
+    match shared.is_blocked_by_merging() {
+        true => Err(format!("producers are blocked, because {MERGE_BACKLOG_ADVICE}")),
+        false => Ok(()),
     }
 }
 

@@ -21,7 +21,7 @@ impl Reservation {
         // While nothing else waits for the store, a request may exceed the limit. Otherwise a large one would wait for ever.
         let alone = others + gauges.unoffloaded_bytes.load(Ordering::Relaxed) == 0;
         let percent = shared.fill_percent(if alone { 0 } else { reserved });
-        if percent < REFUSE_PERCENT && shared.wal.reserve(bytes) {
+        if percent < REFUSE_PERCENT && !shared.is_blocked_by_merging() && shared.wal.reserve(bytes) {
             return Some(Self { shared: Arc::clone(shared), bytes });
         }
         gauges.reserved_bytes.fetch_sub(bytes, Ordering::AcqRel);

@@ -76,8 +76,19 @@ impl Shared {
         waiting == 0 || waiting + bytes <= self.context.config.unoffloaded_max_bytes
     }
 
+    pub(crate) fn is_wal_full(&self) -> bool {
+        self.fill_percent(0) >= REFUSE_PERCENT
+    }
+
+    pub(crate) fn is_blocked_by_merging(&self) -> bool {
+        self.tier.merge_pressure() >= 1.0
+    }
+
     pub(crate) fn backpressure(&self) -> Backpressure {
-        let full = match self.fill_percent(0) {
+        if self.is_blocked_by_merging() {
+            return Backpressure::Refuse;
+        }
+        let wal = match self.fill_percent(0) {
             ..THROTTLE_PERCENT => 0.0,
             percent @ THROTTLE_PERCENT..REFUSE_PERCENT => {
                 let share = (percent + 1 - THROTTLE_PERCENT) as f64;
@@ -85,6 +96,7 @@ impl Shared {
             }
             _ => return Backpressure::Refuse,
         };
+        let full = self.tier.merge_pressure().max(wal);
         match LONGEST_PAUSE.mul_f64(full * full).max(self.time_behind()) {
             Duration::ZERO => Backpressure::Free,
             pause => Backpressure::Throttle(pause),

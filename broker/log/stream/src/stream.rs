@@ -182,7 +182,7 @@ impl StreamInner {
         drop(log);
         self.shared.gauges.unoffloaded_bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.shared.signals.space.notify_waiters();
-        self.shared.tier.merging.note([self.data]);
+        self.shared.tier.note_uploaded(self.data, bytes);
         self.shared.evictable.lock().push_back((Arc::clone(self), end));
         // Batches that were recovered from the WAL of another mode were durable before.
         if self.shared.context.config.durability == Durability::Store && end > self.committed_end() {

@@ -70,6 +70,10 @@ pub struct StreamStats {
     pub merge_failures: u64,
     /// For how long merges have not caught up with the uploads.
     pub merge_backlog_seconds: u64,
+    /// By how many ranges merging has fallen behind in that time.
+    pub merge_backlog_ranges: u64,
+    /// Whether these ranges throttle or block producers.
+    pub is_throttled_by_merging: bool,
     /// Ranges that were moved from the metadata to manifests since the start.
     pub ranges_sealed: u64,
     /// Blocks that reads found in the block cache.
@@ -447,6 +451,8 @@ impl Streams {
             merged_bytes: read(&maintenance.merged_bytes),
             merge_failures: read(&maintenance.merge_failures),
             merge_backlog_seconds: shared.tier.merging.backlog().as_secs(),
+            merge_backlog_ranges: shared.tier.merging.backlog_ranges(),
+            is_throttled_by_merging: shared.tier.merge_pressure() > 0.0,
             ranges_sealed: read(&maintenance.ranges_sealed),
             block_hits: read(&cold.block_hits),
             block_misses: read(&cold.block_misses),
@@ -467,7 +473,7 @@ impl OpenStreams for Streams {
     }
 
     fn is_wal_full(&self) -> bool {
-        self.backpressure() == Backpressure::Refuse
+        self.0.is_wal_full()
     }
 
     fn is_dirty(&self, stream: StreamId) -> bool {

@@ -10,6 +10,7 @@ mod faults;
 mod history;
 mod joined;
 mod kills;
+mod merge_backlog;
 mod merging;
 mod mirror_replacement;
 mod mirrored;

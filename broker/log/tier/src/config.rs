@@ -66,7 +66,7 @@ options! {
         /// The size in bytes of the in-memory cache of blocks read from the object store.
         pub block_cache_bytes: u64 =
             ours("cache.block.bytes", Kind::Bytes { min: 8 * MIB, max: i64::MAX }).default("64MiB"),
-        /// The target size of merged objects. Uploads are merged into large objects in the background, and an object that is at
+        /// The target size of merged objects. Uploads are merged into large objects in the background, and a result that is at
         /// least an eighth of this size is not merged again. Merging streams its objects, so this size does not affect memory use.
         pub merged_object_bytes: u64 =
             ours("store.merge.object.bytes", Kind::Bytes { min: 2 * MIB, max: 8 << 30 }).default("1GiB"),
@@ -86,6 +86,12 @@ options! {
         /// or four times as fast while merging is behind. Raise it to merge old data faster, for example after an upgrade.
         pub min_merge_rate: u64 =
             ours("store.merge.min.bytes.per.second", Kind::Bytes { min: MIB, max: i64::MAX }).default("32MiB"),
+        /// The number of ranges by which merging may fall behind a broker's uploads. Above it, the broker throttles its producers, and
+        /// at twice this number it blocks them, because every node keeps these ranges in memory. It does not apply while the object
+        /// store is unavailable. Default: 25 000 000 divided by the number of brokers, within 250 000 to 1 000 000, but at least twice
+        /// the ranges of one merge.
+        pub max_merge_backlog: Option<u64> =
+            ours("store.merge.max.backlog.ranges", Kind::Int { min: 1_000, max: i64::MAX }),
         /// When a partition has this many merged ranges, they are moved from the metadata to a manifest in the object store.
         /// Ranges in objects below an eighth of `store.merge.object.bytes` wait for further merges instead, for up to a day. Requires
         /// `aquifer.version` 7.
@@ -116,5 +122,11 @@ impl StreamsConfig {
     /// The maximum number of objects that one merge reads.
     pub fn max_merge_sources(&self) -> usize {
         2 * self.merge_from
+    }
+
+    /// The effective value of `store.merge.max.backlog.ranges`. A merger that just keeps up falls behind by the ranges of one pass.
+    pub fn merge_backlog_limit(&self, brokers: u64, pass_ranges: u64) -> u64 {
+        let share = (25_000_000 / brokers.max(1)).clamp(250_000, 1_000_000);
+        self.max_merge_backlog.unwrap_or(share.max(2 * pass_ranges))
     }
 }

@@ -33,6 +33,22 @@ impl Tier {
         let access = Arc::new(StoreAccess { context: Arc::clone(&context), stores, spool, outage, fence });
         Self { context, access, cold, merging: Arc::default(), counters: Arc::default() }
     }
+
+    /// Records that an upload has added a range of this size to a data stream.
+    pub fn note_uploaded(&self, stream: StreamId, bytes: u64) {
+        self.merging.note([stream]);
+        if bytes > 0 && !self.access.outage.is_on() {
+            self.merging.update(|backlog| backlog.uploaded(bytes));
+        }
+    }
+
+    /// How much the merge backlog slows producers down, from 0 at its limit to 1, which blocks them. Cheap.
+    pub fn merge_pressure(&self) -> f64 {
+        let excess = self.merging.backlog_percent().saturating_sub(100).min(100);
+        // In an outage, the spool is the bound. Blocked producers cause no upload that would detect an outage, but the fence's check does.
+        let applies = excess > 0 && !self.access.outage.is_on() && self.access.fence.is_verified();
+        if applies { excess as f64 / 100.0 } else { 0.0 }
+    }
 }
 
 /// The work of the maintenance tasks since the start, for the metrics.

@@ -88,7 +88,7 @@ impl Diagnostics for NodeHealth {
         let status = streams.spool_status().unwrap_or_default();
         let concerns =
             spool_concerns(streams.outage().is_some(), status.room_bytes, status.unreadable_objects);
-        concerns.into_iter().chain(streams.store_mismatch()).collect()
+        concerns.into_iter().chain(streams.store_mismatch()).chain(streams.merge_concern()).collect()
     }
 
     fn image(&self) -> Option<Arc<Image>> {

@@ -90,6 +90,9 @@ impl Backend for SimulatedBackend {
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         self.ask(Request::Get).await?;
+        if self.store.is_unreadable(key) {
+            return Err(AttemptError::none(ErrorKind::Unavailable, "simulated refusal"));
+        }
         let (bytes, _) = self.store.object(key).ok_or_else(|| not_found(key))?;
         let object_size = bytes.len() as u64;
         let range = range.unwrap_or(0..object_size);

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use aquifer_image::{
-    Commit, CommittedRange, Extent, INTERNAL_TOPICS, Image, MAX_RANGES_PER_MANIFEST, ObjectState, Stream,
-    StreamKind,
+    Commit, CommittedRange, Extent, INTERNAL_TOPICS, Image, Level, MAX_RANGES_PER_MANIFEST, ObjectState,
+    Stream, StreamKind,
 };
 use aquifer_tier::{Class, MergePolicy, Period, StreamsConfig};
 use aquifer_types::ObjectId;
@@ -77,6 +77,9 @@ impl Survey<'_> {
             false => policy.range_bytes(config.merged_object_bytes, config.upload_bytes),
         };
         let soon_ms = now_ms.saturating_add(2 * config.merge_interval.as_millis() as i64);
+        // Without batch headers in objects, a leader needs the records after the checkpoint in an excerpt.
+        let lacks_headers = image.level() < Level::THROUGHPUT;
+        let is_excerpted = |range: &CommittedRange| lacks_headers && is_replayed(stream, range);
         let mut ranges = Vec::new();
         // Retention deletes ranges in offset order, so a range expires with the newest record up to its end.
         let mut time_ms = i64::MIN;
@@ -92,7 +95,7 @@ impl Survey<'_> {
             let expires_soon = policy.retention.ms.is_some_and(|ms| time_ms.saturating_add(ms) < soon_ms);
             let source = self.source(&range, range_bytes, is_state, reason);
             let Some(commit) = source.filter(|_| is_state || !expires_soon) else { continue };
-            let class = if is_state || is_replayed(stream, &range) { Class::State } else { policy.class() };
+            let class = if is_state || is_excerpted(&range) { Class::State } else { policy.class() };
             let period = match stream.kind {
                 StreamKind::Data => policy.period(time_ms, range.end <= stream.compacted, now_ms),
                 StreamKind::Meta => MergePolicy::default().period(now_ms, false, now_ms),
@@ -103,7 +106,7 @@ impl Survey<'_> {
             }
         }
         // A short tail after the checkpoint waits for the next checkpoint. Otherwise its records would be merged twice.
-        let tail = ranges.iter().rev().take_while(|candidate| is_replayed(stream, &candidate.range)).count();
+        let tail = ranges.iter().rev().take_while(|candidate| is_excerpted(&candidate.range)).count();
         if reason == Reason::SmallRanges && !is_state && tail < 2 * config.merge_from {
             ranges.truncate(ranges.len() - tail);
         }
@@ -121,19 +124,16 @@ impl Survey<'_> {
         let &ObjectState::Committed { commit, live_ranges, .. } = self.image.object(range.object)? else {
             return None;
         };
-        // A large range among many small ones is merged with them, so that their object is read only once.
-        let upload_bytes = self.config.upload_bytes;
-        let is_small = range.bytes < upload_bytes / 64 || commit.size_bytes / live_ranges < upload_bytes / 8;
         // State is never sealed, so its ranges are merged out of large objects too.
         let is_settled = if is_state {
             range.bytes >= range_bytes / 2
         } else {
-            self.is_settled(range, &commit, range_bytes)
+            self.is_settled(range, &commit, live_ranges, range_bytes)
         };
         let is_wanted = match reason {
             Reason::Sparse(objects) => objects.contains(&range.object),
             _ if is_settled => false,
-            Reason::SmallRanges | Reason::SpooledRanges => is_small,
+            Reason::SmallRanges | Reason::SpooledRanges => self.is_small(range, &commit, live_ranges),
             Reason::SmallObjects => true,
         };
         let is_readable = || {
@@ -143,9 +143,25 @@ impl Survey<'_> {
         (is_wanted && is_readable()).then_some(commit)
     }
 
-    /// Whether a range is never merged again, because it is large or its object is.
-    fn is_settled(&self, range: &CommittedRange, commit: &Commit, range_bytes: u64) -> bool {
-        commit.size_bytes >= self.config.merged_object_bytes / 8 || range.bytes >= range_bytes / 2
+    /// A large range among many small ones is merged with them, so that their object is read only once.
+    fn is_small(&self, range: &CommittedRange, commit: &Commit, live_ranges: u64) -> bool {
+        let upload_bytes = self.config.upload_bytes;
+        range.bytes < upload_bytes / 64 || commit.size_bytes / live_ranges < upload_bytes / 8
+    }
+
+    /// Whether a range is never merged again, because it is large or its object is. An upload of any size is merged if its ranges are
+    /// small, unless a merged object could not hold many of them.
+    fn is_settled(
+        &self,
+        range: &CommittedRange,
+        commit: &Commit,
+        live_ranges: u64,
+        range_bytes: u64,
+    ) -> bool {
+        let is_fragmented = commit.is_upload
+            && self.is_small(range, commit, live_ranges)
+            && range.bytes.min(commit.size_bytes / live_ranges) < self.config.merged_object_bytes / 64;
+        (commit.size_bytes >= settled_bytes(self.config) && !is_fragmented) || range.bytes >= range_bytes / 2
     }
 
     /// Whether leaders read the whole stream to open a partition or a coordinator.
@@ -173,10 +189,12 @@ impl Survey<'_> {
         let may_be_sealed = |extent: &Extent| match extent {
             Extent::Sealed(manifest) => !unreadable.contains(&manifest.block.object),
             Extent::Listed(range) => {
-                let Some(state @ ObjectState::Committed { commit, .. }) = image.object(range.object) else {
+                let Some(state @ ObjectState::Committed { commit, live_ranges, .. }) =
+                    image.object(range.object)
+                else {
                     return false;
                 };
-                let is_final = self.is_settled(range, commit, range_bytes)
+                let is_final = self.is_settled(range, commit, *live_ranges, range_bytes)
                     || (merging == Merged::NothingLeft && commit.at_ms < old_ms);
                 is_final
                     && !state.is_sparse()
@@ -196,6 +214,11 @@ impl Survey<'_> {
             [compacted, dirty].into_iter().flat_map(|part| part.split(|extent| !may_be_sealed(extent)));
         runs.find_map(|run| seal::choose(run, limits)).map(<[Extent]>::to_vec)
     }
+}
+
+/// The size from which a merged object is not merged again.
+pub(super) fn settled_bytes(config: &StreamsConfig) -> u64 {
+    config.merged_object_bytes / 8
 }
 
 /// Whether the stream's next leader reads the range, because it follows the newest checkpoint.

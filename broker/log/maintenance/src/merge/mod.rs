@@ -7,32 +7,35 @@
 //! ```
 //!
 //! Each upload adds a range to every stream that was written. A *pass* reads dozens of uploads side by side, and writes their records to a
-//! few large objects. One task per broker does all of this, one pass at a time. Each step is committed with a compare-and-set command, so a
-//! step that fails, or that conflicts with another broker's, only wastes work.
+//! few large objects. A broker runs one pass at a time, in parallel *lanes* on background threads. Each step is committed with a
+//! compare-and-set command, so a step that fails, or that conflicts with another broker's, only wastes work.
 
 mod candidates;
 mod pass;
 mod plan;
 mod source;
+mod unreadable;
 mod vacuum;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
+use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_image::{Image, Level, ObjectState, Stream};
-use aquifer_runtime::in_place;
+use aquifer_runtime::Pool;
 use aquifer_spool::Quota;
 use aquifer_tier::{MergePolicy, OpenStreams, ReadError, Tier, object_of};
 use aquifer_types::{ObjectId, StreamId, TopicId};
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use self::candidates::{Reason, Survey};
 use self::pass::{Destination, PassError};
 use self::plan::{Plan, Planner};
+use self::unreadable::Unreadable;
 use self::vacuum::Vacuum;
 use crate::seal::Sealing;
 
@@ -41,25 +44,29 @@ use crate::seal::Sealing;
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
 /// The number of searches for small objects within `store.merge.age.ms`.
 const SEARCHES_PER_AGE: u32 = 8;
-/// A round yields to other tasks after examining this many streams.
-const STREAMS_PER_YIELD: usize = 32;
+/// A pass may have one lane for each part of `store.background.bytes.in.flight` of this size. The sources of a lane buffer about as much.
+const BUDGET_PER_LANE: u64 = 128 << 20;
+/// The longest pause after a failed pass. The backlog grows meanwhile.
+const LONGEST_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// Merges and seals until the streams stop.
-pub(crate) async fn run(tier: Tier, streams: Arc<dyn OpenStreams>) -> Result<(), Infallible> {
-    let stop = tier.context.stop.clone();
-    let merging = async {
-        let mut merger = Merger::new(tier, streams);
-        loop {
-            sleep(merger.tier.context.config.merge_interval).await;
-            while merger.round().await {}
-        }
+pub(crate) async fn run(tier: Tier, streams: Arc<dyn OpenStreams>) -> io::Result<()> {
+    // A single-threaded runtime keeps the work, because its clock may be simulated.
+    let threads = match Pool::current().handle() {
+        Some(_) => Pool::background("aquifer-merge")?,
+        None => Pool::none(),
     };
-    stop.run_until_cancelled(merging).await;
+    let (stop, tasks) = (tier.context.stop.clone(), tier.context.tasks.clone());
+    let merging: BoxFuture<'static, ()> = Box::pin(Merger::new(tier, streams, threads.clone()).run());
+    threads.run(stop.run_until_cancelled_owned(merging), || true).await;
+    // Reads and spool writes that a pass has started run on these threads too.
+    tasks.stopping().cancelled().await;
     Ok(())
 }
 
 struct Merger {
     tier: Tier,
+    threads: Pool,
     streams: Arc<dyn OpenStreams>,
     /// The data streams that have changed recently, each with the time of its last change. Only these streams
     /// are examined.
@@ -70,24 +77,35 @@ struct Merger {
     may_seal: bool,
     next_object_search: Instant,
     vacuum: Vacuum,
-    /// Objects that are damaged or missing. Their ranges are not merged.
-    unreadable: BTreeSet<ObjectId>,
+    unreadable: Unreadable,
     /// Since when uploads have been late.
     busy_since: Option<Instant>,
 }
 
 impl Merger {
-    fn new(tier: Tier, streams: Arc<dyn OpenStreams>) -> Self {
+    fn new(tier: Tier, streams: Arc<dyn OpenStreams>, threads: Pool) -> Self {
         Self {
             tier,
+            threads,
             streams,
             active: BTreeMap::new(),
             has_changes: false,
             may_seal: false,
             next_object_search: Instant::now(),
             vacuum: Vacuum::default(),
-            unreadable: BTreeSet::new(),
+            unreadable: Unreadable::default(),
             busy_since: None,
+        }
+    }
+
+    async fn run(mut self) {
+        let interval = self.tier.context.config.merge_interval;
+        loop {
+            sleep(if self.tier.merging.is_behind() { interval.min(LONGEST_RETRY_PAUSE) } else { interval })
+                .await;
+            while self.round().await {
+                tokio::task::yield_now().await;
+            }
         }
     }
 
@@ -116,7 +134,7 @@ impl Merger {
         }
         self.has_changes |= !changed.is_empty();
         self.active.extend(changed.into_iter().map(|stream| (stream, now)));
-        self.unreadable.retain(|object| matches!(image.object(*object), Some(ObjectState::Committed { .. })));
+        self.unreadable.expire(&image);
         self.busy_since = self.streams.are_uploads_behind().then(|| self.busy_since.unwrap_or(now));
     }
 
@@ -137,19 +155,20 @@ impl Merger {
     /// Runs the most urgent pass.
     async fn merge(&mut self) -> Result<Merged, String> {
         let urgent = match self.has_changes {
-            true => self.plan(&self.led(), Reason::SmallRanges).await,
+            true => self.plan(&self.led(), Reason::SmallRanges),
             false => None,
         };
         self.tier.merging.set_behind(urgent.is_some());
         if let Some(plan) = urgent {
-            return self.execute(&plan, Destination::Store).await;
+            self.limit_backlog(&plan);
+            return self.execute(plan, Destination::Store).await;
         }
         if self.busy_since.is_some_and(|since| since.elapsed() < LONGEST_WAIT) {
             return Ok(Merged::NothingDue);
         }
         if Instant::now() >= self.next_object_search {
-            if let Some(plan) = self.plan(&self.led(), Reason::SmallObjects).await {
-                return self.execute(&plan, Destination::Store).await;
+            if let Some(plan) = self.plan(&self.led(), Reason::SmallObjects) {
+                return self.execute(plan, Destination::Store).await;
             }
             self.next_object_search = Instant::now() + self.tier.context.config.merge_age / SEARCHES_PER_AGE;
             return Ok(if self.vacuum().await? { Merged::Pass } else { Merged::NothingLeft });
@@ -157,14 +176,25 @@ impl Merger {
         Ok(if self.vacuum().await? { Merged::Pass } else { Merged::NothingDue })
     }
 
+    fn limit_backlog(&self, plan: &Plan) {
+        let Tier { context, merging, .. } = &self.tier;
+        let image = context.metadata.image();
+        // Retention and moves remove ranges too.
+        merging.reduce_backlog_to(
+            self.led().iter().filter_map(|id| image.stream(*id)).map(|it| it.ranges).sum(),
+        );
+        let (brokers, ranges) = (image.brokers().count() as u64, plan.ranges().count() as u64);
+        merging.set_backlog_limit(context.config.merge_backlog_limit(brokers, ranges));
+    }
+
     /// Rewrites some sparse objects. Returns whether any were due.
     async fn vacuum(&mut self) -> Result<bool, String> {
-        let selection = self.vacuum.select(&self.tier, &mut self.unreadable).await;
+        let selection = self.vacuum.select(&self.tier, &mut self.unreadable.objects).await;
         let selection = selection.map_err(|error| error.to_string())?;
         let streams: Vec<_> = selection.streams.into_iter().collect();
         self.vacuum.postpone(&self.tier, &selection.objects);
-        if let Some(plan) = self.plan(&streams, Reason::Sparse(&selection.objects)).await {
-            self.execute(&plan, Destination::Store).await?;
+        if let Some(plan) = self.plan(&streams, Reason::Sparse(&selection.objects)) {
+            self.execute(plan, Destination::Store).await?;
             self.vacuum.resume(&selection.objects);
         }
         Ok(!selection.objects.is_empty())
@@ -174,16 +204,17 @@ impl Merger {
         let status =
             self.tier.access.spool.as_ref().filter(|spool| spool.is_on()).map(aquifer_spool::Spool::status);
         let Some(status) = status else { return Ok(false) };
-        let plan = self.plan(&self.led(), Reason::SpooledRanges).await;
-        self.tier.merging.set_behind(plan.is_some());
+        let plan = self.plan(&self.led(), Reason::SpooledRanges);
+        // An overloaded store has many short outages, which must not clear the backlog.
+        self.tier.merging.set_behind(plan.is_some() || self.tier.merging.backlog_percent() > 0);
         let Some(plan) = plan else { return Ok(false) };
         // The records are in the spool twice until the pass ends. The last free space is left to producers.
-        let bytes: u64 = plan.outputs.iter().map(|output| output.bytes).sum();
+        let bytes: u64 = plan.ranges().map(|range| range.bytes).sum();
         if !status.is_bound_by_ranges && status.room_bytes < 4 * bytes {
             return Ok(false);
         }
         let quota = if status.is_out_of_ranges { Quota::Reserve } else { Quota::Ordinary };
-        self.execute(&plan, Destination::Spool(quota)).await.map(|_| true)
+        self.execute(plan, Destination::Spool(quota)).await.map(|_| true)
     }
 
     /// The active streams that this broker leads, with their checkpoint streams.
@@ -195,39 +226,36 @@ impl Merger {
         led.flat_map(|partition| [partition.data, partition.meta]).collect()
     }
 
-    async fn plan(&self, streams: &[StreamId], reason: Reason<'_>) -> Option<Plan> {
+    fn plan(&self, streams: &[StreamId], reason: Reason<'_>) -> Option<Plan> {
         let image = self.tier.context.metadata.image();
         let (survey, mut policies) = (self.survey(&image), Policies::default());
-        let mut candidates = Vec::new();
-        for streams in streams.chunks(STREAMS_PER_YIELD) {
-            for stream in streams.iter().filter_map(|id| image.stream(*id)) {
-                candidates.push(survey.candidates(stream, &policies.of(&self.tier, &image, stream), reason));
-            }
-            tokio::task::yield_now().await;
-        }
-        let planner = Planner { streams: &candidates, config: survey.config, reason, now_ms: survey.now_ms };
-        // A plan for thousands of streams takes long enough to delay the acknowledgements on this thread.
-        if streams.len() > STREAMS_PER_YIELD { in_place(|| planner.plan()) } else { planner.plan() }
+        let of_stream = |stream| survey.candidates(stream, &policies.of(&self.tier, &image, stream), reason);
+        let candidates: Vec<_> = streams.iter().filter_map(|id| image.stream(*id)).map(of_stream).collect();
+        let max_lanes = (self.tier.access.store().background_budget_bytes() / BUDGET_PER_LANE).max(1);
+        Planner { streams: &candidates, config: survey.config, reason, now_ms: survey.now_ms, max_lanes }
+            .plan()
     }
 
-    async fn execute(&mut self, plan: &Plan, destination: Destination) -> Result<Merged, String> {
-        let result = Box::pin(pass::run(&self.tier, plan, destination)).await;
-        match result {
-            Ok(()) => Ok(Merged::Pass),
-            Err(PassError::Read(error)) => {
-                let lost = lost_object(&error);
-                self.unreadable.extend(lost);
-                let image = self.tier.context.metadata.image();
-                // A source whose ranges were trimmed or replaced meanwhile is no failure.
-                match lost.is_some_and(|object| {
-                    !matches!(image.object(object), Some(ObjectState::Committed { .. }))
-                }) {
-                    true => Ok(Merged::Pass),
-                    false => Err(error.to_string()),
-                }
-            }
-            Err(error) => Err(error.to_string()),
+    async fn execute(&mut self, plan: Plan, destination: Destination) -> Result<Merged, String> {
+        let (object, error) = match Box::pin(pass::run(&self.tier, &self.threads, plan, destination)).await {
+            Ok(()) => return Ok(Merged::Pass),
+            Err(PassError::Read(object, error)) => (object, error),
+            Err(error) => return Err(error.to_string()),
+        };
+        let Tier { context, access, merging, .. } = &self.tier;
+        // A source whose ranges were trimmed or replaced meanwhile is no failure.
+        if !matches!(context.metadata.image().object(object), Some(ObjectState::Committed { .. })) {
+            return Ok(Merged::Pass);
         }
+        let is_left_out = match lost_object(&error) {
+            Some(_) => self.unreadable.objects.insert(object),
+            None => !access.outage.is_on() && self.unreadable.read_failed(object, context.config.merge_age),
+        };
+        if is_left_out {
+            // Each such object costs a pass, and producers must not wait until all of them have been found.
+            merging.reduce_backlog_to(0);
+        }
+        Err(error.to_string())
     }
 
     /// Writes one object of manifests. Returns whether there was anything to seal.
@@ -236,7 +264,7 @@ impl Merger {
         if self.may_seal {
             let image = self.tier.context.metadata.image();
             let (survey, mut policies) = (self.survey(&image), Policies::default());
-            for (at, stream) in self.active.keys().filter_map(|id| image.stream(*id)).enumerate() {
+            for stream in self.active.keys().filter_map(|id| image.stream(*id)) {
                 if let Some(extents) =
                     survey.sealable(stream, &policies.of(&self.tier, &image, stream), merging)
                 {
@@ -245,16 +273,13 @@ impl Merger {
                 if sealing.is_full() {
                     break;
                 }
-                if (at + 1).is_multiple_of(STREAMS_PER_YIELD) {
-                    tokio::task::yield_now().await;
-                }
             }
         }
         if sealing.is_empty() {
             return Ok(false);
         }
         let unreadable = Box::pin(sealing.run(&self.tier)).await?;
-        self.unreadable.extend(unreadable);
+        self.unreadable.objects.extend(unreadable);
         if merging == Merged::NothingLeft {
             // More old ranges may be left to seal.
             self.next_object_search = Instant::now();
@@ -267,7 +292,7 @@ impl Merger {
             image,
             config: &self.tier.context.config,
             now_ms: self.tier.context.clock.wall_ms(),
-            unreadable: &self.unreadable,
+            unreadable: &self.unreadable.objects,
         }
     }
 }

@@ -1,35 +1,35 @@
 //! Executes a plan: reads all sources side by side in stream order, and streams the merged objects to the store.
 //!
-//! Each source is read once. The memory use depends on the number of sources and open objects, not on their size.
+//! Each source is read once. The memory use depends on the number of lanes, sources and open objects, not on their size.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_client::ProposeError;
 use aquifer_format::Block;
 use aquifer_image::{CommittedRange, Level, MergeRanges, MergedRange, StreamKind, objects_read};
-use aquifer_runtime::RateLimiter;
+use aquifer_runtime::{Pool, RateLimiter};
 use aquifer_spool::{ParkError, Quota};
 use aquifer_tier::fence::{self, WriteGuard};
 use aquifer_tier::put::{Draft, PutError, Target, WrittenObject, prepare_object};
 use aquifer_tier::{RangeLocation, ReadError, Tier, object_key};
 use aquifer_types::ObjectId;
-use futures::future::{try_join, try_join_all};
+use futures::future::{BoxFuture, join_all, try_join, try_join_all};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep_until};
 use tracing::debug;
 
-use super::plan::{Output, Plan, PlannedRun};
+use super::plan::{Lane, Output, Plan, PlannedRun};
 use super::source::Source;
 
 const INDEX_READS_IN_FLIGHT: usize = 8;
 /// The number of blocks that may wait for the writer of one object.
 const QUEUED_BLOCKS: usize = 4;
-/// A pass runs this many times faster than its sources were written, and twice as fast again while merging is behind. A steady rate
-/// disturbs producers less than bursts do.
-const SPEED_UP: f64 = 2.0;
+/// Above this percentage of the backlog at which producers are throttled, a pass runs as fast as it can.
+const UNLIMITED_FROM_PERCENT: u64 = 50;
 /// A pass lets other tasks run after this many bytes.
 const PORTION_BYTES: u64 = 256 << 10;
 /// After a delay, a pass makes up for at most this much time at full speed.
@@ -38,8 +38,8 @@ const LONGEST_BURST: Duration = Duration::from_secs(1);
 /// Why a pass failed. Objects that it has committed remain valid, and the other ranges are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PassError {
-    #[error(transparent)]
-    Read(#[from] ReadError),
+    #[error("{1}")]
+    Read(ObjectId, ReadError),
     #[error(transparent)]
     Put(#[from] PutError),
     #[error(transparent)]
@@ -55,30 +55,60 @@ pub(super) enum Destination {
     Spool(Quota),
 }
 
-pub(super) async fn run(tier: &Tier, plan: &Plan, destination: Destination) -> Result<(), PassError> {
+/// Runs each lane as a task in `threads`. A lane that fails does not stop the others.
+pub(super) async fn run(
+    tier: &Tier,
+    threads: &Pool,
+    plan: Plan,
+    destination: Destination,
+) -> Result<(), PassError> {
     if destination == Destination::Store {
         fence::ensure_ours(&tier.access).await.map_err(PutError::Unchecked)?;
     }
-    let sources = open_sources(tier, plan).await?;
-    let buffers = Semaphore::new(plan.classes + 1);
-    let (mut senders, mut writers) = (Vec::new(), Vec::new());
-    for (at, output) in plan.outputs.iter().enumerate() {
-        let (sender, blocks) = mpsc::channel(QUEUED_BLOCKS);
-        let runs = plan.runs.iter().filter(|run| run.output == at).collect();
-        senders.push(sender);
-        writers.push(Writer { tier, output: *output, runs, blocks, buffers: &buffers }.run(destination));
+    let mut sources = open_sources(tier, &plan).await?;
+    let limiter = Arc::new(RateLimiter::new(plan.rate).with_burst(LONGEST_BURST));
+    debug!(sources = sources.len(), lanes = plan.lanes.len(), rate = plan.rate, "started a merge");
+    let mut lanes = Vec::new();
+    for lane in plan.lanes {
+        let streams = lane.runs.iter().map(|run| run.ranges[0].stream).collect();
+        let own =
+            sources.iter_mut().map(|(object, source)| (*object, source.split_off_front(&streams))).collect();
+        lanes
+            .push(threads.run(run_lane(tier.clone(), lane, own, Arc::clone(&limiter), destination), || true));
     }
-    try_join(read(tier, plan, sources, senders), try_join_all(writers)).await.map(drop)
+    drop(sources);
+    join_all(lanes).await.into_iter().collect()
 }
 
-async fn open_sources(tier: &Tier, plan: &Plan) -> Result<BTreeMap<ObjectId, Source>, ReadError> {
+fn run_lane(
+    tier: Tier,
+    lane: Lane,
+    sources: BTreeMap<ObjectId, Source>,
+    limiter: Arc<RateLimiter>,
+    destination: Destination,
+) -> BoxFuture<'static, Result<(), PassError>> {
+    Box::pin(async move {
+        let (tier, buffers) = (&tier, Semaphore::new(lane.classes + 1));
+        let (mut senders, mut writers) = (Vec::new(), Vec::new());
+        for (at, output) in lane.outputs.iter().enumerate() {
+            let (sender, blocks) = mpsc::channel(QUEUED_BLOCKS);
+            let runs = lane.runs.iter().filter(|run| run.output == at).collect();
+            senders.push(sender);
+            writers.push(Writer { tier, output: *output, runs, blocks, buffers: &buffers }.run(destination));
+        }
+        try_join(read(tier, &lane, &limiter, sources, senders), try_join_all(writers)).await.map(drop)
+    })
+}
+
+async fn open_sources(tier: &Tier, plan: &Plan) -> Result<BTreeMap<ObjectId, Source>, PassError> {
     let mut wanted = BTreeMap::<ObjectId, Vec<CommittedRange>>::new();
-    for range in plan.runs.iter().flat_map(|run| &run.ranges) {
+    for range in plan.ranges() {
         wanted.entry(range.object).or_default().push(*range);
     }
     let open = |(object, ranges): (ObjectId, Vec<CommittedRange>)| async move {
-        let place = RangeLocation::required(&tier.context.metadata.image(), ranges[0])?;
-        Ok((object, Source::open(&tier.cold, place, ranges).await?))
+        let failed = |error| PassError::Read(object, error);
+        let place = RangeLocation::required(&tier.context.metadata.image(), ranges[0]).map_err(failed)?;
+        Ok((object, Source::open(&tier.cold, place, ranges).await.map_err(failed)?))
     };
     stream::iter(wanted).map(open).buffered(INDEX_READS_IN_FLIGHT).try_collect().await
 }
@@ -86,23 +116,23 @@ async fn open_sources(tier: &Tier, plan: &Plan) -> Result<BTreeMap<ObjectId, Sou
 /// Sends the blocks of each run to the writer of its object, followed by `None`.
 async fn read(
     tier: &Tier,
-    plan: &Plan,
+    lane: &Lane,
+    limiter: &RateLimiter,
     mut sources: BTreeMap<ObjectId, Source>,
     writers: Vec<mpsc::Sender<Option<Block>>>,
 ) -> Result<(), PassError> {
-    let speed_up = if plan.is_behind { 2.0 * SPEED_UP } else { SPEED_UP };
-    let rate = (plan.source_rate * speed_up).max(tier.context.config.min_merge_rate as f64);
-    let (limiter, mut portion) = (RateLimiter::new(rate).with_burst(LONGEST_BURST), 0);
-    for run in &plan.runs {
-        // A send fails only if the writer has failed, and the writer's error ends the pass.
+    let mut portion = 0;
+    for run in &lane.runs {
+        // A send fails only if the writer has failed, and the writer's error ends the lane.
         let send = async |block| drop(writers[run.output].send(block).await);
         for range in &run.ranges {
             let source = sources.get_mut(&range.object).expect("all sources were opened");
-            while let Some(block) = source.next_block(&tier.cold, range.stream).await? {
+            let failed = |error| PassError::Read(range.object, error);
+            while let Some(block) = source.next_block(&tier.cold, range.stream).await.map_err(failed)? {
                 portion += block.batches.iter().map(|batch| batch.payload.len() as u64).sum::<u64>();
                 send(Some(block)).await;
                 if portion >= PORTION_BYTES {
-                    throttle(&limiter, std::mem::take(&mut portion)).await;
+                    throttle(tier, limiter, std::mem::take(&mut portion)).await;
                 }
             }
         }
@@ -112,9 +142,9 @@ async fn read(
 }
 
 /// Waits until `bytes` are within the rate. Lets other tasks run even if they already are.
-async fn throttle(limiter: &RateLimiter, bytes: u64) {
-    match limiter.reserve(bytes) {
-        due if due > Instant::now() => sleep_until(due).await,
+async fn throttle(tier: &Tier, limiter: &RateLimiter, bytes: u64) {
+    match (tier.merging.backlog_percent() < UNLIMITED_FROM_PERCENT).then(|| limiter.reserve(bytes)) {
+        Some(due) if due > Instant::now() => sleep_until(due).await,
         _ => tokio::task::yield_now().await,
     }
 }
@@ -148,11 +178,11 @@ impl Writer<'_> {
         first: Block,
         mut remaining: usize,
     ) -> Result<WrittenObject, PutError> {
-        let data = self.runs.iter().filter(|run| self.output.is_state && run.kind == StreamKind::Data);
-        let excerpted: Vec<_> = data.map(|run| run.ranges[0].stream.get()).collect();
+        let data = self.runs.iter().filter(|run| run.kind == StreamKind::Data);
+        let streams: Vec<_> = data.map(|run| run.ranges[0].stream.get()).collect();
         let guard = WriteGuard::new(self.tier.access.store());
         let mut new =
-            Target::new(&self.tier.access, object).begin_in_background(self.output.bytes, &excerpted).await?;
+            Target::new(&self.tier.access, object).begin_in_background(self.output.bytes, &streams).await?;
         let mut next = Some(first);
         while let Some(Block { stream, kind, batches }) = next {
             for batch in batches {
@@ -211,6 +241,7 @@ impl Writer<'_> {
             tier.context.metadata.propose_until_known(command, "the commit of a merged object").await;
         outcome.map_err(ProposeError::Rejected)?;
         let ranges = self.runs.iter().map(|run| run.ranges.len() as u64).sum();
+        tier.merging.merged(ranges, self.output.bytes);
         tier.counters.ranges_merged.fetch_add(ranges, Ordering::Relaxed);
         tier.counters.merged_bytes.fetch_add(written.object_bytes, Ordering::Relaxed);
         debug!(%object, ranges, streams = self.runs.len(), bytes = written.object_bytes, "merged ranges into one object");
@@ -224,7 +255,7 @@ async fn next_block(blocks: &mut mpsc::Receiver<Option<Block>>, remaining: &mut 
         match blocks.recv().await {
             Some(Some(block)) => return Some(block),
             Some(None) => *remaining -= 1,
-            // The reader has failed, and its error ends the pass. An incomplete object must not be committed meanwhile.
+            // The reader has failed, and its error ends the lane. An incomplete object must not be committed meanwhile.
             None => std::future::pending().await,
         }
     }

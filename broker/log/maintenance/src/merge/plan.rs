@@ -11,7 +11,7 @@ use aquifer_tier::put::STREAMS_PER_OBJECT;
 use aquifer_tier::{Class, StreamsConfig};
 use aquifer_types::ObjectId;
 
-use super::candidates::{Candidate, Candidates, Group, LOOK_AHEAD, Reason};
+use super::candidates::{Candidate, Candidates, Group, LOOK_AHEAD, Reason, settled_bytes};
 
 /// The sources of a pass have at least this many times the bytes of the largest one.
 const GROWTH: usize = 4;
@@ -19,19 +19,35 @@ const GROWTH: usize = 4;
 const MOST_CLASSES: usize = 6;
 /// The number of streams that a plan for the spool tries to follow. Each attempt visits all candidates.
 const STREAMS_TRIED: usize = 4;
+/// A pass runs this many times faster than its sources were written, and twice as fast again while merging is behind. A steady rate
+/// disturbs producers less than bursts do.
+const SPEED_UP: f64 = 2.0;
+/// The bytes per second that a lane is expected to reach. HDFS and file stores write the parts of an object one at a time.
+const LANE_RATE: f64 = (256 << 20) as f64;
 
 /// The plan of one pass.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Plan {
+    pub(super) lanes: Vec<Lane>,
+    /// The rate of all lanes together, in bytes per second.
+    pub(super) rate: f64,
+}
+
+impl Plan {
+    /// The ranges that the pass replaces, in the order of the object format.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = &CommittedRange> {
+        self.lanes.iter().flat_map(|lane| &lane.runs).flat_map(|run| &run.ranges)
+    }
+}
+
+/// An interval of the streams of a pass. Lanes read different parts of the sources and write different objects, so they run in parallel.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Lane {
     /// In the order of the object format, which is the order in which each source has them.
     pub(super) runs: Vec<PlannedRun>,
     pub(super) outputs: Vec<Output>,
     /// The number of classes among the outputs. At most one output of each class is waiting for further runs at any time.
     pub(super) classes: usize,
-    /// The rate at which the sources were written, in bytes per second.
-    pub(super) source_rate: f64,
-    /// Whether further sources are due that did not fit into this pass.
-    pub(super) is_behind: bool,
 }
 
 /// Adjacent ranges of one stream that become one range.
@@ -39,14 +55,13 @@ pub(super) struct Plan {
 pub(super) struct PlannedRun {
     pub(super) kind: StreamKind,
     pub(super) ranges: Vec<CommittedRange>,
-    /// Its position in [`Plan::outputs`].
+    /// Its position in [`Lane::outputs`].
     pub(super) output: usize,
 }
 
 /// An object to write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Output {
-    pub(super) is_state: bool,
     pub(super) bytes: u64,
     pub(super) runs: usize,
 }
@@ -61,6 +76,7 @@ pub(super) struct Planner<'a> {
     pub(super) config: &'a StreamsConfig,
     pub(super) reason: Reason<'a>,
     pub(super) now_ms: i64,
+    pub(super) max_lanes: u64,
 }
 
 impl<'a> Planner<'a> {
@@ -192,7 +208,7 @@ impl<'a> Planner<'a> {
     fn is_due(&self, runs: &[Run<'_>], min_sources: usize) -> bool {
         let Some((_, first)) = runs.first() else { return false };
         let sources = sources_of(runs).len();
-        let bytes: u64 = runs.iter().map(|(_, run)| bytes(run)).sum();
+        let bytes = total_bytes(runs);
         let outputs =
             bytes.div_ceil(self.object_bytes(first[0].group.0)) as usize + runs.len() / STREAMS_PER_OBJECT;
         let old_ms = self.now_ms.saturating_sub(self.config.merge_age.as_millis() as i64);
@@ -209,13 +225,52 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Distributes runs over objects of about equal size within each class.
+    /// Divides runs into as many lanes as their rate needs. `is_behind` means that further sources are due, so that speed matters more
+    /// than the size of the objects.
     fn lay_out(&self, mut runs: Vec<Run<'_>>, is_behind: bool) -> Plan {
         runs.sort_by_key(|(kind, run)| (*kind == StreamKind::Meta, run[0].range.stream));
-        let shared = shared_classes(&runs);
+        let speed_up = if is_behind { 2.0 * SPEED_UP } else { SPEED_UP };
+        let rate = (source_rate(&runs) * speed_up).max(self.config.min_merge_rate as f64);
+        let objects = total_bytes(&runs) as f64 / self.config.merged_object_bytes as f64;
+        let wanted = if is_behind { 2.0 * objects } else { objects.min((rate / LANE_RATE).ceil()) };
+        let (mut lanes, mut rest) = (Vec::new(), &runs[..]);
+        for remaining in (1..=(wanted.round() as u64).clamp(1, self.max_lanes)).rev() {
+            let lane;
+            (lane, rest) = rest.split_at(self.lane_length(rest, remaining));
+            lanes.extend((!lane.is_empty()).then(|| self.lay_out_lane(lane)));
+        }
+        Plan { lanes, rate }
+    }
+
+    /// The number of runs in the first of `lanes` lanes. The lane may exceed its share by half, so that it does not cut off a part of a
+    /// class that is too small to stay unmerged.
+    fn lane_length(&self, runs: &[Run<'_>], lanes: u64) -> usize {
+        let (total, least) = (total_bytes(runs), settled_bytes(self.config));
+        let (share, mut taken) = (total / lanes, 0);
+        // The bytes of each class before and after the cut.
+        let mut parts = BTreeMap::<Class, (u64, u64)>::new();
+        for (_, run) in runs {
+            parts.entry(run[0].group.0).or_default().1 += bytes(run);
+        }
+        let is_harmless = |&(before, after): &(u64, u64)| {
+            before + after < least || !(1..least).contains(&before.min(after))
+        };
+        let is_last = |(_, run): &Run<'_>| {
+            let (bytes, part) = (bytes(run), parts.entry(run[0].group.0).or_default());
+            (*part, taken) = ((part.0 + bytes, part.1 - bytes), taken + bytes);
+            taken >= share
+                && total - taken > least
+                && (taken >= share + share / 2 || parts.values().all(is_harmless))
+        };
+        runs.iter().position(is_last).map_or(runs.len(), |last| last + 1)
+    }
+
+    /// Distributes runs over objects of about equal size within each class.
+    fn lay_out_lane(&self, runs: &[Run<'_>]) -> Lane {
+        let shared = shared_classes(runs);
         let class_of = |run: &[Candidate]| shared[&run[0].group.0];
         let mut totals = BTreeMap::<Class, u64>::new();
-        for (_, run) in &runs {
+        for (_, run) in runs {
             *totals.entry(class_of(run)).or_default() += bytes(run);
         }
         let (mut outputs, mut open) = (Vec::<Output>::new(), BTreeMap::<Class, usize>::new());
@@ -226,7 +281,7 @@ impl<'a> Planner<'a> {
             let has_room = |at: &usize| outputs[*at].bytes < target && outputs[*at].runs < STREAMS_PER_OBJECT;
             let output = open.get(&class).copied().filter(has_room).unwrap_or(outputs.len());
             if output == outputs.len() {
-                outputs.push(Output { is_state: class == Class::State, bytes: 0, runs: 0 });
+                outputs.push(Output { bytes: 0, runs: 0 });
                 open.insert(class, output);
             }
             outputs[output].bytes += bytes(run);
@@ -234,7 +289,7 @@ impl<'a> Planner<'a> {
             PlannedRun { kind, ranges: run.iter().map(|candidate| candidate.range).collect(), output }
         };
         let planned = runs.iter().map(place).collect();
-        Plan { runs: planned, outputs, classes: totals.len(), source_rate: source_rate(&runs), is_behind }
+        Lane { runs: planned, outputs, classes: totals.len() }
     }
 }
 
@@ -321,6 +376,10 @@ fn candidates<'a>(runs: &'a [Run<'_>]) -> impl Iterator<Item = &'a Candidate> {
 
 fn sources_of(runs: &[Run<'_>]) -> BTreeSet<ObjectId> {
     candidates(runs).map(|candidate| candidate.range.object).collect()
+}
+
+fn total_bytes(runs: &[Run<'_>]) -> u64 {
+    runs.iter().map(|(_, run)| bytes(run)).sum()
 }
 
 fn bytes(run: &[Candidate]) -> u64 {

@@ -1,6 +1,6 @@
 //! Reads the wanted blocks of one source object from front to back, with as few requests as possible.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
 use aquifer_format::{Block, IndexEntry, ObjectIndex};
@@ -54,6 +54,19 @@ impl Source {
         }
         let is_spooled = cold.context.metadata.image().parked(place.object).is_some();
         Ok(Self { place, is_spooled, blocks, unread: 0..0, reader: Reader::Window(Bytes::new()) })
+    }
+
+    /// Moves the first blocks, as far as they belong to these streams, to a source with its own requests.
+    pub(super) fn split_off_front(&mut self, streams: &BTreeSet<StreamId>) -> Self {
+        let count = self.blocks.partition_point(|entry| streams.contains(&StreamId(entry.stream)));
+        let (place, blocks) = (self.place.clone(), self.blocks.drain(..count).collect());
+        Self {
+            place,
+            is_spooled: self.is_spooled,
+            blocks,
+            unread: 0..0,
+            reader: Reader::Window(Bytes::new()),
+        }
     }
 
     /// The next block, unless it belongs to another stream.

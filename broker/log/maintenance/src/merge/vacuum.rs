@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use aquifer_image::{Image, ObjectState};
 use aquifer_tier::manifest::{self, UnsealError};
-use aquifer_tier::{RangeLocation, ReadError, Tier, is_responsible};
+use aquifer_tier::{ReadError, Tier, is_responsible};
 use aquifer_types::{ObjectId, StreamId};
 use futures::{StreamExt as _, stream};
 use tokio::time::Instant;
 
 use super::lost_object;
+use crate::contents::ranges_in;
 
 /// The number of sparse objects that a broker tracks at a time.
 const TRACKED_OBJECTS: usize = 10_000;
@@ -65,7 +66,7 @@ impl Vacuum {
         };
         let objects = first_objects(objects, live_bytes, tier.context.config.merged_object_bytes);
         let (mut streams, mut manifests) = (BTreeSet::new(), BTreeMap::new());
-        let reads = stream::iter(objects.clone()).map(|object| ranges_in(tier, object));
+        let reads = stream::iter(objects.clone()).map(|object| ranges_in(&tier.cold, object));
         let reads = reads.buffered(INDEX_READS_IN_FLIGHT).collect::<Vec<_>>().await;
         for (object, read) in objects.iter().zip(reads) {
             let ranges = read.inspect_err(|error| unreadable.extend(lost_object(error)))?;
@@ -154,23 +155,13 @@ fn has_sealed_ranges(image: &Image, object: ObjectId) -> bool {
     matches!(image.object(object), Some(ObjectState::Committed { sealed, .. }) if sealed.ranges > 0)
 }
 
-/// The stream and first offset of each range that was written to an object. There are none if the object has been deleted.
-async fn ranges_in(tier: &Tier, object: ObjectId) -> Result<Vec<(StreamId, u64)>, ReadError> {
-    let Some(place) = RangeLocation::of_object(&tier.context.metadata.image(), object) else {
-        return Ok(Vec::new());
-    };
-    let index = tier.cold.read_checked_index(&place).await?;
-    let streams = index.entries.chunk_by(|before, next| before.stream == next.stream);
-    Ok(streams.map(|blocks| (StreamId(blocks[0].stream), blocks[0].first)).collect())
-}
-
 /// An object, and the due objects that continue one of its streams. These share most of their manifests, which are then read once.
 async fn related(
     tier: &Tier,
     object: ObjectId,
     due: &BTreeSet<ObjectId>,
 ) -> Result<BTreeSet<ObjectId>, ReadError> {
-    let ranges = ranges_in(tier, object).await?;
+    let ranges = ranges_in(&tier.cold, object).await?;
     let (image, most) = (tier.context.metadata.image(), tier.context.config.max_merge_sources());
     let mut related = BTreeSet::from([object]);
     if let Some(&(stream, first)) =

@@ -151,6 +151,10 @@ catalog! {
         MERGE_BACKLOG: Gauge "aquifer_merge_backlog_seconds"
             "How long this broker has continuously had small ranges that are due for a merge. 0 while merging has caught up \
              with the uploads.";
+        MERGE_BACKLOG_RANGES: Gauge "aquifer_merge_backlog_ranges"
+            "The number of ranges by which this broker's merging has fallen behind its uploads since it last caught up.";
+        MERGE_THROTTLING: Gauge "aquifer_merge_throttling"
+            "1 while this broker throttles or blocks producers because its merge backlog exceeds `store.merge.max.backlog.ranges`.";
         RANGES_SEALED: Counter "aquifer_ranges_sealed_total"
             "Offset ranges that this broker moved from the metadata to manifests in the object store.";
         METADATA_RANGES: Gauge "aquifer_metadata_ranges"

@@ -201,6 +201,8 @@ impl BrokerLayers {
             (catalog::MERGED_BYTES, stats.merged_bytes),
             (catalog::MERGE_FAILURES, stats.merge_failures),
             (catalog::MERGE_BACKLOG, stats.merge_backlog_seconds),
+            (catalog::MERGE_BACKLOG_RANGES, stats.merge_backlog_ranges),
+            (catalog::MERGE_THROTTLING, u64::from(stats.is_throttled_by_merging)),
             (catalog::RANGES_SEALED, stats.ranges_sealed),
             (catalog::UPLOAD_FAILURES, stats.upload_failures),
             (catalog::CACHE_BLOCK_HITS, stats.block_hits),

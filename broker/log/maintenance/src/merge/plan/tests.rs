@@ -42,15 +42,15 @@ impl History {
     }
 }
 
-/// The objects that the next pass reads, with the default configuration.
-fn sources(reason: Reason<'_>, histories: impl IntoIterator<Item = History>) -> BTreeSet<u64> {
+/// The next pass, with the default configuration on a large host.
+fn plan(reason: Reason<'_>, histories: impl IntoIterator<Item = History>) -> Option<Plan> {
     let streams: Vec<_> = histories.into_iter().map(|history| history.candidates).collect();
-    let plan = Planner { streams: &streams, config: &StreamsConfig::default(), reason, now_ms: 0 }.plan();
-    plan.iter()
-        .flat_map(|plan| &plan.runs)
-        .flat_map(|run| &run.ranges)
-        .map(|range| range.object.get())
-        .collect()
+    Planner { streams: &streams, config: &StreamsConfig::default(), reason, now_ms: 0, max_lanes: 8 }.plan()
+}
+
+/// The objects that the next pass reads.
+fn sources(reason: Reason<'_>, histories: impl IntoIterator<Item = History>) -> BTreeSet<u64> {
+    plan(reason, histories).iter().flat_map(Plan::ranges).map(|range| range.object.get()).collect()
 }
 
 fn all(objects: Range<u64>) -> BTreeSet<u64> {
@@ -107,4 +107,35 @@ fn a_busy_stream_does_not_stop_the_merging_of_others_in_the_spool() {
 fn streams_that_are_in_few_uploads_each_are_merged_in_the_spool() {
     let history = |stream| History::new(stream, 8 * MIB).with((stream % 10..40).step_by(10), 16 * KIB);
     assert_eq!(sources(Reason::SpooledRanges, (0..100).map(history)), all(0..40));
+}
+
+/// The MiB of each lane's objects, for uploads of 128 MiB with 512 streams. The streams from `second_class` on have another retention.
+fn lanes(uploads: u64, upload_ms: i64, second_class: u64) -> Vec<Vec<u64>> {
+    let history = |stream| {
+        let retention_ms = (stream >= second_class).then_some(1);
+        let class = Class::Records { retention_ms, has_size_limit: false, is_compacted: false };
+        let mut history = History { class, ..History::new(stream, 1 << 30) }.with(0..uploads, 256 * KIB);
+        (0..).zip(&mut history.candidates.ranges).for_each(|(at, range)| range.committed_ms = at * upload_ms);
+        history
+    };
+    let plan = plan(Reason::SmallRanges, (0..512).map(history)).expect("a pass is due");
+    let runs: Vec<_> = plan.lanes.iter().flat_map(|lane| &lane.runs).collect();
+    assert!(runs.iter().map(|run| run.ranges[0].stream.get()).eq(0..512));
+    assert!(runs.iter().all(|run| run.ranges.len() >= 32));
+    plan.lanes.iter().map(|lane| lane.outputs.iter().map(|output| output.bytes / MIB).collect()).collect()
+}
+
+#[test]
+fn a_pass_has_as_many_lanes_as_its_rate_or_its_backlog_needs() {
+    assert_eq!(lanes(32, 1_340, 512), [[1_024; 4]], "100 MB/s");
+    assert_eq!(lanes(32, 134, 512), [[1_024]; 4], "1 GB/s");
+    assert_eq!(lanes(100, 1_340, 512), [[1_024]; 8], "behind");
+}
+
+#[test]
+fn lanes_cut_off_no_object_that_would_be_merged_again() {
+    for second_class in [120, 127, 129, 136, 390] {
+        let lanes = lanes(32, 134, second_class);
+        assert!(lanes.len() == 4 && lanes.iter().flatten().all(|mib| *mib >= 128), "{lanes:?}");
+    }
 }
