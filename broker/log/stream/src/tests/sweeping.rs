@@ -264,7 +264,7 @@ async fn a_backlog_of_deletions_is_cleared_without_pauses_and_its_folders_are_re
     world.hand.advance(600_000);
     aquifer_maintenance::sweep_once(node.streams.tier()).await;
     assert_eq!(node.metadata.image().marked_count(), 0);
-    assert_eq!(deletes() - simulated.traffic().deletes - before, 3);
+    assert_eq!(deletes() - simulated.traffic().deletes - before, 4, "the next id is in a nested folder");
     world.stop(node).await;
 }
 
