@@ -17,11 +17,8 @@ pub(crate) struct ProcessUse {
 
 impl ProcessUse {
     pub(crate) fn now() -> Self {
-        let read = |name: &str| fs::read_to_string(format!("/proc/self/{name}")).ok();
         Self {
-            cpu_seconds: read("stat")
-                .and_then(|stat| cpu_ticks(&stat))
-                .map(|ticks| ticks as f64 / TICKS_PER_SECOND),
+            cpu_seconds: cpu_seconds(),
             resident_bytes: resident_bytes(),
             open_fds: fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as u64),
             max_fds: max_fds("self"),
@@ -39,7 +36,9 @@ pub fn max_fds(process: &str) -> Option<u64> {
 pub fn memory_limit() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| kib(&text, "MemTotal:"));
     let machine = machine.or_else(|| memory_of_numa_nodes(Path::new("/sys/devices/system/node")));
-    let group = fs::read_to_string("/proc/self/cgroup").ok().and_then(|text| group_limit(&text));
+    let group = fs::read_to_string("/proc/self/cgroup")
+        .ok()
+        .and_then(|text| group_limit(&text, Path::new("/sys/fs/cgroup")));
     machine.into_iter().chain(group).min()
 }
 
@@ -53,18 +52,22 @@ fn memory_of_numa_nodes(nodes: &Path) -> Option<u64> {
 }
 
 /// The lowest memory limit of the cgroups (v1 or v2) that `/proc/self/cgroup` lists.
-fn group_limit(groups: &str) -> Option<u64> {
+fn group_limit(groups: &str, mount: &Path) -> Option<u64> {
     let limits = groups.lines().filter_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let (root, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
-            "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+        let (root, files) = match controllers {
+            // Above `memory.high`, the kernel stalls the process.
+            "" => (mount.to_owned(), &["memory.max", "memory.high"][..]),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                (mount.join("memory"), &["memory.limit_in_bytes"][..])
+            }
             _ => return None,
         };
-        let group = Path::new(root).join(path.trim_start_matches('/'));
-        let around = group.ancestors().take_while(|group| group.starts_with(root));
+        let group = root.join(path.trim_start_matches('/'));
+        let around = group.ancestors().take_while(|group| group.starts_with(&root));
+        let files = around.flat_map(|group| files.iter().map(move |file| group.join(file)));
         // The value "max" means no limit. The root cgroup has no such file.
-        around.filter_map(|group| fs::read_to_string(group.join(file)).ok()?.trim().parse().ok()).min()
+        files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).min()
     });
     limits.min()
 }
@@ -74,6 +77,11 @@ fn cpu_ticks(stat: &str) -> Option<u64> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut ticks = || fields.next()?.parse::<u64>().ok();
     Some(ticks()? + ticks()?)
+}
+
+/// The CPU time of this process.
+pub(crate) fn cpu_seconds() -> Option<f64> {
+    Some(cpu_ticks(&fs::read_to_string("/proc/self/stat").ok()?)? as f64 / TICKS_PER_SECOND)
 }
 
 /// The resident memory of this process.
@@ -108,6 +116,26 @@ mod tests {
         assert_eq!(
             soft_fds("Max open files            unlimited            unlimited            files\n"),
             None
+        );
+    }
+
+    #[test]
+    fn the_lowest_limit_of_a_cgroup_and_its_ancestors_counts() {
+        let mount = tempfile::tempdir().expect("a directory");
+        for (file, limit) in [
+            ("slice/unit/memory.max", "max"),
+            ("slice/unit/memory.high", "500"),
+            ("slice/memory.max", "700"),
+            ("memory/memory.limit_in_bytes", "900"),
+        ] {
+            let file = mount.path().join(file);
+            fs::create_dir_all(file.parent().expect("a cgroup")).expect("created");
+            fs::write(file, limit).expect("written");
+        }
+        let groups = ["0::/slice/unit", "0::/slice/other", "4:cpu,memory:/docker/id\n0::/", "0::/"];
+        assert_eq!(
+            groups.map(|text| group_limit(text, mount.path())),
+            [Some(500), Some(700), Some(900), None]
         );
     }
 
