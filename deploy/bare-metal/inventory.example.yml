@@ -27,7 +27,6 @@ aquifer:
       store.s3.endpoint: https://s3.example.com:9000
       store.s3.access.key: aquifer
       wal.dir: /srv/nvme0/aquifer/wal
-      wal.size: 8GiB
       metadata.dir: /srv/nvme0/aquifer/metadata
       # The nominal replica count of new topics. Monitoring tools compare it with min.insync.replicas.
       default.replication.factor: 3

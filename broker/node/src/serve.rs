@@ -6,8 +6,8 @@ use aquifer_cli::{Outcome, show};
 use aquifer_daemon::huge_pages::SmallPages;
 use aquifer_daemon::notify::{READY, STOPPING, notify};
 use aquifer_daemon::process::{started, stop, until_stopped};
-use aquifer_daemon::{file_modes, keys, logging, process_use, runtime};
-use aquifer_settings::{Settings, fit_memory};
+use aquifer_daemon::{file_modes, fit_defaults, keys, logging, runtime};
+use aquifer_settings::Settings;
 use tracing::info;
 
 use crate::arguments::{Check, Serve};
@@ -26,7 +26,7 @@ pub(crate) fn serve(arguments: &Serve) -> Outcome {
         rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::QUIT))?;
     }
     let mut given = given(arguments.config.as_deref(), &arguments.overrides)?;
-    let pages = pages.stay_if(fit_memory(&mut given, process_use::memory_limit()));
+    let pages = pages.stay_if(fit_defaults(&mut given));
     for notice in given.notices() {
         info!("{notice}");
     }
@@ -53,7 +53,7 @@ pub(crate) fn serve(arguments: &Serve) -> Outcome {
 /// Validates the options, their combinations, and the keys and certificates. Addresses and the store are not checked.
 pub(crate) fn check(arguments: &Check) -> Outcome {
     let mut given = given(arguments.config.as_deref(), &arguments.overrides)?;
-    fit_memory(&mut given, process_use::memory_limit());
+    fit_defaults(&mut given);
     given.notices().iter().for_each(|notice| show(notice));
     let settings = Settings::from_raw(&given)?;
     let found = keys::check(&settings);

@@ -22,7 +22,7 @@ options! {
     #[derive(Clone, Debug)]
     pub struct WalConfig {
         /// The size of the write-ahead log (WAL). Its files are preallocated at the first start. Each file is filled with zeros
-        /// shortly before its first use, if the disk has spare bandwidth.
+        /// shortly before its first use, if the disk has spare bandwidth. The default grows with the host.
         pub capacity_bytes: u64 =
             ours("wal.size", Kind::Bytes { min: 64 << 20, max: i64::MAX }).default("2GiB"),
         /// Set for one start only. Discards all records after a damaged position in the WAL. Use the value from the error message

@@ -177,6 +177,11 @@ impl Ensemble {
         self.granting().map(of).max().unwrap_or(0)
     }
 
+    /// The smallest window of a member.
+    pub(crate) fn window_bytes(&self) -> Option<u64> {
+        self.granting().map(|replica| replica.window_bytes).min()
+    }
+
     fn granting(&self) -> impl Iterator<Item = &Replica> {
         self.awaited().filter(|replica| replica.window_bytes > 0)
     }

@@ -52,6 +52,7 @@ pub use mirror::{Member, Mirror, MirrorAcks};
 pub use needed::Needed;
 pub use opened::{Opened, open};
 pub use record::{Lsn, Record, Recovered, RecoveredSegment, Verdict};
+pub use ring::is_log_file;
 pub use roll::Frozen;
 pub use rolling::{RollEvent, RollStep, Rolling};
 pub use store::{CopyOf, MirrorCopy, MirrorError, MirrorStore, MirrorStoreConfig, Progress};

@@ -180,6 +180,11 @@ pub(crate) struct Files {
     pub(crate) zeroing: Vec<RingFile>,
 }
 
+/// Whether a file with this name counts toward the capacity of a log.
+pub fn is_log_file(name: &str) -> bool {
+    Name::parse(name).is_some()
+}
+
 /// The name of a file of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Name {

@@ -92,6 +92,7 @@ struct Queue<T> {
     total: u64,
     files_used: u64,
     mirrors_percent: u64,
+    window_bytes: Option<u64>,
     /// The frames that are not trimmed: the LSN after the last record of each, and its size.
     marks: VecDeque<(u64, u64)>,
     /// The sum of the sizes in `marks`.
@@ -109,6 +110,7 @@ pub(crate) struct Framed {
     /// Size of the files that cannot be reused before something is trimmed.
     pub(crate) files_used: u64,
     pub(crate) mirrors_percent: u64,
+    pub(crate) window_bytes: Option<u64>,
 }
 
 impl<T> Shared<T> {
@@ -132,6 +134,7 @@ impl<T> Shared<T> {
                 total: 0,
                 files_used: 0,
                 mirrors_percent: 0,
+                window_bytes: None,
                 marks: VecDeque::new(),
                 marked_bytes: 0,
             }),
@@ -315,6 +318,7 @@ impl<T> Shared<T> {
             capacity_bytes: self.capacity_bytes,
             files_percent: queue.files_used * 100 / self.capacity_bytes.max(1),
             mirrors_percent: queue.mirrors_percent,
+            window_bytes: queue.window_bytes,
             committed: Lsn(self.committed_end()),
             synced: Lsn(self.synced.end()),
             appended: Lsn(queue.next_lsn),
@@ -387,6 +391,7 @@ impl<T> Shared<T> {
         queue.total = framed.total;
         queue.files_used = framed.files_used;
         queue.mirrors_percent = framed.mirrors_percent;
+        queue.window_bytes = framed.window_bytes;
         if framed.bytes > 0 {
             queue.mark(framed.end, framed.bytes);
         }

@@ -50,6 +50,8 @@ pub struct Usage {
     pub files_percent: u64,
     /// The utilization of the fullest mirror's window, in percent.
     pub mirrors_percent: u64,
+    /// The smallest window that a mirror has granted. `None` without mirrors.
+    pub window_bytes: Option<u64>,
     /// End of the committed records: enough copies have them.
     pub committed: Lsn,
     /// End of the records that are synced to the local disk.

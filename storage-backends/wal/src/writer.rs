@@ -508,14 +508,14 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     /// Publishes how much space is left.
     pub(crate) fn publish(&self, bytes: u64) {
         let (room, total) = (self.ring.room().min(self.ensemble.granted()), self.ring.total());
-        let (files_used, mirrors_percent) = (total - self.ring.room(), self.ensemble.fill_percent());
         self.shared.framed(&Framed {
             bytes,
             end: self.next_frame.touched,
             room,
             total,
-            files_used,
-            mirrors_percent,
+            files_used: total - self.ring.room(),
+            mirrors_percent: self.ensemble.fill_percent(),
+            window_bytes: self.ensemble.window_bytes(),
         });
     }
 }

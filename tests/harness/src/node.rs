@@ -371,6 +371,8 @@ impl Node {
         if let Some(directory) = command.get_current_dir() {
             wrapped.current_dir(directory);
         }
+        // The defaults follow this number, and the bounds of the tests assume those of a small host.
+        wrapped.env("TOKIO_WORKER_THREADS", "2");
         wrapped.envs(self.environment.iter().map(|(name, value)| (name, value)));
         wrapped
     }

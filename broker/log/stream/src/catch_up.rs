@@ -33,7 +33,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 /// The minimum duration of an outage that ends without an upload by this task. The object that revealed the
 /// outage may not be spooled yet.
 const SHORTEST_OUTAGE: Duration = Duration::from_secs(2);
-/// The number of objects that are held in memory and uploaded concurrently.
+/// The number of objects that are held in memory and uploaded concurrently, unless the pace of new uploads allows more.
 const IN_FLIGHT: usize = 2;
 /// Larger objects, such as those of takeovers, are streamed from their file in parts. The parts in flight to
 /// S3 also use this much memory.
@@ -190,7 +190,8 @@ impl CatchUp<'_> {
         let (uploader, spool) = (self.uploader, self.spool);
         let upload =
             |(object, size_bytes)| async move { (object, upload(uploader, spool, object, size_bytes).await) };
-        let mut uploads = stream::iter(due).map(upload).buffer_unordered(IN_FLIGHT);
+        let in_flight = IN_FLIGHT.max(uploader.gauges.pace().in_flight / 2);
+        let mut uploads = stream::iter(due).map(upload).buffer_unordered(in_flight);
         let mut taken = Vec::new();
         while let Some((object, uploaded)) = uploads.next().await {
             match uploaded {
@@ -222,7 +223,7 @@ async fn upload(
 ) -> Result<(), CatchUpError> {
     let (outage, metadata, gauges) = (&uploader.access.outage, &uploader.context.metadata, &uploader.gauges);
     let began = Instant::now();
-    while gauges.is_uploading_late(&uploader.context.config) && !outage.is_on() && began.elapsed() < YIELD {
+    while gauges.is_uploading_late() && !outage.is_on() && began.elapsed() < YIELD {
         sleep(LOOK / 10).await;
     }
     if metadata.image().parked(object).is_none() {

@@ -1,11 +1,11 @@
 //! The measurements of the write path, and the backpressure that results from them.
 
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::StreamsConfig;
+use crate::upload::Pace;
 
 /// The longest throttle time, reached just before appends are refused.
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_millis(500);
@@ -49,6 +49,11 @@ pub(crate) struct Gauges {
     /// Bytes of all [reservations](crate::Reservation).
     pub(crate) reserved_bytes: AtomicU64,
     pub(crate) tail_cache_bytes: AtomicU64,
+    /// The memory of the batches that were uploaded within `tail_cache_age`.
+    pub(crate) recent_bytes: AtomicU64,
+    /// The fields of the current [`Pace`].
+    upload_bytes: AtomicU64,
+    uploads_in_flight: AtomicUsize,
     /// How full the WAL was at the uploader's last check.
     pub(crate) wal_percent: AtomicU64,
     pub(crate) objects_committed: AtomicU64,
@@ -65,8 +70,21 @@ impl Gauges {
         bytes - bytes / 100 * u64::from(self.head_start_percent.load(Ordering::Relaxed))
     }
 
-    /// Whether the backlog exceeds the size of two uploads.
-    pub(crate) fn is_uploading_late(&self, config: &StreamsConfig) -> bool {
-        self.unoffloaded_bytes.load(Ordering::Relaxed) > 2 * config.upload_bytes
+    pub(crate) fn pace(&self) -> Pace {
+        Pace {
+            bytes: self.upload_bytes.load(Ordering::Relaxed),
+            in_flight: self.uploads_in_flight.load(Ordering::Relaxed),
+        }
+    }
+
+    pub(crate) fn set_pace(&self, pace: Pace) {
+        self.upload_bytes.store(pace.bytes, Ordering::Relaxed);
+        self.uploads_in_flight.store(pace.in_flight, Ordering::Relaxed);
+    }
+
+    /// Whether the backlog exceeds two uploads, and leaves fewer than two of the concurrent uploads unused.
+    pub(crate) fn is_uploading_late(&self) -> bool {
+        let Pace { bytes, in_flight } = self.pace();
+        self.unoffloaded_bytes.load(Ordering::Relaxed) > bytes * in_flight.saturating_sub(2).max(2) as u64
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use aquifer_sizing::LOG_CACHE_BYTES;
 use aquifer_tier::{Context, Tier};
 use aquifer_types::StreamId;
 use aquifer_wal::Wal;
@@ -106,14 +107,14 @@ impl Shared {
     /// Whether uploads are lagging, or spooled objects are being uploaded. Background work then waits,
     /// because it competes for memory, CPU and the store.
     pub(crate) fn is_store_busy(&self) -> bool {
-        self.gauges.is_uploading_late(&self.context.config)
+        self.gauges.is_uploading_late()
             || self.tier.access.spool.as_ref().is_some_and(|spool| spool.status().waiting_objects > 0)
     }
 
     /// How long the store needs for the bytes beyond those that keep it busy. Producers that are throttled for this time are as fast as
     /// the store, and use no more memory. An unavailable store does not throttle them: the WAL takes their records.
     fn time_behind(&self) -> Duration {
-        let busy_with = self.context.config.uploads_in_flight as u64 * self.context.config.upload_bytes;
+        let busy_with = self.gauges.pace().bytes_in_flight();
         let waiting = self.gauges.unoffloaded_bytes.load(Ordering::Relaxed);
         match waiting.saturating_sub(busy_with) {
             0 => Duration::ZERO,
@@ -127,18 +128,26 @@ impl Shared {
         gauges.unoffloaded_bytes.fetch_add(payload_bytes, Ordering::Relaxed);
         gauges.tail_cache_bytes.fetch_add(cache_bytes, Ordering::Relaxed);
         let before = gauges.uncut_bytes.fetch_add(payload_bytes, Ordering::Relaxed);
-        let limit = gauges.shortened(self.context.config.upload_bytes);
+        let limit = gauges.shortened(gauges.pace().bytes);
         if before == 0 || (before < limit && before + payload_bytes >= limit) {
             self.signals.wake.notify_one();
         }
+    }
+
+    fn log_cache_budget(&self) -> u64 {
+        let (config, waiting) = (&self.context.config, self.gauges.unoffloaded_bytes.load(Ordering::Relaxed));
+        let wanted = match config.tail_cache_age {
+            Some(_) => LOG_CACHE_BYTES.max(waiting + self.gauges.recent_bytes.load(Ordering::Relaxed)),
+            None => u64::MAX,
+        };
+        config.tail_cache_bytes.min(wanted).max(waiting)
     }
 
     /// Evicts the batches that were offloaded first, until the log caches fit their budget.
     pub(crate) fn evict(&self) {
         self.clean_evictable();
         loop {
-            let waiting = self.gauges.unoffloaded_bytes.load(Ordering::Relaxed);
-            let budget = self.context.config.tail_cache_bytes.max(waiting);
+            let budget = self.log_cache_budget();
             let used = self.gauges.tail_cache_bytes.load(Ordering::Relaxed);
             let Some(excess) = used.checked_sub(budget).filter(|excess| *excess > 0) else { return };
             let Some((stream, end)) = self.evictable.lock().pop_front() else { return };

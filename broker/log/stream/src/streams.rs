@@ -40,6 +40,8 @@ pub struct StreamStats {
     pub unoffloaded_bytes: u64,
     /// The limit for `unoffloaded_bytes`.
     pub unoffloaded_limit_bytes: u64,
+    /// The backlog at which an upload starts now.
+    pub upload_target_bytes: u64,
     /// Number of copies of the WAL's present segment, the one on this broker's disk included.
     pub wal_copies: u64,
     /// Segment rolls since the start, after changes of the mirrors.
@@ -436,6 +438,7 @@ impl Streams {
         StreamStats {
             unoffloaded_bytes: read(&gauges.unoffloaded_bytes),
             unoffloaded_limit_bytes: shared.context.config.unoffloaded_max_bytes,
+            upload_target_bytes: gauges.pace().bytes,
             wal_copies: u64::try_from(shared.segments.copies()).unwrap_or(0),
             wal_rolls: shared.segments.rolls(),
             wal_stalled_seconds: shared.gauges.stall.lock().duration.as_secs(),

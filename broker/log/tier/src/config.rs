@@ -21,11 +21,13 @@ options! {
     /// The limits of a broker's streams.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct StreamsConfig {
-        /// The broker uploads records to the object store when this many bytes are waiting in the WAL.
+        /// The broker uploads records to the object store when this many bytes are waiting in the WAL. Unless this option is set,
+        /// uploads grow to up to four times the default in a cluster with many written partitions or a high rate.
         pub upload_bytes: u64 =
             ours("store.offload.bytes", Kind::Bytes { min: MIB, max: 1 << 30 }).default("32MiB"),
         /// The maximum number of concurrent uploads of `store.offload.bytes` each. A broker accepts at most this many uploads per
         /// round trip of a PUT request. Raise `store.upload.bytes.in.flight` and `wal.unoffloaded.max.bytes` in proportion.
+        /// The default grows with the host, but the broker then exceeds 4 uploads only while the store keeps up.
         pub uploads_in_flight: usize =
             ours("store.offload.max.in.flight", Kind::Int { min: 1, max: 256 }).default("4"),
         /// The broker uploads records to the object store when the oldest one has waited this long.
@@ -43,13 +45,14 @@ options! {
         /// How long the broker delays trimming the WAL after records were uploaded and committed. The only effect is that their
         /// space in the WAL files is not reused during this time: the broker never reads these records back, and Aquifer has no
         /// tool that restores a lost object from them. Records are trimmed earlier, oldest first, while the WAL is more than half
-        /// full or more than a quarter of the space that its mirrors grant is used.
+        /// full or more than a quarter of the space that its mirrors grant is used, and while a mirrored WAL holds more than 64 MiB.
         pub retain_after_offload: Duration =
             ours("wal.retain.after.offload.ms", Kind::Int { min: 0, max: i64::MAX }).default("60000"),
         /// The maximum number of bytes that may wait for upload, in the WAL and in memory. Above 70 % of this limit, producers
         /// are throttled (`throttle_time_ms`, KIP-219). Above 90 %, produce requests are blocked, and fail with a retriable error
         /// if the wait is long. In normal operation, about four times `store.offload.bytes` are waiting. While the object store
         /// is unavailable, uploads go to the spool (`wal.spool.size`), so this limit is reached only after the spool is full.
+        /// The default grows with the host.
         pub unoffloaded_max_bytes: u64 =
             ours("wal.unoffloaded.max.bytes", Kind::Bytes { min: 16 * MIB, max: i64::MAX }).default("256MiB"),
         /// Set for one start only. Allows the broker to start with an empty WAL directory although the lost directory held the
@@ -60,7 +63,8 @@ options! {
         /// objects that are missing from the store are lost, and any other cluster that uses the store shuts down.
         pub accept_store_state: Option<String> = ours("store.accept.state", Kind::Text),
         /// The size in bytes of the in-memory cache of recent records, which serves consumers near the end of the log. Records
-        /// that are waiting for upload count toward this size, and remain in memory even if they exceed it.
+        /// that are waiting for upload count toward this size, and remain in memory even if they exceed it. The default
+        /// grows with the host, but the additional memory then holds only the records of the last 90 seconds.
         pub tail_cache_bytes: u64 =
             ours("cache.log.bytes", Kind::Bytes { min: MIB, max: i64::MAX }).default("32MiB"),
         /// The size in bytes of the in-memory cache of blocks read from the object store.
@@ -100,6 +104,12 @@ options! {
         /// When a record counts as durable. With [`Durability::Store`] producers wait for the upload, so `upload_age` should be
         /// short.
         pub durability: Durability = Durability::Wal,
+        /// Uploads grow beyond `upload_bytes` to keep the ranges of all brokers below this rate. `None` fixes their size.
+        pub cluster_ranges_per_second: Option<u64> = None,
+        /// The number of concurrent uploads falls to this value while the store is slow. `None` fixes the number.
+        pub min_uploads_in_flight: Option<usize> = None,
+        /// Records leave a large log cache this long after their upload. With `None`, they stay until the cache is full.
+        pub tail_cache_age: Option<Duration> = None,
         /// Maximum number of streams that one metadata entry of a takeover commits, and of partitions that it assigns.
         pub takeover_partitions: usize = 10_000,
         /// How long an upload may take until it is committed. After that its object is deleted.

@@ -9,6 +9,7 @@ use aquifer_format::{Batch, Finished, IndexEntry, ObjectWriter, Origin, Replayed
 use aquifer_image::{Image, Level, Outcome, PrepareObjects, StreamRange};
 use aquifer_objects::{ErrorKind, Store, StoreError};
 use aquifer_runtime::Backoff;
+use aquifer_sizing::SINGLE_PUT_BYTES;
 use aquifer_spool::{Excerpt, ParkError, Quota, Spool};
 use aquifer_types::{ObjectId, StreamId};
 use bytes::Bytes;
@@ -22,8 +23,6 @@ use crate::{Context, Durability, StoreAccess, object_key, state};
 
 /// Maximum number of streams in an object, so that their ranges fit into one metadata command.
 pub const STREAMS_PER_OBJECT: usize = 8_000;
-/// Larger objects are uploaded in parts.
-const SINGLE_PUT_BYTES: u64 = 128 << 20;
 /// The multipart threshold for objects of small batches. Such batches are copied into larger buffers, and a
 /// whole object of copies would use too much memory.
 const SINGLE_PUT_SMALL_BATCHES_BYTES: u64 = 8 << 20;

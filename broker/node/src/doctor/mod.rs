@@ -33,11 +33,11 @@ use crate::commands::block_on;
 use crate::installed;
 use aquifer_cli::OutputFormat;
 use aquifer_cli::show;
+use aquifer_daemon::fit_defaults;
 use aquifer_daemon::keys;
 use aquifer_daemon::logging;
-use aquifer_daemon::process_use;
 use aquifer_daemon::runtime;
-use aquifer_settings::{Problems, RawConfig, SecondaryStore, Settings, StorageSettings, fit_memory};
+use aquifer_settings::{Problems, RawConfig, SecondaryStore, Settings, StorageSettings};
 
 use disk::DataDir;
 pub(crate) use finding::{Finding, Findings, State};
@@ -177,7 +177,7 @@ async fn look_as_unit(installed: &Installed, skip_store: bool) -> Findings {
 
 /// Validates the options as a starting node does.
 fn check(mut given: RawConfig) -> Result<Settings, Problems> {
-    fit_memory(&mut given, process_use::memory_limit());
+    fit_defaults(&mut given);
     Settings::from_raw(&given)
 }
 

@@ -27,9 +27,9 @@ use aquifer_daemon::Stop;
 use aquifer_daemon::huge_pages::SmallPages;
 use aquifer_daemon::logging;
 use aquifer_daemon::process::{StopSignals, started, stop, until_stopped};
-use aquifer_daemon::process_use;
 use aquifer_daemon::runtime;
-use aquifer_settings::{Settings, check_values, fit_memory, is_secret};
+use aquifer_daemon::{fit_defaults, process_use};
+use aquifer_settings::{Settings, check_values, is_secret};
 
 /// A stop that takes longer is explained.
 const TELL_AFTER: Duration = Duration::from_secs(1);
@@ -137,7 +137,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     if !aquifer_quorum::is_in_use(&dir.join("metadata")) {
         options_file::write(&dir.join(options_file::NAME), &options_file::options(&given))?;
     }
-    let pages = pages.stay_if(fit_memory(&mut given, process_use::memory_limit()));
+    let pages = pages.stay_if(fit_defaults(&mut given));
     let settings = Settings::from_raw(&given)?;
     block_on(&runtime()?, async {
         let began = Instant::now();

@@ -3,9 +3,9 @@
 use std::error::Error;
 use std::time::Duration;
 
-use aquifer_daemon::{file_modes, logging, open_stores, process_use};
+use aquifer_daemon::{file_modes, fit_defaults, logging, open_stores};
 use aquifer_runtime::{Clock, Random};
-use aquifer_settings::{RawConfig, Settings, StorageSettings, fit_memory};
+use aquifer_settings::{RawConfig, Settings, StorageSettings};
 use aquifer_stream::StoreSet;
 
 use super::guards;
@@ -32,7 +32,7 @@ impl Controller {
         if raw.is_blank() {
             return Err(format!("{}; name the node's file with --config", installed::nowhere()).into());
         }
-        fit_memory(&mut raw, process_use::memory_limit());
+        fit_defaults(&mut raw);
         let controller = Self::new(raw)?;
         guards::check_user("metadata.dir", &controller.settings.metadata_dir)?;
         Ok(controller)

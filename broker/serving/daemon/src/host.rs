@@ -20,6 +20,8 @@ use tracing::{error, warn};
 
 use crate::disk_id;
 
+/// The directory of the mirror log below `wal.dir`.
+pub(crate) const MIRROR: &str = "mirror";
 /// The directory below `wal.dir` in which a damaged mirror is kept for inspection.
 const DAMAGED_MIRROR: &str = "mirror.damaged";
 
@@ -103,7 +105,7 @@ impl Machine<'_> {
         let wal = &self.storage.wal_dir;
         match directory {
             Directory::Wal => wal.clone(),
-            Directory::Mirror => wal.join("mirror"),
+            Directory::Mirror => wal.join(MIRROR),
             Directory::Spool => wal.join("spool"),
         }
     }

@@ -30,6 +30,7 @@ mod port;
 pub mod process;
 pub mod process_use;
 mod readiness;
+mod resources;
 mod sampling;
 
 pub use aquifer_lifecycle::Stop;
@@ -37,3 +38,4 @@ pub use host::open_stores;
 pub use log_levels::LogLevels;
 pub use node::Node;
 pub use process::runtime;
+pub use resources::fit_defaults;

@@ -17,6 +17,7 @@ use crate::file_modes;
 use crate::huge_pages::SmallPages;
 use crate::log_levels::LogLevels;
 use crate::node::Node;
+use crate::resources::raise_file_limit;
 
 /// How long a decommissioned node keeps responding, so that a command that uses this node's socket sees the result.
 const DECOMMISSION_GRACE: Duration = Duration::from_secs(1);
@@ -50,6 +51,7 @@ pub async fn started(
     for warning in settings.warnings.iter().chain(&file_modes::warnings(&settings)) {
         warn!("{warning}");
     }
+    raise_file_limit();
     let mut stop = StopSignals::listen()?;
     tokio::select! {
         node = Node::start(build, settings, log_levels) => {

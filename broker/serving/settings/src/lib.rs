@@ -11,6 +11,7 @@
 //! starting point.
 
 mod foreign;
+mod host;
 mod idle;
 mod known;
 mod memory;
@@ -19,7 +20,8 @@ mod raw;
 mod reference;
 mod settings;
 
-pub use memory::{LIMIT as MEMORY_LIMIT, fit as fit_memory, share as memory_share};
+pub use host::{Drive, Resources, fit as fit_to_host};
+pub use memory::{LIMIT as MEMORY_LIMIT, share as memory_share};
 pub use problems::{OptionError, Problems};
 pub use raw::{Origin, RawConfig, is_secret, option_of, redacted};
 pub use reference::Format;

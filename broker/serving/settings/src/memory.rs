@@ -1,6 +1,6 @@
 //! Scales the memory budgets to the memory that is available to the process.
 //!
-//! With at least [`FULL_BYTES`], each budget has its default. With less, the budgets that are not set shrink in proportion to the
+//! With at least [`FULL_BYTES`], no budget is reduced. With less, the budgets that are not set shrink in proportion to the
 //! memory above [`FIXED_BYTES`], so that a node in a small cgroup is slowed by its own limits instead of being killed by the kernel.
 
 use aquifer_options::{Kind, Options, options, ours};
@@ -18,8 +18,9 @@ options! {
         /// Memory available to this node. Defaults to the limit of its memory cgroup or to the machine's memory, whichever is lower.
         /// Below 1 GiB, the node reduces the defaults of `wal.unoffloaded.max.bytes`, `store.offload.bytes`,
         /// `store.*.bytes.in.flight`, `memory.fetch.bytes`, `cache.log.bytes`, `cache.block.bytes`,
-        /// `log.cleaner.dedupe.buffer.size` and `store.merge.min.uploads`, and logs the reduced values at startup. It is not a
-        /// hard limit.
+        /// `log.cleaner.dedupe.buffer.size` and `store.merge.min.uploads`, and logs the reduced values at startup. Above 2 GiB,
+        /// a broker with at least 4 cores raises the defaults of its caches, buffers and logs, and can then use more than half of
+        /// this memory. Set this option on a host that also runs other services. It is not a hard limit.
         limit: Option<i64> = ours(LIMIT, Kind::Bytes { min: 256 << 20, max: i64::MAX }),
     }
 }
@@ -50,7 +51,7 @@ const FEWEST_MERGED_UPLOADS: i64 = 8;
 
 /// Scales the budgets to `memory.limit.bytes`, or else to the system's limit `found`. Returns whether the limit is less than the
 /// defaults need. An invalid value is reported later, when the options are validated.
-pub fn fit(raw: &mut RawConfig, found: Option<u64>) -> bool {
+pub(super) fn fit(raw: &mut RawConfig, found: Option<u64>) -> bool {
     let set =
         MemoryOptions::read(&raw.validated(&mut Problems::default())).ok().and_then(|options| options.limit);
     let found = found.and_then(|bytes| i64::try_from(bytes).ok());

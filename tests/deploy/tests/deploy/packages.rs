@@ -73,7 +73,7 @@ async fn a_debian_host_installs_upgrades_and_removes_the_package() {
     assert_has_manual(host);
 
     shell(
-        "sed -i -e 's#^store.url=.*#store.url=file:///var/lib/aquifer/store#' -e '/^store.s3/d' -e 's/^wal.size=.*/wal.size=256MiB/' /etc/aquifer/aquifer.properties",
+        "sed -i -e 's#^store.url=.*#store.url=file:///var/lib/aquifer/store#' -e '/^store.s3/d' -e '/^wal.dir=/a wal.size=256MiB' /etc/aquifer/aquifer.properties",
     );
     shell("systemctl enable --now aquifer");
     assert!(serves(host), "systemd calls it started when it serves");

@@ -48,14 +48,33 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("audit", &["options", "runtime"]),
     ("spool", &["checksum", "options", "runtime", "disk", "types", "image", "controller", "peer", "client"]),
     ("format", &["checksum"]),
-    ("tier", &["checksum", "client", "format", "image", "objects", "options", "runtime", "spool", "types"]),
+    ("sizing", &[]),
+    (
+        "tier",
+        &[
+            "checksum", "client", "format", "image", "objects", "options", "runtime", "sizing", "spool",
+            "types",
+        ],
+    ),
     (
         "maintenance",
         &["client", "controller", "format", "image", "objects", "runtime", "spool", "tier", "types"],
     ),
     (
         "stream",
-        &["client", "controller", "format", "image", "objects", "runtime", "spool", "tier", "types", "wal"],
+        &[
+            "client",
+            "controller",
+            "format",
+            "image",
+            "objects",
+            "runtime",
+            "sizing",
+            "spool",
+            "tier",
+            "types",
+            "wal",
+        ],
     ),
     ("mirror", &["runtime", "wal", "types", "image", "peer", "client", "stream"]),
     ("recovery", &["options", "runtime", "objects", "types", "image", "client", "stream", "format", "tier"]),
@@ -180,7 +199,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("schemas", &[]),
     ("console", &["tls", "schemas", "kafka-client", "kerberos", "oauth", "options", "runtime", "types"]),
-    ("planner", &[]),
+    ("planner", &["sizing"]),
     ("cli", &["sasl", "kafka-client", "options", "planner", "record", "runtime", "tls", "types"]),
     (
         "lifecycle",
@@ -214,6 +233,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "settings",
         &[
+            "sizing",
             "recovery",
             "group-configs",
             "sasl",

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use aquifer_sizing::LOG_CACHE_AGE;
 use aquifer_tier::UnusableStore;
 use tokio::time::{Instant, sleep};
 
@@ -258,5 +259,44 @@ async fn what_was_trimmed_is_not_remembered_behind_a_stream_that_rests() {
     let remembered = node.streams.0.evictable.lock().len();
     assert!(remembered <= EVICTABLE_LIMIT, "{remembered} ranges");
     assert!(resting.stream.read_cached(&ReadRequest::new(0, 1_000)).is_some(), "it is cached");
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn uploads_grow_with_the_load_and_shrink_after_it() {
+    let mut world = World::new(81).await;
+    world.config.cluster_ranges_per_second = Some(100);
+    let node = world.start().await;
+    let owner = node.open(node.create_topic("a", 1).await, 0).await;
+    let write = async |batches: u64, pause_ms: u64| {
+        let before = node.streams.stats().objects_committed;
+        for _ in 0..batches {
+            owner.write(1, 16 << 10).await;
+            sleep(Duration::from_millis(pause_ms)).await;
+        }
+        let stats = node.streams.stats();
+        (stats.upload_target_bytes >> 10, stats.objects_committed - before)
+    };
+    assert_eq!(write(100, 50).await.0, 256);
+    assert!(matches!(write(64, 50).await, (256, 3..=5)));
+    assert_eq!(write(32, 5_000).await.0, 64);
+    owner.check_all(100_000).await;
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_log_cache_keeps_a_minute_and_then_frees_its_memory() {
+    let mut world = World::new(82).await;
+    (world.config.tail_cache_bytes, world.config.tail_cache_age) = (1 << 30, Some(LOG_CACHE_AGE));
+    let node = world.start().await;
+    let owner = node.open(node.create_topic("a", 1).await, 0).await;
+    for _ in 0..36 {
+        owner.write(1, 1 << 20).await;
+        node.streams.flush().await.expect("flushed");
+    }
+    sleep(Duration::from_secs(60)).await;
+    assert!(node.streams.stats().tail_cache_bytes >= 36 << 20);
+    sleep(LOG_CACHE_AGE).await;
+    assert!((30 << 20..=32 << 20).contains(&node.streams.stats().tail_cache_bytes));
     world.stop(node).await;
 }

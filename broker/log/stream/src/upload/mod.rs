@@ -14,13 +14,16 @@
 
 mod checkpoints;
 mod job;
+mod pace;
 mod point;
+mod recent;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aquifer_image::Level;
 use aquifer_tier::put::STREAMS_PER_OBJECT;
 use aquifer_types::SegmentId;
 use aquifer_wal::{Lsn, WalDead};
@@ -33,6 +36,10 @@ use tracing::info;
 
 use self::checkpoints::{Cleanup, Deadlines};
 use self::job::{CompletedUpload, Job, UploadError};
+pub(crate) use self::pace::Pace;
+use self::pace::Pacer;
+use self::recent::RecentUploads;
+use crate::log_cache::charge;
 use crate::segment;
 use crate::shared::Shared;
 use crate::stream::{Cut, StreamInner};
@@ -44,6 +51,8 @@ const BUSY_PERCENT: u64 = 50;
 /// Offloaded bytes may use this share of the mirrors' windows, in percent. The windows are small, and must have space for the records
 /// that arrive during an upload.
 const MIRRORS_KEEP_PERCENT: u64 = 25;
+/// The same as a size, for large windows. A takeover reads the offloaded bytes of a copy too.
+const MIRRORS_KEEP_BYTES: u64 = 64 << 20;
 /// While the WAL is that full, batches are uploaded after this time.
 const BUSY_AGE: Duration = Duration::from_secs(1);
 /// The interval between checks of the WAL's usage while there is work.
@@ -86,10 +95,13 @@ pub(crate) struct Uploader {
     not_before: Instant,
     flushes_cut: u64,
     deadlines: Deadlines,
+    pacer: Pacer,
+    recent: RecentUploads,
 }
 
 impl Uploader {
     pub(crate) fn new(shared: Arc<Shared>, old_segments: Option<OldSegments>) -> Self {
+        shared.gauges.set_pace(Pace::least(&shared.context.config));
         Uploader {
             shared,
             queued: VecDeque::new(),
@@ -105,6 +117,8 @@ impl Uploader {
             not_before: Instant::now(),
             flushes_cut: 0,
             deadlines: Deadlines::default(),
+            pacer: Pacer::new(Instant::now()),
+            recent: RecentUploads::default(),
         }
     }
 
@@ -138,6 +152,9 @@ impl Uploader {
             self.trim_without_upload();
             self.check_wal(now);
             self.check_deferred(now);
+            if self.recent.next_expiry().is_some_and(|expiry| expiry <= now) {
+                self.evict(now);
+            }
             self.start_queued();
             let request = self.shared.signals.cut_request.lock().take();
             if let Some(request) = request {
@@ -148,8 +165,7 @@ impl Uploader {
                 self.cut_durable().await;
                 continue;
             }
-            let free =
-                self.queued.len() + self.in_flight.len() < self.shared.context.config.uploads_in_flight;
+            let free = self.queued.len() + self.in_flight.len() < self.shared.gauges.pace().in_flight;
             if free && self.is_due(now) {
                 self.cut().await;
                 continue;
@@ -168,7 +184,7 @@ impl Uploader {
     }
 
     fn has_place(&self) -> bool {
-        self.in_flight.len() < self.shared.context.config.uploads_in_flight
+        self.in_flight.len() < self.shared.gauges.pace().in_flight
     }
 
     /// Resolves when the next job can start, if another upload may begin.
@@ -190,6 +206,7 @@ impl Uploader {
             let (committed, next_turn) = oneshot::channel();
             let turn = self.turn.replace(next_turn);
             self.shared.signals.upload_rate.lock().begins(Instant::now());
+            self.pacer.begins(job.bytes, Instant::now());
             let run = job::run(Arc::clone(&self.shared), job, turn, committed);
             self.in_flight.push_back(Box::pin(run));
         }
@@ -209,12 +226,12 @@ impl Uploader {
             return false;
         }
         let since = *self.waiting_since.get_or_insert(now);
-        let full = uncut >= shared.gauges.shortened(shared.context.config.upload_bytes);
+        let full = uncut >= shared.gauges.shortened(shared.gauges.pace().bytes);
         let age = now.duration_since(since);
         let old = age >= upload_age(shared);
         // Uploads begin early if the WAL is full, but not with a tiny object for each append, and not before all offloaded bytes have been
         // trimmed.
-        let worth_it = uncut >= shared.context.config.upload_bytes / 8 || age >= BUSY_AGE;
+        let worth_it = uncut >= shared.gauges.pace().bytes / 8 || age >= BUSY_AGE;
         let busy = worth_it
             && self.trims.is_empty()
             && shared.gauges.wal_percent.load(Ordering::Relaxed) >= BUSY_PERCENT;
@@ -231,10 +248,17 @@ impl Uploader {
             || self.shared.gauges.wal_percent.load(Ordering::Relaxed) >= BUSY_PERCENT;
         let look = busy.then(|| now + CHECK_INTERVAL);
         let deferred = self.deferred.as_ref().map(|(at, _)| *at);
-        [age, look, deferred, self.trims.next_due(), self.deadlines.next().filter(|_| free)]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            age,
+            look,
+            deferred,
+            self.recent.next_expiry(),
+            self.trims.next_due(),
+            self.deadlines.next().filter(|_| free),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Updates the gauge of the WAL's usage, and trims the offloaded parts that are due.
@@ -257,7 +281,10 @@ impl Uploader {
             .unoffloaded_bytes
             .saturating_sub(capacity / 100 * BUSY_PERCENT)
             .max(beyond(usage.files_percent, BUSY_PERCENT))
-            .max(beyond(usage.mirrors_percent, MIRRORS_KEEP_PERCENT));
+            .max(beyond(usage.mirrors_percent, MIRRORS_KEEP_PERCENT))
+            .max(
+                usage.window_bytes.map_or(0, |_| usage.unoffloaded_bytes.saturating_sub(MIRRORS_KEEP_BYTES)),
+            );
         if let Some(below) = self.trims.take(now, excess) {
             self.shared.wal.trim(Lsn(below));
         }
@@ -349,10 +376,36 @@ impl Uploader {
         }
         cleanup.start(&self.shared);
         self.update_trim_point(done.job.bytes);
-        self.shared.evict();
+        self.adapt_pace(&done, now);
+        if let Some(age) = self.shared.context.config.tail_cache_age {
+            self.recent.push(done.job.cuts.iter().flat_map(|cut| &cut.batches).map(charge).sum(), now + age);
+        }
+        self.evict(now);
         if let Some(flush) = done.job.flush {
             drop(self.shared.signals.flush_done.send_replace(Ok(flush)));
         }
+    }
+
+    fn adapt_pace(&mut self, done: &CompletedUpload, now: Instant) {
+        let Shared { context, wal, gauges, .. } = &*self.shared;
+        let config = &context.config;
+        let checkpoints = done.job.cuts.iter().filter(|cut| cut.checkpoint.is_some()).count();
+        self.pacer.ends(config, done.job.cuts.len() + checkpoints, now);
+        let image = context.metadata.image();
+        // Below this level, large uploads would never be merged.
+        let may_grow = image.level() >= Level::THROUGHPUT;
+        let brokers = may_grow.then(|| image.brokers().filter(|broker| broker.serves()).count());
+        let backlog_bytes = config.unoffloaded_max_bytes.min(wal.usage().window_bytes.unwrap_or(u64::MAX));
+        // The time limits of the spool assume small objects, and its speed says nothing about the store.
+        gauges.set_pace(match done.is_parked || self.shared.tier.access.outage.is_on() {
+            true => Pace::least(config),
+            false => self.pacer.pace(config, brokers, backlog_bytes),
+        });
+    }
+
+    fn evict(&mut self, now: Instant) {
+        self.shared.gauges.recent_bytes.store(self.recent.expire(now), Ordering::Relaxed);
+        self.shared.evict();
     }
 
     /// Advances the trim point of a nearly full WAL that has nothing to upload. Its records may belong to streams that have been
@@ -362,7 +415,7 @@ impl Uploader {
         let is_idle = self.queued.is_empty()
             && self.in_flight.is_empty()
             && shared.gauges.uncut_bytes.load(Ordering::Relaxed) == 0;
-        let usual_bytes = shared.context.config.uploads_in_flight as u64 * shared.context.config.upload_bytes;
+        let usual_bytes = shared.gauges.pace().bytes_in_flight();
         if is_idle && oldest_needed(shared) > self.trim_point && !shared.wal.has_room(usual_bytes) {
             self.update_trim_point(0);
         }
@@ -399,7 +452,7 @@ async fn pack(
         if let Some(cut) = cut(&stream) {
             job.add(cut);
         }
-        if job.cuts.len() >= STREAMS_PER_OBJECT || job.bytes >= 2 * shared.context.config.upload_bytes {
+        if job.cuts.len() >= STREAMS_PER_OBJECT || job.bytes >= 2 * shared.gauges.pace().bytes {
             jobs.push(std::mem::take(&mut job));
         }
         if at % 64 == 63 {

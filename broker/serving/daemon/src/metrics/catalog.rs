@@ -112,6 +112,8 @@ catalog! {
             "Upload backlog: record data that is held only in the WAL and in memory.";
         WAL_UNOFFLOADED_LIMIT: Gauge "aquifer_wal_unoffloaded_limit_bytes"
             "Limit of the upload backlog. Producers are throttled from 70 % of the limit, and blocked at 90 %.";
+        WAL_UPLOAD_TARGET: Gauge "aquifer_wal_upload_target_bytes"
+            "Current size of a full upload. It follows the load unless store.offload.bytes is set.";
         WAL_COPIES: Gauge "aquifer_wal_copies"
             "Copies of the current WAL segment, including this broker's own. 0 while there are too few copies to accept writes.";
         WAL_ROLLS: Counter "aquifer_wal_rolls_total" "WAL segments started because a WAL mirror was added or removed.";

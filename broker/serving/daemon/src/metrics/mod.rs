@@ -188,6 +188,7 @@ impl BrokerLayers {
         for (metric, value) in [
             (catalog::WAL_UNOFFLOADED, stats.unoffloaded_bytes),
             (catalog::WAL_UNOFFLOADED_LIMIT, stats.unoffloaded_limit_bytes),
+            (catalog::WAL_UPLOAD_TARGET, stats.upload_target_bytes),
             (catalog::WAL_COPIES, stats.wal_copies),
             (catalog::WAL_ROLLS, stats.wal_rolls),
             (catalog::WAL_STALLED, stats.wal_stalled_seconds),

@@ -6,6 +6,7 @@ use aquifer_lifecycle::WalMode;
 use aquifer_objects::{HdfsOptions, S3Options, StoreOptions};
 use aquifer_options::{Invalid, Kind, Options, Texts, options, ours};
 use aquifer_recovery::JournalConfig;
+use aquifer_sizing::{CLUSTER_RANGES_PER_SECOND, LOG_CACHE_AGE, LOG_CACHE_BYTES, UPLOADS_IN_FLIGHT};
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::{Durability, StreamsConfig};
 use aquifer_wal::WalConfig;
@@ -49,6 +50,7 @@ options! {
         /// may use half of this size, and each segment one eighth. The copies are not kept in memory. One eighth should be at
         /// least `wal.unoffloaded.max.bytes`, or this option becomes the limit that throttles producers. One eighth must also hold the
         /// largest record batch twice. Startup checks this for `message.max.bytes`, but not for each topic's `max.message.bytes`.
+        /// The default grows with the host.
         mirror_bytes: u64 =
             ours("wal.mirror.size", Kind::Bytes { min: 64 << 20, max: i64::MAX }).default("2GiB"),
         /// I/O engine of the WAL. `auto` uses io_uring with O_DIRECT if the kernel and the file system allow it, and otherwise
@@ -138,13 +140,14 @@ fn settings(
     let spool = read::<SpoolConfig>(raw, problems);
     let mirror = mode.and_then(|mode| problems.keep(mirror_bytes(raw, options, mode)));
     let mirror = WalConfig { capacity_bytes: mirror?, ..WalConfig::default() };
-    let (mode, streams) = (mode?, streams?);
+    let (mode, streams) = (mode?, adaptive(raw, streams?));
     let streams = match mode {
         WalMode::Local | WalMode::Mirror | WalMode::MirrorFast => streams,
         // Producers wait for the uploads.
         WalMode::Object => StreamsConfig {
             durability: Durability::Store,
             upload_bytes: options.object_bytes,
+            cluster_ranges_per_second: None,
             upload_age: options.object_interval,
             ..streams
         },
@@ -170,6 +173,18 @@ fn settings(
         spool,
         streams,
     })
+}
+
+/// Lets the limits that the operator has not set follow the load.
+fn adaptive(raw: &RawConfig, streams: StreamsConfig) -> StreamsConfig {
+    let is_unset = |name| raw.get(name).is_none();
+    let has_grown_cache = is_unset("cache.log.bytes") && streams.tail_cache_bytes > LOG_CACHE_BYTES;
+    StreamsConfig {
+        cluster_ranges_per_second: is_unset("store.offload.bytes").then_some(CLUSTER_RANGES_PER_SECOND),
+        min_uploads_in_flight: is_unset("store.offload.max.in.flight").then_some(UPLOADS_IN_FLIGHT),
+        tail_cache_age: has_grown_cache.then_some(LOG_CACHE_AGE),
+        ..streams
+    }
 }
 
 fn store_url(raw: &RawConfig, options: &StorageOptions) -> Result<String, OptionError> {

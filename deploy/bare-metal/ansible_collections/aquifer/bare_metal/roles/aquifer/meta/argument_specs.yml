@@ -84,7 +84,7 @@ argument_specs:
         description: >-
           Node options for all hosts, such as C(store.url). They override the options that the collection derives,
           which include C(node.id), C(process.roles), C(listeners), C(listener.*), C(controller.quorum.bootstrap.servers),
-          C(http.listen), C(metadata.dir), C(wal.dir) and C(wal.size).
+          C(http.listen), C(metadata.dir) and C(wal.dir).
         type: dict
         default: {}
       aquifer_host_options:

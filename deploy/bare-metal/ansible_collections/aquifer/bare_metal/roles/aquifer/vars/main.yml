@@ -46,7 +46,6 @@ aquifer_plain_options:
   http.listen: 127.0.0.1:9644
   metadata.dir: /var/lib/aquifer/metadata
   wal.dir: /var/lib/aquifer/wal
-  wal.size: 2GiB
 # A running node reloads listener certificates. The role `roll` recognizes this file name and does not restart the node for it.
 aquifer_listener_keystore: "/etc/aquifer/listener-keystore{{ (aquifer_keystore | splitext | last) if aquifer_keystore else '.pem' }}"
 aquifer_tls_options: >-

@@ -1,0 +1,14 @@
+//! The rules by which a broker sizes itself: its budgets follow the host, and its uploads follow the load. Pure.
+//!
+//! Brokers and `aquifer plan` share these rules. `docs/design/decisions/0043-defaults-follow-the-host.md` has the reasons.
+
+mod host;
+mod uploads;
+
+pub use host::{Budgets, LOG_BYTES, LOG_CACHE_AGE, LOG_CACHE_BYTES, UPLOADS_IN_FLIGHT, option_text};
+pub use uploads::{
+    CLUSTER_RANGES_PER_SECOND, SINGLE_PUT_BYTES, UPLOAD_GROWTH, UploadLoad, sustainable_bytes_in_flight,
+};
+
+const MIB: u64 = 1 << 20;
+const GIB: u64 = 1 << 30;
