@@ -1,7 +1,9 @@
 //! Follows the records from the WAL through their uploads and merges until they expire.
 
+use aquifer_sizing::SINGLE_PUT_BYTES;
 use serde::Serialize;
 
+use crate::broker::{self, Broker};
 use crate::site::Site;
 use crate::units::{DAY, MIB};
 
@@ -11,6 +13,10 @@ pub(crate) const COPIES: f64 = 3.0;
 const BLOCK_BYTES: f64 = 4096.0;
 /// The headers of a WAL frame with one batch.
 const FRAME_HEADER_BYTES: f64 = 168.0;
+/// The size of a range in the index of an object.
+const INDEX_ENTRY_BYTES: f64 = 64.0;
+/// The size of a batch in an excerpt.
+const BATCH_HEADER_BYTES: f64 = 40.0;
 /// Above this rate, the batches of a broker share frames.
 const MOST_FRAMES_PER_SECOND: f64 = 5000.0;
 /// The part size of a multipart upload.
@@ -39,7 +45,9 @@ const CHECK_REQUESTS: f64 = 4.0;
 pub struct Flow {
     /// How often merging rewrites a record.
     pub rewrites: f64,
-    /// Writes to all WAL drives, including the mirrors' copies.
+    /// The bytes on the brokers' drives for each byte of records, without the padding of frames.
+    pub drive_copies: f64,
+    /// Writes to all WAL drives, including the mirrors' copies and the excerpts.
     pub wal_bytes_per_second: f64,
     /// Bytes that all brokers send.
     pub sent_bytes_per_second: f64,
@@ -82,28 +90,26 @@ struct Generation {
     age: f64,
     /// The interval between two of the uploads or merges that write these objects.
     interval: f64,
+    is_upload: bool,
 }
 
 impl Generation {
-    fn uploads(site: &Site, rate: f64) -> Self {
-        let by_size = rate / site.tuning.upload_bytes;
-        let by_time = 1000.0 / site.tuning.upload_interval_ms;
-        // Each restore point ends an upload early, on average halfway.
-        let span = 1.0 / (by_size.max(by_time) + 0.5 / restore_point_seconds(site));
-        Self { bytes: rate * span, span, age: span / 2.0, interval: span }
+    fn uploads(site: &Site, rate: f64, upload_bytes: f64) -> Self {
+        let span = upload_seconds(site, rate, upload_bytes);
+        Self { bytes: rate * span, span, age: span / 2.0, interval: span, is_upload: true }
     }
 
     /// The objects into which these are merged, unless they are large enough or expire first.
     fn merged(&self, site: &Site, rate: f64, partitions: f64) -> Option<Self> {
         let Site { tuning, load, .. } = site;
-        if self.bytes >= tuning.merged_bytes / 8.0 {
+        let has_small_ranges = self.bytes / partitions < tuning.upload_bytes / 8.0;
+        if self.bytes >= tuning.merged_bytes / 8.0 && !(self.is_upload && has_small_ranges) {
             return None;
         }
         let (merge_age, longest_span) = (tuning.merge_age_ms / 1000.0, DAY.min(load.retention_seconds / 4.0));
         let gap = self.bytes / rate;
         // The broker looks for work at an interval, so it finds more sources than the minimum.
         let prompt = tuning.merge_sources + tuning.merge_interval_ms / 2000.0 / gap;
-        let has_small_ranges = self.bytes / partitions < tuning.upload_bytes / 8.0;
         let is_prompt = has_small_ranges && tuning.merge_sources * gap <= merge_age.min(longest_span);
         let sources = if is_prompt { prompt } else { (merge_age.min(longest_span) / gap).max(GROWTH) };
         let sources = sources.min(2.0 * tuning.merge_sources);
@@ -112,7 +118,7 @@ impl Generation {
         // Longer spans are merged only when the records are twice as old as the span.
         let age = (self.age + wait).max(if span > longest_span { 2.0 * span } else { 0.0 });
         let outputs = (bytes / tuning.merged_bytes).round().max((partitions / PARTITIONS_PER_OBJECT).ceil());
-        let merged = Self { bytes: bytes / outputs, span, age, interval: span };
+        let merged = Self { bytes: bytes / outputs, span, age, interval: span, is_upload: false };
         (age < load.history_seconds() && merged.bytes > self.bytes).then_some(merged)
     }
 }
@@ -122,16 +128,20 @@ impl Flow {
     pub(crate) fn of(site: &Site, brokers: u32) -> Self {
         let Site { load, .. } = site;
         let total = load.write_bytes_per_second;
-        let writers = f64::from(brokers.min(load.partitions));
+        let writers = broker::writers(site, brokers);
         let (rate, partitions) = (total / writers, f64::from(load.partitions) / writers);
-        let first = Some(Generation::uploads(site, rate));
+        let upload_bytes =
+            broker::upload_bytes(site, brokers, total, Broker::of(site, brokers).backlog_bytes());
+        let first = Generation::uploads(site, rate, upload_bytes);
+        let excerpts = excerpt_share(load.batch_bytes, first.bytes / partitions);
         let generations: Vec<_> =
-            std::iter::successors(first, |it| it.merged(site, rate, partitions)).collect();
+            std::iter::successors(Some(first), |it| it.merged(site, rate, partitions)).collect();
         let rewrites = (generations.len() - 1) as f64;
         let copies = COPIES.min(f64::from(brokers));
         let mut flow = Self {
             rewrites,
-            wal_bytes_per_second: copies * writers * wal_rate(rate, load.batch_bytes),
+            drive_copies: copies * (1.0 + excerpts),
+            wal_bytes_per_second: copies * (writers * wal_rate(rate, load.batch_bytes) + excerpts * total),
             sent_bytes_per_second: (copies + rewrites + load.readers) * total,
             received_bytes_per_second: (copies + rewrites + load.late_readers) * total,
             store_written_bytes_per_second: (1.0 + rewrites) * total,
@@ -139,8 +149,10 @@ impl Flow {
             ..Self::default()
         };
         for (index, generation) in generations.iter().enumerate() {
-            // Uploads of small batches are written in parts, like merged objects.
-            let has_parts = index > 0 || load.batch_bytes < SMALL_BATCH_BYTES;
+            // Large uploads and those of small batches are written in parts, like merged objects.
+            let has_parts = index > 0
+                || load.batch_bytes < SMALL_BATCH_BYTES
+                || generation.bytes > SINGLE_PUT_BYTES as f64;
             if has_parts && generation.bytes > PART_BYTES {
                 flow.requests_per_second.write += total / PART_BYTES + 1.5 * total / generation.bytes;
             }
@@ -206,6 +218,19 @@ impl Flow {
         requests.read += points + markers + f64::from(brokers) * CHECK_REQUESTS / SWEEP_SECONDS;
         requests.delete += markers + if points_expire { points } else { 0.0 };
     }
+}
+
+/// The interval between the uploads of a broker with this write rate.
+pub(crate) fn upload_seconds(site: &Site, rate: f64, upload_bytes: f64) -> f64 {
+    let (by_size, by_time) = (rate / upload_bytes, 1000.0 / site.tuning.upload_interval_ms);
+    // Each restore point ends an upload early, on average halfway.
+    1.0 / (by_size.max(by_time) + 0.5 / restore_point_seconds(site))
+}
+
+/// The size of the excerpts relative to the records. Merging writes the batch headers and the checkpoints a second time.
+fn excerpt_share(batch_bytes: f64, range_bytes: f64) -> f64 {
+    let checkpoints = if batch_bytes < 1000.0 { 1.0 / 20.0 } else { 1.0 / 64.0 };
+    INDEX_ENTRY_BYTES / range_bytes.max(batch_bytes) + 2.0 * (BATCH_HEADER_BYTES / batch_bytes + checkpoints)
 }
 
 fn restore_point_seconds(site: &Site) -> f64 {

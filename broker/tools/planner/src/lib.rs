@@ -8,9 +8,12 @@
 //!
 //! Sizes are in bytes, rates are per second and times are in seconds. `docs/start/sizing.md` has the formulas and their accuracy.
 
+mod broker;
 mod comparison;
 mod flow;
 mod limits;
+mod memory;
+mod metadata;
 mod plan;
 mod site;
 #[cfg(test)]
@@ -20,5 +23,7 @@ pub mod units;
 pub use comparison::{Alternative, System};
 pub use flow::{Flow, Requests};
 pub use limits::{Limit, Resource};
+pub use memory::Memory;
+pub use metadata::Metadata;
 pub use plan::{NameNode, Plan, Setting};
 pub use site::{Host, Kafka, Load, Prices, Site, Store, StoreKind, Tuning};

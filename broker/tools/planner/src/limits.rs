@@ -2,9 +2,12 @@
 
 use serde::Serialize;
 
+use crate::broker::{Broker, survivors};
 use crate::flow::{COPIES, Flow};
-use crate::site::{Site, StoreKind};
-use crate::units::{DAY, GIB, MIB};
+use crate::memory::Memory;
+use crate::metadata::Metadata;
+use crate::site::Site;
+use crate::units::DAY;
 
 /// The share of a link, a CPU or a drive that a plan uses. The rest absorbs bursts, uneven load and the spool's writes.
 pub(crate) const USABLE: f64 = 0.7;
@@ -22,20 +25,12 @@ pub(crate) const PARTITIONS_PER_BROKER: f64 = 4000.0;
 const PARTITIONS_PER_CLUSTER: f64 = 1e6;
 /// The rate at which the serial stage of the mirror log limits a broker.
 const BROKER_BYTES_PER_SECOND: f64 = 2.5e9;
-/// The default of `dfs.namenode.fs-limits.max-directory-items`.
-const HDFS_DIRECTORY_ITEMS: f64 = 1_048_576.0;
+/// The share of a controller's link, and of its drive's endurance, that the metadata may use beside a broker.
+const METADATA_SHARE: f64 = 0.1;
+/// A group that is behind must read this many times as fast as the broker writes.
+const CATCH_UP: f64 = 2.0;
 /// The object ids that share a directory.
 const OBJECTS_PER_DIRECTORY: f64 = 1000.0;
-/// The memory of a node with the default options and little metadata.
-const BASE_MEMORY_BYTES: f64 = 2.0 * GIB;
-/// The stripes of erasure-coded HDFS files in the sources of a merge, in concurrent reads and in their cache.
-const STRIPES_IN_MEMORY: f64 = 160.0;
-/// The memory that every node needs for an object.
-const MEMORY_PER_OBJECT: f64 = 400.0;
-/// The same for a written partition, which has about 50 ranges that are not sealed yet.
-const MEMORY_PER_PARTITION: f64 = 7500.0;
-/// The default of `store.upload.bytes.in.flight`.
-const UPLOAD_BYTES_IN_FLIGHT: f64 = 128.0 * MIB;
 
 /// Something that a growing load exhausts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -57,14 +52,31 @@ pub enum Resource {
     Memory,
     /// The partitions of the cluster.
     ClusterPartitions,
-    /// The entries of the store's `data` directory on HDFS.
-    HdfsDirectory,
+    /// The rate of a broker's concurrent uploads, in bytes per second.
+    UploadRate,
+    /// The rate at which a broker merges, in bytes per second.
+    MergeRate,
+    /// The rate at which a broker reads from the store for consumers that are behind, in bytes per second.
+    CatchUpRate,
+    /// The one core with which a node applies the metadata of all brokers. The active controller needs the most.
+    MetadataCpu,
+    /// The metadata that a controller sends, in bytes per second.
+    MetadataFeed,
+    /// The writes to a controller's drive, in bytes per day.
+    ControllerDrive,
 }
 
 impl Resource {
     /// Whether more brokers use less of it.
     pub fn is_shared_by_brokers(self) -> bool {
-        !matches!(self, Self::Memory | Self::ClusterPartitions | Self::HdfsDirectory)
+        !matches!(
+            self,
+            Self::Memory
+                | Self::ClusterPartitions
+                | Self::MetadataCpu
+                | Self::MetadataFeed
+                | Self::ControllerDrive
+        )
     }
 }
 
@@ -99,11 +111,10 @@ pub(crate) fn limits(site: &Site, brokers: u32, flow: &Flow) -> Vec<Limit> {
     let network = flow.sent_bytes_per_second.max(flow.received_bytes_per_second);
     let worn = drive_bytes_per_day(site, brokers, flow);
     let partitions = f64::from(load.partitions);
-    // A broker cannot pass on a part of a partition.
-    let accepted =
-        at_peak(load.write_bytes_per_second).max(load.write_bytes_per_second * load.peak / partitions);
-    let grown = memory_bytes(site, brokers, flow) - BASE_MEMORY_BYTES;
-    let memory = Limit::new(Resource::Memory, BASE_MEMORY_BYTES + grown, host.memory_bytes);
+    let broker = Broker::of(site, brokers);
+    let (accepted, memory) = (broker.peak_bytes_per_second, Memory::of(site, &broker, flow));
+    let (average, peak) = (Metadata::of(site, brokers, 1.0), Metadata::of(site, brokers, load.peak));
+    let endurance = host.drive_bytes * host.drive_writes_per_day;
     let mut limits = vec![
         Limit::new(Resource::Network, at_peak(network), host.network_bytes_per_second * USABLE),
         Limit::new(Resource::Cpu, at_peak(cores(site, flow.rewrites)), f64::from(host.cores) * USABLE),
@@ -112,22 +123,37 @@ pub(crate) fn limits(site: &Site, brokers: u32, flow: &Flow) -> Vec<Limit> {
             at_peak(flow.wal_bytes_per_second),
             host.drive_bytes_per_second * USABLE,
         ),
-        Limit::new(Resource::DriveEndurance, worn, host.drive_bytes * host.drive_writes_per_day * USABLE),
+        Limit::new(Resource::DriveEndurance, worn, endurance * USABLE),
         Limit::new(Resource::BrokerThroughput, accepted, BROKER_BYTES_PER_SECOND * USABLE),
         Limit::new(Resource::BrokerPartitions, partitions / survivors(brokers), PARTITIONS_PER_BROKER),
-        Limit { growth: (host.memory_bytes - BASE_MEMORY_BYTES).max(0.0) / grown, ..memory },
+        Limit {
+            growth: memory.growth(site, &broker),
+            ..Limit::new(Resource::Memory, memory.total_bytes(), host.memory_bytes)
+        },
         Limit::new(Resource::ClusterPartitions, partitions, PARTITIONS_PER_CLUSTER),
+        Limit::new(Resource::UploadRate, accepted, broker.upload_bytes_per_second(site)),
+        Limit::new(
+            Resource::CatchUpRate,
+            accepted * (CATCH_UP + load.late_readers),
+            broker.read_bytes_per_second(site),
+        ),
+        Limit::new(Resource::MetadataCpu, peak.controller_cores, USABLE),
+        Limit::new(
+            Resource::MetadataFeed,
+            peak.feed_bytes_per_second,
+            host.network_bytes_per_second * METADATA_SHARE,
+        ),
+        Limit::new(Resource::ControllerDrive, average.drive_bytes_per_day, endurance * METADATA_SHARE),
     ];
-    if site.store.kind == StoreKind::Hdfs {
-        limits.push(Limit::new(Resource::HdfsDirectory, directories(site, flow), HDFS_DIRECTORY_ITEMS));
+    if flow.rewrites > 0.0 {
+        limits.push(Limit::new(
+            Resource::MergeRate,
+            accepted * flow.rewrites,
+            broker.merge_bytes_per_second(site),
+        ));
     }
     limits.sort_by(|one, other| one.growth.total_cmp(&other.growth));
     limits
-}
-
-/// The brokers that remain while one is down.
-fn survivors(brokers: u32) -> f64 {
-    f64::from(brokers.max(2) - 1)
 }
 
 /// The survivors that get a part of the traffic. A partition is written to its leader and to two mirrors.
@@ -151,18 +177,4 @@ pub(crate) fn directories(site: &Site, flow: &Flow) -> f64 {
     (flow.new_objects_per_second * site.load.history_seconds() / OBJECTS_PER_DIRECTORY)
         .min(flow.objects)
         .ceil()
-}
-
-/// The power of two by which the default budgets for uploads must be multiplied to carry the peak.
-pub(crate) fn upload_scale(site: &Site, brokers: u32) -> f64 {
-    let Site { load, store, .. } = site;
-    let rate = load.write_bytes_per_second * load.peak / survivors(brokers).min(f64::from(load.partitions));
-    (rate * store.put_seconds / UPLOAD_BYTES_IN_FLIGHT).log2().ceil().exp2().max(1.0)
-}
-
-/// The memory of one broker.
-pub(crate) fn memory_bytes(site: &Site, brokers: u32, flow: &Flow) -> f64 {
-    let buffers = (upload_scale(site, brokers) - 1.0) * 5.0 * UPLOAD_BYTES_IN_FLIGHT;
-    let metadata = flow.objects * MEMORY_PER_OBJECT + f64::from(site.load.partitions) * MEMORY_PER_PARTITION;
-    BASE_MEMORY_BYTES + buffers + metadata + STRIPES_IN_MEMORY * site.store.stripe_bytes
 }

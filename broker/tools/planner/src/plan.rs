@@ -1,10 +1,14 @@
 //! Chooses the number of brokers, and derives what each of them needs.
 
+use aquifer_sizing::option_text;
 use serde::Serialize;
 
+use crate::broker::Broker;
 use crate::comparison::{self, Alternative, System};
 use crate::flow::{COPIES, Flow};
 use crate::limits::{self, Limit};
+use crate::memory::Memory;
+use crate::metadata::Metadata;
 use crate::site::{Site, StoreKind};
 use crate::units::{GIB, MIB};
 
@@ -12,8 +16,6 @@ use crate::units::{GIB, MIB};
 pub(crate) const FEWEST_BROKERS: u32 = 3;
 /// The search for a size ends here.
 const MOST_BROKERS: u32 = 1000;
-/// The default of `wal.size` and of `wal.mirror.size`.
-const LOG_BYTES: f64 = 2.0 * GIB;
 /// The share of the WAL drive that the logs and the spool may use. The rest is for the metadata and the file system.
 const DRIVE_FILL: f64 = 0.8;
 /// The largest HDFS block that a broker asks for.
@@ -26,6 +28,8 @@ pub struct Plan {
     pub brokers: u32,
     /// The memory of each broker.
     pub memory_bytes: f64,
+    /// The uses of that memory.
+    pub memory: Memory,
     /// The size of a broker's WAL, and also that of its mirror log.
     pub wal_bytes: f64,
     /// The space that remains for a broker's spool.
@@ -38,6 +42,8 @@ pub struct Plan {
     pub store_raw_bytes: f64,
     /// The average work of the cluster.
     pub flow: Flow,
+    /// The average work for the metadata.
+    pub metadata: Metadata,
     /// The load on the NameNode, if the store is HDFS.
     pub namenode: Option<NameNode>,
     /// The limits, the nearest first.
@@ -75,8 +81,8 @@ impl Plan {
     pub fn new(site: &Site) -> Self {
         let brokers = site.brokers.unwrap_or_else(|| fewest_brokers(site));
         let flow = Flow::of(site, brokers);
-        let scale = limits::upload_scale(site, brokers);
-        let wal_bytes = LOG_BYTES * scale;
+        let broker = Broker::of(site, brokers);
+        let (wal_bytes, memory) = (broker.log_bytes as f64, Memory::of(site, &broker, &flow));
         let spool_bytes =
             ((site.host.drive_bytes * DRIVE_FILL - 2.0 * wal_bytes) / GIB).floor().max(0.0) * GIB;
         let spools = (f64::from(brokers) / COPIES).clamp(1.0, f64::from(site.load.partitions));
@@ -84,16 +90,18 @@ impl Plan {
         let comparison = comparison::compare(site, brokers, &flow, store_raw_bytes);
         Self {
             brokers,
-            memory_bytes: limits::memory_bytes(site, brokers, &flow),
+            memory_bytes: memory.total_bytes(),
+            memory,
             wal_bytes,
             spool_bytes,
             drive_bytes_per_day: limits::drive_bytes_per_day(site, brokers, &flow),
             outage_seconds: spool_bytes * spools / site.load.write_bytes_per_second,
             store_raw_bytes,
             flow,
+            metadata: Metadata::of(site, brokers, 1.0),
             namenode: (site.store.kind == StoreKind::Hdfs).then(|| namenode(site, &flow)),
             limits: limits::limits(site, brokers, &flow),
-            settings: settings(scale, spool_bytes),
+            settings: settings(&broker, spool_bytes),
             cheapest: comparison::cheapest(&comparison),
             comparison,
         }
@@ -109,7 +117,10 @@ impl Plan {
 fn fewest_brokers(site: &Site) -> u32 {
     let exceeded = |brokers: &u32| {
         let limits = limits::limits(site, *brokers, &Flow::of(site, *brokers));
-        limits.iter().filter(|limit| limit.resource.is_shared_by_brokers() && limit.is_exceeded()).count()
+        let exceeded = || limits.iter().filter(|limit| limit.is_exceeded());
+        let shared = exceeded().filter(|limit| limit.resource.is_shared_by_brokers()).count();
+        // More brokers also have fewer ranges in each upload, and smaller log caches.
+        (shared, exceeded().next().is_some())
     };
     (FEWEST_BROKERS..=MOST_BROKERS).min_by_key(exceeded).unwrap_or(FEWEST_BROKERS)
 }
@@ -121,19 +132,14 @@ fn namenode(site: &Site, flow: &Flow) -> NameNode {
     NameNode { files: flow.objects, blocks, directories: limits::directories(site, flow) }
 }
 
-fn settings(scale: f64, spool_bytes: f64) -> Vec<Setting> {
-    let scaled = [
-        ("wal.size", 2.0, "GiB"),
-        ("wal.mirror.size", 2.0, "GiB"),
-        ("wal.unoffloaded.max.bytes", 256.0, "MiB"),
-        ("store.offload.max.in.flight", 4.0, ""),
-        ("store.upload.bytes.in.flight", 128.0, "MiB"),
-        // Merging must be able to catch up.
-        ("store.background.bytes.in.flight", 256.0, "MiB"),
-    ];
-    let scaled = scaled.into_iter().filter(|_| scale > 1.0);
-    let all = scaled.map(|(name, default, unit)| (name, default * scale, unit));
-    all.chain([("wal.spool.size", spool_bytes / GIB, "GiB")])
-        .map(|(name, value, unit)| Setting { name, value: format!("{value}{unit}") })
-        .collect()
+fn settings(broker: &Broker, spool_bytes: f64) -> Vec<Setting> {
+    let gib = |name, bytes: f64| Setting { name, value: format!("{}GiB", bytes / GIB) };
+    let mut settings = Vec::new();
+    if let Some(budgets) = broker.advised {
+        settings.extend(["wal.size", "wal.mirror.size"].map(|name| gib(name, broker.log_bytes as f64)));
+        settings
+            .extend(budgets.write_options().map(|(name, value)| Setting { name, value: option_text(value) }));
+    }
+    settings.push(gib("wal.spool.size", spool_bytes));
+    settings
 }

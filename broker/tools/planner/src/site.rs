@@ -126,6 +126,9 @@ pub struct Prices {
 pub struct Tuning {
     /// `store.offload.bytes`
     pub upload_bytes: f64,
+    /// Whether that option is set, so that uploads do not grow.
+    #[serde(skip)]
+    pub is_upload_size_fixed: bool,
     /// `store.offload.interval.ms`
     pub upload_interval_ms: f64,
     /// `store.merge.min.uploads`
@@ -159,6 +162,7 @@ impl Default for Tuning {
     fn default() -> Self {
         Self {
             upload_bytes: 32.0 * MIB,
+            is_upload_size_fixed: false,
             upload_interval_ms: 30_000.0,
             merge_sources: 32.0,
             merged_bytes: GIB,

@@ -41,7 +41,8 @@ fn assert_near(value: f64, expected: f64, tolerance: f64) {
 fn a_week_at_100_mb_per_second_agrees_with_a_calculation_by_hand() {
     let plan = Plan::new(&site(1e8, 7.0, 1000));
     assert_eq!((plan.brokers, plan.flow.rewrites), (3, 1.0));
-    assert_near(plan.drive_bytes_per_day, 8.64 * TB, 0.04);
+    assert_near(plan.drive_bytes_per_day, 8.64 * TB * 3.1 / 3.0, 0.04);
+    assert_near(plan.flow.drive_copies, 3.1, 0.01);
     assert_near(plan.flow.stored_bytes, 60.48 * TB, 0.01);
     assert_near(plan.store_raw_bytes, 60.48 * TB * 1.5 / 0.8, 0.01);
     assert_near(plan.flow.sent_bytes_per_second, 6e8, 0.0);
@@ -82,10 +83,10 @@ fn a_petabyte_has_about_a_million_objects() {
 fn a_limit_that_more_brokers_do_not_lift_is_reported() {
     let mut site = site(3e9, 365.0, 50_000);
     site.store.kind = StoreKind::Hdfs;
-    site.host.memory_bytes = 256.0 * GIB;
+    site.host.memory_bytes = 16.0 * GIB;
     let plan = Plan::new(&site);
     assert!(!plan.fits() && plan.brokers < 100, "{plan:?}");
-    assert_eq!(plan.limits[0].resource, Resource::HdfsDirectory);
+    assert_eq!(plan.limits[0].resource, Resource::Memory);
     let one_partition = Plan::new(&self::site(5e9, 1.0, 1));
     assert!(
         one_partition.limits.iter().any(|it| it.resource == Resource::BrokerThroughput && it.is_exceeded())
@@ -110,9 +111,11 @@ fn kafka_is_cheaper_for_a_small_site_that_must_buy_a_store() {
 }
 
 #[test]
-fn a_fast_broker_gets_larger_upload_budgets() {
+fn a_fast_broker_needs_options_only_on_a_small_host() {
     let mut site = site(1e9, 1.0, 1000);
     site.brokers = Some(3);
+    assert_eq!(Plan::new(&site).settings.len(), 1);
+    site.host.memory_bytes = 8.0 * GIB;
     let plan = Plan::new(&site);
     let settings: Vec<_> = plan.settings.iter().map(|it| format!("{}={}", it.name, it.value)).collect();
     assert_eq!(
@@ -138,4 +141,41 @@ fn erasure_coding_on_hdfs_multiplies_only_the_reads_of_small_partitions() {
         striped.flow.store_read_bytes_per_second / replicated.flow.store_read_bytes_per_second
     };
     assert!((1.0..1.2).contains(&factor(30)) && factor(6000) > 4.0, "{} {}", factor(30), factor(6000));
+}
+
+/// A hundred brokers, each with 100 MB/s in 2 000 partitions.
+fn hundred_brokers() -> Site {
+    let mut site = site(1e10, 3.0, 200_000);
+    (site.brokers, site.load.batch_bytes, site.host.drive_bytes) = (Some(100), 16_384.0, 15.36 * TB);
+    site
+}
+
+fn exceeded(site: &Site) -> Vec<Resource> {
+    Plan::new(site).limits.iter().filter(|it| it.is_exceeded()).map(|it| it.resource).collect()
+}
+
+#[test]
+fn a_hundred_brokers_fit_because_their_uploads_grow() {
+    let mut site = hundred_brokers();
+    let plan = Plan::new(&site);
+    assert!(plan.fits() && plan.settings.len() == 1, "{plan:?}");
+    assert_eq!((plan.metadata.upload_bytes, plan.flow.rewrites), (128.0 * MIB, 1.0));
+    assert_near(plan.metadata.ranges_per_second, 150_000.0, 0.03);
+    (site.tuning.is_upload_size_fixed, site.host.network_bytes_per_second) = (true, 20e9 / 8.0);
+    let exceeded = exceeded(&site);
+    assert!(
+        exceeded.contains(&Resource::MetadataCpu) && exceeded.contains(&Resource::MetadataFeed),
+        "{exceeded:?}"
+    );
+}
+
+#[test]
+fn a_slow_pipeline_limits_merging_and_many_late_readers_limit_catching_up() {
+    let mut site = site(3e8, 3.0, 3000);
+    (site.brokers, site.host.drive_bytes, site.host.network_bytes_per_second) = (Some(3), 30.0 * TB, 1e11);
+    assert_eq!(exceeded(&site), []);
+    site.store.kind = StoreKind::Hdfs;
+    assert_eq!(exceeded(&site), [Resource::MergeRate]);
+    (site.load.readers, site.load.late_readers) = (20.0, 20.0);
+    assert!(exceeded(&site).contains(&Resource::CatchUpRate));
 }

@@ -269,6 +269,7 @@ fn tuning(assignments: &[String]) -> Result<Tuning, String> {
                 ));
             }
         };
+        tuning.is_upload_size_fixed |= name == "store.offload.bytes";
     }
     Ok(tuning)
 }

@@ -1,6 +1,6 @@
 //! A plan as text.
 
-use aquifer_planner::units::{DAY, GIB, duration, number, rate, size};
+use aquifer_planner::units::{DAY, GIB, MIB, duration, number, rate, size};
 use aquifer_planner::{Alternative, Limit, Plan, Resource, Site, StoreKind, System};
 
 use super::Report;
@@ -9,6 +9,9 @@ use crate::table::{Table, cell};
 
 /// A limit is out of reach if the load would have to grow by this factor.
 const FAR: f64 = 1000.0;
+const LARGER_BUDGETS: &str = "Add brokers, or use hosts with more cores and memory.";
+const FEWER_RANGES: &str =
+    "Write to fewer partitions, raise store.offload.bytes, or divide the load between several clusters.";
 
 pub(super) fn render(Report { site, measured, plan, .. }: &Report) -> String {
     let sections = [
@@ -17,6 +20,7 @@ pub(super) fn render(Report { site, measured, plan, .. }: &Report) -> String {
         Some(load(site)),
         Some(brokers(site, plan)),
         Some(store(site, plan)),
+        Some(metadata(site, plan)),
         Some(limits(plan)),
         Some(comparison(site, plan)),
         Some(settings(plan)),
@@ -77,7 +81,7 @@ fn load(Site { load, .. }: &Site) -> String {
 
 fn brokers(Site { host, .. }: &Site, plan: &Plan) -> String {
     let each = |total: f64| rate(total / f64::from(plan.brokers));
-    let gib = |bytes: f64| format!("{} GiB", number(bytes / GIB));
+    let (cache, cached) = (gib(plan.memory.log_cache_bytes), duration(plan.memory.log_cache_seconds));
     let link = number(host.network_bytes_per_second * 8.0 / 1e9);
     let (wal, worn) = (gib(plan.wal_bytes), plan.drive_bytes_per_day);
     let (sent, received) = (each(plan.flow.sent_bytes_per_second), each(plan.flow.received_bytes_per_second));
@@ -87,8 +91,18 @@ fn brokers(Site { host, .. }: &Site, plan: &Plan) -> String {
             "Hardware",
             format!("{} cores, {link} Gbit/s, a WAL drive of {}", host.cores, size(host.drive_bytes)),
         ),
-        ("Memory", gib(plan.memory_bytes)),
+        (
+            "Memory",
+            format!("{}, including a log cache of {cache} for {cached} at the peak", gib(plan.memory_bytes)),
+        ),
         ("WAL", format!("{wal}, a mirror log of {wal}, and a spool of {}", size(plan.spool_bytes))),
+        (
+            "Copies",
+            format!(
+                "each byte is written to the drives of the cluster {} times",
+                number(plan.flow.drive_copies)
+            ),
+        ),
         (
             "Drive wear",
             format!("{} a day, which is {used} of the rated {rated} drive writes per day", size(worn)),
@@ -138,30 +152,44 @@ fn store(Site { store, .. }: &Site, plan: &Plan) -> String {
     section(&format!("Object store ({kind})"), rows.into_iter().chain(namenode))
 }
 
+fn metadata(site: &Site, Plan { metadata, memory, .. }: &Plan) -> String {
+    let how = if site.tuning.is_upload_size_fixed { "fixed by" } else { "sized automatically, as with" };
+    let (broker, controller) = (number(metadata.broker_cores), number(metadata.controller_cores));
+    let (feed, written) = (rate(metadata.feed_bytes_per_second), size(metadata.drive_bytes_per_day));
+    let rows = [
+        ("Uploads", format!("{how} store.offload.bytes={:.0}MiB", metadata.upload_bytes / MIB)),
+        ("Ranges", format!("{} per second", number(metadata.ranges_per_second))),
+        ("Each node", format!("{broker} cores and {} of memory", size(memory.metadata_bytes))),
+        ("Controller", format!("{controller} cores, {feed} sent, and {written} written a day")),
+    ];
+    section("Metadata, on average", rows)
+}
+
 /// The name of a resource, how to write an amount of it, and how to get more of it.
 fn describe(resource: Resource) -> (&'static str, fn(f64) -> String, &'static str) {
     match resource {
         Resource::Network => ("network link", rate, "Add brokers, or use faster links."),
         Resource::Cpu => ("CPU cores", number, "Add brokers or cores."),
         Resource::DriveSpeed => ("WAL drive speed", rate, "Add brokers, or use faster drives."),
-        Resource::DriveEndurance => (
-            "WAL drive endurance",
-            |bytes| format!("{}/day", size(bytes)),
-            "Use larger drives, or add brokers and partitions.",
-        ),
+        Resource::DriveEndurance => {
+            ("WAL drive endurance", daily, "Use larger drives, or add brokers and partitions.")
+        }
         Resource::BrokerThroughput => ("writes to one broker", rate, "Add brokers and partitions."),
         Resource::BrokerPartitions => ("partitions per broker", number, "Add brokers."),
-        Resource::Memory => {
-            ("memory", |bytes| format!("{} GiB", number(bytes / GIB)), "Add memory to every node.")
-        }
+        Resource::Memory => ("memory", gib, "Add memory to every node."),
         Resource::ClusterPartitions => {
             ("partitions per cluster", number, "Divide the load between several clusters.")
         }
-        Resource::HdfsDirectory => (
-            "HDFS directory entries",
-            number,
-            "Raise dfs.namenode.fs-limits.max-directory-items on the NameNode.",
-        ),
+        Resource::UploadRate => ("uploads in flight", rate, LARGER_BUDGETS),
+        Resource::MergeRate => {
+            ("merge rate", rate, "Add brokers, or raise store.background.bytes.in.flight.")
+        }
+        Resource::CatchUpRate => ("reads to catch up", rate, LARGER_BUDGETS),
+        Resource::MetadataCpu => ("core for metadata", number, FEWER_RANGES),
+        Resource::MetadataFeed => ("metadata feed", rate, FEWER_RANGES),
+        Resource::ControllerDrive => {
+            ("controller drive wear", daily, "Give metadata.dir a drive of its own on the controllers.")
+        }
     }
 }
 
@@ -185,6 +213,14 @@ fn limits(plan: &Plan) -> String {
         "Limits (speeds are at the peak, with one broker down; 70 % of the hardware is usable)\n{}",
         indented(&format!("{table}{advice}"))
     )
+}
+
+fn gib(bytes: f64) -> String {
+    format!("{} GiB", number(bytes / GIB))
+}
+
+fn daily(bytes: f64) -> String {
+    format!("{}/day", size(bytes))
 }
 
 fn times(factor: f64) -> String {
