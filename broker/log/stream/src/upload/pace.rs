@@ -81,10 +81,12 @@ impl Pacer {
         let at_end = self.bytes_in_flight();
         let Started { at, bytes, bytes_in_flight } = self.started.pop_front().expect("the upload has begun");
         let seconds = now.duration_since(at).max(SHORTEST_UPLOAD).as_secs_f64();
-        self.sustainable_bytes = sustainable_bytes_in_flight(bytes_in_flight.max(at_end), seconds);
-        // The time of a small upload is mostly latency, so it does not show that the store is slow.
+        // The time of a small upload is mostly latency. It shows neither that the store is slow, nor how it copes with later uploads.
+        let is_large = bytes >= config.upload_bytes / 2;
+        let carried = if is_large { bytes_in_flight.max(at_end) } else { bytes_in_flight };
+        self.sustainable_bytes = sustainable_bytes_in_flight(carried, seconds);
         let speed = bytes as f64 / seconds;
-        if bytes >= config.upload_bytes / 2 || speed > self.upload_bytes_per_second {
+        if is_large || speed > self.upload_bytes_per_second {
             self.upload_bytes_per_second = speed;
         }
         self.period_bytes += bytes;
