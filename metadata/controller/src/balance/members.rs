@@ -85,6 +85,11 @@ impl Members {
                 excluded.insert(broker.node, Exclusion::Unstable);
             }
         }
+        // Restarts of most brokers have a common cause, such as an operator's rolling restarts.
+        if 2 * excluded.len() > self.runs.len() {
+            self.runs.values_mut().for_each(|runs| runs.exits = 0);
+            excluded.clear();
+        }
         let stable: Vec<_> = healthy_takers(image).filter(|it| !excluded.contains_key(&it.node)).collect();
         let processes = stable.iter().map(|broker| (broker.node, broker.epoch));
         let has_changed = !processes.clone().eq(self.serving.keys().copied());

@@ -110,3 +110,11 @@ fn a_long_rolling_restart_delays_balancing_by_a_minute() {
     world.idle(10);
     assert_eq!(world.counts(), [10; 20]);
 }
+
+#[test]
+fn three_rolling_restarts_leave_no_broker_unstable() {
+    let mut world = World::spread(3, 6);
+    world.idle(1);
+    [1, 2, 3].repeat(3).into_iter().for_each(|node| world.flap(node, 15, idle));
+    assert_eq!((world.excluded(), world.counts()), (vec![], vec![2, 2, 2]));
+}
