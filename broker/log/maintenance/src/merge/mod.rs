@@ -78,6 +78,8 @@ struct Merger {
     next_object_search: Instant,
     vacuum: Vacuum,
     unreadable: Unreadable,
+    /// The number of objects that were postponed because of failed reads since the last successful pass.
+    postponed_objects: usize,
     /// Since when uploads have been late.
     busy_since: Option<Instant>,
 }
@@ -94,6 +96,7 @@ impl Merger {
             next_object_search: Instant::now(),
             vacuum: Vacuum::default(),
             unreadable: Unreadable::default(),
+            postponed_objects: 0,
             busy_since: None,
         }
     }
@@ -238,7 +241,10 @@ impl Merger {
 
     async fn execute(&mut self, plan: Plan, destination: Destination) -> Result<Merged, String> {
         let (object, error) = match Box::pin(pass::run(&self.tier, &self.threads, plan, destination)).await {
-            Ok(()) => return Ok(Merged::Pass),
+            Ok(()) => {
+                self.postponed_objects = 0;
+                return Ok(Merged::Pass);
+            }
             Err(PassError::Read(object, error)) => (object, error),
             Err(error) => return Err(error.to_string()),
         };
@@ -247,11 +253,18 @@ impl Merger {
         if !matches!(context.metadata.image().object(object), Some(ObjectState::Committed { .. })) {
             return Ok(Merged::Pass);
         }
-        let is_left_out = match lost_object(&error) {
+        let is_fault_of_object = match lost_object(&error) {
             Some(_) => self.unreadable.objects.insert(object),
-            None => !access.outage.is_on() && self.unreadable.read_failed(object, context.config.merge_age),
+            None if !access.outage.is_on()
+                && self.unreadable.read_failed(object, context.config.merge_age) =>
+            {
+                // If more objects fail than were waiting for one pass, the store cannot read new uploads either.
+                self.postponed_objects += 1;
+                self.postponed_objects <= context.config.max_merge_sources()
+            }
+            None => false,
         };
-        if is_left_out {
+        if is_fault_of_object {
             // Each such object costs a pass, and producers must not wait until all of them have been found.
             merging.reduce_backlog_to(0);
         }

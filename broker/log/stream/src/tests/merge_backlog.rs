@@ -140,3 +140,17 @@ async fn old_ranges_and_unreadable_objects_throttle_no_producer() {
     let stats = site.node.streams.stats();
     assert!(stats.merge_failures == 14 && stats.ranges_merged >= 40 * PARTITIONS, "{stats:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_can_read_no_upload_blocks_producers() {
+    let site = Site::new(404, |_| ()).await;
+    for _ in 0..150 {
+        if site.node.streams.backpressure() == Backpressure::Refuse {
+            return;
+        }
+        site.upload().await;
+        site.world.objects().await.iter().for_each(|key| site.store.refuse_reads(key));
+        sleep(5 * SECOND).await;
+    }
+    panic!("the ranges are not bounded: {:?}", site.node.streams.stats());
+}
