@@ -122,10 +122,21 @@ impl Machine {
 
     fn apply_entry(&self, entry: Entry) -> Reply {
         let index = LogIndex(entry.log_id.index);
+        // Declared first, so that the old image is freed after the lock is released.
+        let mut next;
         let mut state = self.state();
         let reply = match entry.payload {
             EntryPayload::Normal(proposal) => {
-                let result = state.image.apply(index, proposal.command());
+                // A large command takes milliseconds, in which readers would block the runtime's threads. The replay at
+                // a start has no readers, and is faster without a copy.
+                let result = if self.shared.applied.is_closed() {
+                    state.image.apply(index, proposal.command())
+                } else {
+                    next = state.image.clone();
+                    let result = MutexGuard::unlocked(&mut state, || next.apply(index, proposal.command()));
+                    std::mem::swap(&mut state.image, &mut next);
+                    result
+                };
                 state.feed.push(index, proposal.encoded().clone());
                 Reply(Some(result))
             }
