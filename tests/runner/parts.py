@@ -62,7 +62,7 @@ EXTENDED = [
         function=simulation.more_seeds,
         covers="tests/sim metadata broker/log broker/coordination broker/serving/lifecycle "
         "storage-backends/wal",
-        minutes=17,
+        minutes=18,
     ),
     Part(
         "balancing",

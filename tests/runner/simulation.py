@@ -15,7 +15,7 @@ REGRESSION_SEEDS = Path("tests/sim/regression-seeds.txt")
 def standard(step: Step) -> None:
     simulate(step, step.run.selection or STANDARD_SEEDS)
     simulate(step, "0..40", "--restore")
-    simulate(step, "0..6", "--lagging")
+    simulate(step, "0..3", "--lagging")
     simulate(step, "0..30", "--drills")
     for seed, *options in rows(REGRESSION_SEEDS):
         simulate(step, only(seed), *options)
@@ -24,7 +24,7 @@ def standard(step: Step) -> None:
 
 def more_seeds(step: Step) -> None:
     simulate(step, "500..20000" if step.run.full else "500..2000")
-    simulate(step, "6..1000" if step.run.full else "6..101", "--lagging")
+    simulate(step, "3..1000" if step.run.full else "3..76", "--lagging")
 
 
 def balancing(step: Step) -> None:

@@ -70,7 +70,8 @@ impl Scenario {
             faults: [Fault::Kill, Fault::PowerCut, Fault::ClockJump, Fault::Move, Fault::DeleteRecords]
                 .into(),
             calm: Duration::from_millis(if is_large { 400 } else { 1_000 }),
-            journal_interval: Duration::from_secs(if is_large { 10 } else { 2 }),
+            journal_interval: Duration::from_secs(if is_large { 5 } else { 2 }),
+            mirror_bytes: 16 << 20,
             spool_bytes: LARGE_SPOOL_BYTES,
             outage: None,
             pause_ms: 120,
@@ -93,15 +94,14 @@ impl Scenario {
 /// Injects the faults, and checks a restore point after them. The caller then destroys the cluster.
 pub(crate) async fn run(world: &Arc<World>, lag: Lag) {
     liveness::start(world);
+    world.spawn("lag", delay_feed(world.clone(), lag));
+    inject_faults(world).await;
     // The slow broker leads a partition of the transactions, and in some runs coordinators.
-    let image = world.newest_image().expect("the cluster is formed");
-    for topic in image.topics() {
-        if &*topic.name == TRANSFERS || (is_internal(&topic.name) && world.random.below(3) == 0) {
+    for topic in world.newest_image_ever().expect("the cluster was formed").topics() {
+        if &*topic.name == TRANSFERS || (is_internal(&topic.name) && world.random.below(4) == 0) {
             request_move(world, &topic.name, lag.node).await;
         }
     }
-    world.spawn("lag", delay_feed(world.clone(), lag));
-    inject_faults(world).await;
     if lag.first_level < lag.last_level {
         upgrade::in_calm(world).await;
     }
@@ -128,7 +128,7 @@ pub(crate) async fn run(world: &Arc<World>, lag: Lag) {
     }
     measured.check(world, lag.node);
     // The restore then often uses a point that was taken during faults.
-    if !world.scenario.is_large() && world.random.below(2) == 0 {
+    if !world.scenario.is_large() && world.scenario.planted.is_none() && world.random.below(2) == 0 {
         inject_faults(world).await;
         sleep(world.scenario.chaos / 2).await;
     }

@@ -153,7 +153,7 @@ impl Machine {
             mirror_disk: Mutex::new(blank(random, &faults)),
             spool_disk: Mutex::new(SpoolDisk::new(blank_spool(random, &faults, scenario.planted))),
             spool_bytes: scenario.spool_bytes * u64::from(1 + node.0 % 3),
-            wal_bytes: if scenario.pattern.is_some() { 16 << 20 } else { 4 << 20 },
+            wal_bytes: if scenario.pattern.is_some() || scenario.lag.is_some() { 16 << 20 } else { 4 << 20 },
             mirror_bytes: scenario.mirror_bytes,
             merged_object_bytes: scenario.merged_object_bytes(node),
             journal_interval: scenario.journal_interval,
