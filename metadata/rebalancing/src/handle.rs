@@ -10,6 +10,9 @@ use aquifer_types::{BalancePlan, BalanceStatus, MoveReason};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+/// With more partitions, a sample or a plan could delay the heartbeats and the quorum, whose tasks share the thread.
+const INLINE_PARTITIONS: usize = 10_000;
+
 /// Access to the balancer of a controller. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct BalancerHandle(Arc<Shared>);
@@ -53,6 +56,11 @@ impl BalancerHandle {
     /// Calls the balancer with the newest image and the time, if this node is the active controller. The image is read under the
     /// lock, so that the balancer never sees an older image after a newer one.
     pub(crate) fn with<T>(&self, call: impl FnOnce(&mut Balancer, &Image, u64) -> T) -> Option<T> {
+        let is_large = self.0.quorum.image().partition_count() > INLINE_PARTITIONS;
+        if is_large { aquifer_runtime::in_place(|| self.locked(call)) } else { self.locked(call) }
+    }
+
+    fn locked<T>(&self, call: impl FnOnce(&mut Balancer, &Image, u64) -> T) -> Option<T> {
         let Shared { quorum, enabled, started, active, .. } = &*self.0;
         let (mut active, status) = (active.lock(), quorum.status());
         active.take_if(|(term, _)| status.role != Role::Leader || *term != status.term);

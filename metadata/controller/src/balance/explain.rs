@@ -34,7 +34,7 @@ impl History {
         let is_due = self.0.back().is_none_or(|(at_ms, _)| now_ms >= at_ms + HISTORY_INTERVAL_MS);
         if is_due && loads.is_complete() {
             let nodes = image.brokers().map(|broker| broker.node).filter(|node| loads.has_heard(*node));
-            let entry = nodes.map(|node| (node, loads.broker(node, Period::Recent).load().round()));
+            let entry = nodes.map(|node| (node, loads.broker(node).recent.load().round()));
             self.0.push_back((now_ms, entry.collect()));
             self.0.retain(|(at_ms, _)| now_ms <= at_ms + HISTORY_MS);
         }
@@ -180,10 +180,8 @@ impl Balancer {
     }
 
     fn brokers(&self, image: &Image, standings: &[Standing]) -> Vec<BrokerLoad> {
-        let recent: BTreeMap<_, _> = image
-            .brokers()
-            .map(|broker| (broker.node, self.loads.broker(broker.node, Period::Recent)))
-            .collect();
+        let recent: BTreeMap<_, _> =
+            image.brokers().map(|broker| (broker.node, self.loads.broker(broker.node).recent)).collect();
         let mut pinned = BTreeMap::<NodeId, usize>::new();
         for leader in image.assigned_partitions().filter_map(|(topic, at)| image.partition(topic, at)?.leader)
         {

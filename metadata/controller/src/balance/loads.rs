@@ -133,10 +133,28 @@ impl Track {
     }
 }
 
+/// The sums over the partitions that a broker leads.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Totals {
+    pub(super) recent: Sample,
+    pub(super) average: Sample,
+    /// The recent load of the busiest partition.
+    pub(super) largest: f64,
+}
+
+impl Totals {
+    fn with(self, track: &Track) -> Self {
+        let largest = self.largest.max(track.recent.load());
+        Self { recent: self.recent + track.recent, average: self.average + track.average, largest }
+    }
+}
+
 /// The tracks of all partitions that have had traffic, by leader.
 #[derive(Debug, Default)]
 pub(super) struct Loads {
     tracks: BTreeMap<NodeId, BTreeMap<PartitionKey, Track>>,
+    /// The totals of the brokers whose tracks have not changed since the last sample.
+    totals: BTreeMap<NodeId, Totals>,
     /// The image whose leaders `tracks` follows.
     image: Option<Image>,
     /// The number of samples that were taken.
@@ -158,6 +176,9 @@ impl Loads {
             if from == to && !is_moving {
                 continue;
             }
+            for node in from.iter().chain(&to) {
+                self.totals.remove(node);
+            }
             let track = from.and_then(|from| self.tracks.get_mut(&from)?.remove(&key));
             if let (Some(track), Some(to)) = (track, to) {
                 let track = Track { to_skip: SKIPPED_AFTER_MOVE, ..track };
@@ -171,6 +192,7 @@ impl Loads {
         self.follow(image);
         self.tracks.retain(|node, _| image.broker(*node).is_some());
         self.heard.retain(|node, _| image.broker(*node).is_some());
+        self.totals.clear();
         self.taken += 1;
         self.averaged = (self.averaged + 1).min(AVERAGED_SAMPLES);
         let average_weight = 1.0 / f64::from(self.averaged);
@@ -198,11 +220,13 @@ impl Loads {
                     tracks.entry((topic, index)).or_default().push(Some(sample), average_weight);
                 }
             }
+            self.totals.insert(node, tracks.values().fold(Totals::default(), Totals::with));
         }
     }
 
     /// Starts the averages again from the recent load. After a step, the old averages would call for the opposite moves.
     pub(super) fn restart_averages(&mut self) {
+        self.totals.clear();
         self.averaged = RECENT as u32;
         for track in self.tracks.values_mut().flat_map(BTreeMap::values_mut) {
             track.average = track.recent;
@@ -230,9 +254,9 @@ impl Loads {
         track.map_or(0.0, |track| track.over(period).load())
     }
 
-    /// The sum over the partitions that a broker leads.
-    pub(super) fn broker(&self, node: NodeId, period: Period) -> Sample {
-        self.of(node).map(|(_, track)| track.over(period)).fold(Sample::default(), Add::add)
+    pub(super) fn broker(&self, node: NodeId) -> Totals {
+        let sum = || self.of(node).map(|(_, track)| track).fold(Totals::default(), Totals::with);
+        self.totals.get(&node).copied().unwrap_or_else(sum)
     }
 }
 

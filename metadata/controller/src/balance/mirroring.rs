@@ -9,7 +9,7 @@ use aquifer_image::{Image, Segment, SegmentState};
 use aquifer_types::{NodeId, SegmentId};
 use serde::{Deserialize, Serialize};
 
-use super::loads::{Loads, Period};
+use super::loads::Loads;
 use super::members::Members;
 use super::shares::NEGLIGIBLE_LOAD;
 use crate::health::Health;
@@ -132,7 +132,7 @@ impl Disks {
     /// An owner's work is the mean of its measured and its expected part of the writes. The expectation spreads the mirrors of an
     /// idle cluster too, and damps changes of the traffic.
     fn new(image: &Image, members: &Members, loads: &Loads) -> Self {
-        let measure = |node| loads.broker(node, Period::Average).written;
+        let measure = |node| loads.broker(node).average.written;
         let brokers = members.brokers(image).map(|it| (it.node, f64::from(it.weight()), measure(it.node)));
         let brokers: Vec<(NodeId, f64, f64)> = brokers.collect();
         let all_weights: f64 = brokers.iter().map(|(_, weight, _)| weight).sum();

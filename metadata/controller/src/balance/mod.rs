@@ -237,7 +237,7 @@ impl Balancer {
             return Vec::new();
         }
         let describe = |swap: MirrorSwap| {
-            (swap, describe_swap(image, &swap, self.loads.broker(swap.owner, Period::Recent).written))
+            (swap, describe_swap(image, &swap, self.loads.broker(swap.owner).recent.written))
         };
         self.swaps
             .plan(image, &self.members, &self.loads, &self.health, now_ms)

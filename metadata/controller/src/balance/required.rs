@@ -75,11 +75,13 @@ pub(super) fn digest(
 
     let mut digest = LoadDigest::default();
     for node in image.brokers().map(|broker| broker.node) {
-        let partitions = loads.of(node).map(|(key, track)| (key, track.over(Period::Recent).load()));
-        let partitions: Vec<_> = partitions.collect();
-        let total = partitions.iter().fold(0.0, |sum, (_, load)| sum + load);
+        let totals = loads.broker(node);
+        let total = totals.recent.load();
         let smallest = if in_full(node) { 0.0 } else { total / LARGE_PART };
-        digest.partitions.extend(partitions.into_iter().filter(|(_, load)| *load > smallest));
+        if totals.largest > smallest {
+            let partitions = loads.of(node).map(|(key, track)| (key, track.over(Period::Recent).load()));
+            digest.partitions.extend(partitions.filter(|(_, load)| *load > smallest));
+        }
         digest.brokers.insert(node, total);
     }
     // A partition that is on its way counts for its next leader.
