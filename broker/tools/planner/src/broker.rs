@@ -12,7 +12,7 @@ const S3_PARALLEL_PARTS: f64 = 4.0;
 /// With slower uploads, a broker does not reliably raise their concurrency by itself.
 const SLOW_PUT_SECONDS: f64 = 1.0;
 /// The rate at which one core merges.
-const MERGE_LANE_BYTES_PER_SECOND: f64 = 1.5e9;
+const MERGE_LANE_BYTES_PER_SECOND: f64 = 0.55e9;
 
 /// One broker of a plan.
 #[derive(Clone, Copy, Debug)]

@@ -58,7 +58,7 @@ pub enum Resource {
     MergeRate,
     /// The rate at which a broker reads from the store for consumers that are behind, in bytes per second.
     CatchUpRate,
-    /// The one core with which a node applies the metadata of all brokers. The active controller needs the most.
+    /// The one core with which a node applies the metadata of all brokers.
     MetadataCpu,
     /// The metadata that a controller sends, in bytes per second.
     MetadataFeed,
@@ -117,7 +117,11 @@ pub(crate) fn limits(site: &Site, brokers: u32, flow: &Flow) -> Vec<Limit> {
     let endurance = host.drive_bytes * host.drive_writes_per_day;
     let mut limits = vec![
         Limit::new(Resource::Network, at_peak(network), host.network_bytes_per_second * USABLE),
-        Limit::new(Resource::Cpu, at_peak(cores(site, flow.rewrites)), f64::from(host.cores) * USABLE),
+        Limit::new(
+            Resource::Cpu,
+            at_peak(cores(site, flow.rewrites)) + peak.controller_cores,
+            f64::from(host.cores) * USABLE,
+        ),
         Limit::new(
             Resource::DriveSpeed,
             at_peak(flow.wal_bytes_per_second),
@@ -137,7 +141,7 @@ pub(crate) fn limits(site: &Site, brokers: u32, flow: &Flow) -> Vec<Limit> {
             accepted * (CATCH_UP + load.late_readers),
             broker.read_bytes_per_second(site),
         ),
-        Limit::new(Resource::MetadataCpu, peak.controller_cores, USABLE),
+        Limit::new(Resource::MetadataCpu, peak.broker_cores, USABLE),
         Limit::new(
             Resource::MetadataFeed,
             peak.feed_bytes_per_second,

@@ -14,13 +14,13 @@ struct UnitCost {
 }
 
 /// CPU seconds on a broker.
-const BROKER_CPU: UnitCost = UnitCost { range: 0.8e-6, upload: 100e-6 };
+const BROKER_CPU: UnitCost = UnitCost { range: 1e-6, upload: 100e-6 };
 /// CPU seconds on the active controller.
-const CONTROLLER_CPU: UnitCost = UnitCost { range: 1.5e-6, upload: 1e-3 };
+const CONTROLLER_CPU: UnitCost = UnitCost { range: 2.2e-6, upload: 1e-3 };
 /// Bytes in the metadata log, which every broker receives.
-const LOG_BYTES: UnitCost = UnitCost { range: 12.0, upload: 200.0 };
+const LOG_BYTES: UnitCost = UnitCost { range: 12.4, upload: 200.0 };
 /// Bytes that a controller writes to its drive, including snapshots.
-const DRIVE_BYTES: UnitCost = UnitCost { range: 24.0, upload: 16e3 };
+const DRIVE_BYTES: UnitCost = UnitCost { range: 24.8, upload: 16e3 };
 /// The controllers, which share the feed.
 const CONTROLLERS: f64 = 3.0;
 

@@ -185,7 +185,7 @@ fn describe(resource: Resource) -> (&'static str, fn(f64) -> String, &'static st
             ("merge rate", rate, "Add brokers, or raise store.background.bytes.in.flight.")
         }
         Resource::CatchUpRate => ("reads to catch up", rate, LARGER_BUDGETS),
-        Resource::MetadataCpu => ("core for metadata", number, FEWER_RANGES),
+        Resource::MetadataCpu => ("core applying metadata", number, FEWER_RANGES),
         Resource::MetadataFeed => ("metadata feed", rate, FEWER_RANGES),
         Resource::ControllerDrive => {
             ("controller drive wear", daily, "Give metadata.dir a drive of its own on the controllers.")
