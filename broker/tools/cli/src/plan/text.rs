@@ -226,7 +226,7 @@ fn daily(bytes: f64) -> String {
 fn times(factor: f64) -> String {
     match factor < FAR {
         true => format!("{:.2} times", (factor * 100.0).floor() / 100.0),
-        false => format!("{FAR}+ times"),
+        false => format!("{FAR} or more"),
     }
 }
 
