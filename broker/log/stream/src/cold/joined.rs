@@ -77,7 +77,8 @@ pub(super) async fn read(
 
     let share = shared.readers.share(limits.reader);
     // An index that does not arrive must leave time for the blocks of the other streams.
-    let halfway = Deadline { at: limits.until - limits.until.duration_since(Instant::now()) / 2, is_strict };
+    let half = limits.until.duration_since(Instant::now()) / 2;
+    let halfway = Deadline { at: limits.until - half, is_strict };
     let cached_bytes = share / requests.len() as u64;
     let planner = &Planner { cold: &shared.tier.cold, image: &image, deadline: halfway, cached_bytes };
     let plans = allotted.iter().zip(&answers).map(|((stream, request), answer)| async move {
@@ -86,6 +87,8 @@ pub(super) async fn read(
     let plans = join_all(plans).await;
     let blocks: Vec<_> = plans.iter().flat_map(|plan| &plan.blocks).collect();
     let mut blocks = request_blocks(&shared.tier.cold, &blocks).into_iter();
+    // On a busy host, planning can use up the time. A small cache would then evict the blocks before the next read.
+    let deadline = Deadline { at: limits.until.max(Instant::now() + half), is_strict };
 
     let mut spare = limits.max_bytes - allotted.iter().map(|(_, request)| request.max_bytes).sum::<usize>();
     let mut portions = Vec::with_capacity(plans.len());
