@@ -16,6 +16,7 @@ pub(crate) use connection::configure_group;
 pub(crate) use members::Members;
 pub(crate) use options::{Address, shown};
 pub(crate) use prebuilt::Prebuilt;
+pub(crate) use prebuilt::rounds::Rounds;
 pub(crate) use produce::{Producers, Tally};
 pub(crate) use read::{Progress, Read, Reader, read};
 pub(crate) use reassign::reassign;

@@ -91,7 +91,7 @@ fn take(
         }
         Work::FetchCold { consumers } => fetch_cold(station, consumers, settings, notes),
         Work::Follow(load) => follow(station, scenario.name, &load, settings),
-        Work::Pause(load) => pause::measure(station, scenario.name, &load, settings),
+        Work::Pause { record_bytes } => pause::measure(station, scenario.name, record_bytes, settings),
         Work::Replay { produce, consumers } => replay(station, &produce, consumers, settings),
         Work::Compaction(load) => compaction::measure(station, scenario.name, &load, settings, notes),
         Work::PerfTest { tuned } => perf_test::measure(station, scenario.name, tuned, settings),

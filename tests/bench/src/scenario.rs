@@ -56,7 +56,10 @@ pub enum Work {
     /// One consumer follows the producers at the tail.
     Follow(Produce),
     /// A consumer at the tail pauses for 2 s, and catches up while the producers continue.
-    Pause(Produce),
+    Pause {
+        /// The payload of each record.
+        record_bytes: usize,
+    },
     /// Consumers replay old records from the beginning beside the producers.
     Replay {
         /// The load that is measured.
@@ -143,7 +146,7 @@ impl Scenario {
             Work::Interruption(_) => Metric::GapP99,
             Work::StartEmpty
             | Work::Stop
-            | Work::Pause(_)
+            | Work::Pause { .. }
             | Work::RestartAfterKill
             | Work::Partitions { .. }
             | Work::Join { .. } => Metric::Took,

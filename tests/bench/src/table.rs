@@ -296,7 +296,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "pause-2000",
         group: MIXED,
         what: "time until a consumer of 2 000 partitions has caught up after a pause of 2 s, at 6 000 records/s of 16 KiB",
-        work: Work::Pause(Produce { partitions: 2_000, rate: Some(6_000), record_bytes: 16 << 10, ..FLAT }),
+        work: Work::Pause { record_bytes: 16 << 10 },
         goals: &[AtMost(Took, 10.0)],
         ..PLAIN
     },
@@ -304,7 +304,7 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "pause-2000-small",
         group: MIXED,
         what: "time until a consumer of 2 000 partitions has caught up after a pause of 2 s, at 6 000 records/s of 512 bytes",
-        work: Work::Pause(Produce { partitions: 2_000, rate: Some(6_000), record_bytes: 512, ..FLAT }),
+        work: Work::Pause { record_bytes: 512 },
         goals: &[AtMost(Took, 10.0)],
         ..PLAIN
     },

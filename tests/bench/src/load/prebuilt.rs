@@ -1,6 +1,7 @@
 //! A load generator that costs little CPU: it sends the same Produce requests repeatedly, on one connection per leader.
 
 mod request;
+pub(super) mod rounds;
 mod socket;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -84,11 +84,13 @@ impl Reader {
         &self.expected
     }
 
-    /// Stops fetching for this long.
-    pub(crate) fn pause_for(&self, span: Duration) -> Result<(), BenchError> {
+    /// Stops fetching until the condition holds.
+    pub(crate) fn pause_until(&self, condition: impl Fn() -> bool) -> Result<(), BenchError> {
         let partitions = self.consumer.assignment().map_err(BenchError::client("list the assignment"))?;
         self.consumer.pause(&partitions).map_err(BenchError::client("pause a consumer"))?;
-        super::produce::pause(span);
+        while !condition() {
+            super::produce::pause(POLL);
+        }
         self.consumer.resume(&partitions).map_err(BenchError::client("resume a consumer"))
     }
 

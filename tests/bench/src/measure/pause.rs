@@ -9,47 +9,51 @@ use tokio::time::Instant;
 use super::{MEGA, Window};
 use crate::BenchError;
 use crate::figures::{Figures, Metric};
-use crate::load::{Producers, Reader, Topic};
+use crate::load::{Reader, Rounds, Topic};
 use crate::meter::Meter;
-use crate::scenario::Produce;
 use crate::station::{Settings, Station};
 
-const PAUSE: Duration = Duration::from_secs(2);
+const PARTITIONS: i32 = 2_000;
+/// Each partition receives one record in this time.
+const ROUND: Duration = Duration::from_millis(333);
+/// The length of the pause. It is counted in rounds, so that a slow system has the same backlog.
+const PAUSED_ROUNDS: u32 = 6;
 /// A consumer that is still behind after this time fails the measurement.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(75);
 /// The resolution of the result.
 const STEP: Duration = Duration::from_millis(100);
-/// A partition counts as caught up within this many records of the average end offset.
+/// A partition counts as caught up within this many records of its end offset.
 const TOLERATED_RECORDS: i64 = 1;
 
 pub(super) fn measure(
     station: &mut Station,
     name: &str,
-    produce: &Produce,
+    record_bytes: usize,
     settings: &Settings,
 ) -> Result<Figures, BenchError> {
-    let topic = station.topic(name, produce.partitions)?;
-    let mut producers = Producers::open(&topic, produce)?;
+    let topic = station.topic(name, PARTITIONS)?;
+    // Waits until every partition has a leader that answers.
+    topic.watermarks()?;
+    let mut rounds = station.runtime().block_on(Rounds::open(&topic, record_bytes))?;
     let (acknowledged, meter, lead_time) = (AtomicU64::new(0), station.meter(), settings.span());
     let figures = thread::scope(|scope| {
         let consumer =
-            scope.spawn(|| Follower::open(&topic, &acknowledged)?.measure(produce, meter, lead_time));
+            scope.spawn(|| Follower::open(&topic, &acknowledged)?.measure(record_bytes, meter, lead_time));
         while !consumer.is_finished() {
-            producers.run(STEP)?;
-            acknowledged.store(producers.tally().acknowledged, Ordering::Relaxed);
+            let next = Instant::now() + ROUND;
+            station.runtime().block_on(rounds.send())?;
+            acknowledged.fetch_add(1, Ordering::Relaxed);
+            station.pause(next.duration_since(Instant::now()));
         }
         consumer.join().expect("a reader does not panic")
     })?;
-    producers.flush()?;
-    producers.tally().complete()?;
-    drop(producers);
     topic.delete(station.runtime())?;
     Ok(figures)
 }
 
 struct Follower<'a> {
     reader: Reader,
-    /// The records of all partitions, to which the producer writes in turn.
+    /// The end offset of every partition.
     acknowledged: &'a AtomicU64,
 }
 
@@ -61,19 +65,23 @@ impl<'a> Follower<'a> {
 
     fn measure(
         mut self,
-        produce: &Produce,
+        record_bytes: usize,
         meter: Meter,
         lead_time: Duration,
     ) -> Result<Figures, BenchError> {
         self.read_for(lead_time)?;
         self.catch_up()?;
         let (paused, before) = (Instant::now(), self.acknowledged.load(Ordering::Relaxed));
-        self.reader.pause_for(PAUSE)?;
+        let acknowledged = self.acknowledged;
+        let rounds = || acknowledged.load(Ordering::Relaxed) - before;
+        self.reader.pause_until(|| {
+            let time = paused.elapsed();
+            (time >= ROUND * PAUSED_ROUNDS && rounds() >= u64::from(PAUSED_ROUNDS)) || time > CATCH_UP_LIMIT
+        })?;
         let window = Window::open(meter)?;
         let fetched = self.catch_up()? as f64;
         let seconds = window.begun.elapsed().as_secs_f64();
-        let written =
-            (self.acknowledged.load(Ordering::Relaxed) - before) as f64 * produce.record_bytes as f64;
+        let written = rounds() as f64 * f64::from(PARTITIONS) * record_bytes as f64;
         let write_rate = written / paused.elapsed().as_secs_f64();
         Ok(window
             .close(fetched + write_rate * seconds)?
@@ -88,7 +96,7 @@ impl<'a> Follower<'a> {
         loop {
             bytes += self.read_for(STEP)?;
             let positions = self.reader.positions();
-            let end = (self.acknowledged.load(Ordering::Relaxed) / positions.len() as u64) as i64;
+            let end = self.acknowledged.load(Ordering::Relaxed) as i64;
             match positions.iter().filter(|position| **position + TOLERATED_RECORDS < end).count() {
                 0 => return Ok(bytes),
                 _ if begun.elapsed() < CATCH_UP_LIMIT => {}

@@ -23,7 +23,7 @@ pub(super) const RECORD_BYTES: u64 = 1024;
 /// A batch stays below the default of `message.max.bytes`.
 pub(super) const BATCH_RECORDS: u64 = 960;
 /// The newest version that the model serves.
-const VERSION: i16 = 8;
+pub(super) const VERSION: i16 = 8;
 const ACKS_ALL: i16 = -1;
 const TIMEOUT_MS: i32 = 30_000;
 const SIZE: Range<usize> = 0..4;
@@ -47,7 +47,11 @@ pub(super) struct PartitionRequest {
 
 /// Encodes one uncompressed batch without a producer id, so that a broker accepts it any number of times.
 pub(super) fn batch(timestamp: i64) -> Result<Bytes, BenchError> {
-    let mut payload = Payload::new(RECORD_BYTES as usize);
+    batch_of(BATCH_RECORDS as i32, RECORD_BYTES as usize, timestamp)
+}
+
+pub(super) fn batch_of(records: i32, record_bytes: usize, timestamp: i64) -> Result<Bytes, BenchError> {
+    let mut payload = Payload::new(record_bytes);
     let record = |index: i32| Record {
         transactional: false,
         control: false,
@@ -64,11 +68,20 @@ pub(super) fn batch(timestamp: i64) -> Result<Bytes, BenchError> {
         value: Some(Bytes::copy_from_slice(payload.next())),
         headers: Default::default(),
     };
-    let records: Vec<Record> = (0..BATCH_RECORDS as i32).map(record).collect();
+    let records: Vec<Record> = (0..records).map(record).collect();
     let mut batch = BytesMut::new();
     let options = RecordEncodeOptions { version: 2, compression: Compression::None };
     RecordBatchEncoder::encode(&mut batch, &records, &options).map_err(unencodable)?;
     Ok(batch.freeze())
+}
+
+/// A request that appends the batch to each of these partitions.
+pub(super) fn produce_request(topic: &str, partitions: Range<i32>, batch: &Bytes) -> ProduceRequest {
+    let data = partitions
+        .map(|index| PartitionProduceData::default().with_index(index).with_records(Some(batch.clone())));
+    let data =
+        TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(data.collect());
+    ProduceRequest::default().with_acks(ACKS_ALL).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![data])
 }
 
 fn unencodable(error: impl Display) -> BenchError {
@@ -78,13 +91,7 @@ fn unencodable(error: impl Display) -> BenchError {
 impl PartitionRequest {
     /// `end` is the offset that the first record must get.
     pub(super) fn new(topic: &str, partition: i32, batch: &Bytes, end: i64) -> Result<Self, BenchError> {
-        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.clone()));
-        let data =
-            TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(vec![data]);
-        let request = ProduceRequest::default()
-            .with_acks(ACKS_ALL)
-            .with_timeout_ms(TIMEOUT_MS)
-            .with_topic_data(vec![data]);
+        let request = produce_request(topic, partition..partition + 1, batch);
         let header = RequestHeader::default()
             .with_request_api_key(ApiKey::Produce as i16)
             .with_request_api_version(VERSION)
