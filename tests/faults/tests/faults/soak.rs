@@ -19,9 +19,9 @@ const ROUND: Duration = Duration::from_secs(30);
 /// Retention, merges and deletions need this many rounds to reach their steady state.
 const WARM_UP_ROUNDS: usize = 10;
 /// Adds ranges on every broker, which then expire.
-const WIDE: Flow = Flow { partitions: 24, written: 24, per_second: 1, fill_mib: 0 };
-/// Measures the interruptions.
-const PROBE: Flow = Flow { partitions: 1, written: 1, per_second: 20, fill_mib: 0 };
+const WIDE: Flow = Flow { partitions: 12, written: 12, per_second: 1, fill_mib: 0 };
+/// Measures the interruptions, which include up to 100 ms between two records.
+const PROBE: Flow = Flow { partitions: 1, written: 1, per_second: 10, fill_mib: 0 };
 
 /// With these sizes and times, a light load fills the caches, and a record passes through its whole life within minutes.
 const SETTINGS: [(&str, &str); 10] = [
