@@ -167,7 +167,8 @@ impl CatchUp<'_> {
             (Some((object, ..)), _) => self.oldest = Some((object, now)),
         }
         let due = self.due_in(&image);
-        if due.len() < ROUND && self.replayed.follow(&image, URGENT_PACE).await {
+        let needs_scan = due.len() < ROUND || self.replayed.lacks_topics_of(&image);
+        if needs_scan && self.replayed.follow(&image, URGENT_PACE).await {
             return self.due_in(&image);
         }
         due

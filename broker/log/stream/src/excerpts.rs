@@ -75,9 +75,8 @@ fn is_committed(image: &Image, object: ObjectId) -> bool {
 
 async fn round(cold: &ColdReader, spool: &Spool, state: &mut StateIndex, pace: Duration) {
     let image = cold.context.metadata.image();
-    // An outdated index lacks the state of a topic that has been undeleted since.
-    let is_current = state.follow(&image, pace).await;
-    let is_needed = |object| is_committed(&image, object) && (!is_current || state.may_contain(object));
+    state.follow(&image, pace).await;
+    let is_needed = |object| is_committed(&image, object) && state.may_contain(object);
     spool.retain_excerpts(&image, is_needed).await;
     let is_missing =
         |object: &ObjectId| is_committed(&image, *object) && spool.lacks_excerpt(&image, *object);

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aquifer_image::{Image, Stream};
-use aquifer_types::{LogIndex, ObjectId};
+use aquifer_types::{LogIndex, ObjectId, TopicId};
 use tokio::time::Instant;
 
 /// The pause after a scan, for each stream and range that it has visited.
@@ -27,6 +27,8 @@ pub(crate) struct StateIndex {
     /// These objects, and those from `next_object` on, may have been committed since the scan.
     prepared: BTreeSet<ObjectId>,
     next_object: ObjectId,
+    /// The topics that the scan has skipped, and that can be undeleted.
+    deleted_topics: Vec<TopicId>,
     /// The position of the scanned image, the end of the scan, and the number of streams and ranges in its complete portions.
     scanned: Option<(LogIndex, Instant, u32)>,
 }
@@ -39,6 +41,7 @@ impl StateIndex {
             objects: BTreeSet::new(),
             prepared: BTreeSet::new(),
             next_object: ObjectId(0),
+            deleted_topics: Vec::new(),
             scanned: None,
         }
     }
@@ -47,7 +50,9 @@ impl StateIndex {
     pub(crate) async fn follow(&mut self, image: &Image, pace: Duration) -> bool {
         match self.scanned {
             Some((applied, ..)) if applied == image.applied() => return true,
-            Some((_, at, work)) if at.elapsed() < pace * work => return false,
+            Some((_, at, work)) if at.elapsed() < pace * work && !self.lacks_topics_of(image) => {
+                return false;
+            }
             _ => {}
         }
         let (mut objects, mut work, mut portion) = (BTreeSet::new(), 0_u32, 0);
@@ -65,8 +70,14 @@ impl StateIndex {
         }
         (self.objects, self.next_object) = (objects, image.next_object());
         self.prepared = image.prepared_until(i64::MAX).collect();
+        self.deleted_topics = image.deleted_topics().map(|deleted| deleted.topic.id).collect();
         self.scanned = Some((image.applied(), Instant::now(), work));
         true
+    }
+
+    /// Whether a topic has been undeleted since the last scan. This ends the pause.
+    pub(crate) fn lacks_topics_of(&self, image: &Image) -> bool {
+        self.deleted_topics.iter().any(|id| image.topic(*id).is_some())
     }
 
     /// Whether the object contained a selected range, or was not committed yet at the last scan.

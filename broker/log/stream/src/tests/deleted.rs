@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use aquifer_image::{SoftDeleteTopic, UndeleteTopic};
+use aquifer_tier::state::state_from;
 use aquifer_types::TopicId;
 use tokio::time::sleep;
 
 use super::world::{NOON_MS, Node, World};
 use crate::OpenError;
+use crate::state_index::{ROUTINE_PACE, StateIndex};
 
 const GRACE_MS: i64 = 3_600_000;
 
@@ -65,5 +67,25 @@ async fn recovered_records_of_a_deleted_topic_are_uploaded_and_purged_after_the_
     }
     assert!(node.metadata.image().deleted_topic(topic).is_none());
     assert_eq!(world.objects().await, Vec::<String>::new());
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_undelete_ends_the_pause_between_scans_for_state() {
+    let world = World::new(909).await;
+    let node = world.start().await;
+    let topic = node.create_topic("events", 3_000).await;
+    let owner = node.open(topic, 0).await;
+    owner.write(7, 100).await;
+    node.streams.flush().await.expect("flushed");
+    soft_delete(&node, topic).await;
+    let deleted = node.metadata.image();
+    undelete(&node, topic).await;
+
+    let mut index = StateIndex::new(state_from);
+    assert!(index.follow(&deleted, ROUTINE_PACE).await);
+    assert_eq!(index.objects().count(), 0);
+    assert!(index.follow(&node.metadata.image(), ROUTINE_PACE).await);
+    assert_eq!(index.objects().count(), 1);
     world.stop(node).await;
 }
