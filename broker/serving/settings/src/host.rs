@@ -84,7 +84,9 @@ fn log_bytes(raw: &RawConfig, host: &Resources<'_>, budgets: &Budgets) -> Option
         let sizes = set.map(|size| size.unwrap_or(*default));
         let missing = sizes.iter().zip(drive.log_bytes).map(|(size, has)| size.saturating_sub(has));
         let missing: u64 = missing.filter(|bytes| *bytes >= LOG_FILE_BYTES).sum();
-        missing <= drive.free_bytes / 2 && sizes.iter().sum::<u64>() < beside_spool
+        // A full spool must still take four takeovers, each of which can have an eighth of the mirror log.
+        let reserve = sizes[1] / 2;
+        missing <= drive.free_bytes / 2 && sizes.iter().sum::<u64>() + reserve < beside_spool
     };
     (1..=most / LOG_BYTES).rev().map(|steps| steps * LOG_BYTES).find(fits)
 }
@@ -172,6 +174,7 @@ mod tests {
         let small = Drive { total_bytes: 50 * GIB, free_bytes: 50 * GIB, ..EMPTY };
         assert_eq!(logs_gib(small, &[]), [6, 6]);
         assert_eq!(logs_gib(small, &["wal.spool.size=44GiB"]), [2, 2]);
+        assert_eq!(logs_gib(small, &["wal.spool.size=37GiB"]), [4, 4]);
         assert_eq!(logs_gib(small, &["wal.size=40GiB"]), [40, 2]);
         assert_eq!(logs_gib(EMPTY, &["wal.size=8GiB"]), [8, 8]);
         assert_eq!(logs_gib(EMPTY, &["wal.size=1GiB"]), [1, 2]);
