@@ -16,7 +16,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use tokio::time::Instant;
 
-use super::plan::{Deadline, Interruption, Plan, Planner, allot};
+use super::plan::{Deadline, Interruption, Plan, Planner, allot, limit_large_blocks};
 use crate::shared::Shared;
 use crate::{Batch, ReadError, ReadRequest, Stream};
 
@@ -84,7 +84,7 @@ pub(super) async fn read(
     let plans = allotted.iter().zip(&answers).map(|((stream, request), answer)| async move {
         if answer.is_some() { Plan::default() } else { planner.plan(stream.id(), request).await }
     });
-    let plans = join_all(plans).await;
+    let plans = limit_large_blocks(join_all(plans).await, limits.memory_bytes);
     let blocks: Vec<_> = plans.iter().flat_map(|plan| &plan.blocks).collect();
     let mut blocks = request_blocks(&shared.tier.cold, &blocks).into_iter();
     // On a busy host, planning can use up the time. A small cache would then evict the blocks before the next read.
@@ -212,6 +212,7 @@ async fn fetch_ahead(shared: &Shared, requests: &[(Stream, ReadRequest)], bytes:
     let planner = Planner { cold, image: &image, deadline, cached_bytes };
     let allotted = allot(&image, requests, bytes, bytes);
     let plans = join_all(allotted.iter().map(|(stream, request)| planner.plan(stream.id(), request))).await;
+    let plans = limit_large_blocks(plans, bytes);
     let (expected, missing): (Vec<_>, Vec<_>) =
         plans.iter().flat_map(|plan| &plan.blocks).partition(|block| cold.expects_block(block));
     // Refilling the window after each read would take many small requests.

@@ -97,6 +97,21 @@ pub(super) struct Plan {
     pub(super) interruption: Option<Interruption>,
 }
 
+/// Keeps the first plans whose large blocks fit into `memory_bytes`, and at least one. A block is as large as its batches, which
+/// [`allot`] cannot know.
+pub(super) fn limit_large_blocks(mut plans: Vec<Plan>, memory_bytes: usize) -> Vec<Plan> {
+    let mut bytes = 0_u64;
+    let excess = plans.iter().position(|plan| {
+        let sizes = plan.blocks.iter().map(|block| block.entry.size);
+        bytes += sizes.filter(|size| *size > 2 * BLOCK_TARGET_BYTES as u64).sum::<u64>();
+        bytes > memory_bytes as u64
+    });
+    if let Some(excess) = excess {
+        plans.truncate(excess.max(1));
+    }
+    plans
+}
+
 /// Finds blocks in manifests and indexes.
 pub(super) struct Planner<'a> {
     pub(super) cold: &'a Arc<ColdReader>,
