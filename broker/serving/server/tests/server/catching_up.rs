@@ -144,6 +144,18 @@ async fn cached_and_stored_partitions_get_half_of_a_response_each() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn cached_and_stored_batches_take_turns_if_only_one_fits() {
+    let node = start_with_backlog(setup(0).0).await;
+    append(&mut node.client(), 0..50).await;
+    let mut consumer = Consumer::new(&node, 12, 1, 1);
+    consumer.offsets[..50].fill(UPLOADS as i64);
+    consumer.fetch(30).await;
+    assert!(consumer.offsets[..50].contains(&(UPLOADS as i64 + 1)));
+    assert!(consumer.offsets[50..].contains(&1));
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_read_from_the_store_continues_in_the_log_cache() {
     let node = start_with_backlog(setup(0).0).await;
     append(&mut node.client(), 0..PARTITIONS).await;

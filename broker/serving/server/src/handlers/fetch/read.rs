@@ -118,6 +118,8 @@ impl ReadPass {
         // These queries have their own timeouts.
         let confirmed = stream::iter(out_of_range).map(read).buffer_unordered(QUORUM_QUERIES);
         let (confirmed, cold) = join!(confirmed.collect::<Vec<_>>(), reading.read_cold(cached_bytes));
+        let cached_bytes = cached_bytes - reading.omit_excess();
+        cached.shrink(cached_bytes);
         let Reading { mut outcomes, partitions, sources, .. } = reading;
         for (position, outcome) in confirmed {
             outcomes[position] = outcome;
@@ -303,6 +305,40 @@ impl<'a> Reading<'a> {
             }
         }
         Some(claim)
+    }
+
+    /// Omits partitions if the first batch from objects has made the response too large, because librdkafka may reject such a
+    /// response. Returns the cached bytes that were omitted.
+    fn omit_excess(&mut self) -> usize {
+        let has_cold = self.sources.iter().any(|(source, _)| *source != Source::LogCache);
+        if !has_cold || bytes_of(self.outcomes.iter()) <= self.limits.max_bytes {
+            return 0;
+        }
+        // A fixed precedence would starve the other source.
+        let is_cache_last = self.call.context.services.random.below(2) == 0;
+        let found = self.partitions.iter().enumerate();
+        let mut order: Vec<_> =
+            found.filter_map(|(position, found)| Some((position, found.as_ref()?))).collect();
+        let mut rounds = self.call.peer.fetch_rounds().lock();
+        order.sort_by_cached_key(|(position, partition)| {
+            let (source, _) = self.sources[*position];
+            let rank = rounds[source as usize].rank(partition.stream_id());
+            (is_cache_last && source == Source::LogCache, source, rank)
+        });
+        drop(rounds);
+        let (mut kept, mut omitted) = (0, 0);
+        for (position, partition) in order {
+            let Ok(result) = &mut self.outcomes[position] else { continue };
+            if kept == 0 || result.bytes <= self.limits.max_bytes.saturating_sub(kept) {
+                kept += result.bytes;
+                continue;
+            }
+            if self.sources[position].0 == Source::LogCache {
+                omitted += result.bytes;
+            }
+            *result = nothing(partition, self.limits.read_committed);
+        }
+        omitted
     }
 
     /// Reads from an unavailable store come last, so that they take no space from reads of the spool.
