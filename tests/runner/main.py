@@ -12,7 +12,7 @@ import traceback
 from pathlib import Path
 
 from . import prerequisites, rotation
-from .parts import DEPLOY, EXTENDED, SOAK, STANDARD, Part
+from .parts import DEPLOY, EXTENDED, STANDARD, Part
 from .schedule import Schedule
 from .step import Run
 from .summary import summarize
@@ -29,8 +29,6 @@ The tier 'standard', which is the default:
 {}
 The tier 'extended':
 {}
-In neither tier, but part of --full:
-{}
 'deploy' selects ansible, packages and containers.
 'tools' only installs nextest and the other build tools, 'install' only installs what the standard tier needs,
 and 'build' only builds the binaries and the tests.
@@ -39,18 +37,17 @@ Debian packages are installed with apt-get. Everything else goes to $AQUIFER_TES
 
 # These words select no part. `binaries` is another name of `build`.
 PREPARATIONS = ["tools", "install", "build", "binaries"]
-PARTS = [*STANDARD, *EXTENDED, SOAK]
 WORDS: dict[str, list[Part]] = (
     {"standard": STANDARD, "extended": EXTENDED, "deploy": DEPLOY}
-    | {part.name: [part] for part in PARTS}
+    | {part.name: [part] for part in STANDARD + EXTENDED}
     | {word: [] for word in PREPARATIONS}
 )
 
 
 def main() -> int:
     arguments = parse_arguments()
-    words = arguments.parts or (["standard", "extended", "soak"] if arguments.full else ["standard"])
-    parts = [part for part in PARTS if any(part in WORDS[word] for word in words)]
+    words = arguments.parts or (["standard", "extended"] if arguments.full else ["standard"])
+    parts = [part for part in STANDARD + EXTENDED if any(part in WORDS[word] for word in words)]
     installed = parts + (STANDARD if "install" in words else [])
     # A shell that was started with `su` lacks the directory of root's programs.
     os.environ["PATH"] += f"{os.pathsep}/usr/sbin"
@@ -79,8 +76,7 @@ def main() -> int:
 
 
 def parse_arguments() -> argparse.Namespace:
-    groups = (STANDARD, EXTENDED, [SOAK])
-    tiers = ("".join(f"  {p.name:<10} {p.description}\n" for p in tier) for tier in groups)
+    tiers = ("".join(f"  {p.name:<10} {p.description}\n" for p in tier) for tier in (STANDARD, EXTENDED))
     parser = argparse.ArgumentParser(
         "tests/run", USAGE, DESCRIPTION.format(*tiers), formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -112,7 +108,7 @@ def is_selection(name: str, word: str) -> bool:
     if name == "sim":
         return re.fullmatch(r"\d+\.\.\d+", word) is not None
     # `balancing` is also a module of the fault tests, so the filter for them is `balancing::`.
-    return word not in WORDS and any(part.name == name and part.tests for part in PARTS)
+    return word not in WORDS and any(part.name == name and part.tests for part in STANDARD + EXTENDED)
 
 
 def create_run(full: bool, selection: str) -> Run:

@@ -115,14 +115,6 @@ EXTENDED = [
     ),
 ]
 
-# Only `--full` and its name select it.
-SOAK = Part(
-    "soak",
-    "12 nodes with kills and moves, for 2 minutes, or 30 with --full",
-    tests="package(aquifer-faults) and test(/^soak::/)",
-    installs="kafka streams",
-)
-
 
 def without_extended_tests(part: Part) -> Part:
     extended = " or ".join(f"({other.tests})" for other in EXTENDED if other.tests)
@@ -160,7 +152,7 @@ STANDARD = [
     Part(
         "faults",
         "kills, network partitions, failing stores and disks, clock jumps and power cuts",
-        tests=f"package(aquifer-faults) and not ({SOAK.tests})",
+        tests="package(aquifer-faults)",
         installs="minio hdfs kafka streams clients kcat kerberos faketime uml",
     ),
     Part("sim", "500 seeds, restores, drills and every planted bug", function=simulation.standard),
