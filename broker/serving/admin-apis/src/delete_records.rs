@@ -14,16 +14,21 @@ const DELETIONS_IN_FLIGHT: usize = 128;
 
 pub(crate) fn handle(call: Call) -> Answer {
     call.later(|call, request: DeleteRecordsRequest| async move {
+        let mut requested = Vec::new();
+        for topic in &request.topics {
+            requested.extend(topic.partitions.iter().map(|partition| (&topic.name, partition)));
+        }
+        let mut results = Vec::with_capacity(requested.len());
+        for some in requested.chunks(DELETIONS_IN_FLIGHT) {
+            let deletions =
+                some.iter().map(|(topic, it)| delete(&call, topic, it.partition_index, it.offset));
+            results.extend(futures::future::join_all(deletions).await);
+        }
+        let mut results = results.into_iter();
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
-            let mut results = Vec::with_capacity(topic.partitions.len());
-            for some in topic.partitions.chunks(DELETIONS_IN_FLIGHT) {
-                let deletions =
-                    some.iter().map(|it| delete(&call, &topic.name, it.partition_index, it.offset));
-                results.extend(futures::future::join_all(deletions).await);
-            }
-            for (asked, deleted) in topic.partitions.into_iter().zip(results) {
+            for (asked, deleted) in topic.partitions.into_iter().zip(&mut results) {
                 let result =
                     DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
                 let code = deleted.as_ref().map_or_else(|failure| failure.code, |_| NONE);
