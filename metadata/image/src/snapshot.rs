@@ -104,11 +104,13 @@ pub(crate) struct SnapshotRead {
     ranges: BTreeMap<(StreamId, u64), RangeRow>,
     #[serde(default)]
     objects: OrdMap<ObjectId, ObjectState>,
-    packed: Option<(Unpacked<CommittedRange, Runs>, Unpacked<ObjectState>, Unpacked<Manifest>)>,
+    packed: Option<UnpackedTables>,
     #[serde(default)]
     parked: OrdMap<ObjectId, Arc<Parked>>,
     segments: OrdMap<SegmentId, Arc<Segment>>,
 }
+
+type UnpackedTables = (Unpacked<CommittedRange, Runs>, Unpacked<ObjectState>, Unpacked<Manifest>);
 
 impl<'a> SnapshotWritten<'a> {
     /// `streams` compares the image's streams with those of the base.

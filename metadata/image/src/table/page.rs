@@ -184,7 +184,7 @@ impl Iterator for Ranges<'_> {
     fn next(&mut self) -> Option<CommittedRange> {
         if self.front.is_empty() {
             self.front =
-                self.chunks.split_off_first().map_or_else(|| std::mem::take(&mut self.back), |it| it);
+                self.chunks.split_off_first().map_or_else(|| std::mem::take(&mut self.back), Arc::as_ref);
         }
         let buffered = || self.buffered.find_map(|at| select(self.selection, at));
         self.front.split_off_first().or_else(buffered).or_else(|| self.newest.take()).copied()
@@ -194,7 +194,8 @@ impl Iterator for Ranges<'_> {
 impl DoubleEndedIterator for Ranges<'_> {
     fn next_back(&mut self) -> Option<CommittedRange> {
         if self.back.is_empty() {
-            self.back = self.chunks.split_off_last().map_or_else(|| std::mem::take(&mut self.front), |it| it);
+            self.back =
+                self.chunks.split_off_last().map_or_else(|| std::mem::take(&mut self.front), Arc::as_ref);
         }
         let buffered = || self.buffered.by_ref().rev().find_map(|at| select(self.selection, at));
         self.newest.take().or_else(buffered).or_else(|| self.back.split_off_last()).copied()

@@ -19,6 +19,14 @@ impl Cluster {
         Self::begun_by(Bootstrap::new(CLUSTER), register)
     }
 
+    /// Like [`Cluster::new`], at an earlier `aquifer.version`.
+    pub(crate) fn at_level(level: Level) -> Self {
+        let mut bootstrap = Bootstrap::new(CLUSTER);
+        bootstrap.features.retain(|(name, _)| name != features::AQUIFER_VERSION);
+        bootstrap.features.push((features::AQUIFER_VERSION.to_owned(), level.0));
+        Self::begun_by(bootstrap, register)
+    }
+
     /// The same cluster, with nodes of the first release.
     pub(crate) fn of_first_release() -> Self {
         Self::begun_by(Bootstrap { features: Vec::new(), ..Bootstrap::new(CLUSTER) }, register_first_release)

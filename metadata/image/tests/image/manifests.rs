@@ -15,7 +15,10 @@ struct History {
 
 impl History {
     fn new() -> Self {
-        let mut cluster = Cluster::new();
+        Self::of(Cluster::new())
+    }
+
+    fn of(mut cluster: Cluster) -> Self {
         let stream = cluster.data(0);
         for at in 0..4 {
             cluster.commit(vec![range(stream, at * 10, at * 10 + 10)]);
@@ -170,7 +173,7 @@ fn retention_deletes_the_same_whether_ranges_are_sealed_or_not() {
 /// What level 7 writes. Every later release must read it.
 #[test]
 fn the_formats_of_level_seven_stay_as_they_are() {
-    let mut history = History::new();
+    let mut history = History::of(Cluster::at_level(Level::SCALE));
     let seal = history.seal_of(0..3);
     let unseal = history.unseal_of(0..3, 1..2);
     let object = history.cluster.prepare();

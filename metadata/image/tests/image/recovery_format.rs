@@ -40,10 +40,7 @@ fn commands(cluster: &Cluster) -> Vec<Command> {
 
 /// A restored image, and a later one that has every other kind of state of level 10.
 fn images() -> (Image, Image) {
-    let mut bootstrap = Bootstrap::new(CLUSTER);
-    bootstrap.features.retain(|(name, _)| name != features::AQUIFER_VERSION);
-    bootstrap.features.push((features::AQUIFER_VERSION.to_owned(), Level::RECOVERY.0));
-    let mut cluster = Cluster::begun_by(bootstrap, register);
+    let mut cluster = Cluster::at_level(Level::RECOVERY);
     let store = StoreId(Uuid::from_u128(3));
     let generation = Generation { number: 5, token: store.0 };
     cluster.commit(vec![range(cluster.data(0), 0, 10)]);
