@@ -25,7 +25,8 @@ impl Workload {
     }
 
     fn record(&mut self, value: &impl serde::Serialize) {
-        self.checksum = crc32c::crc32c_append(self.checksum, &rmp_serde::to_vec(value).unwrap());
+        self.checksum =
+            crc32c::crc32c_append(self.checksum, &rmp_serde::to_vec(value).expect("it is serializable"));
     }
 
     fn apply(&mut self, command: impl Into<Command>) {
@@ -37,7 +38,8 @@ impl Workload {
 
     fn step(&mut self, now_ms: i64) {
         let (node, other) = if self.below(2) == 0 { (NODE, OTHER) } else { (OTHER, NODE) };
-        let (broker_epoch, object) = (self.image.broker_epoch(node).unwrap(), self.image.next_object());
+        let (broker_epoch, object) =
+            (self.image.broker_epoch(node).expect("it is registered"), self.image.next_object());
         self.apply(PrepareObjects { node, broker_epoch, count: 1, now_ms, time_limit_ms: 100 });
         let (image, one_in) = (self.image.clone(), 1 + self.below(3));
         let led = image.streams().filter(|stream| image.stream_leader(stream.id) == Some(node));
@@ -131,7 +133,11 @@ impl Workload {
             self.apply(MovePartitions {
                 moves: vec![MovePartition { topic, index, to: Some(to), replicas: None }],
             });
-            let end = self.image.stream(self.image.partition(topic, index).unwrap().data).unwrap().end;
+            let end = self
+                .image
+                .stream(self.image.partition(topic, index).expect("it exists").data)
+                .expect("it exists")
+                .end;
             let partitions = vec![HandedOver { topic, index, asked_at: self.image.applied(), end }];
             self.apply(HandOver { node, broker_epoch, partitions });
         }
@@ -139,7 +145,7 @@ impl Workload {
 
     fn sample(&mut self, base: &Image, uses_delta: bool) {
         let image = self.image.clone();
-        image.check().unwrap();
+        image.check().expect("the image is consistent");
         for stream in image.streams() {
             self.record(&(stream, Vec::from_iter(image.ranges(stream.id, 0)), image.last_range(stream.id)));
         }
@@ -156,8 +162,8 @@ impl Workload {
         let (snapshot, delta) = (encode_snapshot(&image), encode_delta(&image, base));
         assert!(self.follower == image);
         assert!(encode_snapshot(&self.follower) == snapshot && encode_delta(&self.follower, base) == delta);
-        self.follower =
-            if uses_delta { decode_delta(&delta, base) } else { decode_snapshot(&snapshot) }.unwrap();
+        self.follower = if uses_delta { decode_delta(&delta, base) } else { decode_snapshot(&snapshot) }
+            .expect("it is readable");
     }
 }
 
@@ -173,7 +179,7 @@ fn checksum_of(seed: u64) -> u32 {
             0 => workload.apply(topic),
             1 => workload.apply(SoftDeleteTopic { id: topic.id, now_ms, grace_ms: 1 }),
             _ => {
-                let deleted_at = base.deleted_topic(topic.id).unwrap().deleted_at;
+                let deleted_at = base.deleted_topic(topic.id).expect("it is deleted").deleted_at;
                 workload.apply(PurgeTopic { id: topic.id, deleted_at, now_ms });
             }
         }

@@ -154,6 +154,8 @@ async fn an_upgrade_to_release_4_4_raises_every_feature() {
     let response = client.call(1, &release_upgrade(33, 2)).await;
     assert_eq!((response.error_code, response.results.len()), (0, 7), "{:?}", response.error_message);
     for (feature, level) in newest_levels() {
+        // A Kafka release stands for fixed levels, so the request does not enable later formats.
+        let level = if feature == AQUIFER_VERSION { Level::RECOVERY.0 } else { level };
         assert_eq!(node.metadata.image().feature(&feature), level, "{feature}");
     }
     assert_eq!(client.call(2, &release_upgrade(33, 2)).await.error_code, 0, "it can be repeated");
