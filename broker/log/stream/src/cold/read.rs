@@ -20,6 +20,8 @@ use crate::{Batch, ReadError, ReadRequest, Stream};
 const LOOKS: usize = 3;
 /// After this time, a read that has its first block stops waiting for further blocks.
 const FURTHER_BLOCKS_WAIT: Duration = Duration::from_millis(500);
+/// How long a read waits for the current metadata before it reports a missing object.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 
 impl StreamInner {
     /// Reads from the former leader or from objects; falls back to the log cache if the offset is there after all.
@@ -31,7 +33,7 @@ impl StreamInner {
             for _ in 1..LOOKS {
                 match self.read_once(request).await {
                     // The object or the manifest was deleted meanwhile, as its ranges were trimmed or replaced.
-                    Err(ReadError::Missing { key, .. }) if !self.is_needed(&key) => {}
+                    Err(ReadError::Missing { key, .. }) if self.was_released(&key).await => {}
                     result => return result,
                 }
             }
@@ -49,10 +51,12 @@ impl StreamInner {
         joined::read(&[(Stream(Arc::clone(self)), request)], limits, false).await.swap_remove(0).batches
     }
 
-    fn is_needed(&self, key: &str) -> bool {
-        let image = self.shared.context.metadata.image();
-        object_of(key)
-            .is_none_or(|object| matches!(image.object(object), Some(ObjectState::Committed { .. })))
+    /// Whether the cluster no longer needs a missing object. This broker's image may lag by more than `store.delete.delay.ms`.
+    async fn was_released(&self, key: &str) -> bool {
+        let Some(object) = object_of(key) else { return false };
+        let metadata = &self.shared.context.metadata;
+        let is_released = || !matches!(metadata.image().object(object), Some(ObjectState::Committed { .. }));
+        is_released() || (metadata.catch_up(CATCH_UP_LIMIT).await.is_ok() && is_released())
     }
 
     pub(super) fn hole(&self, image: &Image, offset: u64) -> ReadError {
@@ -75,7 +79,7 @@ impl StreamInner {
         for _ in 1..LOOKS {
             match self.read_checkpoint(meta).await {
                 // A merge has moved the checkpoint meanwhile.
-                Err(ReadError::Missing { key, .. }) if !self.is_needed(&key) => {}
+                Err(ReadError::Missing { key, .. }) if self.was_released(&key).await => {}
                 result => return result,
             }
         }
