@@ -134,6 +134,15 @@ pub(crate) async fn run(world: &Arc<World>, lag: Lag) {
     }
 }
 
+/// In a run with a slow broker, waits until all brokers have paused for the open point. Returns whether it had to wait.
+pub(crate) async fn wait_for_barrier(world: &World) -> bool {
+    let is_pausing = || {
+        let image = world.newest_image();
+        image.is_some_and(|image| image.open_point().is_some_and(|open| !open.has_reached(Stage::Held)))
+    };
+    world.scenario.lag.is_some() && is_pausing() && until(POINT_LIMIT, || !is_pausing()).await
+}
+
 /// Each fault of the scenario once.
 async fn inject_faults(world: &Arc<World>) {
     let mut faults = Vec::from_iter(world.scenario.faults.iter().copied());

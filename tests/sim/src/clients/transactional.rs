@@ -20,6 +20,7 @@ use super::transactional_offsets::{OffsetCommit, group_partition};
 use super::{Guess, NoAnswer, RecordId, back_off, call};
 use crate::checkers::{Fate, Observation};
 use crate::event;
+use crate::lagging;
 use crate::late_epochs;
 use crate::planted::Planted;
 use crate::process::Process;
@@ -149,8 +150,11 @@ impl TransactionalProducer {
     async fn transact(&mut self, identity: Identity) -> Option<Identity> {
         let first = self.next_record;
         let mut is_whole = true;
+        let follows_barrier = self.number == 0 && lagging::wait_for_barrier(&self.world).await;
         for batch in 0..=self.world.random.below(BATCHES) {
             let index = i32::try_from(self.world.random.below(3)).expect("a few") % TRANSFERS_PARTITIONS;
+            // The slow broker leads partition 0, and has not cut it yet.
+            let index = if follows_barrier { 0 } else { index };
             let records = 1 + self.world.random.below(BATCH_RECORDS);
             let ids: Vec<_> = (self.next_record..self.next_record + records)
                 .map(|number| RecordId { producer: self.number, number })
