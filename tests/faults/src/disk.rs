@@ -26,7 +26,7 @@ impl SmallDisk {
     /// Without root or loop devices.
     pub fn mount(bytes: u64) -> Result<Self, String> {
         let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
-        let mut layer = Layer::create(dir.path(), "small", bytes)?;
+        let mut layer = Layer::create(dir.path().join("small.image"), dir.path().join("small"), bytes)?;
         layer.mount()?;
         Ok(Self { layer, _dir: dir })
     }
@@ -160,9 +160,9 @@ impl FailingDisk {
             Failing::Writes => vec![bytes],
             Failing::Syncs => vec![bytes + 32 * MIB, bytes],
         };
-        let mut below = base;
+        let mut below = base.clone();
         for (name, size) in ["lower", "upper"].into_iter().zip(sizes) {
-            let mut layer = Layer::create(&below, name, size)?;
+            let mut layer = Layer::create(below.join(format!("{name}.image")), base.join(name), size)?;
             layer.mount()?;
             layer.write_by_page()?;
             below = layer.mounted.clone();
@@ -230,8 +230,8 @@ impl Layer {
         Self { image, mounted, device: None, usual_limit: None }
     }
 
-    fn create(dir: &Path, name: &str, bytes: u64) -> Result<Self, String> {
-        let layer = Self::of(dir.join(format!("{name}.image")), dir.join(name));
+    fn create(image: PathBuf, mounted: PathBuf, bytes: u64) -> Result<Self, String> {
+        let layer = Self::of(image, mounted);
         let made = fs::File::create(&layer.image).and_then(|file| file.set_len(bytes));
         made.and_then(|()| fs::create_dir(&layer.mounted)).map_err(|error| error.to_string())?;
         SmallDisk::format(&layer.image)?;
@@ -261,11 +261,15 @@ impl Layer {
         let start = Instant::now();
         loop {
             match run(Command::new("umount").arg(&self.mounted)) {
-                Ok(_) => return self.detach(),
+                Ok(_) => break,
                 Err(error) if start.elapsed() > BUSY_LIMIT => return Err(error),
                 Err(_) => sleep(BUSY_LOOK).await,
             }
         }
+        // The mount namespace of another test may have a copy of the mount. Removing the mount point unmounts all copies.
+        let renewed = fs::remove_dir(&self.mounted).and_then(|()| fs::create_dir(&self.mounted));
+        renewed.map_err(|error| format!("{}: {error}", self.mounted.display()))?;
+        self.detach()
     }
 
     fn detach(&mut self) -> Result<(), String> {
