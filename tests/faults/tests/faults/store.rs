@@ -187,12 +187,21 @@ async fn a_store_that_misbehaves_costs_time_and_nothing_else() {
         site.proxy.inject_one_of(many, method, "/data/", fault);
         let lasts =
             scale.seconds(4, 60).max(if fault == Fault::Delay(late) { late * 2 } else { Duration::ZERO });
-        let rounds = reading(&site.node, dir.path(), "cold", sleep(lasts)).await;
+        let start = Instant::now();
+        // On a busy host, the reader may need the whole time to start.
+        let phase = async {
+            sleep(lasts).await;
+            while site.proxy.met() == met && start.elapsed() < LIMIT {
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let rounds = reading(&site.node, dir.path(), "cold", phase).await;
+        let lasts = start.elapsed();
         let met = site.proxy.met() - met;
         let took = site.recovered(&mut load).await;
         let after = load.counts().await;
         measured(&format!(
-            "store, {what}: {met} faults in {lasts:?}, {} records acknowledged, {rounds} cold reads; all offloaded {:.1} s \
+            "store, {what}: {met} faults in {lasts:.1?}, {} records acknowledged, {rounds} cold reads; all offloaded {:.1} s \
              after",
             after[0] - before[0],
             took.as_secs_f64()
