@@ -20,11 +20,12 @@ const RECORDS: u32 = 30;
 /// A killed broker can leave its uploads and the outputs of one merge uncommitted. They are deleted only after an hour.
 const UNCOMMITTED_PER_KILL: usize = 12;
 
-/// With these limits, an object of 256 KiB is not merged again, and its ranges are sealed.
+/// With these limits, an object of 512 KiB is not merged again, and its ranges are sealed. Most uploads must be smaller, even on a
+/// slow store.
 const SETTINGS: [(&str, &str); 15] = [
     ("store.offload.bytes", "1MiB"),
     ("store.offload.interval.ms", "250"),
-    ("store.merge.object.bytes", "2MiB"),
+    ("store.merge.object.bytes", "4MiB"),
     ("store.merge.min.uploads", "4"),
     ("store.merge.age.ms", "1000"),
     ("store.merge.interval.ms", "200"),
