@@ -2,8 +2,10 @@
 
 powercut.py BOOTSTRAP TOPIC HISTORY MARKS
 HISTORY is as produce.py writes it; mark "aN" follows the first N lines.
+A second topic with many partitions makes some commits so large that the quorum stores them outside sled.
 """
 
+import random
 import subprocess
 import sys
 import time
@@ -16,6 +18,7 @@ from topics import create_topics
 
 BOOTSTRAP, TOPIC, HISTORY, MARKS = sys.argv[1:]
 PARTITIONS, SIZE, RECORDS_PER_MARK = 3, 1_500, 30
+WIDE_TOPIC, WIDE_PARTITIONS, MARKS_PER_WIDE_ROUND = "wide", 800, 12
 
 
 def created():
@@ -31,6 +34,7 @@ while not created():
     check(time.monotonic() < deadline, "the node does not answer")
     time.sleep(0.2)  # the node starts
 producer = Producer({"bootstrap.servers": BOOTSTRAP, "acks": "all", "enable.idempotence": True, "linger.ms": 1})
+create_topics(BOOTSTRAP, WIDE_PARTITIONS, WIDE_TOPIC)
 lines = []
 
 
@@ -43,6 +47,9 @@ number = 0
 written = 0
 with open(HISTORY, "w") as history:
     for mark in range(int(MARKS)):
+        for partition in range(WIDE_PARTITIONS if mark % MARKS_PER_WIDE_ROUND == 0 else 0):
+            # Irregular timestamps keep the packed commit large.
+            producer.produce(WIDE_TOPIC, b"", partition=partition, timestamp=random.randrange(1, 1 << 40))
         for _ in range(RECORDS_PER_MARK):
             producer.produce(TOPIC, payload(number, SIZE), partition=number % PARTITIONS, on_delivery=delivered)
             number += 1

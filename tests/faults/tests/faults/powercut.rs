@@ -117,7 +117,7 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
     cuts.push(log.len());
     cuts.sort_unstable();
     let base = File::options().read(true).write(true).open(dir.join("base.image")).expect("it was copied");
-    let (mut done, mut found) = (0, 0);
+    let (mut done, mut found, mut with_large_entries) = (0, 0, 0);
     for &cut in &cuts {
         log.replay(done..cut, &base).expect("the disk of that moment");
         done = cut;
@@ -128,6 +128,8 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
             Command::new("cp").arg("--sparse=always").args([dir.join("base.image"), image.clone()]).status();
         assert!(status.is_ok_and(|status| status.success()), "a copy of the disk");
         let disk = SmallDisk::mount_image(&image).expect("the filesystem recovers");
+        let large_entries = fs::read_dir(disk.path().join("metadata/log/large"));
+        with_large_entries += usize::from(large_entries.is_ok_and(|mut files| files.next().is_some()));
         let own = settings(disk.path());
         let own: Vec<(&str, &str)> =
             own.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
@@ -155,9 +157,10 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
         drop(disk);
         fs::remove_dir_all(&node_dir).expect("nobody uses it");
     }
+    assert!(with_large_entries > 0, "no entry of the metadata log was stored outside sled");
     measured(&format!(
-        "power cut: {count} cuts (seed {seed}) in {} writes of WAL, metadata and file store; {found} acknowledged records \
-         looked for, none lost",
+        "power cut: {count} cuts (seed {seed}) in {} writes of WAL, metadata and file store, {with_large_entries} of them with \
+         large metadata entries; {found} acknowledged records looked for, none lost",
         log.len()
     ));
 }
