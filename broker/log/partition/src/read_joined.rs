@@ -1,6 +1,7 @@
 //! Reads the uncached records of many partitions together.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aquifer_stream::{
     JoinedLimits, Portion, ReadError as StreamReadError, ReadRequest as StreamRead, Stream,
@@ -11,6 +12,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::gaps::remove_fillers;
 use crate::partition::{Partition, kafka_offset, stream_offset};
 use crate::{ReadError, ReadRequest, ReadResult};
+
+/// The additional time for the read that confirms an error. Without it, a slow store would hide a damaged object from its consumers.
+const CONFIRMATION_WAIT: Duration = Duration::from_secs(10);
 
 /// One partition's part of [`Partition::read_joined`].
 #[derive(Debug)]
@@ -42,6 +46,12 @@ impl Partition {
             let until = limits.until.max(Instant::now() + wait / 2);
             let results = portions.into_iter().enumerate().map(|(at, portion)| {
                 let ((partition, request), read, is_late) = (&requests[at], &reads[at].1, portion.is_late);
+                let until = match portion.batches {
+                    Err(StreamReadError::Damaged(_) | StreamReadError::Missing { .. }) => {
+                        until + CONFIRMATION_WAIT
+                    }
+                    _ => until,
+                };
                 async move {
                     match timeout_at(until, partition.complete(request, read, portion)).await {
                         Ok(result) => JoinedRead { result: result.transpose(), is_late },

@@ -178,17 +178,27 @@ pub(crate) struct FetchMemory {
     pub(crate) cached: Budget,
     /// The budget for records from the store.
     cold: Budget,
+    /// The part of `cold` that reads from an unavailable store may hold together.
+    stalled: Budget,
 }
 
 impl FetchMemory {
     /// Divides `total` bytes among the budgets.
     pub(crate) fn new(total: usize) -> Self {
-        Self { cached: Budget::new(total / 2), cold: Budget::new(total - total / 2) }
+        let (cached, cold) = (Budget::new(total / 2), Budget::new(total - total / 2));
+        Self { cached, cold, stalled: Budget::new(total / 4) }
     }
 
     /// Claims memory for a read from the store. One read gets at most half of the budget, because it holds its claim while it waits.
     pub(crate) async fn claim_cold(&self, bytes: usize) -> Claim {
         self.cold.claim_some(bytes.min(self.cold.total / 2)).await
+    }
+
+    /// Like [`claim_cold`](Self::claim_cold), for a read that is likely to wait in vain. Such reads leave half of the budget to reads
+    /// from the spool. The second claim counts toward their half, and is needed only during the wait.
+    pub(crate) async fn claim_stalled(&self, bytes: usize) -> [Claim; 2] {
+        let turn = self.stalled.claim_some(bytes).await;
+        [self.claim_cold(turn.bytes()).await, turn]
     }
 
     /// Bytes that are claimed now.
@@ -341,6 +351,17 @@ mod tests {
         assert_eq!(budget.claimed(), 30);
         drop(second);
         assert_eq!(budget.claimed(), 0);
+    }
+
+    #[tokio::test]
+    async fn reads_from_an_unavailable_store_leave_memory_to_reads_from_the_spool() {
+        let memory = FetchMemory::new(128 << 20);
+        let _first = memory.claim_stalled(50 << 20).await;
+        let mut others: Vec<_> = (0..100).map(|_| Box::pin(memory.claim_stalled(50 << 20))).collect();
+        for other in &mut others {
+            assert!(futures::poll!(other).is_pending());
+        }
+        assert_eq!(memory.claim_cold(50 << 20).await.bytes(), 32 << 20);
     }
 
     #[tokio::test]

@@ -16,8 +16,9 @@ use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt as _, StreamExt as _, stream};
 use tokio::time::Instant;
 
-use super::plan::{Deadline, Interruption, Plan, Planner, allot, limit_large_blocks};
+use super::plan::{Deadline, Interruption, Plan, Planner, allot, limit_blocks, limit_large_blocks};
 use crate::shared::Shared;
+use crate::stream::StreamInner;
 use crate::{Batch, ReadError, ReadRequest, Stream};
 
 /// The requests to former leaders that one read has in flight.
@@ -70,6 +71,7 @@ pub(super) async fn read(
 ) -> Vec<Portion> {
     let Some((Stream(first), _)) = requests.first() else { return Vec::new() };
     let (shared, deadline) = (&first.shared, Deadline { at: limits.until, is_strict });
+    let began = Instant::now();
     // The image has the range of every evicted batch, as batches are evicted only after their commit was applied here.
     let image = shared.context.metadata.image();
     let allotted = allot(&image, requests, limits.max_bytes, limits.memory_bytes);
@@ -84,11 +86,19 @@ pub(super) async fn read(
     let plans = allotted.iter().zip(&answers).map(|((stream, request), answer)| async move {
         if answer.is_some() { Plan::default() } else { planner.plan(stream.id(), request).await }
     });
-    let plans = limit_large_blocks(join_all(plans).await, limits.memory_bytes);
+    let mut plans = join_all(plans).await;
+    limit_large_blocks(&mut plans, limits.memory_bytes);
+    if is_strict && shared.readers.was_late(limits.reader) {
+        // If these blocks are late too, they must stay in the cache until the reader returns.
+        limit_blocks(&mut plans, share.max(NARROWEST_WINDOW), |block| !shared.tier.cold.expects_block(block));
+    }
     let blocks: Vec<_> = plans.iter().flat_map(|plan| &plan.blocks).collect();
     let mut blocks = request_blocks(&shared.tier.cold, &blocks).into_iter();
-    // On a busy host, planning can use up the time. A small cache would then evict the blocks before the next read.
-    let deadline = Deadline { at: limits.until.max(Instant::now() + half), is_strict };
+    // On a busy host, planning can use up the time, and the blocks take as long again. A small cache would evict them before
+    // the next read.
+    let wait = limits.until.duration_since(began);
+    let least_wait = began.elapsed().clamp(wait / 2, 4 * wait);
+    let deadline = Deadline { at: limits.until.max(Instant::now() + least_wait), is_strict };
 
     let mut spare = limits.max_bytes - allotted.iter().map(|(_, request)| request.max_bytes).sum::<usize>();
     let mut portions = Vec::with_capacity(plans.len());
@@ -118,6 +128,9 @@ pub(super) async fn read(
         };
         portions.push(Portion { batches, allotted_bytes, is_late });
     }
+    if is_strict {
+        shared.readers.set_late(limits.reader, portions.iter().any(|portion| portion.is_late));
+    }
     read_ahead(shared, requests, &portions, share);
     portions
 }
@@ -137,12 +150,19 @@ async fn read_memory(
         }
         match inner.read_cached(request) {
             Some(answer) => Some(answer.map_err(Interruption::Failed)),
+            None if deadline.is_strict && is_known_to_be_oversized(inner, request) => Some(Ok(Vec::new())),
             None if !inner.shared.moved_tails.has_source(inner.data, request.offset) => None,
             None if deadline.is_strict && Instant::now() >= deadline.at => Some(Err(Interruption::Late)),
             None => deadline.wait(true, inner.read_from_former_leader(request).map(Ok)).await.transpose(),
         }
     };
     stream::iter(0..requests.len()).map(read).buffered(FORMER_LEADER_READS).collect().await
+}
+
+/// Such a batch is returned only when its stream comes first. Until then, fetching its block would be in vain.
+fn is_known_to_be_oversized(stream: &StreamInner, request: &ReadRequest) -> bool {
+    let oversized = stream.read_ahead.lock().oversized.filter(|_| !request.min_one_batch);
+    oversized.is_some_and(|(offset, bytes)| offset == request.offset && bytes > request.max_bytes)
 }
 
 /// Takes batches from consecutive blocks, and then from the log cache, until a limit of the request is reached.
@@ -160,7 +180,11 @@ async fn collect(
         };
         assert!(block.first() <= rest.offset, "the blocks of a plan are consecutive");
         for batch in &block.batches[block.batches.partition_point(|batch| batch.end <= rest.offset)..] {
-            if batch.end > limit || (batch.payload.len() > rest.max_bytes && !rest.min_one_batch) {
+            if batch.end > limit {
+                return (batches, None);
+            }
+            if batch.payload.len() > rest.max_bytes && !rest.min_one_batch {
+                stream.0.read_ahead.lock().oversized = Some((rest.offset, batch.payload.len()));
                 return (batches, None);
             }
             let max_bytes = rest.max_bytes.saturating_sub(batch.payload.len());
@@ -211,8 +235,9 @@ async fn fetch_ahead(shared: &Shared, requests: &[(Stream, ReadRequest)], bytes:
     let deadline = Deadline { at: Instant::now() + READ_AHEAD_WAIT, is_strict: true };
     let planner = Planner { cold, image: &image, deadline, cached_bytes };
     let allotted = allot(&image, requests, bytes, bytes);
-    let plans = join_all(allotted.iter().map(|(stream, request)| planner.plan(stream.id(), request))).await;
-    let plans = limit_large_blocks(plans, bytes);
+    let mut plans =
+        join_all(allotted.iter().map(|(stream, request)| planner.plan(stream.id(), request))).await;
+    limit_large_blocks(&mut plans, bytes);
     let (expected, missing): (Vec<_>, Vec<_>) =
         plans.iter().flat_map(|plan| &plan.blocks).partition(|block| cold.expects_block(block));
     // Refilling the window after each read would take many small requests.

@@ -97,19 +97,24 @@ pub(super) struct Plan {
     pub(super) interruption: Option<Interruption>,
 }
 
-/// Keeps the first plans whose large blocks fit into `memory_bytes`, and at least one. A block is as large as its batches, which
-/// [`allot`] cannot know.
-pub(super) fn limit_large_blocks(mut plans: Vec<Plan>, memory_bytes: usize) -> Vec<Plan> {
-    let mut bytes = 0_u64;
-    let excess = plans.iter().position(|plan| {
-        let sizes = plan.blocks.iter().map(|block| block.entry.size);
-        bytes += sizes.filter(|size| *size > 2 * BLOCK_TARGET_BYTES as u64).sum::<u64>();
-        bytes > memory_bytes as u64
-    });
-    if let Some(excess) = excess {
-        plans.truncate(excess.max(1));
+/// Keeps the first plans whose large blocks fit into `memory_bytes`. A block is as large as its batches, which [`allot`] cannot know.
+pub(super) fn limit_large_blocks(plans: &mut Vec<Plan>, memory_bytes: usize) {
+    limit_blocks(plans, memory_bytes as u64, |block| block.entry.size > 2 * BLOCK_TARGET_BYTES as u64);
+}
+
+/// Keeps the first plans in which the blocks that count fit into `max_bytes`, and at least one block of the first plan.
+pub(super) fn limit_blocks(plans: &mut Vec<Plan>, max_bytes: u64, counts: impl Fn(&BlockLocation) -> bool) {
+    let mut bytes = 0;
+    let mut exceeds = |block: &BlockLocation| {
+        bytes += if counts(block) { block.entry.size } else { 0 };
+        bytes > max_bytes
+    };
+    let mut positions = plans.iter().map(|plan| plan.blocks.iter().position(&mut exceeds)).enumerate();
+    let Some((plan, block)) = positions.find_map(|(plan, block)| Some((plan, block?))) else { return };
+    plans.truncate(plan.max(1));
+    if plan == 0 {
+        plans[0].blocks.truncate(block.max(1));
     }
-    plans
 }
 
 /// Finds blocks in manifests and indexes.

@@ -10,6 +10,8 @@ const CURSORS: usize = 8;
 #[derive(Debug, Default)]
 pub(crate) struct ReadAhead {
     cursors: Vec<Cursor>,
+    /// The offset and the size of the last batch that did not fit into a read.
+    pub(super) oversized: Option<(u64, usize)>,
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -9,6 +9,8 @@ use tokio::time::Instant;
 
 /// A reader loses its share of the cache after this time without a read from objects.
 const IDLE: Duration = Duration::from_secs(2);
+/// The same after a late read, whose blocks wait in the cache until the reader returns.
+const IDLE_AFTER_LATE_READ: Duration = Duration::from_secs(60);
 /// The number of windows that a reader may have in the cache: the next window, the previous window (which is evicted only after
 /// older data), and one spare.
 const WINDOWS: u64 = 3;
@@ -27,7 +29,8 @@ pub(crate) struct Readers {
 
 #[derive(Debug)]
 struct Active {
-    last_reads: HashMap<StreamId, Instant>,
+    /// The time of each reader's last read, and whether that read was late.
+    last_reads: HashMap<StreamId, (Instant, bool)>,
     /// When idle streams were last removed.
     checked: Instant,
 }
@@ -47,12 +50,23 @@ impl Readers {
         let now = Instant::now();
         let mut active = self.active.lock();
         let Active { last_reads, checked } = &mut *active;
-        last_reads.insert(stream, now);
+        last_reads.entry(stream).or_insert((now, false)).0 = now;
         if now.duration_since(*checked) >= IDLE {
-            last_reads.retain(|_, last| now.duration_since(*last) < IDLE);
+            last_reads.retain(|_, (last, is_late)| {
+                now.duration_since(*last) < if *is_late { IDLE_AFTER_LATE_READ } else { IDLE }
+            });
             *checked = now;
         }
         self.cache_bytes / (WINDOWS * last_reads.len() as u64)
+    }
+
+    /// Whether the reader's previous read has ended before all of its blocks had arrived.
+    pub(super) fn was_late(&self, stream: StreamId) -> bool {
+        self.active.lock().last_reads.get(&stream).is_some_and(|(_, is_late)| *is_late)
+    }
+
+    pub(super) fn set_late(&self, stream: StreamId, is_late: bool) {
+        self.active.lock().last_reads.insert(stream, (Instant::now(), is_late));
     }
 }
 

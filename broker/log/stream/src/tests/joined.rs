@@ -39,11 +39,11 @@ impl Site {
     }
 
     /// Each upload has one batch of about this percentage of the partitions.
-    async fn write(&self, percent: u64) {
+    async fn write(&self, percent: u64, batch_bytes: usize) {
         let random = Random::seeded(1);
         for _ in 0..UPLOADS {
             let written = self.owners.iter().filter(|_| random.below(100) < percent);
-            join_all(written.map(|owner| owner.write(1, 200))).await;
+            join_all(written.map(|owner| owner.write(1, batch_bytes))).await;
             self.node.streams.flush().await.expect("flushed");
             sleep(Duration::from_millis(250)).await;
         }
@@ -88,7 +88,7 @@ async fn consume(streams: Vec<Stream>) {
 #[tokio::test(start_paused = true)]
 async fn unmerged_ranges_share_requests_even_if_partitions_are_irregular_or_interleaved() {
     let site = Site::new(|_| {}).await;
-    site.write(60).await;
+    site.write(60, 200).await;
     assert_eq!(site.node.streams.stats().ranges_merged, 0);
     for members in [1, 3] {
         let requests = site.catch_up(members).await;
@@ -100,7 +100,7 @@ async fn unmerged_ranges_share_requests_even_if_partitions_are_irregular_or_inte
 async fn spooled_ranges_share_requests() {
     let site = Site::new(|_| {}).await;
     site.store.set_faults(SILENT());
-    site.write(100).await;
+    site.write(100, 200).await;
     assert_eq!(outages::parked(&site.node) as u64, UPLOADS);
     // One for the index, and one for each half of the partitions.
     assert_eq!(site.catch_up(1).await, 3 * UPLOADS);
@@ -113,9 +113,32 @@ async fn merged_and_sealed_ranges_share_requests() {
         (config.merged_object_bytes, config.merge_interval) = (1 << 20, Duration::from_secs(1));
     })
     .await;
-    site.write(100).await;
+    site.write(100, 200).await;
     let (stats, image) = (site.node.streams.stats(), site.node.metadata.image());
     assert!(stats.ranges_merged > RANGES / 2 && stats.ranges_sealed > 0, "{stats:?}");
     let requests = site.catch_up(1).await - image.all_manifests().len() as u64;
     assert!(requests <= 2 * UPLOADS, "{requests} requests");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_pauses_between_late_reads_progresses_with_a_small_cache() {
+    let site = Site::new(|config| config.block_cache_bytes = 3 << 20).await;
+    site.write(100, 2_000).await;
+    site.node.empty_caches();
+    site.store.set_latency(StoreLatency { get: Duration::from_millis(600), put: Duration::ZERO });
+    let mut requests: Vec<_> =
+        site.owners.iter().map(|it| (it.stream.clone(), ReadRequest::new(0, 1 << 20))).collect();
+    let reader = requests[0].0.id();
+    for _ in 0..60 {
+        let until = Instant::now() + Duration::from_millis(500);
+        let limits = JoinedLimits { max_bytes: 32 << 20, memory_bytes: 32 << 20, until, reader };
+        let portions = Stream::read_joined(&requests, limits).await;
+        for (portion, (_, request)) in portions.into_iter().zip(&mut requests) {
+            request.offset =
+                portion.batches.expect("readable").last().map_or(request.offset, |batch| batch.end);
+        }
+        requests.retain(|(stream, request)| request.offset < stream.end());
+        sleep(Duration::from_secs(3)).await;
+    }
+    assert_eq!(requests.len(), 0, "these partitions are still behind");
 }

@@ -7,6 +7,7 @@ use aquifer_objects::{SimulatedStore, StoreFaults, StoreLatency, StoreOptions};
 use aquifer_record::BatchHeader;
 use aquifer_runtime::{Clock, Random};
 use aquifer_stream::StreamsConfig;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -31,7 +32,7 @@ pub(crate) fn setup(block_cache_bytes: u64) -> (Setup, SimulatedStore) {
 }
 
 /// Appends one record to these partitions of the topic `t`.
-async fn append(client: &mut Client, partitions: Range<i32>) {
+pub(crate) async fn append(client: &mut Client, partitions: Range<i32>) {
     let mut request = produce(9, "t", Uuid::nil(), 0, -1, batch(&[&"x".repeat(VALUE_BYTES)]));
     let data = &mut request.topic_data[0].partition_data;
     *data = partitions.map(|index| data[0].clone().with_index(index)).collect();
@@ -131,6 +132,18 @@ async fn every_partition_is_served_once_before_any_is_served_twice() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn batches_above_the_limit_of_their_partition_are_not_fetched_for_every_response() {
+    let (setup, store) = setup(0);
+    let node = start_with_backlog(setup).await;
+    let (mut consumer, before) = (Consumer::new(&node, 12, 1_000, 0), store.traffic().read_bytes);
+    consumer.fetch(PARTITIONS).await;
+    consumer.assert_all_at(1);
+    let (read, upload) = (store.traffic().read_bytes - before, store.traffic().written_bytes / UPLOADS);
+    assert!(read < 20 * upload, "{read} bytes were read for an upload of {upload} bytes");
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn cached_and_stored_partitions_get_half_of_a_response_each() {
     let node = start_with_backlog(setup(0).0).await;
     for _ in 0..4 {
@@ -140,6 +153,20 @@ async fn cached_and_stored_partitions_get_half_of_a_response_each() {
     consumer.offsets[..50].fill(UPLOADS as i64);
     consumer.fetch(5).await;
     assert_eq!(consumer.offsets, [[UPLOADS as i64 + 1; 50], [1; 50]].concat());
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_cached_partition_leaves_half_of_a_response_to_stored_partitions() {
+    let node = start_with_backlog(setup(0).0).await;
+    for _ in 0..40 {
+        append(&mut node.client(), 0..1).await;
+    }
+    let mut consumer = Consumer::new(&node, 12, 32, 32);
+    consumer.offsets.fill(UPLOADS as i64);
+    consumer.offsets[1] = 0;
+    consumer.fetch(1).await;
+    assert_eq!(consumer.offsets[..2], [UPLOADS as i64 + 16, 16]);
     node.stop().await;
 }
 
@@ -174,5 +201,19 @@ async fn a_store_that_is_slower_than_a_fetch_serves_every_partition_without_a_ca
     // Five fetches wait for the indexes, and three for each quarter of the partitions.
     consumer.fetch(5 + 4 * 3).await;
     consumer.assert_all_at(UPLOADS);
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_object_is_reported_although_the_store_is_slow() {
+    let (setup, store) = setup(0);
+    let node = start_with_backlog(setup).await;
+    store.objects().keys().filter(|key| key.contains("data/")).for_each(|key| store.remove(key));
+    store.set_latency(StoreLatency { get: Duration::from_millis(200), put: Duration::ZERO });
+    let (mut client, mut codes) = (node.client(), Vec::new());
+    for _ in 0..10 {
+        codes.push(client.fetch("t", 0).await.error_code);
+    }
+    assert!(codes.contains(&ResponseError::CorruptMessage.code()), "{codes:?}");
     node.stop().await;
 }

@@ -271,11 +271,15 @@ impl<'a> Reading<'a> {
         while bytes > allowed
             && let Some((position, partition)) = order.pop()
         {
+            let request = self.request(position);
             if let Ok(result) = &mut self.outcomes[position]
-                && (1..bytes).contains(&result.bytes)
+                && result.bytes > 0
             {
                 bytes -= result.bytes;
-                *result = nothing(partition, self.limits.read_committed);
+                // Only the last partition with records is shortened. The others keep their turn.
+                let shorter = ReadRequest { max_bytes: allowed, min_one_batch: true, ..request };
+                let shorter = (bytes == 0).then(|| partition.read_cached(&shorter)?.ok()).flatten();
+                *result = shorter.unwrap_or_else(|| nothing(partition, self.limits.read_committed));
             }
         }
         out_of_range
@@ -293,7 +297,12 @@ impl<'a> Reading<'a> {
         let needed =
             requests.iter().map(|(_, request)| request.max_bytes.saturating_add(COLD_PARTITION_MEMORY));
         let needed = needed.fold(0, usize::saturating_add).min(room.max(COLD_FETCH_MEMORY));
-        let claim = timeout_at(until, self.call.context.fetches.claim_cold(needed)).await.ok()?;
+        let memory = &self.call.context.fetches;
+        let [claim, _turn] = if self.sources.iter().any(|(source, _)| *source == Source::UnavailableStore) {
+            timeout_at(until, memory.claim_stalled(needed)).await.ok()?
+        } else {
+            [timeout_at(until, memory.claim_cold(needed)).await.ok()?, Claim::default()]
+        };
         let reader = self.partitions.iter().flatten().map(|partition| partition.stream_id()).min()?;
         let limits =
             JoinedLimits { max_bytes: room.min(claim.bytes()), memory_bytes: claim.bytes(), until, reader };
