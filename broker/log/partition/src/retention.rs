@@ -24,6 +24,13 @@ impl Partition {
         self.raise_log_start(offset).await
     }
 
+    /// Announces a call of [`delete_records`](Self::delete_records), so that the checkpoint that it needs can share an upload with
+    /// those of other partitions.
+    pub fn expect_deletion(&self, offset: i64) {
+        let offset = if offset == -1 { self.high_watermark() } else { offset };
+        self.stream().want_checkpoint(stream_offset(offset.max(0)));
+    }
+
     /// Like [`delete_records`](Self::delete_records), but ignores the cleanup policy. A coordinator calls it
     /// after rewriting its live state from `offset` onwards.
     ///

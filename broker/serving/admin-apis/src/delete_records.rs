@@ -1,6 +1,9 @@
 //! DeleteRecords: advances the log start offset of partitions.
 
+use std::sync::Arc;
+
 use aquifer_access::{Operation, Resource};
+use aquifer_partition::Partition;
 use aquifer_server::handler::{Answer, ApiError, Call, NONE};
 use aquifer_server::view;
 use kafka_protocol::ResponseError as Code;
@@ -9,19 +12,21 @@ use kafka_protocol::messages::delete_records_response::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-/// The number of partitions that are trimmed concurrently. A trim may wait for a checkpoint, and concurrent trims share that upload.
+/// The number of partitions that are trimmed concurrently. Each trim is a proposal to the quorum.
 const DELETIONS_IN_FLIGHT: usize = 128;
 
 pub(crate) fn handle(call: Call) -> Answer {
     call.later(|call, request: DeleteRecordsRequest| async move {
         let mut requested = Vec::new();
         for topic in &request.topics {
-            requested.extend(topic.partitions.iter().map(|partition| (&topic.name, partition)));
+            for asked in &topic.partitions {
+                let partition = find(&call, &topic.name, asked.partition_index);
+                requested.push((partition.inspect(|it| it.expect_deletion(asked.offset)), asked.offset));
+            }
         }
         let mut results = Vec::with_capacity(requested.len());
         for some in requested.chunks(DELETIONS_IN_FLIGHT) {
-            let deletions =
-                some.iter().map(|(topic, it)| delete(&call, topic, it.partition_index, it.offset));
+            let deletions = some.iter().map(|(partition, offset)| delete(partition.clone(), *offset));
             results.extend(futures::future::join_all(deletions).await);
         }
         let mut results = results.into_iter();
@@ -48,12 +53,15 @@ pub(crate) fn handle(call: Call) -> Answer {
     })
 }
 
-async fn delete(call: &Call, topic: &str, index: i32, offset: i64) -> Result<i64, ApiError> {
+fn find(call: &Call, topic: &str, index: i32) -> Result<Arc<Partition>, ApiError> {
     call.allow(Operation::Delete, Resource::Topic(topic))?;
     if view::is_internal(topic) {
         let message = format!("Cannot delete records of internal topic {topic}.");
         return Err(ApiError::new(Code::InvalidTopicException, message));
     }
-    let partition = call.services().partitions.get_by_name(topic, index)?;
-    Ok(partition.delete_records(offset).await?)
+    Ok(call.services().partitions.get_by_name(topic, index)?)
+}
+
+async fn delete(partition: Result<Arc<Partition>, ApiError>, offset: i64) -> Result<i64, ApiError> {
+    Ok(partition?.delete_records(offset).await?)
 }

@@ -1,5 +1,7 @@
 //! Produce, Fetch and offset lookups.
 
+use std::time::Duration;
+
 use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord, patch_offset_and_epoch};
 use aquifer_server::ServerConfig;
 use aquifer_stream::{Durability, StreamsConfig};
@@ -13,9 +15,9 @@ use kafka_protocol::messages::{
     DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest, FetchResponse, InitProducerIdRequest,
     ListOffsetsRequest, ProduceRequest,
 };
-use std::time::Duration;
 use uuid::Uuid;
 
+use crate::catching_up;
 use crate::client::{Client, batch, fetch, produce, topic, transactional_batch};
 use crate::node::{NODE, NOW_MS, Node};
 
@@ -430,6 +432,26 @@ async fn offsets_are_listed_and_records_deleted() {
     let mut batches = Batches::new(left.records.expect("never null"));
     let first = batches.next().expect("one").expect("whole");
     assert_eq!(first.0.base_offset, 2);
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_deletions_of_many_partitions_share_one_upload_of_checkpoints() {
+    const PARTITIONS: i32 = 500;
+    let node = Node::start_as(catching_up::setup(0).0).await;
+    let mut client = node.client();
+    client.create("t", PARTITIONS).await;
+    for _ in 0..3 {
+        catching_up::append(&mut client, 0..PARTITIONS).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+    let before = node.metadata.image().next_object_serial();
+    let all = DeleteRecordsPartition::default().with_offset(-1);
+    let partitions = (0..PARTITIONS).map(|index| all.clone().with_partition_index(index)).collect();
+    let asked = DeleteRecordsTopic::default().with_name(topic("t")).with_partitions(partitions);
+    let response = client.call(2, &DeleteRecordsRequest::default().with_topics(vec![asked])).await;
+    assert!(response.topics[0].partitions.iter().all(|it| (it.error_code, it.low_watermark) == (0, 3)));
+    assert_eq!(node.metadata.image().next_object_serial() - before, 1);
     node.stop().await;
 }
 
