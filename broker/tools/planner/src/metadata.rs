@@ -14,9 +14,9 @@ struct UnitCost {
 }
 
 /// CPU seconds on a broker.
-const BROKER_CPU: UnitCost = UnitCost { range: 1e-6, upload: 100e-6 };
+const BROKER_CPU: UnitCost = UnitCost { range: 3.2e-6, upload: 100e-6 };
 /// CPU seconds on the active controller.
-const CONTROLLER_CPU: UnitCost = UnitCost { range: 2.2e-6, upload: 1e-3 };
+const CONTROLLER_CPU: UnitCost = UnitCost { range: 4.3e-6, upload: 1e-3 };
 /// Bytes in the metadata log, which every broker receives.
 const LOG_BYTES: UnitCost = UnitCost { range: 12.4, upload: 200.0 };
 /// Bytes that a controller writes to its drive, including snapshots.

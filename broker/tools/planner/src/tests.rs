@@ -157,10 +157,13 @@ fn exceeded(site: &Site) -> Vec<Resource> {
 #[test]
 fn a_hundred_brokers_fit_because_their_uploads_grow() {
     let mut site = hundred_brokers();
+    site.load.peak = 1.0;
     let plan = Plan::new(&site);
     assert!(plan.fits() && plan.settings.len() == 1, "{plan:?}");
     assert_eq!((plan.metadata.upload_bytes, plan.flow.rewrites), (128.0 * MIB, 1.0));
     assert_near(plan.metadata.ranges_per_second, 150_000.0, 0.03);
+    site.load.peak = 2.0;
+    assert_eq!(exceeded(&site), [Resource::MetadataCpu]);
     (site.tuning.is_upload_size_fixed, site.host.network_bytes_per_second) = (true, 20e9 / 8.0);
     let exceeded = exceeded(&site);
     assert!(
