@@ -97,15 +97,16 @@ async fn more(clients: &mut Script) {
     clients.expect("more", LIMIT).await;
 }
 
-/// The finalized level and the highest supported level, as `kafka-features.sh` shows them. The tool queries any node.
-async fn levels(tools: &mut JavaTools, bootstrap: &str) -> (u16, u16) {
+/// The finalized level and the highest supported level, as `kafka-features.sh` shows them. The tool queries any node, and a node of
+/// 0.1.0 reports no levels.
+async fn levels(tools: &mut JavaTools, bootstrap: &str) -> Option<(u16, u16)> {
     let said = tools.run(FEATURES, &["--bootstrap-server", bootstrap, "describe"]).await.ok();
-    let line = said.lines().find(|line| line.contains("aquifer.version")).unwrap_or_else(|| panic!("{said}"));
+    let line = said.lines().find(|line| line.contains("aquifer.version"))?;
     let value = |name: &str| {
         let number = line.split_once(name).and_then(|(_, rest)| rest.split_whitespace().next()?.parse().ok());
         number.unwrap_or_else(|| panic!("{name}: {said}"))
     };
-    (value("FinalizedVersionLevel:"), value("SupportedMaxVersion:"))
+    Some((value("FinalizedVersionLevel:"), value("SupportedMaxVersion:")))
 }
 
 /// Queries the levels until they are as `wanted`.
@@ -116,12 +117,16 @@ async fn until_levels(
 ) -> (u16, u16) {
     let deadline = tokio::time::Instant::now() + LIMIT;
     loop {
-        let (finalized, supported) = levels(tools, bootstrap).await;
-        if wanted(finalized, supported) {
-            return (finalized, supported);
+        match levels(tools, bootstrap).await {
+            Some((finalized, supported)) if wanted(finalized, supported) => return (finalized, supported),
+            other => assert!(tokio::time::Instant::now() < deadline, "finalized and supported: {other:?}"),
         }
-        assert!(tokio::time::Instant::now() < deadline, "level {finalized}, supported up to {supported}");
     }
+}
+
+#[tokio::test]
+async fn nodes_of_0_1_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised() {
+    Box::pin(upgrade_from("26b5416", 1)).await;
 }
 
 #[tokio::test]
@@ -183,7 +188,7 @@ async fn upgrade_from(commit: &'static str, released_level: u16) {
         assert!(code == 1 && said.contains(RAISE), "{said}");
     }
     tools.run(FEATURES, &[&raise[..], &["--dry-run"]].concat()).await.ok();
-    assert_eq!(levels(&mut tools, &first).await.0, released_level, "a dry run changes nothing");
+    assert_eq!(levels(&mut tools, &first).await, Some((released_level, newest)), "a dry run changes nothing");
     if released_level < MANIFESTS_LEVEL {
         assert_eq!(manifests(&cluster).await, 0, "the released binary cannot read manifests");
     }
@@ -200,7 +205,7 @@ async fn upgrade_from(commit: &'static str, released_level: u16) {
     // The released binary fails either when it decodes a newer command, or when it applies the new level.
     let supports = format!("supports aquifer.version 1 to {released_level}");
     let refusals = match released_level {
-        5 => [
+        1 | 5 => [
             "written by a later release of aquifer".to_owned(),
             format!("{supports}, and the cluster is at {newest}"),
         ],
