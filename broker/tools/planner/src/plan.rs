@@ -9,7 +9,7 @@ use crate::flow::{COPIES, Flow};
 use crate::limits::{self, Limit};
 use crate::memory::Memory;
 use crate::metadata::Metadata;
-use crate::site::{Site, StoreKind};
+use crate::site::{Site, StoreKind, Tuning};
 use crate::units::{GIB, MIB};
 
 /// The smallest cluster that survives the loss of a host.
@@ -101,7 +101,7 @@ impl Plan {
             metadata: Metadata::of(site, brokers, 1.0),
             namenode: (site.store.kind == StoreKind::Hdfs).then(|| namenode(site, &flow)),
             limits: limits::limits(site, brokers, &flow),
-            settings: settings(&broker, spool_bytes),
+            settings: settings(site.tuning, &broker, spool_bytes),
             cheapest: comparison::cheapest(&comparison),
             comparison,
         }
@@ -132,9 +132,17 @@ fn namenode(site: &Site, flow: &Flow) -> NameNode {
     NameNode { files: flow.objects, blocks, directories: limits::directories(site, flow) }
 }
 
-fn settings(broker: &Broker, spool_bytes: f64) -> Vec<Setting> {
+fn settings(mut tuning: Tuning, broker: &Broker, spool_bytes: f64) -> Vec<Setting> {
     let gib = |name, bytes: f64| Setting { name, value: format!("{}GiB", bytes / GIB) };
     let mut settings = Vec::new();
+    for ((name, &mut value), (_, &mut default)) in
+        tuning.options().into_iter().zip(Tuning::default().options())
+    {
+        if value != default {
+            let value = if name.ends_with(".bytes") { option_text(value as u64) } else { value.to_string() };
+            settings.push(Setting { name, value });
+        }
+    }
     if let Some(budgets) = broker.advised {
         settings.extend(["wal.size", "wal.mirror.size"].map(|name| gib(name, broker.log_bytes as f64)));
         settings

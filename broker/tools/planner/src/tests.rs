@@ -173,6 +173,15 @@ fn a_hundred_brokers_fit_because_their_uploads_grow() {
 }
 
 #[test]
+fn a_plan_lists_the_larger_uploads_that_it_assumes() {
+    let mut site = hundred_brokers();
+    (site.tuning.upload_bytes, site.tuning.is_upload_size_fixed) = (256.0 * MIB, true);
+    let plan = Plan::new(&site);
+    assert!(plan.fits(), "{plan:?}");
+    assert_eq!((plan.settings[0].name, &*plan.settings[0].value), ("store.offload.bytes", "256MiB"));
+}
+
+#[test]
 fn a_slow_pipeline_limits_merging_and_many_late_readers_limit_catching_up() {
     let mut site = site(3e8, 3.0, 3000);
     (site.brokers, site.host.drive_bytes, site.host.network_bytes_per_second) = (Some(3), 30.0 * TB, 1e11);

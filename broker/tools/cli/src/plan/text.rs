@@ -10,8 +10,7 @@ use crate::table::{Table, cell};
 /// A limit is out of reach if the load would have to grow by this factor.
 const FAR: f64 = 1000.0;
 const LARGER_BUDGETS: &str = "Add brokers, or use hosts with more cores and memory.";
-const FEWER_RANGES: &str =
-    "Write to fewer partitions, raise store.offload.bytes, or divide the load between several clusters.";
+const FEWER_RANGES: &str = "Write to fewer partitions, set store.offload.bytes above the upload size of this plan, or divide the load between several clusters.";
 
 pub(super) fn render(Report { site, measured, plan, .. }: &Report) -> String {
     let sections = [
