@@ -87,9 +87,10 @@ options! {
         /// A PEM file with the private CA that signed the endpoint's certificate. It is trusted in addition to the system's CAs.
         /// Default: the environment variable `AWS_CA_BUNDLE`.
         pub ca_file: Option<PathBuf> = ours("store.s3.ca.file", Kind::Text),
-        /// Whether request signatures omit the SHA-256 hash of the payload. Computing the hash accounts for three quarters of an
-        /// upload's CPU time. Objects contain their own checksums in either case.
-        pub unsigned_payload: bool = ours("store.s3.unsigned.payload", Kind::Bool).default("false"),
+        /// Whether request signatures omit the SHA-256 hash of the payload, which accounts for most of an upload's CPU time. By
+        /// default, they omit it if the store verifies a CRC-64 of each upload instead. With `true`, the store verifies nothing,
+        /// so use it only with an `https` endpoint. With `false`, every upload has the hash.
+        pub unsigned_payload: Option<bool> = ours("store.s3.unsigned.payload", Kind::Bool),
         /// The server-side encryption that every upload requests. With `sse-s3` the store manages the key, and with `sse-kms` the
         /// store uses a key in its key management service (KMS). With `none`, the bucket's default applies. Existing objects are
         /// not encrypted again.

@@ -23,6 +23,8 @@ pub enum Fault {
     Truncate(usize),
     /// Forwards the request, and inverts the response body's byte at this position, if there is one.
     Damage(usize),
+    /// Forwards the request with the last byte of its body inverted.
+    DamageRequest,
     /// Forwards the request, and closes the connection without responding.
     LoseReply,
     /// Closes the connection without forwarding the request.
@@ -164,7 +166,7 @@ impl Rules {
 }
 
 async fn serve(mut client: TcpStream, upstream: u16, rules: &Mutex<Rules>) -> io::Result<()> {
-    let (head, body) = read_request(&mut client).await?;
+    let (head, mut body) = read_request(&mut client).await?;
     let mut words = head.split(' ');
     let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let fault = locked(rules).meet(method, target);
@@ -198,6 +200,10 @@ async fn serve(mut client: TcpStream, upstream: u16, rules: &Mutex<Rules>) -> io
                 *byte ^= 0xff;
             }
             client.write_all(&answer).await?;
+        }
+        Some(Fault::DamageRequest) => {
+            body.last_mut().into_iter().for_each(|byte| *byte ^= 0xff);
+            client.write_all(&forward(upstream, &head, &body).await?).await?;
         }
         Some(Fault::LoseReply) => drop(forward(upstream, &head, &body).await?),
         Some(Fault::LoseRequest) => {}

@@ -98,9 +98,14 @@ fn http_failure(http: &HttpFailure) -> AttemptError {
         }
         (416, _) => AttemptError::none(ErrorKind::Truncated, http.to_string()),
         // The request was cut off, or damaged on its way.
-        (400, "RequestTimeout" | "IncompleteBody" | "BadDigest" | "XAmzContentSHA256Mismatch") => {
-            AttemptError::none(ErrorKind::Unavailable, http.to_string())
-        }
+        (
+            400,
+            "RequestTimeout"
+            | "IncompleteBody"
+            | "BadDigest"
+            | "XAmzContentSHA256Mismatch"
+            | "XAmzContentChecksumMismatch",
+        ) => AttemptError::none(ErrorKind::Unavailable, http.to_string()),
         // 409: a concurrent conditional request for this key is in progress, and a retry will see its result.
         // 499: the store or a proxy considers this client disconnected.
         (408 | 409 | 425 | 499, _) => AttemptError::unknown(ErrorKind::Unavailable, http.to_string()),

@@ -1,6 +1,7 @@
 mod access;
 pub(super) mod encryption;
 mod http;
+mod integrity;
 mod unfinished;
 
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use aquifer_runtime::Clock;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, S3ConditionalPut};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, Checksum, S3ConditionalPut};
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody, HttpResponse};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::{HeaderValue, MultipartId, ObjectStore, PutMode, RetryConfig};
@@ -25,6 +26,7 @@ use crate::options::{S3Encryption, S3Options};
 use crate::store::ObjectInfo;
 use access::Access;
 use http::{S3Http, element};
+use integrity::{Integrity, Protection};
 use unfinished::{FirstSeen, Listing, UnfinishedUpload};
 
 /// Concurrent parts of one upload. A higher number reduces throughput.
@@ -33,9 +35,10 @@ const PARALLEL_PARTS: usize = 4;
 /// A bucket of any store that speaks S3.
 pub(crate) struct S3Backend {
     bucket: Arc<AmazonS3>,
-    /// The client for the requests that create an object. Only these may have encryption headers, and `object_store` would also
-    /// send them when it aborts an upload.
-    creator: AmazonS3,
+    /// For each [`Protection`], the client for the requests that create an object. Only these may have encryption headers, and
+    /// `object_store` would also send them when it aborts an upload.
+    creators: [AmazonS3; 3],
+    integrity: Arc<Integrity>,
     encryption: S3Encryption,
     /// Put before each key: empty, or ending in a slash.
     prefix: String,
@@ -56,7 +59,9 @@ impl S3Backend {
             path => format!("{path}/"),
         };
         let access = Access::find(options, |name| env::var(name).ok())?;
-        let http = S3Http::new(access.ca_file.as_deref()).map_err(|reason| ("s3.ca.file", reason))?;
+        let integrity = Arc::new(Integrity::new(options.unsigned_payload));
+        let http = S3Http::new(access.ca_file.as_deref(), Arc::clone(&integrity))
+            .map_err(|reason| ("s3.ca.file", reason))?;
 
         let mut builder = access
             .log_in(AmazonS3Builder::new())
@@ -64,7 +69,7 @@ impl S3Backend {
             .with_region(&access.region)
             .with_allow_http(true)
             .with_virtual_hosted_style_request(!options.path_style)
-            .with_unsigned_payload(options.unsigned_payload)
+            .with_unsigned_payload(options.unsigned_payload == Some(true))
             .with_conditional_put(S3ConditionalPut::ETagMatch)
             // A bulk delete returns 200 even if some deletes fail, whereas each single delete has its own
             // status.
@@ -87,10 +92,12 @@ impl S3Backend {
         };
         let build = |builder: AmazonS3Builder| builder.build().map_err(|error| ("url", error.to_string()));
         let bucket = build(builder.clone())?;
-        let builder = builder.with_credentials(Arc::clone(bucket.credentials()));
+        let plain = encryption::request(builder.with_credentials(Arc::clone(bucket.credentials())), options)?;
+        let trial = plain.clone().with_checksum_algorithm(Checksum::CRC64NVME);
         Ok(Self {
             bucket: Arc::new(bucket),
-            creator: build(encryption::request(builder, options)?)?,
+            creators: [build(trial.clone())?, build(trial.with_unsigned_payload(true))?, build(plain)?],
+            integrity,
             encryption: options.encryption,
             prefix,
             http: HttpClient::new(http),
@@ -160,15 +167,29 @@ impl std::fmt::Debug for S3Backend {
 #[async_trait]
 impl Backend for S3Backend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
-        let path = object::path(&self.full(key));
-        let put = self.creator.put_opts(&path, object::payload(parts), PutMode::Create.into());
-        put.await.map(drop).map_err(|error| object::failure(&error))
+        let path = &object::path(&self.full(key));
+        let put = |protection| async move {
+            let creator = &self.creators[protection as usize];
+            let put = creator.put_opts(path, object::payload(parts), PutMode::Create.into());
+            put.await.map(drop).map_err(|error| object::failure(&error))
+        };
+        self.integrity.send(self.integrity.protection(), put).await
     }
 
     async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
-        let path = object::path(&self.full(key));
-        let id = self.creator.create_multipart(&path).await.map_err(|error| object::failure(&error))?;
-        Ok(Arc::new(S3Session { bucket: Arc::clone(&self.bucket), path, id, parts: Mutex::default() }))
+        let path = &object::path(&self.full(key));
+        let create = |protection| async move {
+            let creator = self.creators[protection as usize].clone();
+            let id = creator.create_multipart(path).await.map_err(|error| object::failure(&error))?;
+            let (bucket, integrity) = (Arc::clone(&self.bucket), Arc::clone(&self.integrity));
+            Ok(S3Session { bucket, creator, integrity, path: path.clone(), id, parts: Mutex::default() })
+        };
+        // A trial needs a request that can be repeated without the CRC, and a part cannot.
+        let protection = match self.integrity.protection() {
+            Protection::Crc => Protection::Crc,
+            Protection::Trial | Protection::Plain => Protection::Plain,
+        };
+        Ok(Arc::new(self.integrity.send(protection, create).await?))
     }
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
@@ -283,9 +304,22 @@ async fn abort(
 #[derive(Debug)]
 struct S3Session {
     bucket: Arc<AmazonS3>,
+    creator: AmazonS3,
+    integrity: Arc<Integrity>,
     path: object_store::path::Path,
     id: MultipartId,
     parts: Mutex<BTreeMap<u32, PartId>>,
+}
+
+impl S3Session {
+    /// A store may support the CRC only for whole objects. The next upload then goes without it.
+    fn failure(&self, error: &object_store::Error) -> AttemptError {
+        let failure = object::failure(error);
+        if failure.kind == ErrorKind::Invalid {
+            self.integrity.give_up(&failure.detail);
+        }
+        failure
+    }
 }
 
 #[async_trait]
@@ -296,16 +330,16 @@ impl Session for S3Session {
 
     async fn part(&self, index: u32, pieces: &[Bytes]) -> Result<(), AttemptError> {
         let part = object::payload(pieces);
-        let part = self.bucket.put_part(&self.path, &self.id, index as usize, part).await;
-        let part = part.map_err(|error| object::failure(&error))?;
+        let part = self.creator.put_part(&self.path, &self.id, index as usize, part).await;
+        let part = part.map_err(|error| self.failure(&error))?;
         self.parts.lock().insert(index, part);
         Ok(())
     }
 
     async fn complete(&self) -> Result<(), AttemptError> {
         let parts = self.parts.lock().values().cloned().collect();
-        let completed = self.bucket.complete_multipart(&self.path, &self.id, parts).await;
-        completed.map(drop).map_err(|error| object::failure(&error))
+        let completed = self.creator.complete_multipart(&self.path, &self.id, parts).await;
+        completed.map(drop).map_err(|error| self.failure(&error))
     }
 
     async fn abort(&self) -> Result<(), AttemptError> {

@@ -31,7 +31,7 @@ async fn a_directory_conforms() {
 async fn minio_conforms() {
     let Some(minio) = or_skip(Minio::start().await) else { return };
     minio.create_bucket("bucket");
-    for unsigned_payload in [false, true] {
+    for (unsigned_payload, url) in [(None, "s3://bucket"), (Some(true), "s3://bucket/some/prefix")] {
         let s3 = S3Options {
             endpoint: Some(minio.endpoint()),
             access_key: Some(Minio::ACCESS_KEY.to_owned()),
@@ -40,8 +40,7 @@ async fn minio_conforms() {
             ..S3Options::default()
         };
         let options = StoreOptions { s3, ..options() };
-        let url = if unsigned_payload { "s3://bucket/some/prefix" } else { "s3://bucket" };
-        let many = if unsigned_payload { 30 } else { 1100 };
+        let many = if unsigned_payload.is_some() { 30 } else { 1100 };
         run(&Subject::open(url, &options, many, Orphans::All).await).await;
 
         let s3 = S3Options { endpoint: Some(minio.endpoint().replace("http:", "https:")), ..options.s3 };
@@ -64,7 +63,7 @@ async fn minio_with_a_private_ca_conforms() {
         access_key: Some(Minio::ACCESS_KEY.to_owned()),
         secret_key: Some(Secret::new(Minio::ACCESS_KEY)),
         ca_file: Some(ca_file),
-        unsigned_payload: true,
+        unsigned_payload: Some(true),
         ..S3Options::default()
     };
     let of = |s3: &S3Options| StoreOptions { s3: s3.clone(), ..options() };

@@ -85,7 +85,7 @@ fn s3(endpoint: String, encryption: S3Encryption, key: Option<&str>) -> StoreOpt
         endpoint: Some(endpoint),
         access_key: Some(Minio::ACCESS_KEY.to_owned()),
         secret_key: Some(Secret::new(Minio::ACCESS_KEY)),
-        unsigned_payload: true,
+        unsigned_payload: Some(true),
         encryption,
         kms_key_id: key.map(str::to_owned),
         ..S3Options::default()

@@ -240,3 +240,39 @@ async fn an_upload_that_the_store_has_aborted_is_not_a_missing_object() {
         assert!(error.kind == ErrorKind::Unavailable && error.detail.contains("NoSuchUpload"), "{error}");
     }
 }
+
+#[tokio::test]
+async fn the_store_rejects_damaged_uploads_by_their_crc_once_it_has_confirmed_one() {
+    let Some(site) = site().await else { return };
+    let bytes = pattern(1, 1000);
+    for (key, code) in [("first", "Mismatch"), ("second", "XAmzContentChecksumMismatch")] {
+        site.proxy.inject_one_of(1, "PUT", "", Fault::DamageRequest);
+        let error = site.store.put_new(key, vec![bytes.clone()]).await.expect_err("every attempt is damaged");
+        assert!(error.to_string().contains(code), "{error}");
+        site.proxy.heal();
+        site.store.put_new(key, vec![bytes.clone()]).await.expect("the key is still free");
+    }
+    for (key, damaged) in [("whole", 1), ("damaged", usize::MAX)] {
+        site.proxy.inject(damaged, "PUT", "partNumber", Fault::DamageRequest);
+        let mut upload = site.store.upload(key, 1000).await.expect("it begins");
+        upload.write(bytes.clone()).await.expect("it is buffered");
+        match upload.finish().await {
+            Ok(()) => {
+                assert_eq!((key, site.direct.get(key).await.expect("it is there")), ("whole", bytes.clone()));
+            }
+            Err(error) => {
+                assert!(key == "damaged" && error.to_string().contains("ChecksumMismatch"), "{error}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_store_that_rejects_the_crc_receives_signed_payloads() {
+    let Some(site) = site().await else { return };
+    site.proxy.inject(1, "PUT", "/first", Fault::Answer(400, "InvalidArgument"));
+    site.store.put_new("first", vec![pattern(1, 1000)]).await.expect("it is sent again without the CRC");
+    site.proxy.inject_one_of(1, "PUT", "", Fault::DamageRequest);
+    let error = site.store.put_new("second", vec![pattern(1, 1000)]).await.expect_err("it is damaged");
+    assert!(error.to_string().contains("XAmzContentSHA256Mismatch"), "{error}");
+}

@@ -13,6 +13,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 
 use super::encryption::{is_key_error, is_kms_code};
+use super::integrity::{CRC_HEADER, Integrity};
 use crate::backend::object::HttpFailure;
 
 /// The connection timeout.
@@ -27,11 +28,12 @@ const MAX_ERROR_BYTES: usize = 64 << 10;
 #[derive(Clone, Debug)]
 pub(crate) struct S3Http {
     client: reqwest::Client,
+    integrity: Arc<Integrity>,
 }
 
 impl S3Http {
     /// Trusts the system's certificates and those of `ca_file`.
-    pub(crate) fn new(ca_file: Option<&Path>) -> Result<Self, String> {
+    pub(crate) fn new(ca_file: Option<&Path>, integrity: Arc<Integrity>) -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         if let Some(file) = ca_file {
@@ -66,7 +68,7 @@ impl S3Http {
             .tcp_nodelay(true)
             .build()
             .map_err(|error| error.to_string())?;
-        Ok(Self { client })
+        Ok(Self { client, integrity })
     }
 }
 
@@ -86,8 +88,12 @@ impl HttpService for S3Http {
         {
             request.headers_mut().insert("if-none-match", object_store::HeaderValue::from_static("*"));
         }
+        let crc = request.headers().get(CRC_HEADER).cloned();
         let response = self.client.call(request).await?;
         let status = response.status();
+        if crc.is_some() && status.is_success() {
+            self.integrity.observe(response.headers().get(CRC_HEADER) == crc.as_ref());
+        }
         if !(status.is_client_error() || status.is_server_error()) {
             return Ok(response);
         }
