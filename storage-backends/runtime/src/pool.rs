@@ -1,6 +1,8 @@
 use std::future::{Future, poll_fn};
 use std::io;
+use std::ops::ControlFlow;
 use std::panic::resume_unwind;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -62,6 +64,18 @@ impl Pool {
         }))
     }
 
+    /// One thread for a task that must not wait for other tasks. On a single-threaded runtime, whose clock may be simulated, the pool
+    /// has [none](Self::none).
+    ///
+    /// # Errors
+    /// The thread cannot be made.
+    pub fn dedicated(name: &str) -> io::Result<Self> {
+        match Self::current().0 {
+            Some(_) => Self::build(runtime_builder(name).worker_threads(1)),
+            None => Ok(Self::none()),
+        }
+    }
+
     fn build(builder: &mut Builder) -> io::Result<Self> {
         let runtime = builder.build()?;
         Ok(Self(Some(Arc::new(Owned { handle: runtime.handle().clone(), runtime: Some(runtime) }))))
@@ -84,38 +98,51 @@ impl Pool {
         self.0.as_ref().map(|owned| owned.handle.clone())
     }
 
-    /// Runs `future` on the caller's runtime until `moves` returns true, and in this pool afterwards.
+    /// Runs `future` in this pool while `belongs_here` returns true, and on the caller's runtime otherwise. The future moves only
+    /// while it is pending.
     ///
-    /// Sockets and timers that the future created before the move stay with the original runtime, which must
-    /// outlive the future.
-    pub async fn run<F>(&self, future: F, moves: impl Fn() -> bool) -> F::Output
+    /// Sockets and timers stay with the runtime on which the future created them, which must outlive the future.
+    pub async fn run<F, B>(&self, future: F, mut belongs_here: B) -> F::Output
     where
         F: Future + Send + 'static,
         F::Output: Send,
+        B: FnMut() -> bool + Send + 'static,
     {
         let Some(owned) = &self.0 else { return future.await };
         let mut future = Box::pin(future);
-        let here = poll_fn(|context| match moves() {
-            true => Poll::Ready(None),
-            false => match future.as_mut().poll(context) {
-                Poll::Ready(output) => Poll::Ready(Some(output)),
-                Poll::Pending if moves() => Poll::Ready(None),
-                Poll::Pending => Poll::Pending,
-            },
-        });
-        if let Some(output) = here.await {
-            return output;
-        }
-        match owned.spawn(future.in_current_span()).await {
-            Ok(output) => output,
-            Err(error) => match error.try_into_panic() {
-                Ok(panic) => resume_unwind(panic),
-                // The pool's threads have exited, which happens only after all handles to the pool are
-                // dropped.
-                Err(_) => std::future::pending().await,
-            },
+        loop {
+            if let Some(output) = poll_while(future.as_mut(), || !belongs_here()).await {
+                return output;
+            }
+            let moved = async move {
+                match poll_while(future.as_mut(), &mut belongs_here).await {
+                    Some(output) => ControlFlow::Break(output),
+                    None => ControlFlow::Continue((future, belongs_here)),
+                }
+            };
+            (future, belongs_here) = match owned.spawn(moved.in_current_span()).await {
+                Ok(ControlFlow::Break(output)) => return output,
+                Ok(ControlFlow::Continue(returned)) => returned,
+                Err(error) => match error.try_into_panic() {
+                    Ok(panic) => resume_unwind(panic),
+                    // The pool's threads have exited, which happens only after all handles to the pool are dropped.
+                    Err(_) => std::future::pending().await,
+                },
+            };
         }
     }
+}
+
+/// Polls `future` until it completes, or until `stays` returns false.
+fn poll_while<F: Future>(
+    mut future: Pin<&mut F>,
+    mut stays: impl FnMut() -> bool,
+) -> impl Future<Output = Option<F::Output>> {
+    poll_fn(move |context| match stays().then(|| future.as_mut().poll(context)) {
+        Some(Poll::Ready(output)) => Poll::Ready(Some(output)),
+        Some(Poll::Pending) if stays() => Poll::Pending,
+        _ => Poll::Ready(None),
+    })
 }
 
 impl Owned {
@@ -156,7 +183,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_future_moves_once_it_is_told_and_its_timers_go_on() {
+    async fn a_future_moves_in_both_directions_and_keeps_its_timers() {
         let pool = Pool::start("a pool").expect("threads");
         let told = Arc::new(AtomicBool::new(false));
         let tell = told.clone();
@@ -167,9 +194,12 @@ mod tests {
             let before = on_pool();
             tell.store(true, Ordering::Relaxed);
             later.await;
-            (before, on_pool())
+            let moved = on_pool();
+            tell.store(false, Ordering::Relaxed);
+            yield_now().await;
+            (before, moved, on_pool())
         };
-        assert_eq!(pool.run(work, move || told.load(Ordering::Relaxed)).await, (false, true));
+        assert_eq!(pool.run(work, move || told.load(Ordering::Relaxed)).await, (false, true, false));
         assert!(!Pool::none().run(async { on_pool() }, || true).await);
     }
 

@@ -82,4 +82,4 @@ pub use traffic::Traffic;
 pub use transactions::ProducerView;
 pub use usage::PartitionUsage;
 pub use verification::{Admitted, VerificationGuard};
-pub use watch::LongPoll;
+pub use watch::{LongPoll, Subscribed, Subscription};

@@ -490,6 +490,7 @@ impl Partition {
     /// Continues to lead in a newer epoch.
     pub(crate) fn lead(&self, leader_epoch: i32) {
         self.state().lead(leader_epoch);
+        self.watchers.wake_all();
     }
 
     /// Applies changed configs.

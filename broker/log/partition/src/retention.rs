@@ -77,6 +77,7 @@ impl Partition {
         state.trim(log_start);
         let frees_attachments = had_attachments && !state.aborted().has_attachments();
         drop(state);
+        self.watchers().wake_all();
         // Only a checkpoint deletes attachments, and an idle partition would not write one.
         if frees_attachments {
             self.stream().renew_checkpoint();

@@ -3,16 +3,18 @@
 //! A [`LongPoll`] represents one waiting fetch over any number of partitions. Each partition credits it with
 //! the bytes that become readable, and the fetch wakes once, when the sum reaches its minimum. Dropping the
 //! poll unregisters it.
+//!
+//! A [`Subscription`] outlives its polls, and names the partitions that have changed. A fetch session thus needs to visit only those.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-use crate::Partition;
 use crate::progress::{Progress, Readable, TransactionStep};
+use crate::{Partition, ReadResult};
 
 /// A fetch that waits for bytes.
 #[derive(Debug)]
@@ -21,11 +23,13 @@ pub struct LongPoll {
     registrations: Vec<(Arc<Partition>, u64)>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Shared {
     /// Bytes still missing; the poll is ready at zero or less.
     missing: AtomicI64,
     ready: Notify,
+    /// The keys of the subscribed partitions that have changed.
+    news: Mutex<Vec<u64>>,
 }
 
 impl Shared {
@@ -45,18 +49,14 @@ impl LongPoll {
     /// Creates a poll that waits for `missing_bytes`, the fetch's minimum less the bytes already read. It
     /// waits for at least one byte.
     pub fn new(missing_bytes: usize) -> Self {
-        let missing = i64::try_from(missing_bytes).unwrap_or(i64::MAX / 4).clamp(1, i64::MAX / 4);
-        Self {
-            shared: Arc::new(Shared { missing: AtomicI64::new(missing), ready: Notify::new() }),
-            registrations: Vec::new(),
-        }
+        Subscription::default().long_poll(missing_bytes)
     }
 
     /// Counts the bytes that become readable in `partition` beyond `seen`, which is the high watermark that
     /// the fetch saw, or the last stable offset with `read_committed`. Wakes immediately if the partition is
     /// already past `seen`, or is closed.
     pub fn watch(&mut self, partition: &Arc<Partition>, seen: i64, read_committed: bool) {
-        let id = partition.watchers().register(self.shared.clone(), read_committed);
+        let id = partition.watchers().register(Waiter::of_poll(&self.shared, read_committed));
         self.registrations.push((partition.clone(), id));
         // Check after registering, so that no append is missed: later appends are credited, and earlier ones
         // are seen here.
@@ -75,8 +75,69 @@ impl LongPoll {
 
 impl Drop for LongPoll {
     fn drop(&mut self) {
+        self.shared.missing.store(0, Ordering::Release);
         for (partition, id) in self.registrations.drain(..) {
             partition.watchers().unregister(id);
+        }
+    }
+}
+
+/// Collects the changes of partitions that a consumer has read to their end. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Subscription(Arc<Shared>);
+
+/// One partition of a [`Subscription`]. Dropping it unsubscribes.
+#[derive(Debug)]
+pub struct Subscribed {
+    /// A session that its client has abandoned must not keep a closed partition in memory.
+    partition: Weak<Partition>,
+    id: u64,
+}
+
+impl Subscription {
+    /// Reports `key` once, as soon as a repetition of the read that returned `seen` could have another result.
+    pub fn add(
+        &self,
+        key: u64,
+        partition: &Arc<Partition>,
+        seen: &ReadResult,
+        leader_epoch: i32,
+    ) -> Subscribed {
+        let waiter = Waiter::of_poll(&self.0, seen.aborted.is_some());
+        let id =
+            partition.watchers().register(Waiter { unreported: Some(key), is_subscribed: true, ..waiter });
+        // As in `LongPoll::watch`, the check follows the registration.
+        if partition.high_watermark() != seen.high_watermark
+            || partition.last_stable_offset() != seen.last_stable_offset
+            || partition.log_start_offset() != seen.log_start_offset
+            || partition.check_leader_epoch(Some(leader_epoch)).is_err()
+            || partition.is_closed()
+        {
+            self.0.news.lock().push(key);
+        }
+        Subscribed { partition: Arc::downgrade(partition), id }
+    }
+
+    /// The keys that were reported since the previous call. A key may be repeated, or belong to a partition that was unsubscribed.
+    pub fn take_news(&self) -> Vec<u64> {
+        std::mem::take(&mut self.0.news.lock())
+    }
+
+    /// Like [`LongPoll::new`], but the poll also counts the bytes of the subscribed partitions. It is ready if there is news already.
+    pub fn long_poll(&self, missing_bytes: usize) -> LongPoll {
+        let missing = i64::try_from(missing_bytes).unwrap_or(i64::MAX / 4).clamp(1, i64::MAX / 4);
+        self.0.missing.store(missing, Ordering::Release);
+        if !self.0.news.lock().is_empty() {
+            self.0.wake();
+        }
+        LongPoll { shared: self.0.clone(), registrations: Vec::new() }
+    }
+}
+
+impl Drop for Subscribed {
+    fn drop(&mut self) {
+        if let Some(partition) = self.partition.upgrade() {
+            partition.watchers().unregister(self.id);
         }
     }
 }
@@ -106,6 +167,21 @@ struct Waiting {
 struct Waiter {
     poll: Arc<Shared>,
     read_committed: bool,
+    is_subscribed: bool,
+    /// The key of a subscribed partition, until its first change.
+    unreported: Option<u64>,
+}
+
+impl Waiter {
+    fn of_poll(poll: &Arc<Shared>, read_committed: bool) -> Self {
+        Self { poll: poll.clone(), read_committed, is_subscribed: false, unreported: None }
+    }
+
+    fn report(&mut self) {
+        if let Some(key) = self.unreported.take() {
+            self.poll.news.lock().push(key);
+        }
+    }
 }
 
 impl Watchers {
@@ -135,11 +211,11 @@ impl Watchers {
         self.first_undecided.load(Ordering::Acquire)
     }
 
-    fn register(&self, poll: Arc<Shared>, read_committed: bool) -> u64 {
+    fn register(&self, waiter: Waiter) -> u64 {
         let mut waiting = self.lock();
         let id = waiting.next_id;
         waiting.next_id += 1;
-        waiting.polls.insert(id, Waiter { poll, read_committed });
+        waiting.polls.insert(id, waiter);
         id
     }
 
@@ -168,15 +244,19 @@ impl Watchers {
         let mut waiting = self.lock();
         let Readable { durable, stable } = waiting.progress.committed(end);
         self.publish(&waiting);
-        for waiter in waiting.polls.values() {
+        waiting.polls.retain(|_, waiter| {
             let bytes = if waiter.read_committed { stable } else { durable };
+            waiter.report();
             waiter.poll.credit(i64::try_from(bytes).unwrap_or(i64::MAX / 4));
-        }
+            // The subscription's next poll will find the news, so an abandoned session costs later commits nothing.
+            !waiter.is_subscribed || waiter.poll.missing.load(Ordering::Acquire) > 0
+        });
     }
 
-    /// Wakes all polls, because the partition is closing.
+    /// Wakes all polls, because the partition is closing, or has a new leader epoch or log start offset.
     pub(crate) fn wake_all(&self) {
-        for waiter in self.lock().polls.values() {
+        for waiter in self.lock().polls.values_mut() {
+            waiter.report();
             waiter.poll.wake();
         }
     }
@@ -203,7 +283,7 @@ mod tests {
     fn a_poll_wakes_when_the_bytes_it_waits_for_are_there_and_not_before() {
         let watchers = Watchers::default();
         let poll = LongPoll::new(100);
-        let id = watchers.register(poll.shared.clone(), false);
+        let id = watchers.register(Waiter::of_poll(&poll.shared, false));
         for (end, bytes) in [(1, 60), (2, 39), (3, 1)] {
             watchers.appending((end - 1, end), bytes, TransactionStep::None);
         }
@@ -221,8 +301,8 @@ mod tests {
     fn a_marker_credits_read_committed_polls_with_all_that_it_made_readable() {
         let watchers = Watchers::default();
         let (committed, all) = (LongPoll::new(1_000), LongPoll::new(1_000));
-        watchers.register(committed.shared.clone(), true);
-        watchers.register(all.shared.clone(), false);
+        watchers.register(Waiter::of_poll(&committed.shared, true));
+        watchers.register(Waiter::of_poll(&all.shared, false));
         watchers.appending((0, 5), 950, TransactionStep::Begin);
         watchers.committed(5);
         assert_eq!(watchers.first_undecided(), 0);
@@ -237,7 +317,7 @@ mod tests {
     fn a_refused_batch_is_not_counted() {
         let watchers = Watchers::default();
         let poll = LongPoll::new(10);
-        watchers.register(poll.shared.clone(), false);
+        watchers.register(Waiter::of_poll(&poll.shared, false));
         watchers.appending((0, 1), 50, TransactionStep::None);
         watchers.refused(0, TransactionStep::None);
         watchers.appending((0, 1), 5, TransactionStep::None);

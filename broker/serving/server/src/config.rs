@@ -212,7 +212,7 @@ options! {
         /// Maximum number of incremental fetch sessions (KIP-227).
         pub max_fetch_sessions: usize =
             kafka("max.incremental.fetch.session.cache.slots", NATURAL).default("1000"),
-        /// Memory for all fetch sessions, in bytes. Each partition in a session uses about 350 bytes, and one session can use a
+        /// Memory for all fetch sessions, in bytes. Each partition in a session uses about 400 bytes, and one session can use a
         /// quarter of the total. A consumer whose session does not fit falls back to full fetch requests.
         pub fetch_session_bytes: usize =
             ours("memory.fetch.sessions.bytes", Kind::Bytes { min: 1 << 20, max: i64::MAX }).default("64MiB"),

@@ -9,12 +9,16 @@ use std::time::Duration;
 use aquifer_runtime::CancellationToken;
 use aquifer_sasl::{Identity, Principal, Proof};
 use parking_lot::Mutex;
+use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use crate::fetch_turns::{Round, Source};
 use crate::moves::ForwardQueue;
 use crate::moves::hold::FetchHold;
 use crate::stall_watch::StallWatch;
+
+/// A consumer returns to the main threads after this many small fetches in a row. Commits and requests then wake no second thread.
+const SMALL_FETCHES_TO_RETURN: u8 = 64;
 
 /// The client at the time of a request. It never changes: after a login, the connection gives later requests a new one.
 #[derive(Debug)]
@@ -41,7 +45,8 @@ enum Authentication {
 /// What a connection has done so far.
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
-    fetches: AtomicBool,
+    /// The number of small fetches until the connection leaves the threads for consumers. `None` before its first fetch.
+    fetches_among_readers: Mutex<Option<u8>>,
     /// Thread time that is not charged to a quota yet, in nanoseconds. Measured only while a request quota exists.
     work_ns: AtomicU64,
     negotiated_versions: AtomicBool,
@@ -120,9 +125,20 @@ impl Peer {
         Duration::from_nanos(self.activity.work_ns.swap(0, Ordering::Relaxed))
     }
 
-    /// Records that the client sent a Fetch request.
-    pub(crate) fn fetching(&self) {
-        self.activity.fetches.store(true, Ordering::Relaxed);
+    /// Records a fetch. The first fetch of a connection counts as large, because a consumer often begins with a backlog.
+    pub(crate) fn fetching(&self, is_large: bool) {
+        let left = &mut *self.activity.fetches_among_readers.lock();
+        *left =
+            Some(left.filter(|_| !is_large).map_or(SMALL_FETCHES_TO_RETURN, |left| left.saturating_sub(1)));
+    }
+
+    /// Continues a fetch that has turned out to be large on the threads for consumers.
+    pub(crate) async fn move_to_readers(&self) {
+        let has_moved = self.activity.is_among_readers();
+        self.fetching(true);
+        if !has_moved {
+            yield_now().await;
+        }
     }
 
     /// Records that the client sent an ApiVersions request.
@@ -176,9 +192,9 @@ impl Peer {
 }
 
 impl Activity {
-    /// Whether the client ever sent a Fetch request. Consumers use a separate connection for fetching.
-    pub(crate) fn fetches(&self) -> bool {
-        self.fetches.load(Ordering::Relaxed)
+    /// Whether the connection belongs on the threads for consumers.
+    pub(crate) fn is_among_readers(&self) -> bool {
+        self.fetches_among_readers.lock().is_some_and(|left| left > 0)
     }
 
     /// Records thread time that the connection used.

@@ -34,7 +34,7 @@ impl MemoryClaim {
 impl Call {
     /// Moves the connection to the threads for consumers, and returns the most bytes of records that a response may have.
     pub fn begin_fetch(&self) -> usize {
-        self.peer.fetching();
+        self.peer.fetching(true);
         let quota = self.context.quotas.most(Quota::Fetched, self.client());
         self.context.config.limits.fetch_max_bytes.min(quota as usize)
     }

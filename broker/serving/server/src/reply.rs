@@ -43,7 +43,9 @@ pub(crate) struct ReplyBuilder {
 const MAX_BYTES: usize = 128 << 20;
 
 /// Smaller parts are copied into one buffer, because `writev` accepts a limited number of parts and each costs kernel time.
-const SHARED_FROM: usize = 2 << 10;
+const SHARED_FROM: usize = 512;
+/// Copied parts go into buffers of this size. A single growing buffer would be copied repeatedly, into pages that the kernel must clear.
+const COPY_BUFFER_BYTES: usize = 64 << 10;
 
 /// Which response header a reply carries.
 #[derive(Debug, Clone, Copy)]
@@ -95,16 +97,24 @@ impl ReplyBuilder {
     /// Appends bytes by reference; a few bytes are copied, which costs less than a part of their own.
     pub(crate) fn share(&mut self, bytes: Bytes) {
         if bytes.len() < SHARED_FROM {
+            if self.tail.len() + bytes.len() > COPY_BUFFER_BYTES {
+                self.end_tail();
+                self.tail.reserve(COPY_BUFFER_BYTES);
+            }
             self.tail.extend_from_slice(&bytes);
             return;
         }
+        self.end_tail();
+        self.shared += bytes.len();
+        self.parts.push(bytes);
+    }
+
+    fn end_tail(&mut self) {
         if !self.tail.is_empty() {
             let written = self.tail.split().freeze();
             self.shared += written.len();
             self.parts.push(written);
         }
-        self.shared += bytes.len();
-        self.parts.push(bytes);
     }
 
     /// The reply with its size filled in; `None` if it does not fit Kafka's four-byte size.

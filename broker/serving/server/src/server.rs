@@ -140,7 +140,7 @@ impl Server {
             let _counted = counted;
             let served = connection::serve(context.clone(), apis, incoming.clone(), slot, opening, stopping);
             let activity = incoming.activity.clone();
-            let served = context.services.readers.run(served, move || activity.fetches());
+            let served = context.services.readers.run(served, move || activity.is_among_readers());
             match AssertUnwindSafe(served).catch_unwind().await {
                 Ok(Ok(())) => debug!(peer = %incoming.ip, "connection closed"),
                 Ok(Err(error)) => report(&context, &incoming, &error),

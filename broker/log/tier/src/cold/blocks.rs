@@ -1,4 +1,4 @@
-//! The cache of blocks of objects. The blocks of a [run](is_same_run) share one buffer, so they are evicted together.
+//! The cache of blocks of objects. The blocks of a [run](runs) share one buffer, so they are evicted together.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::ColdReader;
-use super::runs::{BlockLocation, is_same_run, join, read_groups};
+use super::runs::{BlockLocation, is_same_run, join, read_groups, runs};
 use crate::sized_cache::SizedCache;
 use crate::{RangeLocation, ReadError};
 
@@ -151,7 +151,7 @@ async fn run_fetch(cold: Arc<ColdReader>, blocks: Vec<BlockLocation>, answer: on
     if is_queued && cold.blocks.0.lock().end_abandoned_fetch(&blocks) {
         return;
     }
-    let runs: Vec<_> = blocks.chunk_by(|block, next| is_same_run(&block.entry, &next.entry)).collect();
+    let runs = runs(&blocks);
     let fetched = read_groups(&cold, &runs).await;
     let fetched: Fetched =
         fetched.map(|blocks| blocks.into_iter().map(|block| block.map(Arc::new)).collect());

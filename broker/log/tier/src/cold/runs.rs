@@ -49,6 +49,16 @@ pub(super) fn is_same_run(block: &IndexEntry, next: &IndexEntry) -> bool {
         && (block.stream == next.stream || (block.kind, next.kind) == (StreamKind::Meta, StreamKind::Meta))
 }
 
+/// Divides a ranged read into the parts that get their own buffers. A read that is nearly all wanted stays whole, which saves a copy.
+pub(super) fn runs(read: &[BlockLocation]) -> Vec<&[BlockLocation]> {
+    let wanted: u64 = read.iter().map(|block| block.entry.size).sum();
+    let unwanted = read[read.len() - 1].end() - read[0].entry.position - wanted;
+    if unwanted <= wanted / 16 {
+        return vec![read];
+    }
+    read.chunk_by(|block, next| is_same_run(&block.entry, &next.entry)).collect()
+}
+
 /// Divides blocks into ranged reads.
 pub(super) fn join(mut blocks: Vec<&BlockLocation>) -> Vec<Vec<BlockLocation>> {
     let source = |block: &BlockLocation| (block.place.object, block.place.is_state);
@@ -179,6 +189,12 @@ pub(super) mod tests {
         assert_eq!(after_first(block_at(1, 11 + LARGEST_GAP, 10)), [1, 1]);
         assert_eq!(after_first(block_at(2, 10, 10)), [1, 1]);
         assert_eq!(after_first(block_at(1, 10, WIDEST_WINDOW)), [1, 1]);
+    }
+
+    #[test]
+    fn a_read_is_divided_only_if_it_has_many_unwanted_bytes() {
+        let parts = |gap: u64| runs(&[block_at(1, 0, 800), block_at(1, 800 + gap, 800)]).len();
+        assert_eq!([0, 100, 101].map(parts), [1, 1, 2]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ mod control;
 mod creations;
 mod early_requests;
 mod features;
+mod fetch_sessions;
 mod forwarding;
 mod group_configs;
 mod groups;

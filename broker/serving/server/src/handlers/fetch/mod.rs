@@ -9,7 +9,8 @@ mod wait;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_access::Quota;
+use aquifer_access::{Operation, Quota, Resource};
+use aquifer_types::TopicId;
 use kafka_protocol::messages::{FetchRequest, TopicName};
 
 use self::read::{Limits, ReadPass};
@@ -30,8 +31,11 @@ const MAX_WAIT: Duration = Duration::from_secs(300);
 /// The longest wait of a request that must keep its request memory, because the budget for waiting requests is exhausted.
 const SCARCE_WAIT: Duration = Duration::from_millis(100);
 
+/// Within these limits, and without a read from objects, a fetch takes less time than a switch to the threads for consumers.
+const SMALL_FETCH_PARTITIONS: usize = 128;
+const SMALL_FETCH_BYTES: usize = 64 << 10;
+
 pub(super) fn handle(mut call: Call) -> Answer {
-    call.peer.fetching();
     let is_legacy = call.version < legacy::BATCHES_FROM;
     let request = match if is_legacy { legacy::decode(&mut call) } else { call.decode::<FetchRequest>() } {
         Ok(request) => request,
@@ -42,43 +46,63 @@ pub(super) fn handle(mut call: Call) -> Answer {
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
     let session = session_request(call.version, request);
     let call = Arc::new(call);
-    let fetching = match call.context.sessions.begin(call.peer.principal(), session) {
+    let mut fetching = match call.context.sessions.begin(call.peer.principal(), session) {
         Ok(fetching) => fetching,
         Err(code) => return Answer::Ready(respond::failed(&call, code)),
     };
+    if !call.is_unlimited() {
+        fetching.check_topics(|topic| !may_read(&call, topic));
+    }
+    call.peer.fetching(is_legacy || fetching.wanted.len() > SMALL_FETCH_PARTITIONS);
+    let plan_bytes = (fetching.wanted.len() + fetching.quiet) * size_of::<RequestedPartition>();
     if is_legacy {
         return legacy::handle(call, fetching, limits, wait);
     }
-    match call.context.requests.waiting().try_claim(size_of_val(&*fetching.wanted)) {
+    match call.context.requests.waiting().try_claim(plan_bytes) {
         Some(claim) => Answer::Detached(Box::pin(async move {
-            let reply = answer(&call, &fetching, limits, wait).await;
+            let reply = answer(&call, fetching, limits, wait).await;
             drop(claim);
             reply
         })),
         None => {
             Answer::Later(Box::pin(
-                async move { answer(&call, &fetching, limits, wait.min(SCARCE_WAIT)).await },
+                async move { answer(&call, fetching, limits, wait.min(SCARCE_WAIT)).await },
             ))
         }
     }
 }
 
+fn may_read(call: &Call, topic: &TopicKey) -> bool {
+    let may_read = |name: &str| call.may(Operation::Read, Resource::Topic(name));
+    match topic {
+        TopicKey::Name(name) => may_read(name),
+        // The partitions of a deleted topic have news.
+        TopicKey::Id(id) => call.image().topic(TopicId(*id)).is_none_or(|topic| may_read(&topic.name)),
+    }
+}
+
 async fn answer(
     call: &Arc<Call>,
-    fetching: &FetchPlan,
+    mut fetching: FetchPlan,
     limits: Limits,
     wait: Duration,
 ) -> Result<Reply, FatalRequestError> {
     if let Err(pause) = call.context.quotas.spend(Quota::Fetched, call.client(), 0.0) {
-        return nothing_before(pause, call, fetching);
+        return nothing_before(pause, call, &fetching);
     }
-    let mut wait = Wait::new(fetching, wait);
+    let mut wait = Wait::new(&fetching, wait);
     loop {
-        let pass = ReadPass::read(call, &fetching.wanted, limits).await;
+        let pass = ReadPass::read(call, &fetching.wanted, fetching.quiet > 0, limits).await;
         match wait.until(&pass, limits) {
             Some(until) => wait.sleep(call, pass, limits, until).await?,
-            None => return respond(call, fetching, pass),
+            None => {
+                if pass.bytes > SMALL_FETCH_BYTES {
+                    call.peer.move_to_readers().await;
+                }
+                return respond(call, &fetching, pass);
+            }
         }
+        fetching.refresh();
     }
 }
 
@@ -131,5 +155,6 @@ fn session_request(version: i16, request: FetchRequest) -> SessionRequest {
         forgotten.extend(topic.partitions.into_iter().map(|index| (topic_key.clone(), index)));
     }
     let epoch = if version < SESSIONS_FROM { -1 } else { request.session_epoch };
-    SessionRequest { id: request.session_id, epoch, topic_ids, wanted, forgotten }
+    let read_committed = request.isolation_level == 1;
+    SessionRequest { id: request.session_id, epoch, topic_ids, read_committed, wanted, forgotten }
 }

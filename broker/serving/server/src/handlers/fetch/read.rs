@@ -6,6 +6,7 @@ use std::time::Duration;
 use aquifer_access::{Operation, Resource};
 use aquifer_partition::{
     EpochError, JoinedLimits, LongPoll, LookupError, Partition, ReadError, ReadRequest, ReadResult,
+    Subscription,
 };
 use aquifer_types::{NodeId, TopicId};
 use futures::{StreamExt, join, stream};
@@ -106,7 +107,14 @@ pub(super) struct ReadPass {
 impl ReadPass {
     /// Reads the cached records, and the records that the store returns within a short wait. Later results are cached for the next
     /// fetch, so an unavailable store blocks only the records that must be read from it.
-    pub(super) async fn read(call: &Call, wanted: &[RequestedPartition], limits: Limits) -> Self {
+    ///
+    /// `has_quiet` is true if the fetch has further partitions, which have neither records nor errors.
+    pub(super) async fn read(
+        call: &Call,
+        wanted: &[RequestedPartition],
+        has_quiet: bool,
+        limits: Limits,
+    ) -> Self {
         let asked = wanted.iter().map(|wanted| usize::try_from(wanted.max_bytes).unwrap_or(0));
         let most = asked.fold(0usize, usize::saturating_add).min(limits.max_bytes);
         let mut cached = call.context.fetches.cached.claim_some(most).await;
@@ -127,13 +135,14 @@ impl ReadPass {
         let late = cold.is_none() || sources.iter().any(|(_, is_late)| *is_late);
         let mut cold = cold.unwrap_or_default();
         let held_until = call.peer.hold_fetch(outcomes.iter().any(is_early));
-        let hold = held_until.map(|until| Hold { until, is_complete: outcomes.iter().all(is_early) });
+        let hold =
+            held_until.map(|until| Hold { until, is_complete: !has_quiet && outcomes.iter().all(is_early) });
         let bytes = bytes_of(outcomes.iter());
         // If a limit has truncated the response, the consumer is behind and must not wait for new records.
         let behind = bytes > 0 && outcomes.iter().flatten().any(|result| result.more);
         let settled = behind
             || late
-            || (hold.is_none() && outcomes.iter().all(Result::is_err))
+            || (hold.is_none() && !has_quiet && outcomes.iter().all(Result::is_err))
             || outcomes.iter().any(|outcome| match outcome {
                 Ok(result) => result.diverging_epoch.is_some(),
                 Err(refused) if refused.is_early => hold.is_none(),
@@ -174,8 +183,8 @@ impl ReadPass {
     }
 
     /// Waits for more than this pass has read.
-    pub(super) fn into_poll(self, limits: Limits) -> LongPoll {
-        let mut poll = LongPoll::new(limits.min_bytes.saturating_sub(self.bytes));
+    pub(super) fn into_poll(self, subscription: &Subscription, limits: Limits) -> LongPoll {
+        let mut poll = subscription.long_poll(limits.min_bytes.saturating_sub(self.bytes));
         for (partition, outcome) in self.partitions.iter().zip(&self.outcomes) {
             if let (Some(partition), Ok(result)) = (partition, outcome) {
                 let committed = limits.read_committed;
@@ -292,6 +301,8 @@ impl<'a> Reading<'a> {
         if self.cold.is_empty() {
             return Some(Claim::default());
         }
+        self.call.peer.move_to_readers().await;
+        let reader = self.cold.iter().map(|(_, partition, _)| partition.stream_id()).min()?;
         let (positions, requests) = self.take_cold_in_turn();
         let (until, room) = (Instant::now() + COLD_WAIT, self.limits.max_bytes.saturating_sub(cached_bytes));
         let needed =
@@ -303,7 +314,6 @@ impl<'a> Reading<'a> {
         } else {
             [timeout_at(until, memory.claim_cold(needed)).await.ok()?, Claim::default()]
         };
-        let reader = self.partitions.iter().flatten().map(|partition| partition.stream_id()).min()?;
         let limits =
             JoinedLimits { max_bytes: room.min(claim.bytes()), memory_bytes: claim.bytes(), until, reader };
         let reads = Partition::read_joined(&requests, limits).await;

@@ -13,7 +13,7 @@ use super::read::{Outcome, PartitionFailure, ReadPass, is_early};
 use crate::call::Call;
 use crate::errors::{FatalRequestError, NONE, without_storage_error};
 use crate::reply::{Reply, ReplyBuilder};
-use crate::sessions::{FetchPlan, PartitionUpdate, ReportedOffsets, TopicKey};
+use crate::sessions::{FetchPlan, PartitionUpdate, TopicKey};
 use crate::view;
 use crate::wire;
 
@@ -50,13 +50,13 @@ fn empty(call: &Call, code: i16, session: i32) -> Result<Reply, FatalRequestErro
 pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, FatalRequestError> {
     pass.count_sent();
     pass.record_turns(call);
-    let ReadPass { outcomes, bytes, claims, hold, .. } = pass;
-    let tellings: Vec<_> = fetching.wanted.iter().zip(&outcomes).map(telling).collect();
-    let news = if fetching.session == 0 {
-        vec![true; tellings.len()]
-    } else {
-        call.context.sessions.record_response(fetching.session, &tellings)
-    };
+    let ReadPass { outcomes, bytes, claims, hold, partitions, .. } = pass;
+    let updates = fetching.wanted.iter().zip(&outcomes).zip(&partitions);
+    let news = fetching.record_response(updates.map(|((wanted, outcome), partition)| PartitionUpdate {
+        wanted,
+        result: outcome.as_ref().ok(),
+        partition: partition.as_ref(),
+    }));
     let is_held = |outcome: &Outcome| hold.is_some() && is_early(outcome);
     let told: Vec<(&TopicKey, i32, &Outcome)> = fetching
         .wanted
@@ -83,22 +83,6 @@ pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Resu
     let mut reply = writer.finish(&leaders)?;
     reply.claims = claims;
     Ok(reply)
-}
-
-fn telling<'a>(
-    (wanted, outcome): (&'a crate::sessions::RequestedPartition, &Outcome),
-) -> PartitionUpdate<'a> {
-    let (told, has_records, urgent) = match outcome {
-        Ok(result) => {
-            let told = ReportedOffsets {
-                high_watermark: result.high_watermark,
-                log_start_offset: result.log_start_offset,
-            };
-            (Some(told), result.bytes > 0, result.diverging_epoch.is_some())
-        }
-        Err(_) => (None, false, true),
-    };
-    PartitionUpdate { topic: &wanted.topic, index: wanted.index, told, has_records, urgent }
 }
 
 struct Writer<'a> {

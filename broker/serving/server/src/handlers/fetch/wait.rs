@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aquifer_partition::Subscription;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -20,6 +21,7 @@ const EARLY_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct Wait {
     deadline: Instant,
     is_incremental: bool,
+    subscription: Subscription,
     woken: bool,
     openings: Option<watch::Receiver<u64>>,
 }
@@ -30,6 +32,7 @@ impl Wait {
         Self {
             deadline: Instant::now() + limit,
             is_incremental: plan.incremental,
+            subscription: plan.subscription(),
             woken: false,
             openings: None,
         }
@@ -39,7 +42,7 @@ impl Wait {
     pub(super) fn until(&self, pass: &ReadPass, limits: Limits) -> Option<Instant> {
         // A partition that was deleted during the wait is reported immediately.
         let settled = pass.settled || (self.woken && pass.unknown);
-        let enough = pass.bytes >= limits.min_bytes || settled || pass.outcomes.is_empty();
+        let enough = pass.bytes >= limits.min_bytes || settled;
         let now = Instant::now();
         let is_due = enough || now >= self.deadline;
         match pass.hold {
@@ -68,7 +71,7 @@ impl Wait {
             self.openings = Some(call.context.services.partitions.changes());
             None
         } else {
-            Some(pass.into_poll(limits))
+            Some(pass.into_poll(&self.subscription, limits))
         };
         async move {
             let Some(poll) = poll else { return Ok(()) };

@@ -118,7 +118,7 @@ impl<'a> Fetch<'a> {
         let read_limits =
             Limits { max_bytes: self.limits.max_bytes.max(MIN_READ_BYTES as usize), ..self.limits };
         loop {
-            let mut pass = ReadPass::read(call, &self.reads, read_limits).await;
+            let mut pass = ReadPass::read(call, &self.reads, false, read_limits).await;
             if let Err(pause) = call.context.quotas.spend(Quota::Fetched, call.client(), 0.0) {
                 return self.throttled(pass, pause);
             }
