@@ -1,8 +1,11 @@
 //! Detection of degraded brokers, by comparing each broker's vitals with those of its peers.
 //!
 //! A broker is a *suspect* while one of its vitals has been both bad in absolute terms and several times worse than the median of
-//! its peers for about 15 s. Only reports that arrived are evidence, because a missing report may be the controller's own fault.
+//! its peers for about 15 s. A broker is *stalled* while its process is paused, or while the commits of a WAL wait for it alone.
+//!
+//! Only reports that arrived are evidence, because a missing report may be the controller's own fault.
 
+mod delays;
 mod samples;
 #[cfg(test)]
 mod tests;
@@ -86,6 +89,8 @@ impl Health {
     pub fn observe(&mut self, image: &Image, reports: &BTreeMap<NodeId, LoadReport>, now_ms: u64) {
         self.observed_ms = now_ms;
         self.brokers.retain(|node, _| image.broker(*node).is_some());
+        let known_stalls = |node| self.brokers.get(&node)?.samples.stalled_fraction(WINDOW_MS);
+        let delays = delays::caused(reports, |node| known_stalls(node).unwrap_or(0.0));
         let mut reported = Vec::new();
         for broker in image.brokers() {
             let health = self.brokers.entry(broker.node).or_default();
@@ -96,7 +101,7 @@ impl Health {
             health.follow_image(broker, mark, now_ms);
             health.samples.expire(now_ms);
             if let Some(report) = reports.get(&broker.node).filter(|_| broker.serves())
-                && health.samples.push(report, now_ms)
+                && health.samples.push(report, delays.get(&broker.node).copied().unwrap_or(0.0), now_ms)
             {
                 reported.push((broker.node, report.interval_ms));
             }
@@ -168,7 +173,7 @@ impl Health {
             || self.brokers.values().filter(|health| health.in_service && health.is_fresh(self.observed_ms));
         let slow = reporting().filter(|health| {
             health.samples.disk_us().is_some_and(|micros| micros >= SUSPECT.disk_us)
-                || health.samples.stalls_repeatedly(SUSPECT.stalled_fraction)
+                || health.samples.stalls_repeatedly(MILD_STALLS)
         });
         slow.count() > (reporting().count() / 2).max(1)
     }

@@ -34,7 +34,7 @@ pub use health::Health;
 pub use liveness::Liveness;
 pub use mirrors::{MIRROR_SLOTS, may_mirror, mirror_brokers, mirrors, mirrors_at_least, racks};
 pub use placement::{PlaceError, place, place_more};
-pub use report::{LoadReport, Usage, Vitals};
+pub use report::{CopyDelay, LoadReport, Usage, Vitals};
 pub use stopping::{Hazard, Voters, stop_hazards};
 
 /// A partition, by topic and index.

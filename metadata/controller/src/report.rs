@@ -1,6 +1,6 @@
 //! What a broker reports to the active controller about its load and its health.
 
-use aquifer_types::TopicId;
+use aquifer_types::{NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 
 /// A broker's measurements since its previous report.
@@ -12,6 +12,20 @@ pub struct LoadReport {
     pub partitions: Vec<(TopicId, Vec<(i32, Usage)>)>,
     /// The health of the broker's disk and process.
     pub vitals: Vitals,
+    /// The effect of each copy of the broker's WAL on its commits. It has a channel of its own, which earlier releases lack.
+    #[serde(skip)]
+    pub delays: Vec<CopyDelay>,
+}
+
+/// How long one copy of a broker's WAL has held up commits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyDelay {
+    /// The broker that has the copy: a mirror, or the owner itself.
+    pub holder: NodeId,
+    /// The number of frames that the copy took part in.
+    pub frames: u64,
+    /// The time for which commits waited for this copy alone.
+    pub delayed_ms: u64,
 }
 
 /// The work that a leader has done for one partition.

@@ -109,6 +109,8 @@ channels! {
     65 DEAD_LETTERS "dead-letters": Bulk, Raw => Raw, 16 * MIB + 20, 48 * MIB, 256;
     /// The clients that use legacy protocol versions on a broker.
     67 LEGACY_CLIENTS "legacy-clients": Bulk, Empty => Json, 4 * MIB, 16 * MIB, 16;
+    /// How long each copy of a broker's WAL has held up its commits.
+    68 COPY_DELAYS "copy-delays": Bulk, Empty => PackedMap, 64 * KIB, 64 * KIB, 4;
 }
 
 const _: () = {
@@ -161,6 +163,7 @@ mod tests {
         "64 group-leave-heartbeats Control Json Json 4194304 16777216 1024",
         "65 dead-letters Bulk Raw Raw 16777236 50331648 256",
         "67 legacy-clients Bulk Empty Json 4194304 16777216 16",
+        "68 copy-delays Bulk Empty PackedMap 65536 65536 4",
     ];
 
     #[test]

@@ -40,24 +40,26 @@ impl StreamSender {
     /// # Errors
     /// [`StreamError::Broken`]. All later calls fail too.
     pub async fn send(&mut self, pieces: &[Bytes]) -> Result<(), StreamError> {
-        self.send_as(Kind::Data, Payload::Many(pieces.to_vec())).await
+        self.send_as(Kind::Data, vec![Payload::Many(pieces.to_vec())]).await
     }
 
-    /// Like [`StreamSender::send`], for a piece with its own checksum, which the receiver must verify.
+    /// Like [`StreamSender::send`], but sends each piece as a frame of its own. Each has its own checksum, which the receiver must
+    /// verify.
     ///
     /// # Errors
     /// As [`StreamSender::send`].
-    pub async fn send_checked(&mut self, piece: Bytes) -> Result<(), StreamError> {
+    pub async fn send_checked(&mut self, pieces: impl IntoIterator<Item = Bytes>) -> Result<(), StreamError> {
         let kind = if self.checked { Kind::Checked } else { Kind::Data };
-        self.send_as(kind, Payload::One(piece)).await
+        self.send_as(kind, pieces.into_iter().map(Payload::One).collect()).await
     }
 
-    async fn send_as(&mut self, kind: Kind, payload: Payload) -> Result<(), StreamError> {
-        let (bytes, limit) = (payload.len(), self.channel.max_bytes);
-        if bytes > limit {
-            return Err(StreamError::TooLarge { bytes, limit, channel: self.channel.name });
+    async fn send_as(&mut self, kind: Kind, payloads: Vec<Payload>) -> Result<(), StreamError> {
+        let Channel { id: channel, max_bytes: limit, name, .. } = self.channel;
+        if let Some(bytes) = payloads.iter().map(Payload::len).find(|bytes| *bytes > limit) {
+            return Err(StreamError::TooLarge { bytes, limit, channel: name });
         }
-        self.write(Frame { kind, channel: self.channel.id, id: 0, payload }).await
+        self.write(payloads.into_iter().map(|payload| Frame { kind, channel, id: 0, payload }).collect())
+            .await
     }
 
     /// Ends this direction of the stream: the peer's [`StreamReceiver::receive`] returns `None`.
@@ -65,17 +67,17 @@ impl StreamSender {
     /// # Errors
     /// As [`StreamSender::send`].
     pub async fn end(mut self) -> Result<(), StreamError> {
-        self.write(Frame::bare(Kind::End)).await?;
+        self.write(vec![Frame::bare(Kind::End)]).await?;
         self.writer.shutdown().await.map_err(|source| StreamError::Broken { node: self.node, source })
     }
 
-    async fn write(&mut self, frame: Frame) -> Result<(), StreamError> {
+    async fn write(&mut self, frames: Vec<Frame>) -> Result<(), StreamError> {
         let broken = |source| StreamError::Broken { node: self.node, source };
         if self.torn {
             return Err(broken(io::Error::other("an earlier frame was not sent completely")));
         }
         self.torn = true;
-        self.writer.write([frame]).await.map_err(broken)?;
+        self.writer.write(frames).await.map_err(broken)?;
         self.torn = false;
         Ok(())
     }

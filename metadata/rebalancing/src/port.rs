@@ -2,12 +2,13 @@
 
 use std::future::ready;
 
-use aquifer_controller::{LoadDigest, LoadReport, MirrorSwap};
-use aquifer_peer::codec::{Empty, PackedArray};
+use aquifer_controller::{CopyDelay, LoadDigest, LoadReport, MirrorSwap};
+use aquifer_peer::codec::{Empty, PackedArray, PackedMap};
 use aquifer_peer::{Listener, Rpc, channels};
 use tokio::sync::watch;
 
 pub(crate) const LOAD: Rpc<PackedArray<LoadDigest>, PackedArray<LoadReport>> = Rpc::on(&channels::LOAD);
+pub(crate) const COPY_DELAYS: Rpc<Empty, PackedMap<Vec<CopyDelay>>> = Rpc::on(&channels::COPY_DELAYS);
 /// The metadata shows whether the swap took place.
 pub(crate) const SWAP_MIRROR: Rpc<PackedArray<MirrorSwap>, Empty> = Rpc::on(&channels::SWAP_MIRROR);
 
@@ -27,10 +28,15 @@ fn serve_boxed(
     report: Box<dyn Fn() -> LoadReport + Send + Sync>,
     swap_mirror: Box<dyn Fn(MirrorSwap) + Send + Sync>,
 ) {
-    LOAD.serve(listener, (), move |(), _, digest| {
+    // The controller asks for the delays of a report after it has received the rest.
+    let delays = watch::Sender::new(Vec::new());
+    LOAD.serve(listener, delays.clone(), move |delays, _, digest| {
         digests.send_replace(digest);
-        ready(Ok(report()))
+        let mut report = report();
+        delays.send_replace(std::mem::take(&mut report.delays));
+        ready(Ok(report))
     });
+    COPY_DELAYS.serve(listener, delays, |delays, _, ()| ready(Ok(delays.send_replace(Vec::new()))));
     SWAP_MIRROR.serve(listener, (), move |(), _, swap| {
         swap_mirror(swap);
         ready(Ok(()))

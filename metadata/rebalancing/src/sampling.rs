@@ -17,7 +17,7 @@ use tracing::{debug, info, warn};
 
 use crate::active::propose;
 use crate::handle::BalancerHandle;
-use crate::port::{LOAD, SWAP_MIRROR};
+use crate::port::{COPY_DELAYS, LOAD, SWAP_MIRROR};
 
 /// How long a broker may take to respond. The late report of a stalled broker is the evidence of its stall, so it is worth the wait.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
@@ -67,7 +67,14 @@ impl Sampler {
         self.port.learn_addresses(&image);
         for (node, digest) in digests.into_iter().filter(|(node, _)| self.called.insert(*node)) {
             let (peers, digest) = (self.port.peers.clone(), LOAD.encode(&digest));
-            let call = async move { (node, LOAD.call_encoded(&peers, node, digest, CALL_LIMIT).await) };
+            let call = async move {
+                let mut report = LOAD.call_encoded(&peers, node, digest, CALL_LIMIT).await;
+                if let Ok(report) = &mut report {
+                    // An earlier release declines the request.
+                    report.delays = COPY_DELAYS.call(&peers, node, &(), PATIENCE).await.unwrap_or_default();
+                }
+                (node, report)
+            };
             self.calls.push(call.boxed());
         }
         drop(image);

@@ -5,8 +5,8 @@ use aquifer_disk::BLOCK;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::Member;
 use crate::mirror::{Mirror, MirrorAcks, Reports};
+use crate::{Holder, Member};
 
 /// Maximum number of queued bytes before any member has granted something. They must fit into the smallest window.
 const MAX_UNGRANTED_BYTES: u64 = 4 << 20;
@@ -22,6 +22,8 @@ pub struct Ensemble {
     reports: Arc<Reports>,
     /// Number of frames sent so far.
     issued: u64,
+    /// The next frame, if it is [deferred](Self::defer).
+    deferred: Option<Bytes>,
 }
 
 /// A member and its acknowledgements.
@@ -107,7 +109,7 @@ impl Ensemble {
             owing_since: None,
         };
         let replicas = members.iter().enumerate().map(replica).collect();
-        Self { needed: copies - 1, replicas, reports, issued: 0 }
+        Self { needed: copies - 1, replicas, reports, issued: 0, deferred: None }
     }
 
     /// Number of copies, the owner's included.
@@ -117,32 +119,66 @@ impl Ensemble {
 
     /// Sends the next frame to all members that still get frames.
     pub(crate) fn send(&mut self, frame: impl FnOnce() -> Bytes, now: Instant) {
-        self.issued += 1;
+        let deferred = self.deferred.take();
+        self.issued += 1 + u64::from(deferred.is_some());
         if self.replicas.is_empty() {
             return;
         }
         let frame = frame();
+        self.take_room(&frame, now);
+        for replica in self.replicas.iter_mut().filter(|replica| replica.lost.is_none()) {
+            deferred.iter().chain([&frame]).for_each(|frame| replica.link.send(frame.clone()));
+            replica.owing_since.get_or_insert(now);
+        }
+    }
+
+    /// Keeps a frame that is only of use on the owner's disk, and sends it together with the next frame, because a copy must have no
+    /// gaps. The frame is committed without the members.
+    pub(crate) fn defer(&mut self, frame: impl FnOnce() -> Bytes, now: Instant) {
+        if self.replicas.is_empty() || self.deferred.is_some() {
+            return self.send(frame, now);
+        }
+        let frame = frame();
+        self.take_room(&frame, now);
+        self.deferred = Some(frame);
+    }
+
+    fn take_room(&mut self, frame: &Bytes, now: Instant) {
         for replica in self.replicas.iter_mut().filter(|replica| replica.lost.is_none()) {
             if replica.slow && frame.len() as u64 > replica.room() {
                 let waited = replica.owing_since.map_or(Duration::ZERO, |since| now.duration_since(since));
                 replica.lost =
                     Some(format!("no acknowledgement for {waited:?}, and the mirror's send window is full"));
-                continue;
+            } else {
+                replica.sent_bytes += frame.len() as u64;
             }
-            replica.link.send(frame.clone());
-            replica.sent_bytes += frame.len() as u64;
-            replica.owing_since.get_or_insert(now);
         }
     }
 
-    /// Frames below this number are on enough members. The owner's disk must have them too before they are committed.
+    /// Frames below this number need no further acknowledgement. The owner's disk must have them too before they are committed.
     pub(crate) fn durable(&self) -> u64 {
         if self.needed == 0 {
             return u64::MAX;
         }
-        let mut frames: Vec<u64> = self.replicas.iter().map(|replica| replica.frames).collect();
-        frames.sort_unstable_by(|a, b| b.cmp(a));
-        frames[self.needed - 1]
+        let counts = self.replicas.iter().map(|replica| replica.frames);
+        let is_reached = |count: &u64| counts.clone().filter(|other| other >= count).count() >= self.needed;
+        let durable = counts.clone().filter(is_reached).max().unwrap_or(0);
+        durable + u64::from(self.deferred.is_some() && durable == self.issued)
+    }
+
+    /// The copy that a frame waits for, if no other copy is missing or could replace it.
+    pub(crate) fn last_missing(&self, sequence: u64, is_synced: bool) -> Option<Holder> {
+        if sequence < self.durable() {
+            return (!is_synced).then_some(Holder::Owner);
+        }
+        let mut missing = self.replicas.iter().filter(|replica| replica.frames <= sequence);
+        let first = missing.next().filter(|_| is_synced && missing.next().is_none())?;
+        Some(Holder::Mirror(first.member.node))
+    }
+
+    /// The holders of all copies.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = Holder> {
+        self.replicas.iter().map(|replica| Holder::Mirror(replica.member.node)).chain([Holder::Owner])
     }
 
     /// The bytes that all awaited members can accept. Unlimited for the first frame, which announces the
@@ -284,6 +320,43 @@ mod tests {
             acks[1].durable(1);
             ensemble.refresh(now, SHORTEST);
             assert_eq!(ensemble.durable(), expected, "{copies} of 3");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deferred_frame_takes_room_and_is_not_owed_until_it_is_sent() {
+        let (mut ensemble, acks) = of(2, 1);
+        let now = Instant::now();
+        issue(&mut ensemble, 1, now);
+        acks[0].granted(10 * BLOCK as u64);
+        acks[0].durable(1);
+        ensemble.defer(|| Bytes::from_static(&[0; BLOCK]), now);
+        ensemble.refresh(now, SHORTEST);
+        assert_eq!(
+            (ensemble.durable(), ensemble.room(), ensemble.owing_since()),
+            (2, 8 * BLOCK as u64, None)
+        );
+        issue(&mut ensemble, 1, now);
+        for frames in [2, 3] {
+            assert!(ensemble.durable() < 3 && ensemble.owing_since().is_some());
+            acks[0].durable(frames);
+            ensemble.refresh(now, SHORTEST);
+        }
+        assert_eq!(
+            (ensemble.durable(), ensemble.room(), ensemble.owing_since()),
+            (3, 7 * BLOCK as u64, None)
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_copy_is_the_last_missing_one_only_if_the_commit_needs_nothing_else() {
+        for (copies, expected) in [(3, [None, Some(Holder::Mirror(1))]), (2, [Some(Holder::Owner), None])] {
+            let (mut ensemble, acks) = of(copies, 2);
+            issue(&mut ensemble, 1, Instant::now());
+            assert_eq!([false, true].map(|is_synced| ensemble.last_missing(0, is_synced)), [None, None]);
+            acks[0].durable(1);
+            ensemble.refresh(Instant::now(), SHORTEST);
+            assert_eq!([false, true].map(|is_synced| ensemble.last_missing(0, is_synced)), expected);
         }
     }
 

@@ -19,6 +19,8 @@ mod absence;
 mod ack_timeout;
 mod assembler;
 mod config;
+mod delays;
+mod empty_frames;
 mod ensemble;
 mod error;
 mod frame;
@@ -46,6 +48,7 @@ mod writer;
 
 pub use absence::Absence;
 pub use config::{Identity, LossPoint, WalConfig};
+pub use delays::{Delay, Holder};
 pub use ensemble::{Ensemble, MirrorHealth};
 pub use error::{AppendError, Corruption, FullLimit, LostRange, OpenError, WalDead};
 pub use mirror::{Member, Mirror, MirrorAcks};

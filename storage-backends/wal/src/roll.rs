@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use crate::ack_timeout;
 use crate::shared::Entry;
-use crate::writer::Writer;
+use crate::writer::{Delivery, Writer};
 use crate::{Ensemble, Lsn, MirrorHealth};
 
 /// Maximum number of commands that wait for the writer. They are sent one at a time.
@@ -48,6 +48,9 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     pub(crate) fn execute(&mut self, order: Command) {
         match order {
             Command::Freeze(reply) => {
+                if let Some(oldest) = self.in_flight.front().filter(|_| !self.frozen) {
+                    self.end_wait(oldest);
+                }
                 self.frozen = true;
                 let end = Lsn(self.shared.committed_end());
                 // The receiver may be gone. The segment stays frozen all the same.
@@ -116,7 +119,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         let trimmed = self.shared.trimmed_end();
         if trimmed > self.next_frame.trimmed && self.ring.frees(trimmed) {
             self.ensemble = Ensemble::alone();
-            self.launch_empty();
+            self.launch_empty(Delivery::Immediate);
         }
     }
 

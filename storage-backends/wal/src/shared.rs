@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::config::WalConfig;
+use crate::delays::Delays;
 use crate::frame::{FRAGMENT, MAX_FRAME};
 use crate::index::RecordIndex;
 use crate::ring::RESERVE;
@@ -64,6 +65,7 @@ pub(crate) struct Shared<T> {
     pub(crate) commit_times: Times,
     /// When the oldest unfinished write to the local disk was issued.
     pub(crate) writing_since: Mutex<Option<Instant>>,
+    pub(crate) delays: Mutex<Delays>,
     dead: OnceLock<WalDead>,
     /// Cancelled when the writer has ended.
     pub(crate) ended: CancellationToken,
@@ -152,6 +154,7 @@ impl<T> Shared<T> {
             sync_times: Times::default(),
             commit_times: Times::default(),
             writing_since: Mutex::new(None),
+            delays: Mutex::default(),
             dead: OnceLock::new(),
             ended: CancellationToken::new(),
             control,

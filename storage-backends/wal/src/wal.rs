@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use tokio::time::Instant;
 use crate::index::RecordIndex;
 use crate::roll::Command;
 use crate::shared::Shared;
-use crate::{AppendError, Ensemble, Frozen, Lsn, MirrorHealth, Record, WalDead};
+use crate::{AppendError, Delay, Ensemble, Frozen, Holder, Lsn, MirrorHealth, Record, WalDead};
 
 /// A handle of a running log. Cheap to clone. `T` is the type of the records' tags.
 #[derive(Debug)]
@@ -182,6 +183,11 @@ impl<T: Send + 'static> Wal<T> {
             total: Duration::from_secs_f64(synced.total_seconds),
             pending_since: *self.shared.writing_since.lock(),
         }
+    }
+
+    /// How long each copy has held up commits since the previous call. It is empty without mirrors.
+    pub fn take_delays(&self) -> BTreeMap<Holder, Delay> {
+        self.shared.delays.lock().take()
     }
 
     /// Freezes the present segment: nothing is committed in it any more. This is the first half of a segment roll. The segment is then

@@ -34,7 +34,7 @@ pub(crate) struct Writer<T, S> {
     pub(crate) shared: Arc<Shared<T>>,
     sink: S,
     pub(crate) ring: Ring,
-    pool: BufferPool,
+    pub(crate) pool: BufferPool,
     pub(crate) next_frame: NextFrame,
     /// The copies of the segment.
     pub(crate) ensemble: Ensemble,
@@ -65,15 +65,15 @@ pub(crate) struct Writer<T, S> {
     /// Tags of committed records. Reused.
     durable: Vec<T>,
     /// Emptied vectors of tags. Reused.
-    spare_tags: Vec<Vec<T>>,
+    pub(crate) spare_tags: Vec<Vec<T>>,
     /// Whether frames with records were sent after the last frame without any.
-    needs_idle_frame: bool,
-    idle_frame_at: Option<Instant>,
+    pub(crate) needs_idle_frame: bool,
+    pub(crate) idle_frame_at: Option<Instant>,
     pub(crate) closing: bool,
     /// When a log that closes checks its mirrors again. It does not wait for those that were slow before.
     pub(crate) recheck_at: Option<Instant>,
     /// Number of trimmed frames that the last frame has announced.
-    announced_frames: u64,
+    pub(crate) announced_frames: u64,
 }
 
 /// The fields of the next frame's header.
@@ -97,6 +97,8 @@ pub(crate) struct FrameInFlight<T> {
     pub(crate) issued: Instant,
     /// Whether it is synced to the local disk.
     synced: bool,
+    /// Whether its wait counts as a [delay](crate::delays).
+    is_judged: bool,
     /// The LSN after its last whole record.
     end: u64,
     /// The trimmed end that it announces.
@@ -154,8 +156,9 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     /// The disk failed.
     pub(crate) async fn run(mut self, stopping: aquifer_runtime::CancellationToken) -> Result<(), WalDead> {
         let ending = EndGuard(self.shared.clone());
-        // A single timer, as a new one for each frame would wake the runtime's driver every time.
-        let mut idle = pin!(sleep_until(Instant::now()));
+        // These futures outlive the iterations, because registering them again would be a large part of a small frame's cost.
+        let (mut idle, mut check) = (pin!(sleep_until(Instant::now())), pin!(sleep_until(Instant::now())));
+        let mut stopped = pin!(stopping.cancelled());
         loop {
             let (bytes, closing) = self.shared.take(&mut self.taken);
             self.taken_bytes += bytes;
@@ -191,12 +194,12 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             let reported = self.ensemble.reported();
             let late_at = self.ensemble.owing_since().map(|since| since + self.ack_timeout(Instant::now()));
             let next_check = late_at.into_iter().chain(self.recheck_at).chain(disk_deadline).min();
-            let check_due = async move {
-                match next_check {
-                    Some(at) => sleep_until(at).await,
-                    None => std::future::pending().await,
-                }
-            };
+            // A check that comes too early does no harm, so the timer is rarely changed.
+            if let Some(at) = next_check
+                && (at < check.deadline() || check.is_elapsed())
+            {
+                check.as_mut().reset(at);
+            }
             tokio::select! {
                 biased;
                 Some(synced) = self.local_writes.next() => {
@@ -211,14 +214,14 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
                 }
                 // The next segment begins before another command is taken, as only then it can freeze.
                 Some(order) = self.commands.recv(), if self.next_segment.is_none() => self.execute(order),
-                () = check_due => self.check_members(),
+                () = check.as_mut(), if next_check.is_some() => self.check_members(),
                 () = self.shared.wake.notified() => {}
                 Some(file) = self.zeroed.recv() => {
                     self.ring.zeroed(file);
                     self.publish(0);
                 }
                 () = idle.as_mut(), if self.idle_frame_at.is_some() => self.write_idle_frame(),
-                () = stopping.cancelled(), if !self.closing => self.shared.close(),
+                () = stopped.as_mut(), if !self.closing => self.shared.close(),
             }
         }
         self.shared.end();
@@ -239,7 +242,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     }
 
     /// Whether there is nothing left to wait for.
-    fn all_done(&self) -> bool {
+    pub(crate) fn all_done(&self) -> bool {
         self.local_writes.is_empty() && self.in_flight.iter().all(|flight| flight.bytes == 0)
     }
 
@@ -272,22 +275,6 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
                 return;
             }
         }
-    }
-
-    /// Whether a frame without records is due. It announces a trim that frees a file, or frames of the members, or it is the last frame
-    /// of a log that closes.
-    ///
-    /// Such a frame takes space too, in the files and on the members. The last block of each is kept for a frame that frees space there.
-    fn is_notice_due(&self) -> bool {
-        const LAST: u64 = BLOCK as u64;
-        let trimmed = self.shared.trimmed_end();
-        let frees_frames = self.shared.freed_frames() > self.announced_frames;
-        let frees_file = self.ring.frees(trimmed) && (self.ensemble.room() > LAST || frees_frames);
-        let feeds = frees_frames
-            && self.ensemble.needs_trim_notice(self.shared.is_short_of_room())
-            && self.ring.room() > LAST;
-        (trimmed > self.next_frame.trimmed && (frees_file || feeds))
-            || (self.taken.is_empty() && self.closing && self.needs_idle_frame && self.all_done())
     }
 
     /// Sends one frame of queued records. False if there is no space for it.
@@ -335,39 +322,10 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         self.taken_bytes -= bytes;
         self.needs_idle_frame = true;
         let checksum = checksum.crc();
-        self.launch(frame, Contents { lsn, continues, fragments, checksum, bytes, tags, records });
+        let contents = Contents { lsn, continues, fragments, checksum, bytes, tags, records };
+        self.launch(frame, contents, Delivery::Immediate);
         self.publish(bytes);
         true
-    }
-
-    /// Writes an empty frame, which shows a recovery that the frames before it are whole. Skipped if the members have no space left.
-    fn write_idle_frame(&mut self) {
-        self.idle_frame_at = None;
-        if self.ensemble.record_room() >= BLOCK as u64 {
-            self.issue_empty();
-        }
-    }
-
-    /// Writes an empty frame, which also announces the trimmed end.
-    pub(crate) fn issue_empty(&mut self) {
-        self.idle_frame_at = None;
-        if !self.frozen {
-            self.launch_empty();
-        }
-    }
-
-    /// Writes a frame without records, if there is space for it.
-    pub(crate) fn launch_empty(&mut self) {
-        if self.largest_frame(self.ensemble.room()).is_none() {
-            return;
-        }
-        let mut frame = self.pool.take(HEADER);
-        frame.extend_zeros(HEADER);
-        self.needs_idle_frame = false;
-        let tags = self.spare_tags.pop().unwrap_or_default();
-        let (lsn, continues, records) = (self.next_frame.lsn, self.cut > 0, Vec::new());
-        self.launch(frame, Contents { lsn, continues, fragments: 0, checksum: 0, bytes: 0, tags, records });
-        self.publish(0);
     }
 
     /// The size of a frame with all queued records, at most `largest`.
@@ -383,7 +341,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     }
 
     /// The size of the largest frame that fits into the file and into what the members have granted.
-    fn largest_frame(&mut self, granted: u64) -> Option<usize> {
+    pub(crate) fn largest_frame(&mut self, granted: u64) -> Option<usize> {
         let largest = self.ring.largest_frame(self.next_frame.touched);
         if largest.is_none() {
             self.file_requests.need_now();
@@ -392,7 +350,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         largest.map(|largest| largest.min(MAX_FRAME).min(granted)).filter(|largest| *largest > 0)
     }
 
-    fn launch(&mut self, mut frame: AlignedBuf, contents: Contents<T>) {
+    pub(crate) fn launch(&mut self, mut frame: AlignedBuf, contents: Contents<T>, delivery: Delivery) {
         let Contents { lsn, continues, fragments, checksum, bytes, tags, records } = contents;
         let sequence = self.next_frame.sequence;
         self.announced_frames = self.shared.freed_frames();
@@ -422,15 +380,21 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         self.file_requests.wrote(place.position, frame.len());
         let frame = Arc::new(frame);
         let issued = Instant::now();
-        self.ensemble.send(|| Bytes::from_owner(SharedFrame(frame.clone())), issued);
-        self.shared.index.add(&place, || Bytes::from_owner(SharedFrame(frame.clone())));
+        let shared = || Bytes::from_owner(SharedFrame(frame.clone()));
+        match delivery {
+            Delivery::Immediate => self.ensemble.send(shared, issued),
+            Delivery::WithNextFrame => self.ensemble.defer(shared, issued),
+        }
+        self.shared.index.add(&place, shared);
         let write = place.file.write(place.position, frame);
         self.local_writes.push(LocalWrite { sequence, write });
         let (synced, end) = (false, self.next_frame.lsn);
+        let is_judged = self.in_flight.is_empty() && (1..MIN_PIPELINED_BYTES).contains(&bytes);
         self.in_flight.push_back(FrameInFlight {
             sequence,
             issued,
             synced,
+            is_judged,
             end,
             trimmed,
             bytes,
@@ -479,9 +443,15 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         while self.in_flight.front().is_some_and(|oldest| oldest.synced && oldest.sequence < mirrored) {
             let mut flight = self.in_flight.pop_front().expect("it is there");
             committed = Some((flight.end, flight.trimmed));
+            self.end_wait(&flight);
             self.shared.commit_times.add(flight.issued.elapsed());
             self.durable.append(&mut flight.tags);
             self.spare_tags.push(flight.tags);
+        }
+        if let Some(oldest) = self.in_flight.front().filter(|oldest| oldest.is_judged)
+            && let Some(holder) = self.ensemble.last_missing(oldest.sequence, oldest.synced)
+        {
+            self.shared.delays.lock().wait_for(holder, Instant::now());
         }
         let Some((end, trimmed)) = committed else { return };
         if !self.durable.is_empty() {
@@ -492,6 +462,13 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         self.free(trimmed);
         if self.in_flight.is_empty() && self.needs_idle_frame {
             self.idle_frame_at = Some(Instant::now() + self.idle_frame);
+        }
+    }
+
+    /// Counts the oldest frame when it is committed, or when its segment freezes.
+    pub(crate) fn end_wait(&self, flight: &FrameInFlight<T>) {
+        if flight.bytes > 0 && self.ensemble.copies() > 1 {
+            self.shared.delays.lock().end_frame(self.ensemble.holders(), flight.is_judged, Instant::now());
         }
     }
 
@@ -527,17 +504,24 @@ fn frames_bytes(part: u64) -> u64 {
 }
 
 /// The content of a frame.
-struct Contents<T> {
-    lsn: u64,
-    continues: bool,
-    fragments: u32,
+pub(crate) struct Contents<T> {
+    pub(crate) lsn: u64,
+    pub(crate) continues: bool,
+    pub(crate) fragments: u32,
     /// The body's checksum.
-    checksum: u32,
+    pub(crate) checksum: u32,
     /// Bytes that were taken from the queue.
-    bytes: u64,
+    pub(crate) bytes: u64,
     /// The tags and the records that end in this frame.
-    tags: Vec<T>,
-    records: Vec<Record>,
+    pub(crate) tags: Vec<T>,
+    pub(crate) records: Vec<Record>,
+}
+
+/// When the mirrors receive a frame.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Delivery {
+    Immediate,
+    WithNextFrame,
 }
 
 /// The frame's bytes, which the disk and the links to the mirrors read at the same time.

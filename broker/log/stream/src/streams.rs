@@ -424,6 +424,14 @@ impl Streams {
         self.0.wal.disk_writes()
     }
 
+    /// See [`Wal::take_delays`](aquifer_wal::Wal::take_delays).
+    pub fn take_wal_delays(&self) -> impl Iterator<Item = (NodeId, aquifer_wal::Delay)> {
+        self.0.wal.take_delays().into_iter().map(|(holder, delay)| match holder {
+            aquifer_wal::Holder::Owner => (self.0.context.node, delay),
+            aquifer_wal::Holder::Mirror(node) => (NodeId(node), delay),
+        })
+    }
+
     /// Why the last upload failed, if it did.
     pub fn store_refusal(&self) -> Option<StoreError> {
         self.0.tier.access.store().refusal()

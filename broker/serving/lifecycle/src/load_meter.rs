@@ -5,14 +5,16 @@ mod stalls;
 
 use std::sync::Arc;
 
-use aquifer_controller::{LoadReport, Usage, Vitals};
+use aquifer_controller::{CopyDelay, LoadReport, Usage, Vitals};
 use aquifer_disk::Disk;
 use aquifer_partition::{PartitionUsage, Partitions};
-use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_runtime::{OnEnd, Pool, TaskGroup};
 use aquifer_stream::Streams;
 use aquifer_types::TopicId;
+use aquifer_wal::Delay;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tracing::warn;
 
 use self::disk::DiskMeter;
 use self::stalls::StallMeter;
@@ -39,7 +41,14 @@ impl LoadMeter {
     /// Starts the stall detector and the probe of the WAL's disk. Only a broker that has peers needs them.
     pub(crate) fn watch_vitals(&self, wal_disk: Arc<dyn Disk>, tasks: &TaskGroup) {
         let meters = self.0.clone();
-        spawn(tasks, "stall detector", async move { meters.stalls.run().await });
+        spawn(tasks, "stall detector", async move {
+            // On its own thread, the meter does not mistake a queue of busy tasks for a pause.
+            let thread = Pool::dedicated("aquifer-stalls").unwrap_or_else(|error| {
+                warn!(%error, "could not start the thread that detects pauses; using the main threads");
+                Pool::none()
+            });
+            thread.run(async move { meters.stalls.run().await }, || true).await;
+        });
         let meters = self.0.clone();
         spawn(tasks, "disk probe", async move {
             meters.disk.probe_while_idle(&*wal_disk, || meters.streams.wal_disk_writes()).await;
@@ -55,7 +64,13 @@ impl LoadMeter {
         let interval = now - std::mem::replace(&mut *reported_at, now);
         let saturated = |value: u128| u64::try_from(value).unwrap_or(u64::MAX);
         let disk_latency = disk.take_latency(streams.wal_disk_writes());
+        let delays = streams.take_wal_delays().map(|(holder, Delay { frames, total })| CopyDelay {
+            holder,
+            frames,
+            delayed_ms: saturated(total.as_millis()),
+        });
         LoadReport {
+            delays: delays.collect(),
             interval_ms: saturated(interval.as_millis()),
             partitions: by_topic(&partitions.take_usage()),
             vitals: Vitals {

@@ -40,17 +40,18 @@ impl Samples {
         self.samples.retain(|sample| now_ms < sample.at_ms + STALL_WINDOW_MS);
     }
 
-    /// Adds a report, and returns whether it is usable.
-    pub(super) fn push(&mut self, report: &LoadReport, at_ms: u64) -> bool {
+    /// Adds a report, and returns whether it is usable. `delay` is the fraction of the time for which the broker has held up commits.
+    pub(super) fn push(&mut self, report: &LoadReport, delay: f64, at_ms: u64) -> bool {
         if !(1..=MAX_INTERVAL_MS).contains(&report.interval_ms) {
             return false;
         }
         let usages = report.partitions.iter().flat_map(|(_, partitions)| partitions);
+        let delayed_ms = (delay * report.interval_ms as f64) as u64;
         self.samples.push_back(Sample {
             at_ms,
             interval_ms: report.interval_ms,
             disk_us: report.vitals.disk_latency_us.map(|micros| micros as f64),
-            stalled_ms: report.vitals.stalled_ms.min(STALL_WINDOW_MS),
+            stalled_ms: report.vitals.stalled_ms.max(delayed_ms).min(STALL_WINDOW_MS),
             written_bytes: usages.map(|(_, usage)| usage.written_bytes as f64).sum(),
         });
         true
@@ -89,7 +90,7 @@ impl Samples {
             && self.disk_latencies().filter(|(_, micros)| *micros >= limit_us).count() > 1
     }
 
-    /// The fraction of the last `window_ms` for which the process was paused.
+    /// The fraction of the last `window_ms` for which the broker was stalled.
     pub(super) fn stalled_fraction(&self, window_ms: u64) -> Option<f64> {
         self.per_ms(window_ms, |sample| sample.stalled_ms as f64).map(|fraction| fraction.min(1.0))
     }

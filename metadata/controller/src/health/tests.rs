@@ -3,7 +3,7 @@ use aquifer_types::{ClusterId, TopicId};
 use uuid::Uuid;
 
 use super::*;
-use crate::{Usage, Vitals};
+use crate::{CopyDelay, Usage, Vitals};
 
 const POLL_MS: u64 = 2_000;
 
@@ -77,8 +77,8 @@ impl Cluster {
 fn report(disk_latency_us: Option<u64>, stalled_ms: u64) -> LoadReport {
     LoadReport {
         interval_ms: POLL_MS,
-        partitions: Vec::new(),
         vitals: Vitals { disk_latency_us, stalled_ms },
+        ..LoadReport::default()
     }
 }
 
@@ -264,4 +264,41 @@ fn a_restart_discards_the_evidence() {
     assert_eq!(cluster.run(14, first(|_| disk(200))), []);
     cluster.register(1, 100);
     assert_eq!(cluster.run(60, first(|_| disk(200))), [(16, 1, Some(Symptom::SlowDisk))]);
+}
+
+/// A report with the frames and the delay of each copy.
+fn delayed(stalled_ms: u64, delays: &[(u32, u64, u64)]) -> Option<LoadReport> {
+    let delay = |&(holder, frames, delayed_ms)| CopyDelay { holder: NodeId(holder), frames, delayed_ms };
+    Some(LoadReport { delays: delays.iter().map(delay).collect(), ..report(Some(1_000), stalled_ms) })
+}
+
+#[test]
+fn a_broker_that_holds_up_commits_is_marked_although_its_own_vitals_are_normal() {
+    let as_mirror = |node, _| match node {
+        2 => delayed(0, &[(1, 400, 800), (2, 400, 0), (3, 400, 0)]),
+        3 => delayed(0, &[(1, 2, 0), (3, 2, 0), (4, 2, 0)]),
+        _ => Some(normal()),
+    };
+    assert_eq!(Cluster::new(5).run(60, as_mirror), [(16, 1, Some(Symptom::Stalls))]);
+    let as_owner = first(|_| delayed(0, &[(1, 400, 800), (2, 400, 0)]).expect("a report"));
+    assert_eq!(Cluster::new(5).run(60, as_owner), [(16, 1, Some(Symptom::Stalls))]);
+}
+
+#[test]
+fn a_stuttering_owner_cannot_blame_its_mirrors() {
+    for (own_ms, seen_ms) in [(1_000, 0), (0, 1_000)] {
+        let mut cluster = Cluster::new(10);
+        let reports = |node, _| match node {
+            5 => delayed(own_ms, &[(1, 400, 700), (2, 400, 0)]),
+            6 => delayed(0, &[(5, 400, seen_ms), (7, 400, 0)]),
+            _ => Some(normal()),
+        };
+        assert_eq!(cluster.run(300, reports), [(16, 5, Some(Symptom::Stalls))]);
+    }
+}
+
+#[test]
+fn delays_that_all_brokers_cause_mark_none() {
+    let reports = |node, _| delayed(0, &[(node % 5 + 1, 400, if node == 1 { 500 } else { 200 })]);
+    assert_eq!(Cluster::new(5).run(300, reports), []);
 }

@@ -231,7 +231,7 @@ async fn a_stream_is_ordered_both_ways(net: Net) {
             let number_bytes = number.to_be_bytes();
             let sent = match number % 2 {
                 0 => frames.send(&[number_bytes.to_vec().into(), body]).await,
-                _ => frames.send_checked([&number_bytes[..], &body].concat().into()).await,
+                _ => frames.send_checked([[&number_bytes[..], &body].concat().into()]).await,
             };
             sent.expect("sent");
         }

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use aquifer_peer::{Peers, StreamError, StreamSender};
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::{NodeId, SegmentId};
+use aquifer_wal::WalConfig;
 use bytes::Bytes;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tracing::debug;
@@ -46,8 +47,9 @@ impl StripedSender {
     ) -> Result<(), StreamError> {
         let (report, mut events) = mpsc::unbounded_channel();
         let (mut unopened, mut stripes) = (0..STRIPES, VecDeque::new());
+        let mut frames = Vec::new();
         loop {
-            let frame = tokio::select! {
+            let count = tokio::select! {
                 biased;
                 Some(event) = events.recv() => {
                     match event {
@@ -56,20 +58,22 @@ impl StripedSender {
                     }
                     continue;
                 }
-                frame = queue.recv() => frame,
+                count = queue.recv_many(&mut frames, WalConfig::MAX_IN_FLIGHT) => count,
             };
-            let Some(frame) = frame else { break };
-            if frame.len() >= STRIPED_BYTES {
+            if count == 0 {
+                break;
+            }
+            for frame in frames.iter_mut().filter(|frame| frame.len() >= STRIPED_BYTES) {
                 unopened.by_ref().for_each(|index| self.spawn_stripe(index, report.clone()));
                 if let Some(stripe) = stripes.pop_front() {
+                    let striped = std::mem::replace(frame, Bytes::copy_from_slice(&[stripe.index]));
                     // A stripe that has ended has reported its error.
-                    let _ = stripe.frames.send(frame);
-                    main.send(&[Bytes::copy_from_slice(&[stripe.index])]).await?;
+                    let _ = stripe.frames.send(striped);
                     stripes.push_back(stripe);
-                    continue;
                 }
             }
-            main.send_checked(frame).await?;
+            // With one write, the mirror is woken once, and syncs the frames together.
+            main.send_checked(frames.drain(..)).await?;
         }
         // The segment has ended, so it does not matter whether the mirror is notified.
         let _ = main.end().await;
@@ -102,7 +106,7 @@ impl StripedSender {
         // If the link has ended meanwhile, this closes the queue.
         let _ = report.send(Event::Opened(OpenStripe { index, frames }));
         while let Some(frame) = queue.recv().await {
-            stream.send_checked(frame).await?;
+            stream.send_checked([frame]).await?;
         }
         let _ = stream.end().await;
         Ok(())

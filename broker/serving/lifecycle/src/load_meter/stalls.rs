@@ -1,14 +1,20 @@
 //! Detects pauses of the process from the lateness of a timer.
+//!
+//! Each tick is a sample: if it is late, the process is taken to have been paused since the previous tick. On average, that also
+//! measures pauses that are much shorter than the interval between two ticks.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// The period of the timer. A pause is measured too short by up to one period.
-const TICK: Duration = Duration::from_millis(200);
+/// The intervals between ticks are spread evenly from half to one and a half times this length. A fixed interval would fall into step
+/// with periodic pauses, such as those of a CPU quota, and would miss all of them.
+const TICK: Duration = Duration::from_millis(100);
+/// The multiples of this number, the inverse of the golden ratio, have evenly spread fractions.
+const SPREAD: f64 = 0.618_033_988_749_895;
 /// Less lateness than this is ordinary scheduling delay.
-const MIN_STALL: Duration = Duration::from_millis(100);
+const MIN_STALL: Duration = Duration::from_millis(10);
 
 /// The time for which the process was paused.
 #[derive(Debug, Default)]
@@ -20,13 +26,14 @@ impl StallMeter {
     /// A stall is published one tick after its end. A poll that arrived during the stall is answered first, and the controller may
     /// have stopped waiting for that response.
     pub(super) async fn run(&self) {
-        let mut unpublished = Duration::ZERO;
+        let (mut unpublished, mut fraction) = (Duration::ZERO, 0.0);
         loop {
-            let due = Instant::now() + TICK;
+            fraction = f64::fract(fraction + SPREAD);
+            let began = Instant::now();
+            let due = began + TICK.mul_f64(0.5 + fraction);
             sleep_until(due).await;
             *self.0.lock() += unpublished;
-            let late = due.elapsed();
-            unpublished = if late >= MIN_STALL { late } else { Duration::ZERO };
+            unpublished = if due.elapsed() >= MIN_STALL { began.elapsed() } else { Duration::ZERO };
         }
     }
 
@@ -42,26 +49,50 @@ mod tests {
 
     use super::*;
 
+    async fn measuring<T>(meter: &StallMeter, checks: impl Future<Output = T>) -> T {
+        tokio::select! {
+            biased;
+            () = meter.run() => unreachable!("the meter runs until it is dropped"),
+            result = checks => result,
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_pause_is_reported_once_and_not_to_the_poll_that_it_delayed() {
         let meter = StallMeter::default();
         let checks = async {
             sleep(TICK * 50).await;
-            advance(TICK + MIN_STALL / 2).await;
-            sleep(TICK * 5).await;
-            assert_eq!(meter.take(), Duration::ZERO);
             advance(Duration::from_secs(1)).await;
             sleep(TICK / 4).await;
             assert_eq!(meter.take(), Duration::ZERO);
-            sleep(TICK).await;
-            assert!((800..=1_000).contains(&meter.take().as_millis()));
+            sleep(TICK * 2).await;
+            assert!((1_000..=1_150).contains(&meter.take().as_millis()));
             sleep(TICK * 5).await;
             assert_eq!(meter.take(), Duration::ZERO);
         };
-        tokio::select! {
-            biased;
-            () = meter.run() => unreachable!("the meter runs until it is dropped"),
-            () = checks => {}
+        measuring(&meter, checks).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_periodic_pauses_are_measured() {
+        // The last two patterns are CPU quotas.
+        for (pause_ms, run_ms, expected) in [
+            (5, 5, 0.0..=0.0),
+            (20, 2, 0.35..=0.95),
+            (20, 20, 0.2..=0.5),
+            (50, 50, 0.3..=0.6),
+            (90, 10, 0.75..=0.95),
+        ] {
+            let (meter, began) = (StallMeter::default(), Instant::now());
+            let stutter = async {
+                while began.elapsed() < Duration::from_secs(20) {
+                    advance(Duration::from_millis(pause_ms)).await;
+                    sleep(Duration::from_millis(run_ms)).await;
+                }
+            };
+            measuring(&meter, stutter).await;
+            let fraction = meter.take().div_duration_f64(began.elapsed());
+            assert!(expected.contains(&fraction), "{pause_ms} and {run_ms} ms: {fraction}");
         }
     }
 }

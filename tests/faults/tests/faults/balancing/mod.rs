@@ -101,14 +101,14 @@ async fn new_brokers_take_their_share_of_traffic_and_mirroring_and_give_it_back(
     ));
 }
 
-/// Pauses a node for 40 % of the time until `work` completes. Each pause is far shorter than the session timeout.
+/// Pauses a node for 80 % of the time until `work` completes, as a CPU quota does. No pause is long enough for a segment roll.
 async fn while_stuttering<T>(node: &Node, work: impl Future<Output = T>) -> T {
     let stutter = async {
         loop {
             node.freeze();
-            sleep(Duration::from_millis(400)).await;
+            sleep(Duration::from_millis(80)).await;
             node.thaw();
-            sleep(Duration::from_millis(600)).await;
+            sleep(Duration::from_millis(20)).await;
         }
     };
     let result = tokio::select! {

@@ -1,0 +1,59 @@
+//! Frames without records. They announce a trim, and show a recovery that the frames before them are whole.
+
+use aquifer_disk::BLOCK;
+
+use crate::frame::HEADER;
+use crate::writer::{Contents, Delivery, Writer};
+
+impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
+    /// Whether a frame without records is due. It announces a trim that frees a file, or frames of the members, or it is the last frame
+    /// of a log that closes.
+    ///
+    /// Such a frame takes space too, in the files and on the members. The last block of each is kept for a frame that frees space there.
+    pub(crate) fn is_notice_due(&self) -> bool {
+        const LAST: u64 = BLOCK as u64;
+        let trimmed = self.shared.trimmed_end();
+        let frees_frames = self.shared.freed_frames() > self.announced_frames;
+        let frees_file = self.ring.frees(trimmed) && (self.ensemble.room() > LAST || frees_frames);
+        let feeds = frees_frames
+            && self.ensemble.needs_trim_notice(self.shared.is_short_of_room())
+            && self.ring.room() > LAST;
+        (trimmed > self.next_frame.trimmed && (frees_file || feeds))
+            || (self.taken.is_empty() && self.closing && self.needs_idle_frame && self.all_done())
+    }
+
+    /// Writes the empty frame of an idle log, unless the members have no space left.
+    ///
+    /// The members need it only if it announces a trim, because their own logs write such frames too.
+    pub(crate) fn write_idle_frame(&mut self) {
+        self.idle_frame_at = None;
+        if !self.frozen && self.ensemble.record_room() >= BLOCK as u64 {
+            let has_news = self.shared.trimmed_end() > self.next_frame.trimmed
+                || self.shared.freed_frames() > self.announced_frames;
+            self.launch_empty(if has_news { Delivery::Immediate } else { Delivery::WithNextFrame });
+        }
+    }
+
+    /// Writes an empty frame, which also announces the trimmed end.
+    pub(crate) fn issue_empty(&mut self) {
+        self.idle_frame_at = None;
+        if !self.frozen {
+            self.launch_empty(Delivery::Immediate);
+        }
+    }
+
+    /// Writes a frame without records, if there is space for it.
+    pub(crate) fn launch_empty(&mut self, delivery: Delivery) {
+        if self.largest_frame(self.ensemble.room()).is_none() {
+            return;
+        }
+        let mut frame = self.pool.take(HEADER);
+        frame.extend_zeros(HEADER);
+        self.needs_idle_frame = false;
+        let tags = self.spare_tags.pop().unwrap_or_default();
+        let (lsn, continues, records) = (self.next_frame.lsn, self.cut > 0, Vec::new());
+        let contents = Contents { lsn, continues, fragments: 0, checksum: 0, bytes: 0, tags, records };
+        self.launch(frame, contents, delivery);
+        self.publish(0);
+    }
+}
