@@ -3,13 +3,13 @@ mod kafka;
 mod keys;
 mod model;
 mod node;
+mod store;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use aquifer_services::{Minio, Proxy};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -17,6 +17,7 @@ use tokio::runtime::Runtime;
 use self::aquifer::Aquifer;
 use self::model::Model;
 use self::node::Node;
+pub(crate) use self::store::StoreService;
 use crate::BenchError;
 use crate::layout::Layout;
 use crate::load::Address;
@@ -31,13 +32,16 @@ const HEARTBEAT_BOUNDS: [(&str, &str); 2] = [
     ("group.share.min.heartbeat.interval.ms", MIN_HEARTBEAT_INTERVAL_MS),
 ];
 
+/// With fewer than four cores, a node would have no more than 32 MiB, whatever the memory of its host.
+const SITE_LOG_CACHE: &str = "cache.log.bytes=512MiB";
+
 /// A system under comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum System {
     /// Aquifer with its default configuration, on a store of files.
     Aquifer,
-    /// Aquifer with a dedicated MinIO on the same disk. MinIO's CPU and memory are not counted.
+    /// Aquifer with a dedicated MinIO on the same disk.
     AquiferMinio,
     /// The same behind a proxy that delays each response by 10 ms.
     AquiferMinioDelayed,
@@ -51,6 +55,12 @@ pub enum System {
     AquiferMirror,
     /// The same without restore points, which shows their cost.
     AquiferMirrorNoJournal,
+    /// Several nodes with a dedicated MinIO, and with the log cache of a host that has four cores and 3.5 GiB.
+    AquiferMirrorMinio,
+    /// The same behind a proxy that delays each response by 10 ms.
+    AquiferMirrorMinioDelayed,
+    /// The same nodes with a dedicated HDFS of three DataNodes.
+    AquiferMirrorHdfs,
     /// An Apache Kafka cluster with three replicas, a minimum of two in sync, and a sync before each
     /// acknowledgement.
     KafkaRf3Fsync,
@@ -60,7 +70,7 @@ pub enum System {
 
 impl System {
     /// In the order of the reports.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 13] = [
         Self::Aquifer,
         Self::AquiferMinio,
         Self::AquiferMinioDelayed,
@@ -69,6 +79,9 @@ impl System {
         Self::Model,
         Self::AquiferMirror,
         Self::AquiferMirrorNoJournal,
+        Self::AquiferMirrorMinio,
+        Self::AquiferMirrorMinioDelayed,
+        Self::AquiferMirrorHdfs,
         Self::KafkaRf3Fsync,
         Self::KafkaRf3,
     ];
@@ -84,6 +97,9 @@ impl System {
             Self::Model => "model",
             Self::AquiferMirror => "aquifer-mirror",
             Self::AquiferMirrorNoJournal => "aquifer-mirror-no-journal",
+            Self::AquiferMirrorMinio => "aquifer-mirror-minio",
+            Self::AquiferMirrorMinioDelayed => "aquifer-mirror-minio-delayed",
+            Self::AquiferMirrorHdfs => "aquifer-mirror-hdfs",
             Self::KafkaRf3Fsync => "kafka-rf3-fsync",
             Self::KafkaRf3 => "kafka-rf3",
         }
@@ -100,7 +116,13 @@ impl System {
             scenario.work,
             Work::Produce(Produce { commit_every: None, .. }) | Work::Prebuilt { .. }
         );
-        self != Self::Model || (only_produces && !scenario.tls)
+        match self {
+            Self::Model => only_produces && !scenario.tls,
+            Self::AquiferMirrorMinioDelayed => {
+                matches!(scenario.work, Work::Backlog { is_recent: false, consumers: 1, .. })
+            }
+            _ => !self.is_kafka() || !matches!(scenario.work, Work::Stutter { .. }),
+        }
     }
 
     /// Whether its object store is a directory.
@@ -110,10 +132,16 @@ impl System {
 
     /// Whether the system has several nodes.
     pub fn is_cluster(self) -> bool {
-        matches!(
-            self,
-            Self::AquiferMirror | Self::AquiferMirrorNoJournal | Self::KafkaRf3Fsync | Self::KafkaRf3
-        )
+        self.is_site()
+            || matches!(
+                self,
+                Self::AquiferMirror | Self::AquiferMirrorNoJournal | Self::KafkaRf3Fsync | Self::KafkaRf3
+            )
+    }
+
+    /// Whether the system is a cluster of Aquifer on a real store. Its nodes keep recent records in memory.
+    pub(crate) fn is_site(self) -> bool {
+        matches!(self, Self::AquiferMirrorMinio | Self::AquiferMirrorMinioDelayed | Self::AquiferMirrorHdfs)
     }
 
     /// Copies of each partition.
@@ -180,8 +208,7 @@ pub struct Broker {
     /// Node 1 comes first.
     nodes: Vec<Node>,
     // Declared after the nodes, so that the store is dropped last.
-    _proxy: Option<(Proxy, Runtime)>,
-    _minio: Option<Minio>,
+    service: Option<StoreService>,
     _store: Option<TempDir>,
 }
 
@@ -197,12 +224,7 @@ impl Broker {
         directory: &Path,
         sizes: &Sizes,
     ) -> Result<Self, BenchError> {
-        let minio = match system {
-            System::AquiferMinio | System::AquiferMinioDelayed => Some(runtime.block_on(aquifer::store())?),
-            _ => None,
-        };
-        let delayed = minio.as_ref().filter(|_| system == System::AquiferMinioDelayed);
-        let proxy = delayed.map(aquifer::delaying_proxy).transpose()?;
+        let service = StoreService::start(system, runtime)?;
         let stores = sizes.stores.as_ref().filter(|_| system.has_file_store());
         let store = stores.map(|stores| TempDir::with_prefix_in(format!("{system}-"), stores)).transpose();
         let store = store.map_err(BenchError::io(format!("create a directory for the store of {system}")))?;
@@ -216,15 +238,16 @@ impl Broker {
             vec![Node::Model(runtime.block_on(Model::start(directory))?)]
         } else {
             let wal_size = sizes.wal.or(layout.wal_size());
-            let mut set = sizes.set.clone();
+            let mut set: Vec<_> = service.iter().flat_map(StoreService::settings).collect();
+            set.extend(system.is_site().then(|| SITE_LOG_CACHE.to_owned()));
+            set.extend(sizes.set.clone());
             if let Some(store) = &store {
                 set.push(format!("store.url=file://{}", store.path().join("store").display()));
             }
-            set.extend(proxy.iter().map(|(proxy, _)| format!("store.s3.endpoint={}", proxy.endpoint())));
             if system == System::AquiferMirrorNoJournal {
                 set.push("store.journal.enable=false".to_owned());
             }
-            let started = Aquifer::start(layout.roles(), directory, wal_size, &set, minio.as_ref());
+            let started = Aquifer::start(layout.roles(), directory, wal_size, &set);
             runtime.block_on(started)?.into_iter().map(Node::Aquifer).collect()
         };
         Ok(Self {
@@ -233,8 +256,7 @@ impl Broker {
             sizes: sizes.clone(),
             directory: directory.to_owned(),
             nodes,
-            _proxy: proxy,
-            _minio: minio,
+            service,
             _store: store,
         })
     }
@@ -254,6 +276,17 @@ impl Broker {
     /// The process id of each node, for `/proc`.
     pub fn process_ids(&self) -> Vec<u32> {
         self.nodes.iter().map(Node::process_id).collect()
+    }
+
+    /// Its object store, unless that is a directory.
+    pub(crate) fn store(&self) -> Option<&StoreService> {
+        self.service.as_ref()
+    }
+
+    /// Removes the mark of a degraded broker of Aquifer.
+    pub(crate) fn resume(&self, node: usize) -> Result<(), BenchError> {
+        let Node::Aquifer(node) = &self.nodes[node - 1] else { return Ok(()) };
+        node.resume()
     }
 
     /// The configuration file of its last node, which is a broker.

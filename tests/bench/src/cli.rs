@@ -83,8 +83,9 @@ struct RunArgs {
     /// Of one broker: aquifer, aquifer-minio (its store on a MinIO that is started for it), aquifer-minio-delayed (the same with
     /// 10 ms added to each request), kafka-fsync, kafka, and model: a
     /// short way to a durable acknowledgement, for scenarios that only produce. Of several
-    /// nodes: aquifer-mirror, aquifer-mirror-no-journal, kafka-rf3-fsync, kafka-rf3. Default: all but those on MinIO and
-    /// aquifer-mirror-no-journal, and kafka-rf3 alone for interruptions
+    /// nodes: aquifer-mirror (on a directory), aquifer-mirror-no-journal, aquifer-mirror-minio, aquifer-mirror-minio-delayed,
+    /// aquifer-mirror-hdfs, kafka-rf3-fsync, kafka-rf3. Default: one broker without MinIO; three nodes on MinIO and on HDFS, and
+    /// kafka-rf3; aquifer-mirror and kafka-rf3 for five or six nodes
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
     /// How often each measurement is taken; reports show medians
@@ -290,17 +291,17 @@ mod tests {
 
     #[test]
     fn a_store_limit_bounds_each_load() {
-        let limited = settings("production --secs 4 --store-dir /stores --store-limit 9").unwrap();
+        let limited = settings("replay-2gb --secs 4 --store-dir /stores --store-limit 9").unwrap();
         assert_eq!(limited.old_bytes, Work::BACKLOG_BYTES);
         assert_eq!((limited.ramp_bytes(), limited.span_bytes()), (500_000_000, 2_500_000_000));
-        let error = settings("production --secs 10 --store-dir /stores --store-limit 9").unwrap_err();
+        let error = settings("replay-2gb --secs 10 --store-dir /stores --store-limit 9").unwrap_err();
         assert!(error.to_string().contains("6.0 GB"), "{error}");
         assert_eq!(settings("produce-1 --secs 4").unwrap().load_bytes(), u64::MAX);
     }
 
     #[test]
     fn a_scenario_of_two_chosen_groups_is_measured_once() {
-        let chosen = chosen(&["production".to_owned(), "prebuilt".to_owned()]).expect("they exist");
+        let chosen = chosen(&["production".to_owned(), "java".to_owned()]).expect("they exist");
         assert_eq!(chosen.len(), production::members().count());
     }
 

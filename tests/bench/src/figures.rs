@@ -12,6 +12,10 @@ pub enum Metric {
     ThroughputPerCore,
     /// Payload fetched by consumers that run beside producers, in megabytes a second.
     FetchThroughput,
+    /// What a plain parallel download of the store's objects reaches, in megabytes a second.
+    DownloadThroughput,
+    /// Transactions committed a second.
+    Commits,
     /// Records acknowledged or fetched a second.
     Records,
     /// From produce() to the delivery report: the median, in milliseconds.
@@ -20,6 +24,10 @@ pub enum Metric {
     LatencyP99,
     /// Its 99.9th percentile.
     LatencyP999,
+    /// The median latency before a disturbance.
+    QuietP50,
+    /// Its 99th percentile.
+    QuietP99,
     /// The longest time between two acknowledgements of a partition that an event affected: the median over
     /// all rounds, in milliseconds.
     GapP50,
@@ -35,8 +43,14 @@ pub enum Metric {
     MovedP99,
     /// CPU seconds of the broker for 10^9 bytes of payload, in and out.
     BrokerCpu,
+    /// The cores that the brokers use for a load with a fixed rate.
+    BrokerCores,
+    /// CPU seconds of the object store for 10^9 bytes of payload.
+    StoreCpu,
     /// CPU seconds of the load client for 10^9 bytes of payload.
     ClientCpu,
+    /// The share of the machine's CPU time that was used, in percent.
+    Busy,
     /// The most memory the broker had resident while it was measured, in megabytes (10^6). In a cluster, the largest node counts.
     PeakMemory,
     /// Memory the broker has resident, in megabytes.
@@ -62,6 +76,13 @@ impl Metric {
             Self::Throughput => "MB/s",
             Self::ThroughputPerCore => "MB/s per core",
             Self::FetchThroughput => "fetched MB/s",
+            Self::DownloadThroughput => "plain download MB/s",
+            Self::Commits => "commits/s",
+            Self::QuietP50 => "quiet p50 ms",
+            Self::QuietP99 => "quiet p99 ms",
+            Self::BrokerCores => "broker cores",
+            Self::StoreCpu => "store CPU-s/GB",
+            Self::Busy => "machine busy %",
             Self::Records => "records/s",
             Self::LatencyP50 => "p50 ms",
             Self::LatencyP99 => "p99 ms",
@@ -92,6 +113,8 @@ impl Metric {
             Self::Throughput
                 | Self::ThroughputPerCore
                 | Self::FetchThroughput
+                | Self::DownloadThroughput
+                | Self::Commits
                 | Self::Records
                 | Self::Counted
         )
@@ -124,6 +147,13 @@ impl Figures {
     #[must_use]
     pub fn with(mut self, metric: Metric, value: f64) -> Self {
         self.0.insert(metric, value);
+        self
+    }
+
+    /// Without a figure that does not apply.
+    #[must_use]
+    pub(crate) fn without(mut self, metric: Metric) -> Self {
+        self.0.remove(&metric);
         self
     }
 

@@ -54,7 +54,12 @@ impl Layout {
     pub(crate) fn compared(self) -> &'static [System] {
         match self {
             Self::One => &[System::Aquifer, System::KafkaFsync, System::Kafka, System::Model],
-            Self::Three => &[System::AquiferMirror, System::KafkaRf3Fsync, System::KafkaRf3],
+            Self::Three => &[
+                System::AquiferMirrorMinio,
+                System::AquiferMirrorMinioDelayed,
+                System::AquiferMirrorHdfs,
+                System::KafkaRf3,
+            ],
             Self::Five | Self::Apart => &[System::AquiferMirror, System::KafkaRf3],
         }
     }
@@ -63,7 +68,8 @@ impl Layout {
     pub fn ours(self) -> System {
         match self {
             Self::One => System::Aquifer,
-            Self::Three | Self::Five | Self::Apart => System::AquiferMirror,
+            Self::Three => System::AquiferMirrorMinio,
+            Self::Five | Self::Apart => System::AquiferMirror,
         }
     }
 

@@ -1,6 +1,7 @@
 //! The load client: librdkafka or a generator of prebuilt batches, the same for every system.
 
 mod connection;
+mod java;
 mod members;
 mod options;
 mod payload;
@@ -13,11 +14,12 @@ mod topic;
 mod watch;
 
 pub(crate) use connection::configure_group;
+pub(crate) use java::JavaLoad;
 pub(crate) use members::Members;
 pub(crate) use options::{Address, shown};
 pub(crate) use prebuilt::Prebuilt;
 pub(crate) use prebuilt::rounds::Rounds;
-pub(crate) use produce::{Producers, Tally};
+pub(crate) use produce::{Producers, Tally, pause};
 pub(crate) use read::{Progress, Read, Reader, read};
 pub(crate) use reassign::reassign;
 pub(crate) use steady::Steady;

@@ -1,11 +1,14 @@
+mod backlog;
 mod burst;
 mod compaction;
 mod groups;
 mod interruption;
+mod java;
 mod life;
 mod pause;
 mod perf_test;
 mod prebuilt;
+mod stutter;
 
 use std::sync::atomic::Ordering;
 use std::thread;
@@ -16,7 +19,7 @@ use tokio::time::Instant;
 use crate::BenchError;
 use crate::figures::{Figures, Metric};
 use crate::load::{Producers, Progress, Read, Tally, Topic, read};
-use crate::meter::Meter;
+use crate::meter::{Meter, machine_ticks};
 use crate::scenario::{Produce, Scenario, Work};
 use crate::station::{Settings, Station, drop_page_cache};
 
@@ -40,6 +43,10 @@ pub(crate) fn prepare(
     if scenario.work.reads_old_records() {
         station.old(settings)?;
     }
+    if let Work::Backlog { shape, is_recent: false, .. } = scenario.work {
+        let (_, cached_for) = station.backlog(shape, settings)?;
+        station.pause(cached_for);
+    }
     let bytes = if scenario.work.writes_in_bulk() { settings.load_bytes() } else { settings.fill_bytes };
     station.until_store_has_space(bytes, settings)
 }
@@ -57,7 +64,7 @@ pub(crate) fn measure(
     let figures = take(station, scenario, settings, notes)?;
     if let (Some(before), Some(after)) = (rolls, station.broker.rolls())
         && after > before
-        && !matches!(scenario.work, Work::Interruption(_))
+        && !matches!(scenario.work, Work::Interruption(_) | Work::Stutter { .. })
     {
         let (name, system) = (scenario.name, station.system);
         notes.push(format!(
@@ -81,6 +88,14 @@ fn take(
         Work::FetchBacklog => {
             let topic = station.old(settings)?;
             fetch(station, &topic, 1)
+        }
+        Work::Backlog { shape, consumers, is_recent } => {
+            backlog::measure(station, (shape, consumers, is_recent), settings)
+        }
+        Work::Java { rate } => java::stream(station, scenario.name, rate, settings),
+        Work::Commits { rate } => java::commits(station, scenario.name, rate, settings),
+        Work::Stutter { pause, gap, is_random } => {
+            stutter::measure(station, scenario.name, (pause, gap, is_random), settings)
         }
         Work::FetchTail => fetch_tail(station, settings),
         Work::FetchProduced => {
@@ -112,31 +127,46 @@ fn take(
 
 /// The resource usage of one measurement between two samples.
 struct Window {
-    broker: Meter,
     begun: Instant,
-    broker_cpu: f64,
-    client_cpu: f64,
+    broker: Meter,
+    /// Each meter with its metric and its CPU seconds at the beginning.
+    cpu: Vec<(Metric, Meter, f64)>,
+    machine: (f64, f64),
 }
 
 impl Window {
-    fn open(broker: Meter) -> Result<Self, BenchError> {
+    fn open([broker, store]: [Meter; 2]) -> Result<Self, BenchError> {
         broker.forget_peak();
+        let meters = [
+            (Metric::BrokerCpu, broker.clone()),
+            (Metric::StoreCpu, store),
+            (Metric::ClientCpu, Meter::of_this_process()),
+        ];
+        let meters = meters.into_iter().filter(|(_, meter)| meter.processes() > 0);
+        let cpu = meters.map(|(metric, meter)| meter.cpu_seconds().map(|seconds| (metric, meter, seconds)));
         Ok(Self {
+            cpu: cpu.collect::<Result<_, _>>()?,
             begun: Instant::now(),
-            broker_cpu: broker.cpu_seconds()?,
-            client_cpu: Meter::of_this_process().cpu_seconds()?,
             broker,
+            machine: machine_ticks()?,
         })
+    }
+
+    fn broker_cores(&self) -> Result<f64, BenchError> {
+        let (_, broker, before) = &self.cpu[0];
+        Ok((broker.cpu_seconds()? - before) / self.begun.elapsed().as_secs_f64())
     }
 
     /// CPU for each GB of `bytes`, and memory.
     fn close(&self, bytes: f64) -> Result<Figures, BenchError> {
-        let broker = self.broker.cpu_seconds()? - self.broker_cpu;
-        let client = Meter::of_this_process().cpu_seconds()? - self.client_cpu;
-        Ok(Figures::default()
-            .with(Metric::BrokerCpu, broker / (bytes / GIGA))
-            .with(Metric::ClientCpu, client / (bytes / GIGA))
-            .with(Metric::PeakMemory, self.broker.peak_bytes()? / MEGA))
+        let ((idle_before, all_before), (idle, all)) = (self.machine, machine_ticks()?);
+        let mut figures = Figures::default()
+            .with(Metric::PeakMemory, self.broker.peak_bytes()? / MEGA)
+            .with(Metric::Busy, 100.0 * (1.0 - (idle - idle_before) / (all - all_before).max(1.0)));
+        for (metric, meter, before) in &self.cpu {
+            figures = figures.with(*metric, (meter.cpu_seconds()? - before) / (bytes / GIGA));
+        }
+        Ok(figures)
     }
 }
 
@@ -162,7 +192,7 @@ fn measure_load(
     settings: &Settings,
     beside: &Progress,
 ) -> Result<(Figures, Tally), BenchError> {
-    let window = Window::open(station.meter())?;
+    let window = Window::open(station.meters())?;
     let before = (producers.measure(), beside.bytes.load(Ordering::Relaxed));
     producers.run_up_to(settings.span(), settings.span_bytes())?;
     let acknowledged = producers.tally().acknowledged - before.0;
@@ -221,7 +251,7 @@ fn fetch_tail(station: &mut Station, settings: &Settings) -> Result<Figures, Ben
     while begun.elapsed() < settings.ramp() {
         read(&topic, &bounds, &Progress::default())?;
     }
-    let window = Window::open(station.meter())?;
+    let window = Window::open(station.meters())?;
     let mut all = Read::default();
     while window.begun.elapsed() < settings.span() {
         let once = read(&topic, &bounds, &Progress::default())?;
@@ -237,7 +267,7 @@ fn fetch_tail(station: &mut Station, settings: &Settings) -> Result<Figures, Ben
 /// Runs concurrent consumers, each of which reads the whole topic.
 fn fetch(station: &Station, topic: &Topic, consumers: usize) -> Result<Figures, BenchError> {
     let bounds = topic.watermarks()?;
-    let window = Window::open(station.meter())?;
+    let window = Window::open(station.meters())?;
     let reads: Result<Vec<Read>, BenchError> = thread::scope(|scope| {
         let each = |_| scope.spawn(|| read(topic, &bounds, &Progress::default()));
         let threads: Vec<_> = (0..consumers).map(each).collect();

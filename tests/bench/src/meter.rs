@@ -68,6 +68,17 @@ impl Meter {
     }
 }
 
+/// The idle and the total CPU time of the machine. Time that a hypervisor has taken away is not idle.
+pub(crate) fn machine_ticks() -> Result<(f64, f64), BenchError> {
+    let text = fs::read_to_string("/proc/stat").map_err(BenchError::io("read /proc/stat"))?;
+    let ticks: Vec<f64> =
+        text.split_whitespace().skip(1).take(8).filter_map(|ticks| ticks.parse().ok()).collect();
+    match ticks[..] {
+        [_, _, _, idle, waiting, _, _, _] => Ok((idle + waiting, ticks.iter().sum())),
+        _ => Err(BenchError::Wrong("/proc/stat has an unknown format".to_owned())),
+    }
+}
+
 fn status(process: u32, field: &str) -> Result<f64, BenchError> {
     let text = read(process, "status")?;
     let kib = text.lines().find_map(|line| line.strip_prefix(field)?.trim().strip_suffix(" kB"));

@@ -8,6 +8,7 @@ use std::fmt::Write;
 
 use crate::broker::System;
 use crate::figures::{Figures, Metric};
+use crate::layout::Layout;
 use crate::outcome::Outcome;
 use crate::scenario::Scenario;
 use crate::table::{GROUPS, SCENARIOS, production};
@@ -16,6 +17,9 @@ pub(crate) use page::write_page;
 
 /// Metrics that appear only in the JSON output.
 const NOT_SHOWN: [Metric; 2] = [Metric::Counted, Metric::Records];
+
+/// From this utilization on, the shared cores limit a measurement, and its latency is mostly the wait for a core.
+const SATURATED_PERCENT: f64 = 90.0;
 
 /// One measurement in one line.
 pub(crate) fn line(figures: &Figures) -> String {
@@ -85,6 +89,10 @@ pub(crate) fn terminal(outcome: &Outcome) -> String {
 /// One table for each group that has results: heading, then a row for each scenario and system.
 fn tables(outcome: &Outcome) -> Vec<(&'static str, Vec<Vec<String>>)> {
     let mut groups: Vec<&'static str> = SCENARIOS.iter().map(|scenario| scenario.group).collect();
+    // The groups that measure only a cluster of three nodes come first.
+    groups.sort_by_cached_key(|group| {
+        SCENARIOS.iter().any(|it| it.group == *group && it.layout != Layout::Three)
+    });
     groups.dedup();
     groups.into_iter().filter_map(|group| Some((group, table(outcome, group)?))).collect()
 }
@@ -105,7 +113,7 @@ fn table(outcome: &Outcome, group: &str) -> Option<Vec<Vec<String>>> {
     }
     let mut head = vec!["scenario".to_owned(), "system".to_owned()];
     head.extend(metrics.iter().map(|metric| metric.heading().to_owned()));
-    head.push("throughput ratio".to_owned());
+    head.push("ratio to Kafka".to_owned());
     let mut rows = vec![head];
     for (scenario, system, figures) in &measured {
         let mut row = vec![scenario.name.to_owned(), system.name().to_owned()];
@@ -122,22 +130,21 @@ fn table(outcome: &Outcome, group: &str) -> Option<Vec<Vec<String>>> {
 /// A median. The scenario's main figure also shows the range of the repeats.
 fn cell(outcome: &Outcome, scenario: &Scenario, system: System, medians: &Figures, metric: Metric) -> String {
     let Some(median) = medians.get(metric).map(|median| metric.show(median)) else { return "–".to_owned() };
+    if metric == Metric::Busy && medians.get(metric) >= Some(SATURATED_PERCENT) {
+        return format!("{median} (saturated)");
+    }
     match outcome.range(scenario.name, system, metric).filter(|_| metric == scenario.about()) {
         Some((lowest, highest)) => format!("{median} ({}–{})", metric.show(lowest), metric.show(highest)),
         None => median,
     }
 }
 
-/// Aquifer's throughput divided by that of `system`. Times get no ratio: that of an overloaded system grows with the length of the run.
+/// The throughput of `system` divided by Kafka's. Times get no ratio: that of an overloaded system grows with the length of the run.
 fn throughput_ratio(outcome: &Outcome, scenario: &Scenario, system: System) -> Option<String> {
-    let ours = scenario.layout.ours();
-    if system == ours {
-        return None;
-    }
+    let kafka = Some(scenario.layout.kafka()).filter(|kafka| *kafka != system)?;
     let metric = Some(scenario.about()).filter(|metric| metric.more_is_better())?;
-    let ours = outcome.medians(scenario.name, ours)?.get(metric)?;
-    let theirs = outcome.medians(scenario.name, system)?.get(metric)?;
-    Some(format!("{:.2}", ours / theirs))
+    let median = |system| outcome.medians(scenario.name, system)?.get(metric);
+    Some(format!("{:.2}", median(system)? / median(kafka)?))
 }
 
 #[cfg(test)]
@@ -155,7 +162,7 @@ mod tests {
             ("produce-1", System::Kafka, Metric::Throughput, 125.0),
         ]);
         let rows = &tables(&outcome)[0].1;
-        assert_eq!(rows[1], ["produce-1", "aquifer", "250 (120–300)", "1.50", ""]);
-        assert_eq!(rows[2], ["produce-1", "kafka", "125", "–", "2.00"]);
+        assert_eq!(rows[1], ["produce-1", "aquifer", "250 (120–300)", "1.50", "2.00"]);
+        assert_eq!(rows[2], ["produce-1", "kafka", "125", "–", ""]);
     }
 }

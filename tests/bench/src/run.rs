@@ -173,6 +173,12 @@ fn take_turns(
     outcome: &mut Outcome,
     say: &dyn Fn(&str),
 ) -> Result<(), BenchError> {
+    // Backlogs are written first, so that they leave the caches during other measurements.
+    for (station, scenario) in (0..stations.len()).flat_map(|at| scenarios.iter().map(move |it| (at, it))) {
+        if let Work::Backlog { shape, is_recent: false, .. } = scenario.work {
+            stations[station].backlog(shape, settings)?;
+        }
+    }
     for repeat in 1..=settings.repeats {
         for scenario in scenarios {
             for turn in 0..stations.len() {

@@ -4,6 +4,7 @@
 //! All but `latency` link the product's crates, because no machine that runs a benchmark can store the data that they describe.
 
 mod cluster;
+mod hdfs;
 mod history;
 mod latency;
 mod merging;
@@ -58,6 +59,8 @@ enum Benchmark {
     Latency(latency::LatencyArgs),
     /// Measure how long the balancer takes to plan for a large cluster
     Planner(planner::PlannerArgs),
+    /// Compare uploads, replays and merges on a real HDFS with those of Hadoop's own client
+    Hdfs(hdfs::HdfsArgs),
     /// Serve as a node for `history` and `cluster`
     #[command(hide = true)]
     Node(node::NodeArgs),
@@ -77,6 +80,7 @@ pub(crate) fn run(args: &ScaleArgs, default_parent: &Path, log: &dyn Fn(&str)) -
         Benchmark::Merging(merging) => merging::run(merging, log)?,
         Benchmark::Latency(latency) => latency::run(latency, directory()?.path(), log)?,
         Benchmark::Planner(planner) => planner::run(planner, log)?,
+        Benchmark::Hdfs(hdfs) => hdfs::run(hdfs, log)?,
         Benchmark::Node(node) => return node::serve(node).map(|()| String::new()),
     };
     let (text, json) = (table::markdown(&tables), table::json(&tables));

@@ -44,6 +44,34 @@ pub enum Work {
     AfterBurst(Produce),
     /// One consumer reads a backlog of at least [`Work::BACKLOG_BYTES`], without a restart of the broker.
     FetchBacklog,
+    /// Consumers read a whole topic, again and again.
+    Backlog {
+        /// How the topic was written.
+        shape: Shape,
+        /// The number of concurrent consumers. Each reads all records.
+        consumers: usize,
+        /// Whether the topic was just written. Otherwise it has left the brokers' log caches.
+        is_recent: bool,
+    },
+    /// A Java producer and a Java consumer with their defaults, on 300 partitions.
+    Java {
+        /// Keyed records per second.
+        rate: u32,
+    },
+    /// A Java producer commits transactions of one record for each of 6 partitions.
+    Commits {
+        /// Transactions per second. `None` is the maximum rate.
+        rate: Option<u32>,
+    },
+    /// One broker's process is paused repeatedly.
+    Stutter {
+        /// The mean length of a pause.
+        pause: Duration,
+        /// The mean time between two pauses.
+        gap: Duration,
+        /// Whether both times vary at random.
+        is_random: bool,
+    },
     /// One consumer reads the newest [`Work::TAIL_BYTES`] of a partition, again and again.
     FetchTail,
     /// One consumer reads all that was just written.
@@ -105,6 +133,15 @@ pub enum Work {
     Interruption(Event),
 }
 
+/// The partitions and batches of a backlog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Shape {
+    /// 12 partitions with batches of up to 1 MB.
+    LargeBatches,
+    /// 300 partitions with one record in each batch.
+    SmallBatches,
+}
+
 /// What happens to a cluster.
 #[derive(Clone, Copy, Debug)]
 pub enum Event {
@@ -142,6 +179,9 @@ impl Scenario {
             | Work::AfterBurst(_)
             | Work::Replay { .. }
             | Work::Compaction(_) => Metric::LatencyP99,
+            Work::Java { .. } => Metric::LatencyP99,
+            Work::Commits { rate: Some(_) } | Work::Stutter { .. } => Metric::LatencyP50,
+            Work::Commits { rate: None } => Metric::Commits,
             Work::AtRest => Metric::Memory,
             Work::Interruption(_) => Metric::GapP99,
             Work::StartEmpty
@@ -197,6 +237,8 @@ pub struct Produce {
     pub commit_every: Option<Duration>,
     /// Whether records have keys, of which every second record brings a new one.
     pub keyed: bool,
+    /// The total size of the producers' queues, in KiB.
+    pub queue_kib: usize,
 }
 
 impl Produce {
@@ -210,6 +252,7 @@ impl Produce {
         connections: 1,
         commit_every: None,
         keyed: false,
+        queue_kib: 64 << 10,
     };
 }
 
@@ -274,6 +317,8 @@ pub enum Goal {
     AgainstScenario(Metric, f64, &'static str),
     /// The same against another system's figure in another scenario.
     AgainstSystemIn(Metric, f64, System, &'static str),
+    /// The same against another of Aquifer's figures in this scenario.
+    AgainstMetric(Metric, f64, Metric),
 }
 
 impl Goal {
@@ -283,6 +328,7 @@ impl Goal {
             Self::AtMost(metric, _)
             | Self::Against(metric, ..)
             | Self::AgainstScenario(metric, ..)
+            | Self::AgainstMetric(metric, ..)
             | Self::AgainstSystemIn(metric, ..) => metric,
         }
     }
@@ -295,6 +341,9 @@ impl Goal {
             Self::AtMost(_, limit) => limit,
             Self::Against(_, times, system) => times * median(scenario.name, system)?,
             Self::AgainstScenario(_, times, other) => times * median(other, ours)?,
+            Self::AgainstMetric(_, times, other) => {
+                times * outcome.medians(scenario.name, ours)?.get(other)?
+            }
             Self::AgainstSystemIn(_, times, system, other) => times * median(other, system)?,
         };
         Some((median(scenario.name, ours)?, limit))
@@ -319,6 +368,7 @@ impl fmt::Display for Goal {
             Self::AtMost(_, limit) => write!(f, "{limit}"),
             Self::Against(_, times, system) => write!(f, "{} × {system}", rounded(times)),
             Self::AgainstScenario(_, times, other) => write!(f, "{} × {other}", rounded(times)),
+            Self::AgainstMetric(_, times, other) => write!(f, "{} × {}", rounded(times), other.heading()),
             Self::AgainstSystemIn(_, times, system, other) => {
                 write!(f, "{} × {system} in {other}", rounded(times))
             }

@@ -1,6 +1,8 @@
+mod backlogs;
 mod store_space;
 pub(crate) mod warm_up;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,11 +13,11 @@ use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
 use crate::BenchError;
-use crate::broker::{Broker, Sizes, System};
+use crate::broker::{Broker, Sizes, StoreService, System};
 use crate::layout::Layout;
 use crate::load::{Partition, Producers, Topic, Watch};
 use crate::meter::Meter;
-use crate::scenario::Produce;
+use crate::scenario::{Produce, Shape};
 
 /// A broker counts as calm when it uses less than this part of a core, for each of its processes.
 pub(crate) const CALM: f64 = 0.05;
@@ -88,6 +90,8 @@ pub(crate) struct Station {
     runtime: Rc<Runtime>,
     topics: u32,
     old: Option<Topic>,
+    /// Each with the time at which it was written.
+    backlogs: BTreeMap<Shape, (Topic, Instant)>,
     /// The topics that were created since the last measurement ended, except for `old`.
     recent: Vec<Topic>,
     /// Whether clients connect over TLS now.
@@ -109,6 +113,7 @@ impl Station {
             runtime: Rc::clone(runtime),
             topics: 0,
             old: None,
+            backlogs: BTreeMap::new(),
             tls: false,
             recent: Vec::new(),
         };
@@ -141,6 +146,11 @@ impl Station {
 
     pub(crate) fn meter(&self) -> Meter {
         Meter::of(self.broker.process_ids())
+    }
+
+    /// The meters of the nodes and of their object store.
+    pub(crate) fn meters(&self) -> [Meter; 2] {
+        [self.meter(), Meter::of(self.broker.store().map(StoreService::process_ids).unwrap_or_default())]
     }
 
     /// Sets whether the clients of later topics use TLS.
@@ -198,13 +208,13 @@ impl Station {
 
 /// Whether all stations use next to no CPU during the same short interval.
 fn are_calm(stations: &[Station]) -> Result<bool, BenchError> {
-    let meters: Vec<Meter> = stations.iter().map(Station::meter).collect();
+    let meters: Vec<Meter> = stations.iter().flat_map(Station::meters).collect();
     let before: Vec<f64> = meters.iter().map(Meter::cpu_seconds).collect::<Result<_, _>>()?;
     if let Some(station) = stations.first() {
         station.pause(LOOK);
     }
     for (meter, before) in meters.iter().zip(before) {
-        if meter.cpu_seconds()? - before >= CALM * meter.processes() as f64 * LOOK.as_secs_f64() {
+        if meter.cpu_seconds()? - before > CALM * meter.processes() as f64 * LOOK.as_secs_f64() {
             return Ok(false);
         }
     }

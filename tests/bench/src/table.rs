@@ -3,6 +3,7 @@ mod groups;
 mod interruptions;
 mod prebuilt;
 pub(crate) mod production;
+mod stutters;
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::figures::Metric::{
 };
 use crate::layout::Layout;
 use crate::scenario::Curve::{LatencyOverRate, ThroughputOverPartitions};
-use crate::scenario::Goal::{self, Against, AgainstScenario, AgainstSystemIn, AtMost};
+use crate::scenario::Goal::{self, Against, AgainstScenario, AtMost};
 use crate::scenario::{Produce, Scenario, Work};
 
 const FLAT: Produce = Produce::FLAT_OUT;
@@ -40,6 +41,9 @@ const TOOLS: &str = "Java producer";
 const PREBUILT: &str = "Prebuilt batches";
 const GROUP_PROTOCOLS: &str = "Share groups and consumer groups";
 const CLUSTER: &str = "Three nodes";
+const CLUSTER_REPLAYS: &str = "Replays on three nodes";
+const CLUSTER_JAVA: &str = "Java clients with their defaults on three nodes";
+const STUTTERS: &str = "A stuttering broker";
 const INTERRUPTIONS: &str = "Failover and partition moves";
 
 /// Name on the command line, and title.
@@ -54,6 +58,9 @@ pub const GROUPS: &[(&str, &str)] = &[
     ("groups", GROUP_PROTOCOLS),
     ("life", LIFE),
     ("cluster", CLUSTER),
+    ("replays", CLUSTER_REPLAYS),
+    ("java", CLUSTER_JAVA),
+    ("stutters", STUTTERS),
     ("interruptions", INTERRUPTIONS),
 ];
 
@@ -64,7 +71,7 @@ const TWICE_PER_CPU: &[Goal] = &[Against(BrokerCpu, 0.5, Kafka)];
 const CPU_OVER_MODEL: f64 = 1.5;
 const NODE_MEMORY: Goal = AtMost(PeakMemory, 300.0);
 /// Background work must not delay acknowledgements.
-const UNDISTURBED_P99: &[Goal] = &[AgainstSystemIn(LatencyP99, 2.0, Model, "latency-1000")];
+const UNDISTURBED_P99: &[Goal] = &[AgainstScenario(LatencyP99, 2.0, "latency-1000")];
 
 const fn at_rate(rate: u32) -> Work {
     Work::Produce(Produce { rate: Some(rate), ..FLAT })
@@ -173,6 +180,14 @@ pub const SCENARIOS: &[Scenario] = &[
         what: "maximum rate of an idempotent librdkafka producer on 1 partition",
         work: Work::Produce(Produce { idempotent: true, ..FLAT }),
         goals: &[Against(Throughput, 1.0, Kafka), NODE_MEMORY],
+        ..PLAIN
+    },
+    Scenario {
+        name: "produce-idempotent-256",
+        group: SCALE,
+        what: "an idempotent librdkafka producer on 1 partition, with a queue of 256 MiB",
+        work: Work::Produce(Produce { idempotent: true, queue_kib: 256 << 10, ..FLAT }),
+        goals: &[Against(Throughput, 0.95, Model)],
         ..PLAIN
     },
     Scenario {
@@ -436,6 +451,18 @@ pub const SCENARIOS: &[Scenario] = &[
     cluster::PRODUCE_100,
     cluster::LATENCY_1000,
     cluster::FOLLOW,
+    cluster::RECENT_300,
+    cluster::RECENT_12,
+    cluster::REPLAY_300,
+    cluster::REPLAY_12,
+    cluster::REPLAY_12_BY_4,
+    cluster::JAVA_500,
+    cluster::JAVA_10000,
+    cluster::COMMITS,
+    cluster::COMMITS_5,
+    stutters::SHORT,
+    stutters::QUOTA,
+    stutters::RANDOM,
     interruptions::KILL_LEADER,
     interruptions::KILL_TWO,
     interruptions::KILL_BOTH,
@@ -457,7 +484,7 @@ mod tests {
         let names: BTreeSet<_> = SCENARIOS.iter().map(|scenario| scenario.name).collect();
         assert_eq!(names.len(), SCENARIOS.len());
         for goal in SCENARIOS.iter().flat_map(|scenario| scenario.goals) {
-            if let AgainstScenario(_, _, other) | AgainstSystemIn(_, _, _, other) = goal {
+            if let AgainstScenario(_, _, other) | Goal::AgainstSystemIn(_, _, _, other) = goal {
                 assert!(names.contains(other), "{goal}");
             }
         }

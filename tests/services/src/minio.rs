@@ -109,6 +109,11 @@ impl Minio {
         format!("{}://{}:{}", if self.tls { "https" } else { "http" }, self.address, self.port)
     }
 
+    /// Its process id.
+    pub fn id(&self) -> u32 {
+        self.process.id()
+    }
+
     /// Its port.
     pub fn port(&self) -> u16 {
         self.port

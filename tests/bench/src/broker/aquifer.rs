@@ -7,8 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use aquifer_harness::NodeSpec;
-use aquifer_services::{Fault, Minio, Process, Proxy, http, known_brokers, target_directory};
-use tokio::runtime::Runtime;
+use aquifer_services::{Process, http, known_brokers, target_directory};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::configuration::configure;
@@ -24,24 +23,6 @@ const LIMIT: Duration = Duration::from_secs(120);
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 /// The request timeout for a node that may have died.
 const ANSWER: Duration = Duration::from_secs(2);
-const BUCKET: &str = "aquifer";
-/// The latency of a store on other hosts.
-const STORE_DELAY: Duration = Duration::from_millis(10);
-
-/// A MinIO for nodes to keep their objects in.
-pub(super) async fn store() -> Result<Minio, BenchError> {
-    let minio = Minio::start().await?;
-    minio.create_bucket(BUCKET);
-    Ok(minio)
-}
-
-/// A proxy that delays MinIO's responses. It has its own runtime, because the benchmark's runtime does not run during a load.
-pub(super) fn delaying_proxy(minio: &Minio) -> Result<(Proxy, Runtime), BenchError> {
-    let runtime = Runtime::new().map_err(BenchError::io("start a runtime"))?;
-    let proxy = runtime.block_on(Proxy::start(minio.port()));
-    proxy.inject_one_of(1, "", "", Fault::Delay(STORE_DELAY));
-    Ok((proxy, runtime))
-}
 
 /// A node of the `aquifer` binary.
 #[derive(Debug)]
@@ -54,16 +35,15 @@ pub(super) struct Aquifer {
 }
 
 impl Aquifer {
-    /// A node for each `process.roles`, on `minio` or on a directory that they share.
+    /// A node for each `process.roles`. They share a directory as their store, unless `set` names another one.
     pub(super) async fn start(
         roles: &[&str],
         directory: &Path,
         wal_size: Option<&str>,
         set: &[String],
-        minio: Option<&Minio>,
     ) -> Result<Vec<Self>, BenchError> {
         let binary = find_binary()?;
-        let specs = configure(&binary, roles, directory, wal_size, set, minio)
+        let specs = configure(&binary, roles, directory, wal_size, set)
             .map_err(BenchError::io(format!("configure the nodes in {}", directory.display())))?;
         let brokers = specs.iter().filter(|spec| spec.is_broker()).count();
         let mut nodes = Vec::new();
@@ -148,6 +128,15 @@ impl Aquifer {
         } else {
             http::is_ok(self.spec.http_port, "/readyz").await
         }
+    }
+
+    /// Removes the mark of a degraded broker.
+    pub(super) fn resume(&self) -> Result<(), BenchError> {
+        let mut command = Command::new(&self.binary);
+        command.args(["node", "resume", &self.spec.id.to_string(), "--config"]).arg(self.spec.properties());
+        let output = command.output().map_err(BenchError::io("run aquifer node resume"))?;
+        let refusal = || BenchError::Wrong(String::from_utf8_lossy(&output.stderr).into_owned());
+        output.status.success().then_some(()).ok_or_else(refusal)
     }
 
     /// A metric without labels; None while the node does not answer.

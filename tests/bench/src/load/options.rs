@@ -25,8 +25,7 @@ const FLAT_OUT: &[(&str, &str)] = &[
     ("queue.buffering.max.messages", "1000000"),
 ];
 
-/// The total queue size of all producers. Each queue holds at least one batch.
-const QUEUE_KIB: usize = 64 << 10;
+/// Each producer's queue holds at least one batch.
 const LEAST_QUEUE_KIB: usize = 2 << 10;
 
 /// For latency: records are sent immediately.
@@ -54,11 +53,13 @@ const CONSUMER: &[(&str, &str)] = &[
     ("enable.auto.commit", "false"),
     ("auto.offset.reset", "error"),
     ("check.crcs", "true"),
+    // With the default, a consumer stops fetching for a second whenever a fast broker has filled its queue.
+    ("fetch.queue.backoff.ms", "10"),
 ];
 
 pub(super) fn producer(topic: &Topic, produce: &Produce) -> ClientConfig {
     let mut config = client(&topic.address, if produce.rate.is_some() { AT_RATE } else { FLAT_OUT });
-    let queue_kib = (QUEUE_KIB / produce.connections).max(LEAST_QUEUE_KIB);
+    let queue_kib = (produce.queue_kib / produce.connections).max(LEAST_QUEUE_KIB);
     config.set("queue.buffering.max.kbytes", queue_kib.to_string());
     config.set("compression.type", produce.compression);
     let idempotent = produce.idempotent || produce.commit_every.is_some();
@@ -101,7 +102,7 @@ pub(crate) fn shown() -> Vec<(String, String)> {
     vec![
         (
             "producer at the maximum rate".to_owned(),
-            format!("{} queue.buffering.max.kbytes={QUEUE_KIB}", list(FLAT_OUT)),
+            format!("{} queue.buffering.max.kbytes={}", list(FLAT_OUT), Produce::FLAT_OUT.queue_kib),
         ),
         ("producer at a fixed rate".to_owned(), list(AT_RATE)),
         ("producer in failover and move scenarios".to_owned(), list(STEADY)),

@@ -35,10 +35,10 @@ pub(super) fn measure(
     // Waits until every partition has a leader that answers.
     topic.watermarks()?;
     let mut rounds = station.runtime().block_on(Rounds::open(&topic, record_bytes))?;
-    let (acknowledged, meter, lead_time) = (AtomicU64::new(0), station.meter(), settings.span());
+    let (acknowledged, meters, lead_time) = (AtomicU64::new(0), station.meters(), settings.span());
     let figures = thread::scope(|scope| {
         let consumer =
-            scope.spawn(|| Follower::open(&topic, &acknowledged)?.measure(record_bytes, meter, lead_time));
+            scope.spawn(|| Follower::open(&topic, &acknowledged)?.measure(record_bytes, meters, lead_time));
         while !consumer.is_finished() {
             let next = Instant::now() + ROUND;
             station.runtime().block_on(rounds.send())?;
@@ -66,7 +66,7 @@ impl<'a> Follower<'a> {
     fn measure(
         mut self,
         record_bytes: usize,
-        meter: Meter,
+        meters: [Meter; 2],
         lead_time: Duration,
     ) -> Result<Figures, BenchError> {
         self.read_for(lead_time)?;
@@ -78,7 +78,7 @@ impl<'a> Follower<'a> {
             let time = paused.elapsed();
             (time >= ROUND * PAUSED_ROUNDS && rounds() >= u64::from(PAUSED_ROUNDS)) || time > CATCH_UP_LIMIT
         })?;
-        let window = Window::open(meter)?;
+        let window = Window::open(meters)?;
         let fetched = self.catch_up()? as f64;
         let seconds = window.begun.elapsed().as_secs_f64();
         let written = rounds() as f64 * f64::from(PARTITIONS) * record_bytes as f64;

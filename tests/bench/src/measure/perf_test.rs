@@ -33,7 +33,7 @@ pub(super) fn measure(
     command.args(["--record-size", &RECORD_BYTES.to_string()]);
     command.args(["--bootstrap-server", &topic.address.bootstrap, "--command-property", "acks=all"]);
     command.args(if tuned { &TUNED[..] } else { &[] });
-    let window = Window::open(station.meter())?;
+    let window = Window::open(station.meters())?;
     let output = command.stdin(Stdio::null()).output().map_err(BenchError::io("start java"))?;
     let bytes = (records * RECORD_BYTES) as f64;
     let used = window.close(bytes)?;

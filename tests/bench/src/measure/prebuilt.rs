@@ -16,7 +16,7 @@ pub(super) fn measure(
     let topic = station.topic(name, partitions)?;
     let mut generator = Prebuilt::open(&topic)?;
     let ramp = generator.run(settings.ramp(), settings.ramp_bytes())?;
-    let window = Window::open(station.meter())?;
+    let window = Window::open(station.meters())?;
     let measured = generator.run(settings.span(), settings.span_bytes())?;
     let seconds = window.begun.elapsed().as_secs_f64();
     if measured.records == 0 {

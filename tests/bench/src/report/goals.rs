@@ -21,19 +21,19 @@ pub(super) fn table(outcome: &Outcome) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::System::{Aquifer, AquiferMirror, Model};
+    use crate::broker::System::{Aquifer, AquiferMirrorMinio, Model};
     use crate::figures::Metric::{BrokerCpu, LatencyP99};
 
     #[test]
     fn goals_can_refer_to_the_model_in_another_scenario() {
         let rows = table(&Outcome::of(&[
             ("produce-1", Model, BrokerCpu, 0.6),
-            ("cluster-produce-16", AquiferMirror, BrokerCpu, 5.4),
-            ("latency-1000", Model, LatencyP99, 1.2),
+            ("cluster-produce-16", AquiferMirrorMinio, BrokerCpu, 5.4),
+            ("latency-1000", Aquifer, LatencyP99, 1.2),
             ("compaction", Aquifer, LatencyP99, 2.0),
         ]));
         assert_eq!(rows.len(), 3);
-        assert_eq!(rows[1], ["compaction", "p99 ms ≤ 2 × model in latency-1000", "2.00", "2.40", "met"]);
+        assert_eq!(rows[1], ["compaction", "p99 ms ≤ 2 × latency-1000", "2.00", "2.40", "met"]);
         assert_eq!(rows[2][1..], ["broker CPU-s/GB ≤ 5.25 × model in produce-1", "5.40", "3.15", "MISSED"]);
     }
 }

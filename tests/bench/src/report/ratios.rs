@@ -55,7 +55,9 @@ impl Section {
         match self {
             Self::Throughput => is_bulk.then_some(Metric::Throughput),
             Self::Cpu => is_bulk.then_some(Metric::BrokerCpu),
-            Self::Latency => (!is_bulk).then_some(scenario.about()),
+            Self::Latency => {
+                Some(scenario.about()).filter(|it| matches!(it, Metric::LatencyP50 | Metric::LatencyP99))
+            }
             Self::Memory => scenario.goals.iter().any(limits_memory).then_some(Metric::PeakMemory),
         }
     }
@@ -165,14 +167,14 @@ fn axis(svg: &mut String, bottom: f64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::System::{Aquifer, AquiferMirror, Kafka, KafkaRf3};
+    use crate::broker::System::{Aquifer, AquiferMirrorMinio, Kafka, KafkaRf3};
 
     #[test]
     fn better_is_to_the_right_for_every_metric() {
         let outcome = Outcome::of(&[
             ("produce-1", Aquifer, Metric::Throughput, 400.0),
             ("produce-1", Kafka, Metric::Throughput, 200.0),
-            ("cluster-produce-16", AquiferMirror, Metric::BrokerCpu, 5.0),
+            ("cluster-produce-16", AquiferMirrorMinio, Metric::BrokerCpu, 5.0),
             ("cluster-produce-16", KafkaRf3, Metric::BrokerCpu, 20.0),
             ("latency-1000", Aquifer, Metric::LatencyP99, 2.0),
             ("latency-1000", Kafka, Metric::LatencyP99, 1.0),

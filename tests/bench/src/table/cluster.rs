@@ -1,11 +1,13 @@
 //! Scenarios that spread the single-broker loads over three nodes with three replicas.
 
-use super::{CLUSTER, CPU_OVER_MODEL, FLAT, NODE_MEMORY, PLAIN};
+use super::{CLUSTER, CLUSTER_JAVA, CLUSTER_REPLAYS, CPU_OVER_MODEL, FLAT, NODE_MEMORY, PLAIN};
 use crate::broker::System::{KafkaRf3, Model};
-use crate::figures::Metric::{BrokerCpu, FetchThroughput, LatencyP99, Throughput};
+use crate::figures::Metric::{
+    BrokerCores, BrokerCpu, Commits, DownloadThroughput, FetchThroughput, LatencyP50, LatencyP99, Throughput,
+};
 use crate::layout::Layout;
-use crate::scenario::Goal::{self, Against, AgainstSystemIn};
-use crate::scenario::{Produce, Scenario, Work};
+use crate::scenario::Goal::{self, Against, AgainstMetric, AgainstSystemIn};
+use crate::scenario::{Produce, Scenario, Shape, Work};
 
 const THREE: Scenario = Scenario { group: CLUSTER, layout: Layout::Three, ..PLAIN };
 const TWICE_FOR_HALF: &[Goal] = &[Against(Throughput, 2.0, KafkaRf3), Against(BrokerCpu, 0.5, KafkaRf3)];
@@ -56,4 +58,78 @@ pub(super) const FOLLOW: Scenario = Scenario {
     work: Work::Follow(over(16)),
     goals: &[Against(Throughput, 2.0, KafkaRf3), Against(FetchThroughput, 2.0, KafkaRf3)],
     ..THREE
+};
+
+pub(super) const RECENT_300: Scenario = Scenario {
+    name: "cluster-recent-300",
+    group: CLUSTER_REPLAYS,
+    what: "one consumer reads 0.5 GB that were just written to 300 partitions, with one record in each batch",
+    work: Work::Backlog { shape: Shape::SmallBatches, consumers: 1, is_recent: true },
+    goals: &[Against(Throughput, 1.0, KafkaRf3)],
+    ..THREE
+};
+
+pub(super) const RECENT_12: Scenario = Scenario {
+    name: "cluster-recent-12",
+    what: "one consumer reads 1 GB that was just written to 12 partitions in large batches",
+    work: Work::Backlog { shape: Shape::LargeBatches, consumers: 1, is_recent: true },
+    ..RECENT_300
+};
+
+pub(super) const REPLAY_300: Scenario = Scenario {
+    name: "cluster-replay-300",
+    what: "the topic of 300 partitions, read from Aquifer's store and from Kafka's page cache",
+    work: Work::Backlog { shape: Shape::SmallBatches, consumers: 1, is_recent: false },
+    goals: &[AgainstMetric(Throughput, 0.8, DownloadThroughput)],
+    ..RECENT_300
+};
+
+pub(super) const REPLAY_12: Scenario = Scenario {
+    name: "cluster-replay-12",
+    what: "the same with the topic of 12 partitions",
+    work: Work::Backlog { shape: Shape::LargeBatches, consumers: 1, is_recent: false },
+    ..REPLAY_300
+};
+
+pub(super) const REPLAY_12_BY_4: Scenario = Scenario {
+    name: "cluster-replay-12-by-4",
+    what: "the same with four consumers, each of which reads all records",
+    work: Work::Backlog { shape: Shape::LargeBatches, consumers: 4, is_recent: false },
+    ..REPLAY_300
+};
+
+pub(super) const JAVA_500: Scenario = Scenario {
+    name: "cluster-java-500",
+    group: CLUSTER_JAVA,
+    what: "500 keyed records/s on 300 partitions, with one consumer; the latency includes the producer's linger.ms of 5",
+    work: Work::Java { rate: 500 },
+    main: Some(BrokerCores),
+    goals: &[Against(BrokerCores, 0.2, KafkaRf3)],
+    ..THREE
+};
+
+pub(super) const JAVA_10000: Scenario = Scenario {
+    name: "cluster-java-10000",
+    what: "the same at 10 000 records/s",
+    work: Work::Java { rate: 10_000 },
+    main: None,
+    goals: &[AgainstMetric(LatencyP99, 3.0, LatencyP50)],
+    ..JAVA_500
+};
+
+pub(super) const COMMITS: Scenario = Scenario {
+    name: "cluster-commits",
+    group: CLUSTER_JAVA,
+    what: "one producer commits one transaction after another, each with a record for 6 partitions",
+    work: Work::Commits { rate: None },
+    goals: &[Against(Commits, 1.0, KafkaRf3)],
+    ..THREE
+};
+
+pub(super) const COMMITS_5: Scenario = Scenario {
+    name: "cluster-commits-5",
+    what: "the duration of these transactions at 5 per second",
+    work: Work::Commits { rate: Some(5) },
+    goals: &[Against(LatencyP50, 1.0, KafkaRf3)],
+    ..COMMITS
 };

@@ -8,22 +8,23 @@ pub(crate) const NAME: &str = "production";
 
 /// The scenarios and their labels in the chart, in the order of measurement. Aquifer deletes the records of a bulk load
 /// with a delay, so scenarios that write little precede the two plain latency scenarios.
-const MEMBERS: [(&str, &str); 15] = [
-    ("produce-1", "1 partition"),
-    ("produce-idempotent", "Idempotent producer"),
-    ("produce-8", "8 partitions"),
-    ("tls-produce-8", "TLS, 8 partitions"),
-    ("prebuilt-tls-8", "Prebuilt batches, TLS"),
-    ("prebuilt-1", "Prebuilt batches"),
-    ("perf-test", "Java producer, defaults"),
-    ("replay-2gb", "Replay of a backlog"),
-    ("replay-4", "1 000 records/s during replay"),
-    ("latency-20000", "20 000 records/s"),
-    ("latency-1000", "1 000 records/s"),
-    ("latency-after-burst", "1 000 records/s after a burst"),
-    ("compaction", "1 000 records/s during compaction"),
-    ("cluster-produce-16", "Three nodes"),
-    ("cluster-prebuilt-16", "Three nodes, prebuilt batches"),
+const MEMBERS: [(&str, &str); 16] = [
+    ("cluster-java-500", "Cluster, 500 records/s"),
+    ("cluster-java-10000", "Cluster, 10 000 records/s"),
+    ("cluster-commits", "Cluster, transactions"),
+    ("cluster-commits-5", "Cluster, 5 transactions/s"),
+    ("cluster-replay-300", "Old small batches"),
+    ("cluster-replay-12", "Old large batches"),
+    ("cluster-replay-12-by-4", "The same, four consumers"),
+    ("cluster-recent-300", "Recent small batches"),
+    ("cluster-recent-12", "Recent large batches"),
+    ("cluster-produce-16", "Cluster, bulk producer"),
+    ("produce-1", "One node, bulk producer"),
+    ("produce-idempotent-256", "One node, idempotent"),
+    ("tls-produce", "One node, TLS"),
+    ("replay-4", "One node, during a replay"),
+    ("latency-1000", "One node, 1 000 records/s"),
+    ("latency-after-burst", "One node, after a burst"),
 ];
 
 /// Each scenario of the group, with its label.

@@ -156,6 +156,25 @@ fn share_groups_and_consumer_groups_are_measured() {
 }
 
 #[test]
+fn java_clients_and_replays_are_measured_with_the_stores_cpu_time() {
+    if or_skip(Artifact::Kafka.find()).and(or_skip(Artifact::Minio.find())).is_none() {
+        return;
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let scenarios = ["cluster-java-500", "cluster-commits", "cluster-recent-300"];
+    let arguments = [&["--quick", "--systems", "aquifer-mirror-minio"][..], &scenarios].concat();
+    let (outcome, _) = bench(directory.path(), &arguments);
+    let of = |scenario, metric| figure(&medians_of(System::AquiferMirrorMinio, &outcome, scenario), metric);
+    assert_eq!(of("cluster-java-500", Metric::Counted), 1_200.0);
+    assert!(
+        of("cluster-java-500", Metric::BrokerCores) > 0.0 && of("cluster-commits", Metric::Commits) > 0.0
+    );
+    assert!(
+        of("cluster-recent-300", Metric::StoreCpu) >= 0.0 && of("cluster-recent-300", Metric::Busy) > 0.0
+    );
+}
+
+#[test]
 fn a_cluster_is_measured_and_interrupted() {
     let directory = tempfile::tempdir().expect("a directory");
     let scenarios = ["cluster-produce-16", "kill-leader", "move-1", "kill-controller"];

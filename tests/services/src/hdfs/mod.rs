@@ -1,6 +1,7 @@
 mod ha;
 mod kms;
 mod kms_front;
+mod measured;
 mod site;
 
 use std::fs;
@@ -21,6 +22,13 @@ pub use kms_front::KmsFront;
 const READY: Duration = Duration::from_secs(180);
 /// A failed start of an external service is not a result of the test, so the start is attempted this many times.
 const STARTS: usize = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Test,
+    TestWithKms,
+    Benchmark,
+}
 
 /// An HDFS cluster on loopback: a NameNode and some DataNodes.
 #[derive(Debug)]
@@ -44,7 +52,7 @@ impl Hdfs {
     /// # Errors
     /// [`ServiceError::Missing`] if it is not installed.
     pub async fn start(datanodes: usize) -> Result<Self, ServiceError> {
-        Self::start_with(datanodes, None, false, &[]).await
+        Self::start_with(datanodes, None, Purpose::Test, &[]).await
     }
 
     /// As [`Hdfs::start`], with DataNodes that require a block token and a data transfer key.
@@ -57,7 +65,7 @@ impl Hdfs {
             ("dfs.encrypt.data.transfer", "true"),
             ("dfs.encrypt.data.transfer.cipher.suites", "AES/CTR/NoPadding"),
         ];
-        Self::start_with(datanodes, None, false, &settings).await
+        Self::start_with(datanodes, None, Purpose::Test, &settings).await
     }
 
     /// As [`Hdfs::start`], with a KMS and an encryption zone at the path `zone`. `core-site.xml` names the KMS, and
@@ -72,7 +80,7 @@ impl Hdfs {
     ) -> Result<Self, ServiceError> {
         const KEY: &str = "zone-key";
         Artifact::Kms.find()?;
-        let hdfs = Self::start_with(datanodes, None, true, settings).await?;
+        let hdfs = Self::start_with(datanodes, None, Purpose::TestWithKms, settings).await?;
         let steps: [(&str, &[&str]); 3] = [
             ("org.apache.hadoop.crypto.key.KeyShell", &["create", KEY, "-size", "256"]),
             ("org.apache.hadoop.fs.FsShell", &["-mkdir", "-p", zone]),
@@ -96,18 +104,18 @@ impl Hdfs {
         kdc: &Kdc,
         protection: Protection,
     ) -> Result<Self, ServiceError> {
-        Self::start_with(datanodes, Some((kdc, protection)), false, &[]).await
+        Self::start_with(datanodes, Some((kdc, protection)), Purpose::Test, &[]).await
     }
 
     async fn start_with(
         datanodes: usize,
         kerberos: Option<(&Kdc, Protection)>,
-        with_kms: bool,
+        purpose: Purpose,
         settings: &[(&str, &str)],
     ) -> Result<Self, ServiceError> {
         let mut starts = 1;
         loop {
-            match Self::start_once(datanodes, kerberos, with_kms, settings).await {
+            match Self::start_once(datanodes, kerberos, purpose, settings).await {
                 Err(ServiceError::Ended { .. } | ServiceError::NotReady { .. }) if starts < STARTS => {
                     starts += 1;
                 }
@@ -119,10 +127,12 @@ impl Hdfs {
     async fn start_once(
         datanodes: usize,
         kerberos: Option<(&Kdc, Protection)>,
-        with_kms: bool,
+        purpose: Purpose,
         settings: &[(&str, &str)],
     ) -> Result<Self, ServiceError> {
-        let site = Site::new(kerberos.map(|(kdc, _)| kdc))?;
+        let mut site = Site::new(kerberos.map(|(kdc, _)| kdc))?;
+        site.is_measured = purpose == Purpose::Benchmark;
+        let with_kms = purpose == Purpose::TestWithKms;
         let [rpc_port, http_port, kms_port] = free_ports();
         let mut core = vec![property("fs.defaultFS", format!("hdfs://localhost:{rpc_port}"))];
         let mut hdfs = vec![

@@ -24,13 +24,15 @@ pub(super) struct Site {
     directory: TempDir,
     /// Where the JVM's Kerberos is configured, if it has one.
     kerberos: Option<PathBuf>,
+    /// Whether the JVMs optimize their code as on a server, instead of starting quickly.
+    pub(super) is_measured: bool,
 }
 
 impl Site {
     pub(super) fn new(kdc: Option<&Kdc>) -> Result<Self, ServiceError> {
         let lib = Artifact::Hdfs.find()?;
         let directory = tempfile::tempdir().map_err(ServiceError::io("create a directory for HDFS"))?;
-        Ok(Self { lib, directory, kerberos: kdc.map(|kdc| kdc.config().to_owned()) })
+        Ok(Self { lib, directory, kerberos: kdc.map(|kdc| kdc.config().to_owned()), is_measured: false })
     }
 
     /// A path in its directory.
@@ -70,6 +72,9 @@ impl Site {
              log4j.appender.c.layout=org.apache.log4j.PatternLayout\n\
              log4j.appender.c.layout.ConversionPattern=%d{HH:mm:ss,SSS} %p %c{1}: %m%n\n",
         )?;
+        if self.is_measured {
+            fs::write(conf.join("hadoop-metrics2.properties"), "*.period=1\n")?;
+        }
         core.push(property("hadoop.tmp.dir", self.path("tmp").display()));
         hdfs.extend([
             property("dfs.namenode.safemode.extension", 0),
@@ -93,7 +98,11 @@ impl Site {
     /// As [`Site::java`], but without the main class, and optionally with another directory of jars.
     pub(super) fn jvm(&self, heap: &str, more_jars: Option<&Path>) -> Command {
         let mut command = Command::new("java");
-        command.args(QUICK_JVM).args(JVM).arg(heap);
+        match self.is_measured {
+            true => command.args(["-XX:+UseSerialGC", "-Xmx512m"]),
+            false => command.args(QUICK_JVM).arg(heap),
+        };
+        command.args(JVM);
         if let Some(config) = &self.kerberos {
             command.arg(format!("-Djava.security.krb5.conf={}", config.display()));
         }

@@ -4,9 +4,7 @@ use std::io;
 use std::path::Path;
 
 use aquifer_harness::{ClusterBuilder, NodeSpec, Role};
-use aquifer_services::Minio;
 
-use super::BUCKET;
 use crate::broker::{HEARTBEAT_BOUNDS, keys};
 
 /// As for Kafka, deleted topics leave the disk soon and compaction begins immediately, so that a long benchmark fits on the disk.
@@ -21,21 +19,12 @@ pub(super) fn configure(
     directory: &Path,
     wal_size: Option<&str>,
     set: &[String],
-    minio: Option<&Minio>,
 ) -> io::Result<Vec<NodeSpec>> {
     let mut builder =
         if roles.len() == 1 { standalone(directory) } else { cluster(binary, roles, directory)? };
     builder = builder.settings(&HEARTBEAT_BOUNDS).settings(&CLEANUP);
     if let Some(size) = wal_size {
         builder = builder.settings(&[("wal.size", size), ("wal.mirror.size", size)]);
-    }
-    if let Some(minio) = minio {
-        builder = builder.settings(&[
-            ("store.url", &format!("s3://{BUCKET}/bench")),
-            ("store.s3.endpoint", &minio.endpoint()),
-            ("store.s3.access.key", Minio::ACCESS_KEY),
-            ("store.s3.secret.key", Minio::ACCESS_KEY),
-        ]);
     }
     let overrides = set.iter().map(|option| option.split_once('=').unwrap_or((option, "")));
     let overrides: Vec<_> = overrides.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
