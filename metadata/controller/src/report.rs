@@ -21,7 +21,7 @@ pub struct LoadReport {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyDelay {
     /// The broker that has the copy: a mirror, or the owner itself.
-    pub holder: NodeId,
+    pub host: NodeId,
     /// The number of frames that the copy took part in.
     pub frames: u64,
     /// The time for which commits waited for this copy alone.

@@ -28,7 +28,7 @@ fn serve_boxed(
     report: Box<dyn Fn() -> LoadReport + Send + Sync>,
     swap_mirror: Box<dyn Fn(MirrorSwap) + Send + Sync>,
 ) {
-    // The controller asks for the delays of a report after it has received the rest.
+    // The controller requests the delays of a report after it has received the rest.
     let delays = watch::Sender::new(Vec::new());
     LOAD.serve(listener, delays.clone(), move |delays, _, digest| {
         digests.send_replace(digest);

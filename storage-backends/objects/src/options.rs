@@ -88,7 +88,7 @@ options! {
         /// Default: the environment variable `AWS_CA_BUNDLE`.
         pub ca_file: Option<PathBuf> = ours("store.s3.ca.file", Kind::Text),
         /// Whether request signatures omit the SHA-256 hash of the payload, which accounts for most of an upload's CPU time. By
-        /// default, they omit it if the store verifies a CRC-64 of each upload instead. With `true`, the store verifies nothing,
+        /// default, they omit it if the store confirms a CRC-64 of each upload instead. With `true`, the store verifies nothing,
         /// so use it only with an `https` endpoint. With `false`, every upload has the hash.
         pub unsigned_payload: Option<bool> = ours("store.s3.unsigned.payload", Kind::Bool),
         /// The server-side encryption that every upload requests. With `sse-s3` the store manages the key, and with `sse-kms` the

@@ -22,15 +22,12 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             || (self.taken.is_empty() && self.closing && self.needs_idle_frame && self.all_done())
     }
 
-    /// Writes the empty frame of an idle log, unless the members have no space left.
-    ///
-    /// The members need it only if it announces a trim, because their own logs write such frames too.
+    /// Writes the empty frame of an idle log, unless the mirrors have no space left. A mirror does not need it immediately, because
+    /// the mirror log writes an empty frame of its own.
     pub(crate) fn write_idle_frame(&mut self) {
         self.idle_frame_at = None;
         if !self.frozen && self.ensemble.record_room() >= BLOCK as u64 {
-            let has_news = self.shared.trimmed_end() > self.next_frame.trimmed
-                || self.shared.freed_frames() > self.announced_frames;
-            self.launch_empty(if has_news { Delivery::Immediate } else { Delivery::WithNextFrame });
+            self.launch_empty(Delivery::WithNextFrame);
         }
     }
 

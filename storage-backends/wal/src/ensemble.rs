@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::mirror::{Mirror, MirrorAcks, Reports};
-use crate::{Holder, Member};
+use crate::{Host, Member};
 
 /// Maximum number of queued bytes before any member has granted something. They must fit into the smallest window.
 const MAX_UNGRANTED_BYTES: u64 = 4 << 20;
@@ -167,18 +167,18 @@ impl Ensemble {
     }
 
     /// The copy that a frame waits for, if no other copy is missing or could replace it.
-    pub(crate) fn last_missing(&self, sequence: u64, is_synced: bool) -> Option<Holder> {
+    pub(crate) fn last_missing(&self, sequence: u64, is_synced: bool) -> Option<Host> {
         if sequence < self.durable() {
-            return (!is_synced).then_some(Holder::Owner);
+            return (!is_synced).then_some(Host::Owner);
         }
         let mut missing = self.replicas.iter().filter(|replica| replica.frames <= sequence);
         let first = missing.next().filter(|_| is_synced && missing.next().is_none())?;
-        Some(Holder::Mirror(first.member.node))
+        Some(Host::Mirror(first.member.node))
     }
 
-    /// The holders of all copies.
-    pub(crate) fn holders(&self) -> impl Iterator<Item = Holder> {
-        self.replicas.iter().map(|replica| Holder::Mirror(replica.member.node)).chain([Holder::Owner])
+    /// The hosts of all copies.
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = Host> {
+        self.replicas.iter().map(|replica| Host::Mirror(replica.member.node)).chain([Host::Owner])
     }
 
     /// The bytes that all awaited members can accept. Unlimited for the first frame, which announces the
@@ -350,7 +350,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_copy_is_the_last_missing_one_only_if_the_commit_needs_nothing_else() {
-        for (copies, expected) in [(3, [None, Some(Holder::Mirror(1))]), (2, [Some(Holder::Owner), None])] {
+        for (copies, expected) in [(3, [None, Some(Host::Mirror(1))]), (2, [Some(Host::Owner), None])] {
             let (mut ensemble, acks) = of(copies, 2);
             issue(&mut ensemble, 1, Instant::now());
             assert_eq!([false, true].map(|is_synced| ensemble.last_missing(0, is_synced)), [None, None]);

@@ -48,7 +48,7 @@ mod writer;
 
 pub use absence::Absence;
 pub use config::{Identity, LossPoint, WalConfig};
-pub use delays::{Delay, Holder};
+pub use delays::{Delay, Host};
 pub use ensemble::{Ensemble, MirrorHealth};
 pub use error::{AppendError, Corruption, FullLimit, LostRange, OpenError, WalDead};
 pub use mirror::{Member, Mirror, MirrorAcks};

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::index::RecordIndex;
 use crate::roll::Command;
 use crate::shared::Shared;
-use crate::{AppendError, Delay, Ensemble, Frozen, Holder, Lsn, MirrorHealth, Record, WalDead};
+use crate::{AppendError, Delay, Ensemble, Frozen, Host, Lsn, MirrorHealth, Record, WalDead};
 
 /// A handle of a running log. Cheap to clone. `T` is the type of the records' tags.
 #[derive(Debug)]
@@ -186,7 +186,7 @@ impl<T: Send + 'static> Wal<T> {
     }
 
     /// How long each copy has held up commits since the previous call. It is empty without mirrors.
-    pub fn take_delays(&self) -> BTreeMap<Holder, Delay> {
+    pub fn take_delays(&self) -> BTreeMap<Host, Delay> {
         self.shared.delays.lock().take()
     }
 

@@ -353,9 +353,10 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     pub(crate) fn launch(&mut self, mut frame: AlignedBuf, contents: Contents<T>, delivery: Delivery) {
         let Contents { lsn, continues, fragments, checksum, bytes, tags, records } = contents;
         let sequence = self.next_frame.sequence;
-        self.announced_frames = self.shared.freed_frames();
+        let announced_frames = std::mem::replace(&mut self.announced_frames, self.shared.freed_frames());
         self.shared.frame_issued();
         let trimmed = self.shared.trimmed_end();
+        let announces_trim = trimmed > self.next_frame.trimmed || self.announced_frames > announced_frames;
         let header = Header {
             identity: self.next_frame.identity,
             continues,
@@ -382,8 +383,8 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         let issued = Instant::now();
         let shared = || Bytes::from_owner(SharedFrame(frame.clone()));
         match delivery {
-            Delivery::Immediate => self.ensemble.send(shared, issued),
-            Delivery::WithNextFrame => self.ensemble.defer(shared, issued),
+            Delivery::WithNextFrame if !announces_trim => self.ensemble.defer(shared, issued),
+            _ => self.ensemble.send(shared, issued),
         }
         self.shared.index.add(&place, shared);
         let write = place.file.write(place.position, frame);
@@ -449,9 +450,9 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             self.spare_tags.push(flight.tags);
         }
         if let Some(oldest) = self.in_flight.front().filter(|oldest| oldest.is_judged)
-            && let Some(holder) = self.ensemble.last_missing(oldest.sequence, oldest.synced)
+            && let Some(host) = self.ensemble.last_missing(oldest.sequence, oldest.synced)
         {
-            self.shared.delays.lock().wait_for(holder, Instant::now());
+            self.shared.delays.lock().wait_for(host, Instant::now());
         }
         let Some((end, trimmed)) = committed else { return };
         if !self.durable.is_empty() {
@@ -468,7 +469,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     /// Counts the oldest frame when it is committed, or when its segment freezes.
     pub(crate) fn end_wait(&self, flight: &FrameInFlight<T>) {
         if flight.bytes > 0 && self.ensemble.copies() > 1 {
-            self.shared.delays.lock().end_frame(self.ensemble.holders(), flight.is_judged, Instant::now());
+            self.shared.delays.lock().end_frame(self.ensemble.hosts(), flight.is_judged, Instant::now());
         }
     }
 
@@ -521,6 +522,7 @@ pub(crate) struct Contents<T> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Delivery {
     Immediate,
+    /// A frame that announces a trim is sent immediately nevertheless.
     WithNextFrame,
 }
 

@@ -35,13 +35,13 @@ struct Shared {
 impl Shared {
     fn credit(&self, bytes: i64) {
         if self.missing.fetch_sub(bytes, Ordering::AcqRel) <= bytes {
-            self.ready.notify_one();
+            self.ready.notify_waiters();
         }
     }
 
     fn wake(&self) {
         self.missing.store(0, Ordering::Release);
-        self.ready.notify_one();
+        self.ready.notify_waiters();
     }
 }
 
@@ -67,8 +67,13 @@ impl LongPoll {
 
     /// Resolves when enough bytes came, or a watched partition closed. Cancel-safe.
     pub async fn ready(&self) {
-        while self.shared.missing.load(Ordering::Acquire) > 0 {
-            self.shared.ready.notified().await;
+        loop {
+            // It is created before the check, so that it misses no notification.
+            let notified = self.shared.ready.notified();
+            if self.shared.missing.load(Ordering::Acquire) <= 0 {
+                return;
+            }
+            notified.await;
         }
     }
 }
@@ -311,6 +316,17 @@ mod tests {
         watchers.committed(6);
         assert!(is_ready(&committed) && is_ready(&all));
         assert_eq!(watchers.first_undecided(), i64::MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn overlapping_polls_of_one_subscription_both_wake() {
+        let subscription = Subscription::default();
+        let polls = [subscription.long_poll(1), subscription.long_poll(1)];
+        let all =
+            async { tokio::join!(polls[0].ready(), polls[1].ready(), async { subscription.0.credit(1) }) };
+        let began = tokio::time::Instant::now();
+        let _ = tokio::time::timeout(std::time::Duration::from_secs(1), all).await;
+        assert!(began.elapsed().is_zero());
     }
 
     #[test]

@@ -426,9 +426,9 @@ impl Streams {
 
     /// See [`Wal::take_delays`](aquifer_wal::Wal::take_delays).
     pub fn take_wal_delays(&self) -> impl Iterator<Item = (NodeId, aquifer_wal::Delay)> {
-        self.0.wal.take_delays().into_iter().map(|(holder, delay)| match holder {
-            aquifer_wal::Holder::Owner => (self.0.context.node, delay),
-            aquifer_wal::Holder::Mirror(node) => (NodeId(node), delay),
+        self.0.wal.take_delays().into_iter().map(|(host, delay)| match host {
+            aquifer_wal::Host::Owner => (self.0.context.node, delay),
+            aquifer_wal::Host::Mirror(node) => (NodeId(node), delay),
         })
     }
 

@@ -5,8 +5,10 @@ mod stalls;
 
 use std::sync::Arc;
 
+use aquifer_client::MetadataClient;
 use aquifer_controller::{CopyDelay, LoadReport, Usage, Vitals};
 use aquifer_disk::Disk;
+use aquifer_image::Level;
 use aquifer_partition::{PartitionUsage, Partitions};
 use aquifer_runtime::{OnEnd, Pool, TaskGroup};
 use aquifer_stream::Streams;
@@ -25,6 +27,7 @@ pub struct LoadMeter(Arc<Meters>);
 
 #[derive(Debug)]
 struct Meters {
+    metadata: MetadataClient,
     partitions: Partitions,
     streams: Streams,
     disk: DiskMeter,
@@ -33,9 +36,16 @@ struct Meters {
 }
 
 impl LoadMeter {
-    pub(crate) fn new(partitions: Partitions, streams: Streams) -> Self {
+    pub(crate) fn new(metadata: MetadataClient, partitions: Partitions, streams: Streams) -> Self {
         let (disk, stalls) = (DiskMeter::new(streams.wal_disk_writes()), StallMeter::default());
-        Self(Arc::new(Meters { partitions, streams, disk, stalls, reported_at: Mutex::new(Instant::now()) }))
+        Self(Arc::new(Meters {
+            metadata,
+            partitions,
+            streams,
+            disk,
+            stalls,
+            reported_at: Mutex::new(Instant::now()),
+        }))
     }
 
     /// Starts the stall detector and the probe of the WAL's disk. Only a broker that has peers needs them.
@@ -57,25 +67,27 @@ impl LoadMeter {
 
     /// The measurements since the previous call, or since the start of the broker. Partitions are ordered by topic id and index.
     pub fn report(&self) -> LoadReport {
-        let Meters { partitions, streams, disk, stalls, reported_at } = &*self.0;
+        let Meters { metadata, partitions, streams, disk, stalls, reported_at } = &*self.0;
         // The lock keeps the intervals of concurrent calls apart.
         let mut reported_at = reported_at.lock();
         let now = Instant::now();
         let interval = now - std::mem::replace(&mut *reported_at, now);
         let saturated = |value: u128| u64::try_from(value).unwrap_or(u64::MAX);
         let disk_latency = disk.take_latency(streams.wal_disk_writes());
-        let delays = streams.take_wal_delays().map(|(holder, Delay { frames, total })| CopyDelay {
-            holder,
+        let delays = streams.take_wal_delays().map(|(host, Delay { frames, total })| CopyDelay {
+            host,
             frames,
             delayed_ms: saturated(total.as_millis()),
         });
+        // Earlier releases measure only long pauses. Compared with them, this broker would seem to be worse than it is.
+        let (is_comparable, stalls) = (metadata.image().level() >= Level::THROUGHPUT, stalls.take());
         LoadReport {
-            delays: delays.collect(),
+            delays: delays.filter(|_| is_comparable).collect(),
             interval_ms: saturated(interval.as_millis()),
             partitions: by_topic(&partitions.take_usage()),
             vitals: Vitals {
                 disk_latency_us: disk_latency.map(|latency| saturated(latency.as_micros())),
-                stalled_ms: saturated(stalls.take().as_millis()),
+                stalled_ms: saturated(if is_comparable { stalls.all } else { stalls.long }.as_millis()),
             },
         }
     }

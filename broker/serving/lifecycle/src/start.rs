@@ -364,7 +364,7 @@ impl Start<'_> {
         let transactions =
             Transactions::start(config.transactions.clone(), parts, groups.clone(), port, &tasks.serving);
         logging_waits("its partitions to open", String::new, until_open(&partitions)).await;
-        let load_meter = LoadMeter::new(partitions.clone(), streams.clone());
+        let load_meter = LoadMeter::new(metadata.clone(), partitions.clone(), streams.clone());
         if let Some((_, listener)) = port {
             load_meter.watch_vitals(disk, &tasks.serving);
             let (meter, owner) = (load_meter.clone(), streams.clone());

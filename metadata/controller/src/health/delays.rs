@@ -16,35 +16,35 @@ pub(super) fn caused(
     reports: &BTreeMap<NodeId, LoadReport>,
     known_stalls: impl Fn(NodeId) -> f64,
 ) -> BTreeMap<NodeId, f64> {
-    let blamed = by_holder(reports, |_, _| 0.0);
-    by_holder(reports, |owner, report| {
+    let blamed = by_host(reports, |_, _| 0.0);
+    by_host(reports, |owner, report| {
         let blamed = blamed.get(&owner).copied().unwrap_or(0.0);
         TIMES_OWN_STALLS * fraction(report.vitals.stalled_ms, report).max(blamed).max(known_stalls(owner))
     })
 }
 
-/// For each holder, the delay of its own disk, or the mean delay that its peers report if that is longer. The mean is weighted by
+/// For each host, the delay of its own disk, or the mean delay that its peers report if that is longer. The mean is weighted by
 /// frames, because a nearly idle owner notices few pauses. A peer's delays below its `floor` count as none.
-fn by_holder(
+fn by_host(
     reports: &BTreeMap<NodeId, LoadReport>,
     floor: impl Fn(NodeId, &LoadReport) -> f64,
 ) -> BTreeMap<NodeId, f64> {
     let (mut longest, mut sums) = (BTreeMap::new(), BTreeMap::<_, (f64, f64)>::new());
     for (&owner, report) in reports {
         let floor = floor(owner, report);
-        for &CopyDelay { holder, frames, delayed_ms } in &report.delays {
+        for &CopyDelay { host, frames, delayed_ms } in &report.delays {
             let delay = fraction(delayed_ms, report);
-            if holder == owner {
+            if host == owner {
                 longest.insert(owner, delay);
             } else {
-                let (weighted, weights) = sums.entry(holder).or_default();
+                let (weighted, weights) = sums.entry(host).or_default();
                 *weighted += if delay >= floor { delay * frames as f64 } else { 0.0 };
                 *weights += frames as f64;
             }
         }
     }
-    for (holder, (weighted, weights)) in sums {
-        let delay = longest.entry(holder).or_insert(0.0);
+    for (host, (weighted, weights)) in sums {
+        let delay = longest.entry(host).or_insert(0.0);
         *delay = delay.max(weighted / weights.max(1.0));
     }
     longest

@@ -268,7 +268,7 @@ fn a_restart_discards_the_evidence() {
 
 /// A report with the frames and the delay of each copy.
 fn delayed(stalled_ms: u64, delays: &[(u32, u64, u64)]) -> Option<LoadReport> {
-    let delay = |&(holder, frames, delayed_ms)| CopyDelay { holder: NodeId(holder), frames, delayed_ms };
+    let delay = |&(host, frames, delayed_ms)| CopyDelay { host: NodeId(host), frames, delayed_ms };
     Some(LoadReport { delays: delays.iter().map(delay).collect(), ..report(Some(1_000), stalled_ms) })
 }
 

@@ -26,7 +26,7 @@ use crate::options::{S3Encryption, S3Options};
 use crate::store::ObjectInfo;
 use access::Access;
 use http::{S3Http, element};
-use integrity::{Integrity, Protection};
+use integrity::{Integrity, Protection, is_rejection};
 use unfinished::{FirstSeen, Listing, UnfinishedUpload};
 
 /// Concurrent parts of one upload. A higher number reduces throughput.
@@ -312,10 +312,10 @@ struct S3Session {
 }
 
 impl S3Session {
-    /// A store may support the CRC only for whole objects. The next upload then goes without it.
+    /// A store may support the CRC only for whole objects, so every multipart upload is a trial. The next one omits the CRC.
     fn failure(&self, error: &object_store::Error) -> AttemptError {
         let failure = object::failure(error);
-        if failure.kind == ErrorKind::Invalid {
+        if is_rejection(Protection::Trial, &failure) {
             self.integrity.give_up(&failure.detail);
         }
         failure

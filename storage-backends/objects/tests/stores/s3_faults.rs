@@ -245,14 +245,13 @@ async fn an_upload_that_the_store_has_aborted_is_not_a_missing_object() {
 async fn the_store_rejects_damaged_uploads_by_their_crc_once_it_has_confirmed_one() {
     let Some(site) = site().await else { return };
     let bytes = pattern(1, 1000);
-    for (key, code) in [("first", "Mismatch"), ("second", "XAmzContentChecksumMismatch")] {
-        site.proxy.inject_one_of(1, "PUT", "", Fault::DamageRequest);
-        let error = site.store.put_new(key, vec![bytes.clone()]).await.expect_err("every attempt is damaged");
-        assert!(error.to_string().contains(code), "{error}");
-        site.proxy.heal();
-        site.store.put_new(key, vec![bytes.clone()]).await.expect("the key is still free");
-    }
-    for (key, damaged) in [("whole", 1), ("damaged", usize::MAX)] {
+    site.store.put_new("first", vec![bytes.clone()]).await.expect("the store confirms its CRC");
+    site.proxy.inject_one_of(1, "PUT", "/second", Fault::DamageRequest);
+    let error = site.store.put_new("second", vec![bytes.clone()]).await.expect_err("each attempt is damaged");
+    assert!(error.to_string().contains("XAmzContentChecksumMismatch"), "{error}");
+    site.proxy.heal();
+    site.store.put_new("second", vec![bytes.clone()]).await.expect("the key is still free");
+    for (key, damaged) in [("whole", 0), ("damaged", usize::MAX)] {
         site.proxy.inject(damaged, "PUT", "partNumber", Fault::DamageRequest);
         let mut upload = site.store.upload(key, 1000).await.expect("it begins");
         upload.write(bytes.clone()).await.expect("it is buffered");

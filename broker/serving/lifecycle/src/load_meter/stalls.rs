@@ -15,10 +15,19 @@ const TICK: Duration = Duration::from_millis(100);
 const SPREAD: f64 = 0.618_033_988_749_895;
 /// Less lateness than this is ordinary scheduling delay.
 const MIN_STALL: Duration = Duration::from_millis(10);
+/// Earlier releases ignore less lateness than this.
+const MIN_LONG_STALL: Duration = Duration::from_millis(100);
 
 /// The time for which the process was paused.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Stalls {
+    pub(super) all: Duration,
+    /// The lateness that earlier releases would have measured.
+    pub(super) long: Duration,
+}
+
 #[derive(Debug, Default)]
-pub(super) struct StallMeter(Mutex<Duration>);
+pub(super) struct StallMeter(Mutex<Stalls>);
 
 impl StallMeter {
     /// Measures until the future is dropped.
@@ -26,19 +35,23 @@ impl StallMeter {
     /// A stall is published one tick after its end. A poll that arrived during the stall is answered first, and the controller may
     /// have stopped waiting for that response.
     pub(super) async fn run(&self) {
-        let (mut unpublished, mut fraction) = (Duration::ZERO, 0.0);
+        let (mut unpublished, mut fraction) = (Stalls::default(), 0.0);
         loop {
             fraction = f64::fract(fraction + SPREAD);
             let began = Instant::now();
             let due = began + TICK.mul_f64(0.5 + fraction);
             sleep_until(due).await;
-            *self.0.lock() += unpublished;
-            unpublished = if due.elapsed() >= MIN_STALL { began.elapsed() } else { Duration::ZERO };
+            let (mut stalls, late) = (self.0.lock(), due.elapsed());
+            *stalls = Stalls { all: stalls.all + unpublished.all, long: stalls.long + unpublished.long };
+            unpublished = Stalls {
+                all: if late >= MIN_STALL { began.elapsed() } else { Duration::ZERO },
+                long: if late >= MIN_LONG_STALL { late } else { Duration::ZERO },
+            };
         }
     }
 
     /// The paused time since the previous call.
-    pub(super) fn take(&self) -> Duration {
+    pub(super) fn take(&self) -> Stalls {
         std::mem::take(&mut *self.0.lock())
     }
 }
@@ -64,11 +77,12 @@ mod tests {
             sleep(TICK * 50).await;
             advance(Duration::from_secs(1)).await;
             sleep(TICK / 4).await;
-            assert_eq!(meter.take(), Duration::ZERO);
+            assert_eq!(meter.take().all, Duration::ZERO);
             sleep(TICK * 2).await;
-            assert!((1_000..=1_150).contains(&meter.take().as_millis()));
+            let Stalls { all, long } = meter.take();
+            assert!((1_000..=1_150).contains(&all.as_millis()) && (850..=1_000).contains(&long.as_millis()));
             sleep(TICK * 5).await;
-            assert_eq!(meter.take(), Duration::ZERO);
+            assert_eq!(meter.take().all, Duration::ZERO);
         };
         measuring(&meter, checks).await;
     }
@@ -91,7 +105,9 @@ mod tests {
                 }
             };
             measuring(&meter, stutter).await;
-            let fraction = meter.take().div_duration_f64(began.elapsed());
+            let Stalls { all, long } = meter.take();
+            assert_eq!(long, Duration::ZERO);
+            let fraction = all.div_duration_f64(began.elapsed());
             assert!(expected.contains(&fraction), "{pause_ms} and {run_ms} ms: {fraction}");
         }
     }

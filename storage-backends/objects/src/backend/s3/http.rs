@@ -89,10 +89,18 @@ impl HttpService for S3Http {
             request.headers_mut().insert("if-none-match", object_store::HeaderValue::from_static("*"));
         }
         let crc = request.headers().get(CRC_HEADER).cloned();
+        let is_unsigned =
+            request.headers().get("x-amz-content-sha256").is_some_and(|hash| hash == "UNSIGNED-PAYLOAD");
         let response = self.client.call(request).await?;
         let status = response.status();
         if crc.is_some() && status.is_success() {
-            self.integrity.observe(response.headers().get(CRC_HEADER) == crc.as_ref());
+            let is_confirmed = response.headers().get(CRC_HEADER) == crc.as_ref();
+            self.integrity.observe(is_confirmed);
+            if is_unsigned && !is_confirmed {
+                // As after a lost response, an object is read back, and a multipart upload fails.
+                let unverified = std::io::Error::other("the store did not confirm the checksum of an upload");
+                return Err(HttpError::new(HttpErrorKind::Unknown, unverified));
+            }
         }
         if !(status.is_client_error() || status.is_server_error()) {
             return Ok(response);

@@ -15,7 +15,7 @@ pub(super) const CRC_HEADER: &str = "x-amz-checksum-crc64nvme";
 /// What protects the bytes of an upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protection {
-    /// Both the hash and the CRC, until the store has shown whether it verifies the CRC.
+    /// Both the hash and the CRC, until the store has confirmed a CRC.
     Trial,
     /// Only the CRC.
     Crc,
@@ -43,7 +43,9 @@ impl Integrity {
         }
         let mut protection = self.0.lock();
         if *protection == Protection::Trial {
-            info!("the store verifies CRC64NVME checksums; uploads omit the SHA-256 hash of their payload");
+            info!(
+                "the store has confirmed a CRC64NVME checksum; uploads omit the SHA-256 hash of their payload"
+            );
             *protection = Protection::Crc;
         }
     }
@@ -65,7 +67,7 @@ impl Integrity {
         request: impl Fn(Protection) -> F,
     ) -> Result<T, AttemptError> {
         match request(protection).await {
-            Err(error) if protection != Protection::Plain && is_rejection(&error) => {
+            Err(error) if is_rejection(protection, &error) => {
                 request(Protection::Plain).await.inspect(|_| self.give_up(&error.detail))
             }
             result => result,
@@ -73,8 +75,15 @@ impl Integrity {
     }
 }
 
-fn is_rejection(error: &AttemptError) -> bool {
-    matches!(error.kind, ErrorKind::Invalid | ErrorKind::Denied) || error.detail.starts_with("501 ")
+/// Whether the CRC or the missing hash may be the cause of an error. After a trial, a mismatch means damage in transit.
+pub(super) fn is_rejection(protection: Protection, error: &AttemptError) -> bool {
+    let says = |answers: &[&str]| answers.iter().any(|answer| error.detail.starts_with(answer));
+    let is_refused = matches!(error.kind, ErrorKind::Invalid | ErrorKind::Denied) || says(&["501 "]);
+    match protection {
+        Protection::Trial => is_refused || says(&["400 BadDigest", "400 XAmzContentChecksumMismatch"]),
+        Protection::Crc => is_refused,
+        Protection::Plain => false,
+    }
 }
 
 #[cfg(test)]
@@ -102,6 +111,7 @@ mod tests {
             (ErrorKind::Invalid, "400 InvalidArgument", true, Protection::Plain),
             (ErrorKind::Denied, "403 AccessDenied", true, Protection::Plain),
             (ErrorKind::Unavailable, "501 NotImplemented", true, Protection::Plain),
+            (ErrorKind::Unavailable, "400 BadDigest", true, Protection::Plain),
             (ErrorKind::Denied, "403 AccessDenied", false, Protection::Trial),
             (ErrorKind::Unavailable, "500 InternalError", true, Protection::Trial),
         ] {
