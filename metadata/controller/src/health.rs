@@ -40,6 +40,9 @@ const OVERLOAD_GRACE_MS: u64 = 120_000;
 /// Stalls below this fraction of the time also occur on a healthy broker while its host is busy for a moment.
 const MILD_STALLS: f64 = 0.15;
 
+/// A suspect that stalls for this fraction of the time is marked even while most brokers are slow.
+const SEVERE_STALLS: f64 = 0.5;
+
 /// How long a broker with mild stalls must have been a suspect.
 const MILD_STALLS_GRACE_MS: u64 = 60_000;
 
@@ -139,14 +142,19 @@ impl Health {
         if marked >= (in_service / BROKERS_PER_MARK).max(1)
             || self.last_mark_ms.is_some_and(|at_ms| now_ms < at_ms + MARK_INTERVAL_MS)
             || candidates().filter(|(_, health)| health.suspect.is_none()).count() < MIN_HEALTHY_PEERS
-            || self.all_slow()
         {
             return None;
         }
-        let due = candidates().filter_map(|(&node, health)| {
-            let (symptom, since_ms) = health.suspect?;
-            (now_ms >= since_ms + health.grace_ms(symptom, now_ms)).then_some((since_ms, node, symptom))
-        });
+        let all_slow = self.all_slow();
+        let is_severe = |health: &BrokerHealth| {
+            health.samples.sustained_stalls().is_some_and(|(fraction, _)| fraction >= SEVERE_STALLS)
+        };
+        let due = candidates().filter(|(_, health)| !all_slow || is_severe(health)).filter_map(
+            |(&node, health)| {
+                let (symptom, since_ms) = health.suspect?;
+                (now_ms >= since_ms + health.grace_ms(symptom, now_ms)).then_some((since_ms, node, symptom))
+            },
+        );
         due.min().map(|(_, node, symptom)| MarkDegraded { node, symptom: Some(symptom) })
     }
 
@@ -167,13 +175,13 @@ impl Health {
         health.is_some_and(|health| health.suspect.is_some() || health.samples.disk_is_slow_again(limit_us))
     }
 
-    /// Whether more than half of the brokers in service, and at least two, are slow in absolute terms. No broker is marked then.
+    /// Whether more than half of the brokers in service, and at least two, are slow in absolute terms.
     pub fn all_slow(&self) -> bool {
         let reporting =
             || self.brokers.values().filter(|health| health.in_service && health.is_fresh(self.observed_ms));
         let slow = reporting().filter(|health| {
             health.samples.disk_us().is_some_and(|micros| micros >= SUSPECT.disk_us)
-                || health.samples.stalls_repeatedly(MILD_STALLS)
+                || health.samples.stalls_repeatedly(SUSPECT.stalled_fraction)
         });
         slow.count() > (reporting().count() / 2).max(1)
     }

@@ -164,7 +164,8 @@ impl Balancer {
                 "Broker {node} is degraded ({symptom}), and receives no partitions until it has recovered."
             )
         });
-        let all_slow = "Most brokers are slow, so none of them is emptied for that reason.";
+        let all_slow =
+            "Most brokers are slow, so a broker is emptied only if it stalls for half of the time.";
         let unmarked =
             format!("Degraded brokers are detected only from aquifer.version {} on.", Level::BALANCING.0);
         let down = image.brokers().filter(|broker| !broker.is_live());

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use aquifer_types::NodeId;
 
+use super::samples::median;
 use crate::{CopyDelay, LoadReport};
 
-/// An owner that pauses while it waits for a copy blames that copy. Its report therefore counts only if the delay is this many times
-/// as long as its own stalls.
-const TIMES_OWN_STALLS: f64 = 2.0;
+/// An owner that pauses while it waits for a copy blames that copy. If an owner stalls this many times as long as most brokers, only
+/// delays count that are this many times as long as its own stalls.
+const FACTOR: f64 = 2.0;
 
 /// The fraction of the time for which each broker has held up commits. `known_stalls` returns the fraction of the recent past for
 /// which a broker was stalled.
@@ -17,9 +18,14 @@ pub(super) fn caused(
     known_stalls: impl Fn(NodeId) -> f64,
 ) -> BTreeMap<NodeId, f64> {
     let blamed = by_host(reports, |_, _| 0.0);
-    by_host(reports, |owner, report| {
+    let stalls = |owner, report: &LoadReport| {
         let blamed = blamed.get(&owner).copied().unwrap_or(0.0);
-        TIMES_OWN_STALLS * fraction(report.vitals.stalled_ms, report).max(blamed).max(known_stalls(owner))
+        fraction(report.vitals.stalled_ms, report).max(blamed).max(known_stalls(owner))
+    };
+    let usual = median(reports.iter().map(|(owner, report)| stalls(*owner, report))).unwrap_or(0.0);
+    by_host(reports, |owner, report| match stalls(owner, report) {
+        stalls if stalls > FACTOR * usual => FACTOR * stalls,
+        _ => 0.0,
     })
 }
 

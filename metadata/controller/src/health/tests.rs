@@ -302,3 +302,9 @@ fn delays_that_all_brokers_cause_mark_none() {
     let reports = |node, _| delayed(0, &[(node % 5 + 1, 400, if node == 1 { 500 } else { 200 })]);
     assert_eq!(Cluster::new(5).run(300, reports), []);
 }
+
+#[test]
+fn a_broker_that_mostly_stands_still_is_marked_among_slow_peers() {
+    let reports = |node, _| Some(report(Some(1_000), if node == 1 { 1_600 } else { 100 }));
+    assert_eq!(Cluster::new(5).run(120, reports), [(16, 1, Some(Symptom::Stalls))]);
+}

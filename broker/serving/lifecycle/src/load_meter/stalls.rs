@@ -89,13 +89,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn short_periodic_pauses_are_measured() {
-        // The last two patterns are CPU quotas.
+        // The controller reacts quickly from 15 % on. The last two patterns are CPU quotas.
         for (pause_ms, run_ms, expected) in [
             (5, 5, 0.0..=0.0),
-            (20, 2, 0.35..=0.95),
-            (20, 20, 0.2..=0.5),
-            (50, 50, 0.3..=0.6),
-            (90, 10, 0.75..=0.95),
+            (20, 2, 0.15..=0.95),
+            (20, 20, 0.15..=0.5),
+            (50, 50, 0.15..=0.6),
+            (90, 10, 0.5..=1.0),
         ] {
             let (meter, began) = (StallMeter::default(), Instant::now());
             let stutter = async {

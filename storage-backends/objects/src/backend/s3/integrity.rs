@@ -78,7 +78,7 @@ impl Integrity {
 /// Whether the CRC or the missing hash may be the cause of an error. After a trial, a mismatch means damage in transit.
 pub(super) fn is_rejection(protection: Protection, error: &AttemptError) -> bool {
     let says = |answers: &[&str]| answers.iter().any(|answer| error.detail.starts_with(answer));
-    let is_refused = matches!(error.kind, ErrorKind::Invalid | ErrorKind::Denied) || says(&["501 "]);
+    let is_refused = error.kind == ErrorKind::Invalid || says(&["403 AccessDenied", "501 "]);
     match protection {
         Protection::Trial => is_refused || says(&["400 BadDigest", "400 XAmzContentChecksumMismatch"]),
         Protection::Crc => is_refused,
