@@ -92,8 +92,8 @@ mod tests {
         // The controller reacts quickly from 15 % on. The last two patterns are CPU quotas.
         for (pause_ms, run_ms, expected) in [
             (5, 5, 0.0..=0.0),
-            (20, 2, 0.15..=0.95),
-            (20, 20, 0.15..=0.5),
+            (20, 2, 0.35..=0.95),
+            (20, 20, 0.2..=0.5),
             (50, 50, 0.15..=0.6),
             (90, 10, 0.5..=1.0),
         ] {
