@@ -95,7 +95,7 @@ mod tests {
             (20, 2, 0.35..=0.95),
             (20, 20, 0.2..=0.5),
             (50, 50, 0.15..=0.6),
-            (90, 10, 0.5..=1.0),
+            (90, 10, 0.75..=0.95),
         ] {
             let (meter, began) = (StallMeter::default(), Instant::now());
             let stutter = async {
