@@ -1,15 +1,15 @@
 //! Detects pauses of the process from the lateness of a timer.
 //!
-//! Each tick is a sample: if it is late, the process is taken to have been paused since the previous tick. On average, that also
-//! measures pauses that are much shorter than the interval between two ticks.
+//! Each tick is a sample: if it is late, the process is taken to have been paused for one interval. The schedule of the ticks does not
+//! depend on the pauses, so the sum also measures pauses that are much shorter than an interval.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// The intervals between ticks are spread evenly from half to one and a half times this length. A fixed interval would fall into step
-/// with periodic pauses, such as those of a CPU quota, and would miss all of them.
+/// Each interval of this length has one tick, at a varying position. A fixed position would fall into step with periodic pauses, such
+/// as those of a CPU quota, and would miss all of them.
 const TICK: Duration = Duration::from_millis(100);
 /// The multiples of this number, the inverse of the golden ratio, have evenly spread fractions.
 const SPREAD: f64 = 0.618_033_988_749_895;
@@ -32,21 +32,29 @@ pub(super) struct StallMeter(Mutex<Stalls>);
 impl StallMeter {
     /// Measures until the future is dropped.
     ///
-    /// A stall is published one tick after its end. A poll that arrived during the stall is answered first, and the controller may
-    /// have stopped waiting for that response.
+    /// A stall is published at least half an interval after its end. A poll that arrived during the stall is answered first, and the
+    /// controller may have stopped waiting for that response.
     pub(super) async fn run(&self) {
-        let (mut unpublished, mut fraction) = (Stalls::default(), 0.0);
+        let (mut interval, mut position) = (Instant::now(), SPREAD);
+        let (mut unpublished, mut stall_ended) = (Stalls::default(), interval);
         loop {
-            fraction = f64::fract(fraction + SPREAD);
-            let began = Instant::now();
-            let due = began + TICK.mul_f64(0.5 + fraction);
-            sleep_until(due).await;
-            let (mut stalls, late) = (self.0.lock(), due.elapsed());
-            *stalls = Stalls { all: stalls.all + unpublished.all, long: stalls.long + unpublished.long };
-            unpublished = Stalls {
-                all: if late >= MIN_STALL { began.elapsed() } else { Duration::ZERO },
-                long: if late >= MIN_LONG_STALL { late } else { Duration::ZERO },
-            };
+            let first_due = interval + TICK.mul_f64(position);
+            sleep_until(first_due).await;
+            let now = Instant::now();
+            if now - stall_ended >= TICK / 2 {
+                let (mut stalls, new) = (self.0.lock(), std::mem::take(&mut unpublished));
+                *stalls = Stalls { all: stalls.all + new.all, long: stalls.long + new.long };
+            }
+            if now - first_due >= MIN_LONG_STALL {
+                unpublished.long += now - first_due;
+            }
+            while let Some(late) = now.checked_duration_since(interval + TICK.mul_f64(position)) {
+                if late >= MIN_STALL {
+                    unpublished.all += TICK;
+                    stall_ended = now;
+                }
+                (interval, position) = (interval + TICK, f64::fract(position + SPREAD));
+            }
         }
     }
 
@@ -94,7 +102,7 @@ mod tests {
             (5, 5, 0.0..=0.0),
             (20, 2, 0.35..=0.95),
             (20, 20, 0.2..=0.5),
-            (50, 50, 0.15..=0.6),
+            (50, 50, 0.3..=0.6),
             (90, 10, 0.75..=0.95),
         ] {
             let (meter, began) = (StallMeter::default(), Instant::now());
