@@ -4,6 +4,7 @@ mod kms;
 mod layout;
 mod modes;
 mod reader;
+mod recent_files;
 mod replication;
 mod site;
 mod ticket;
@@ -203,6 +204,7 @@ impl Files {
 
     async fn remove(&self, path: &str) -> Result<(), AttemptError> {
         let hdfs = self.clients.get();
+        hdfs.recent_files.remove(path);
         match hdfs.answer(hdfs.client().delete(path, false)).await.map_err(|error| failure(&error)) {
             Err(failure) if failure.kind != ErrorKind::NotFound => Err(failure),
             _ => Ok(()),
@@ -311,8 +313,7 @@ impl Backend for HdfsBackend {
     }
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
-        let file = OpenFile::open(&self.files.clients, self.files.path(key)).await?;
-        self.readers.read(&file, range).await
+        self.readers.read(&self.files.clients, self.files.path(key), range).await
     }
 
     async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {

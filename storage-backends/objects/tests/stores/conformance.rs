@@ -31,7 +31,9 @@ async fn a_directory_conforms() {
 async fn minio_conforms() {
     let Some(minio) = or_skip(Minio::start().await) else { return };
     minio.create_bucket("bucket");
-    for (unsigned_payload, url) in [(None, "s3://bucket"), (Some(true), "s3://bucket/some/prefix")] {
+    for (unsigned_payload, url) in
+        [(None, "s3://bucket"), (Some(true), "s3://bucket/some/prefix"), (Some(false), "s3://bucket/signed")]
+    {
         let s3 = S3Options {
             endpoint: Some(minio.endpoint()),
             access_key: Some(Minio::ACCESS_KEY.to_owned()),

@@ -179,6 +179,24 @@ async fn a_namenode_that_restarts_is_waited_for_within_limits() {
     assert!(reader.get("before").await.expect("it is there") == pattern(1, MIB));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn range_reads_of_an_open_file_need_no_namenode() {
+    let Some(mut hdfs) = or_skip(Hdfs::start(1).await) else { return };
+    let once = RetryLimits { attempts: 1, ..RetryLimits::default() };
+    let store = open_hdfs(&hdfs, &with_limits(Duration::from_secs(15), once)).await;
+    store.put_new("object", vec![pattern(1, MIB)]).await.expect("written");
+    assert!(store.get_range("object", 0..100).await.expect("read") == pattern(1, MIB)[..100]);
+    store.delete("object").await.expect("deleted");
+    assert_eq!(store.get_range("object", 0..100).await.expect_err("deleted").kind, ErrorKind::NotFound);
+
+    store.put_new("object", vec![pattern(2, MIB)]).await.expect("written");
+    assert!(store.get_range("object", 0..100).await.expect("read") == pattern(2, MIB)[..100]);
+    hdfs.kill_namenode();
+    assert!(store.get_range("object", 100..200).await.expect("read") == pattern(2, MIB)[100..200]);
+    hdfs.kill_datanode(0);
+    store.get_range("object", 200..300).await.expect_err("the records themselves are not cached");
+}
+
 /// Permanent errors, such as permission and quota errors, are not retried. Their Java stack traces are
 /// removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -35,7 +35,9 @@ impl Hdfs {
         let metrics = http::get(self.http_port, path).await.ok()?.body;
         let counts =
             metrics.lines().filter_map(|line| line.trim().strip_prefix('"')?.split_once("NumOps\" : "));
-        let counts = counts.filter(|(request, _)| !OF_DATANODES.contains(request));
+        // Hadoop also counts each request under a second name.
+        let counts =
+            counts.filter(|(request, _)| !OF_DATANODES.contains(request) && !request.starts_with("Overall"));
         counts.map(|(_, count)| count.trim_end_matches(',').parse::<u64>().ok()).sum()
     }
 }

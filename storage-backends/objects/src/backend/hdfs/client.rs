@@ -20,6 +20,7 @@ use tracing::{info, warn};
 use super::kms;
 use super::layout::{Layout, LayoutClient};
 use super::modes::Modes;
+use super::recent_files::RecentFiles;
 use super::site::{self, Properties};
 use crate::options::HdfsOptions;
 
@@ -131,6 +132,7 @@ pub(super) struct Connected {
     kms_host: AtomicUsize,
     layouts: LayoutClient,
     pub(super) modes: Modes,
+    pub(super) recent_files: RecentFiles,
     handle: Handle,
     /// Dropping the last owner stops these threads and closes all connections.
     _threads: Pool,
@@ -257,6 +259,7 @@ fn connect(
         clients,
         kms_providers,
         modes: Modes::of(&config),
+        recent_files: RecentFiles::default(),
         layouts: LayoutClient::new(authority, options, config, handle.clone())
             .map_err(|error| layout_error(&error))?,
         handle,

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
-use hdfs_native::file::FileReader;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -18,6 +17,7 @@ use tracing::debug;
 use super::client::{Clients, Connected};
 use super::failure::failure;
 use super::layout::Layout;
+use super::recent_files::Located;
 use crate::backend::{Body, Chunks, Read, windows};
 use crate::error::{AttemptError, ErrorKind};
 
@@ -30,13 +30,13 @@ const CACHE_BYTES: u64 = 128 << 20;
 const STRIPES_IN_FLIGHT: usize = 32;
 /// The downloads that may read their whole range with one request, which buffers 100 packets for each data unit.
 const LONG_READS: usize = 4;
-/// Until they find an erasure-coded file, range reads query the layout only this often, which saves a NameNode request for each read.
+/// Until they find an erasure-coded file, range reads query the layout only this often, which saves a NameNode request for each file.
 const LAYOUT_PAUSE: Duration = Duration::from_secs(10);
 
 /// A closed file that has been opened for reading.
 pub(super) struct OpenFile {
     path: String,
-    reader: FileReader,
+    located: Arc<Located>,
     hdfs: Arc<Connected>,
 }
 
@@ -45,24 +45,26 @@ impl OpenFile {
         let name = path.as_str();
         let opened = clients.with_key(|client| Box::pin(async move { client.read(name).await })).await;
         let (reader, hdfs) = opened.map_err(|error| failure(&error).of_read())?;
-        Ok(Self { path, reader, hdfs })
+        Ok(Self { path, located: Arc::new(Located { reader, layout: OnceCell::new() }), hdfs })
     }
 
     fn size(&self) -> u64 {
-        self.reader.file_length() as u64
+        self.located.reader.file_length() as u64
     }
 
     /// The layout only saves transfers, so a failed query does not fail the read.
-    async fn layout(&self) -> Option<Layout> {
-        let layout = self.hdfs.layout(&self.path).await;
+    async fn layout(&self) -> Option<&Layout> {
+        let layout = self.located.layout.get_or_try_init(|| self.hdfs.layout(&self.path)).await;
         layout
             .inspect_err(|error| debug!(%error, "could not query the erasure coding policy of a file"))
             .ok()?
+            .as_ref()
     }
 
     /// The client panics on a range past the end.
     fn stream(&self, range: &Range<u64>) -> Chunks {
-        let chunks = self.reader.read_range_stream(range.start as usize, (range.end - range.start) as usize);
+        let chunks =
+            self.located.reader.read_range_stream(range.start as usize, (range.end - range.start) as usize);
         let hdfs = Arc::clone(&self.hdfs);
         let chunks = AssertUnwindSafe(chunks).catch_unwind();
         let chunks = chunks.map(move |chunk| chunk.unwrap_or_else(|_| Err(hdfs.after_panic())));
@@ -121,9 +123,29 @@ impl Readers {
 
     pub(super) async fn read(
         &self,
-        file: &OpenFile,
+        clients: &Clients,
+        path: String,
         range: Option<Range<u64>>,
     ) -> Result<Read, AttemptError> {
+        let hdfs = clients.get();
+        if range.is_some()
+            && let Some(located) = hdfs.recent_files.get(&path)
+        {
+            let file = OpenFile { path: path.clone(), located, hdfs };
+            match self.read_file(&file, range.clone()).await {
+                Ok(read) => return Ok(read),
+                // The blocks may have been moved or deleted, which only the NameNode can tell.
+                Err(_) => file.hdfs.recent_files.remove(&path),
+            }
+        }
+        let file = OpenFile::open(clients, path).await?;
+        if range.is_some() && file.size() > WINDOW_BYTES {
+            file.hdfs.recent_files.insert(&file.path, &file.located);
+        }
+        self.read_file(&file, range).await
+    }
+
+    async fn read_file(&self, file: &OpenFile, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         let object_size = file.size();
         let range = range.unwrap_or(0..object_size);
         if range.end > object_size {
@@ -131,14 +153,14 @@ impl Readers {
         }
         let is_partial = object_size - (range.end - range.start) > WINDOW_BYTES;
         let bytes = match self.layout(file).await {
-            Some(layout) if is_partial => self.read_stripes(file, &layout, range).await,
+            Some(layout) if is_partial => self.read_stripes(file, layout, range).await,
             Some(_) => self.transfer(file, range).await,
             None => file.read(range).await,
         };
         Ok(Read { bytes: bytes?, object_size })
     }
 
-    async fn layout(&self, file: &OpenFile) -> Option<Layout> {
+    async fn layout<'a>(&self, file: &'a OpenFile) -> Option<&'a Layout> {
         if self.next_layout_query.lock().is_some_and(|next| Instant::now() < next) {
             return None;
         }
@@ -192,11 +214,11 @@ impl Readers {
         let object_size = file.size();
         let range = range.start.min(object_size)..range.end.min(object_size);
         if object_size > WINDOW_BYTES
-            && let Some(layout) = file.layout().await
+            && let Some(stripe_bytes) = file.layout().await.map(|layout| layout.policy.stripe_bytes())
         {
             let download = StripedDownload {
                 file,
-                stripe_bytes: layout.policy.stripe_bytes(),
+                stripe_bytes,
                 unread: range,
                 cells: stream::empty().boxed(),
                 long_reads: Arc::clone(&self.long_reads),
