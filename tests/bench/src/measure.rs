@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::BenchError;
 use crate::figures::{Figures, Metric};
 use crate::load::{Producers, Progress, Read, Tally, Topic, read};
-use crate::meter::{Meter, machine_ticks};
+use crate::meter::{Meter, idle_seconds};
 use crate::scenario::{Produce, Scenario, Work};
 use crate::station::{Settings, Station, drop_page_cache};
 
@@ -42,10 +42,6 @@ pub(crate) fn prepare(
     station.use_tls(scenario.tls);
     if scenario.work.reads_old_records() {
         station.old(settings)?;
-    }
-    if let Work::Backlog { shape, is_recent: false, .. } = scenario.work {
-        let (_, cached_for) = station.backlog(shape, settings)?;
-        station.pause(cached_for);
     }
     let bytes = if scenario.work.writes_in_bulk() { settings.load_bytes() } else { settings.fill_bytes };
     station.until_store_has_space(bytes, settings)
@@ -90,7 +86,7 @@ fn take(
             fetch(station, &topic, 1)
         }
         Work::Backlog { shape, consumers, is_recent } => {
-            backlog::measure(station, (shape, consumers, is_recent), settings)
+            backlog::measure(station, (shape, consumers, is_recent), settings, notes)
         }
         Work::Java { rate } => java::stream(station, scenario.name, rate, settings),
         Work::Commits { rate } => java::commits(station, scenario.name, rate, settings),
@@ -131,7 +127,7 @@ struct Window {
     broker: Meter,
     /// Each meter with its metric and its CPU seconds at the beginning.
     cpu: Vec<(Metric, Meter, f64)>,
-    machine: (f64, f64),
+    idle_seconds: f64,
 }
 
 impl Window {
@@ -148,7 +144,7 @@ impl Window {
             cpu: cpu.collect::<Result<_, _>>()?,
             begun: Instant::now(),
             broker,
-            machine: machine_ticks()?,
+            idle_seconds: idle_seconds()?,
         })
     }
 
@@ -159,10 +155,10 @@ impl Window {
 
     /// CPU for each GB of `bytes`, and memory.
     fn close(&self, bytes: f64) -> Result<Figures, BenchError> {
-        let ((idle_before, all_before), (idle, all)) = (self.machine, machine_ticks()?);
+        let idle = (idle_seconds()? - self.idle_seconds) / self.begun.elapsed().as_secs_f64();
         let mut figures = Figures::default()
             .with(Metric::PeakMemory, self.broker.peak_bytes()? / MEGA)
-            .with(Metric::Busy, 100.0 * (1.0 - (idle - idle_before) / (all - all_before).max(1.0)));
+            .with(Metric::Busy, 100.0 * (1.0 - idle).max(0.0));
         for (metric, meter, before) in &self.cpu {
             figures = figures.with(*metric, (meter.cpu_seconds()? - before) / (bytes / GIGA));
         }

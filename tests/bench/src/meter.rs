@@ -68,13 +68,16 @@ impl Meter {
     }
 }
 
-/// The idle and the total CPU time of the machine. Time that a hypervisor has taken away is not idle.
-pub(crate) fn machine_ticks() -> Result<(f64, f64), BenchError> {
+/// The idle time of an average processor. Time that a hypervisor has taken away is not idle. The kernel measures idle time exactly,
+/// but only samples the busy time, and those samples can miss a periodic load.
+pub(crate) fn idle_seconds() -> Result<f64, BenchError> {
     let text = fs::read_to_string("/proc/stat").map_err(BenchError::io("read /proc/stat"))?;
+    // The first line has the sums, and each processor has another line.
+    let processors = text.lines().skip(1).filter(|line| line.starts_with("cpu")).count();
     let ticks: Vec<f64> =
-        text.split_whitespace().skip(1).take(8).filter_map(|ticks| ticks.parse().ok()).collect();
+        text.split_whitespace().skip(4).take(2).filter_map(|ticks| ticks.parse().ok()).collect();
     match ticks[..] {
-        [_, _, _, idle, waiting, _, _, _] => Ok((idle + waiting, ticks.iter().sum())),
+        [idle, waiting] if processors > 0 => Ok((idle + waiting) / TICKS_PER_SECOND / processors as f64),
         _ => Err(BenchError::Wrong("/proc/stat has an unknown format".to_owned())),
     }
 }

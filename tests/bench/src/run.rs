@@ -173,11 +173,13 @@ fn take_turns(
     outcome: &mut Outcome,
     say: &dyn Fn(&str),
 ) -> Result<(), BenchError> {
-    // Backlogs are written first, so that they leave the caches during other measurements.
-    for (station, scenario) in (0..stations.len()).flat_map(|at| scenarios.iter().map(move |it| (at, it))) {
-        if let Work::Backlog { shape, is_recent: false, .. } = scenario.work {
-            stations[station].backlog(shape, settings)?;
-        }
+    let shapes = scenarios.iter().filter_map(|scenario| match scenario.work {
+        Work::Backlog { shape, is_recent: false, .. } => Some(shape),
+        _ => None,
+    });
+    let shapes = shapes.collect();
+    for station in &mut stations {
+        station.write_backlogs(&shapes, settings)?;
     }
     for repeat in 1..=settings.repeats {
         for scenario in scenarios {

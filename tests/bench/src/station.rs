@@ -90,8 +90,7 @@ pub(crate) struct Station {
     runtime: Rc<Runtime>,
     topics: u32,
     old: Option<Topic>,
-    /// Each with the time at which it was written.
-    backlogs: BTreeMap<Shape, (Topic, Instant)>,
+    backlogs: BTreeMap<Shape, Topic>,
     /// The topics that were created since the last measurement ended, except for `old`.
     recent: Vec<Topic>,
     /// Whether clients connect over TLS now.

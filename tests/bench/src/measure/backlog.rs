@@ -18,21 +18,29 @@ use crate::station::{Settings, Station};
 /// The concurrent requests of a plain download, and their size.
 const DOWNLOADS: usize = 8;
 const DOWNLOAD_BYTES: u64 = 8 << 20;
+const DOWNLOADED: &str = r#"aquifer_store_bytes_total{operation="get"}"#;
 
 pub(super) fn measure(
     station: &mut Station,
     (shape, consumers, is_recent): (Shape, usize, bool),
     settings: &Settings,
+    notes: &mut Vec<String>,
 ) -> Result<Figures, BenchError> {
     if is_recent {
-        let topic = station.shaped(shape, settings)?;
+        let topic = station.shaped(shape, true, settings)?;
         let figures = replay(station, &topic, consumers, settings)?;
         topic.delete(station.runtime())?;
         return Ok(figures);
     }
-    let (topic, _) = station.backlog(shape, settings)?;
-    let figures = replay(station, &topic, consumers, settings)?;
+    let downloaded = || station.broker.metric(DOWNLOADED).unwrap_or(0) as f64 / MEGA;
+    let before = downloaded();
+    let figures = replay(station, station.backlog(shape), consumers, settings)?;
     let Some(store) = station.broker.store() else { return Ok(figures) };
+    // The first of three nodes serves a third of the records, and the consumers may share its downloads.
+    let expected = figures.get(Metric::Throughput).unwrap_or(0.0) * settings.seconds / (3 * consumers) as f64;
+    if downloaded() - before < expected / 2.0 {
+        notes.push(format!("a replay of old records on {} came mostly from the caches", station.system));
+    }
     let runtime = Runtime::new().map_err(BenchError::io("start a runtime"))?;
     Ok(figures.with(Metric::DownloadThroughput, runtime.block_on(download(store, settings.ramp()))?))
 }

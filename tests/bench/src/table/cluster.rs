@@ -63,7 +63,7 @@ pub(super) const FOLLOW: Scenario = Scenario {
 pub(super) const RECENT_300: Scenario = Scenario {
     name: "cluster-recent-300",
     group: CLUSTER_REPLAYS,
-    what: "one consumer reads 0.5 GB that were just written to 300 partitions, with one record in each batch",
+    what: "one consumer reads 0.2 GB that were just written to 300 partitions, with one record in each batch",
     work: Work::Backlog { shape: Shape::SmallBatches, consumers: 1, is_recent: true },
     goals: &[Against(Throughput, 1.0, KafkaRf3)],
     ..THREE
@@ -78,7 +78,7 @@ pub(super) const RECENT_12: Scenario = Scenario {
 
 pub(super) const REPLAY_300: Scenario = Scenario {
     name: "cluster-replay-300",
-    what: "the topic of 300 partitions, read from Aquifer's store and from Kafka's page cache",
+    what: "0.5 GB of such small batches, read from Aquifer's store and from Kafka's page cache",
     work: Work::Backlog { shape: Shape::SmallBatches, consumers: 1, is_recent: false },
     goals: &[AgainstMetric(Throughput, 0.8, DownloadThroughput)],
     ..RECENT_300
@@ -86,7 +86,7 @@ pub(super) const REPLAY_300: Scenario = Scenario {
 
 pub(super) const REPLAY_12: Scenario = Scenario {
     name: "cluster-replay-12",
-    what: "the same with the topic of 12 partitions",
+    what: "the same with 1 GB of large batches in 12 partitions",
     work: Work::Backlog { shape: Shape::LargeBatches, consumers: 1, is_recent: false },
     ..REPLAY_300
 };

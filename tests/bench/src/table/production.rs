@@ -8,7 +8,7 @@ pub(crate) const NAME: &str = "production";
 
 /// The scenarios and their labels in the chart, in the order of measurement. Aquifer deletes the records of a bulk load
 /// with a delay, so scenarios that write little precede the two plain latency scenarios.
-const MEMBERS: [(&str, &str); 16] = [
+const MEMBERS: [(&str, &str); 15] = [
     ("cluster-java-500", "Cluster, 500 records/s"),
     ("cluster-java-10000", "Cluster, 10 000 records/s"),
     ("cluster-commits", "Cluster, transactions"),
@@ -21,7 +21,6 @@ const MEMBERS: [(&str, &str); 16] = [
     ("cluster-produce-16", "Cluster, bulk producer"),
     ("produce-1", "One node, bulk producer"),
     ("produce-idempotent-256", "One node, idempotent"),
-    ("tls-produce", "One node, TLS"),
     ("replay-4", "One node, during a replay"),
     ("latency-1000", "One node, 1 000 records/s"),
     ("latency-after-burst", "One node, after a burst"),
