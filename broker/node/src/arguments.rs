@@ -182,7 +182,7 @@ pub(crate) enum NodeCommand {
     ///
     /// The node gets no new partitions until it is resumed.
     Drain(NodeWait),
-    /// Return a node to service after `drain`, or cancel a `decommission` in progress.
+    /// Return a node to service after `drain`, cancel a `decommission` in progress, or clear its degraded mark.
     Resume(NodeTarget),
     /// Permanently remove a node from the cluster.
     ///

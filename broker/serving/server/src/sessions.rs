@@ -64,7 +64,8 @@ pub(crate) struct FetchPlan {
     pub(crate) wanted: Vec<RequestedPartition>,
     /// The number of the session's other partitions, which have no news.
     pub(crate) quiet: usize,
-    state: Option<Arc<Mutex<Session>>>,
+    /// The session, and its epoch after this request.
+    state: Option<(Arc<Mutex<Session>>, i32)>,
 }
 
 impl FetchPlan {
@@ -72,27 +73,38 @@ impl FetchPlan {
         Self { session: 0, incremental: false, wanted, quiet: 0, state: None }
     }
 
+    /// The session, unless a later request has taken it over.
+    fn state(&self) -> Option<MutexGuard<'_, Session>> {
+        let (state, epoch) = self.state.as_ref()?;
+        Some(state.lock()).filter(|state| state.epoch == *epoch)
+    }
+
+    /// Whether a later request of the session has arrived, which happens on another connection.
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.state.is_some() && self.state().is_none()
+    }
+
     /// Adds the partitions that have news by now.
     pub(crate) fn refresh(&mut self) {
-        if let Some(state) = self.state.as_ref().filter(|_| self.incremental) {
-            let mut state = state.lock();
-            self.wanted = state.active();
-            self.quiet = state.len() - self.wanted.len();
+        let state = self.state().filter(|_| self.incremental);
+        if let Some((active, all)) = state.map(|mut state| (state.active(), state.len())) {
+            (self.quiet, self.wanted) = (all - active.len(), active);
         }
     }
 
     /// Adds all partitions if one of their topics `is_denied`, so that a revoked permission is reported without news.
     pub(crate) fn check_topics(&mut self, is_denied: impl FnMut(&TopicKey) -> bool) {
-        let Some(state) = self.state.as_ref().filter(|_| self.quiet > 0) else { return };
-        if state.lock().topics().any(is_denied) {
-            state.lock().activate_all();
+        let Some(mut state) = self.state().filter(|_| self.quiet > 0) else { return };
+        if state.topics().any(is_denied) {
+            state.activate_all();
+            drop(state);
             self.refresh();
         }
     }
 
     /// Reports the changes of the quiet partitions.
     pub(crate) fn subscription(&self) -> Subscription {
-        self.state.as_ref().map(|state| state.lock().subscription.clone()).unwrap_or_default()
+        self.state().map(|state| state.subscription.clone()).unwrap_or_default()
     }
 
     /// Records a response. Returns, for each partition, whether an incremental response must include it.
@@ -100,7 +112,7 @@ impl FetchPlan {
         &self,
         updates: impl Iterator<Item = PartitionUpdate<'a>>,
     ) -> Vec<bool> {
-        let mut state = self.state.as_ref().map(|state| state.lock());
+        let mut state = self.state();
         updates.map(|update| state.as_mut().is_none_or(|state| state.record_response(update))).collect()
     }
 }
@@ -135,7 +147,7 @@ impl FetchSessions {
                 let (session, state) = self.open(owner, &request).unzip();
                 Ok(FetchPlan {
                     session: session.unwrap_or(0),
-                    state,
+                    state: state.map(|state| (state, 1)),
                     ..FetchPlan::without_session(request.wanted)
                 })
             }
@@ -225,9 +237,15 @@ impl FetchSessions {
         if std::mem::replace(&mut session.read_committed, request.read_committed) != request.read_committed {
             session.activate_all();
         }
+        let epoch = session.epoch;
         drop(session);
-        let mut plan =
-            FetchPlan { session: id, incremental: true, wanted: Vec::new(), quiet: 0, state: Some(state) };
+        let mut plan = FetchPlan {
+            session: id,
+            incremental: true,
+            wanted: Vec::new(),
+            quiet: 0,
+            state: Some((state, epoch)),
+        };
         plan.refresh();
         Ok(plan)
     }

@@ -29,9 +29,11 @@ struct Reads {
 }
 
 impl Authorizer for Reads {
-    fn allows(&self, _: Requester<'_>, operation: Operation, _: Resource<'_>) -> bool {
+    fn allows(&self, _: Requester<'_>, operation: Operation, resource: Resource<'_>) -> bool {
         self.count.fetch_add(usize::from(operation == Operation::Read), Ordering::Relaxed);
-        operation != Operation::Read || !self.is_denied.load(Ordering::Relaxed)
+        let is_denied =
+            self.is_denied.load(Ordering::Relaxed) || matches!(resource, Resource::Topic("denied"));
+        operation != Operation::Read || !is_denied
     }
 
     fn is_unlimited(&self, _: Requester<'_>) -> bool {
@@ -147,5 +149,32 @@ async fn changes_without_records_are_reported() {
     };
     let ((news, took), ()) = tokio::join!(consumer.fetch(&[]), delete);
     assert!(!news.is_empty() && news.iter().all(|it| it.error_code != 0) && took < MAX_WAIT);
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denied_topic_does_not_end_the_wait_for_the_others() {
+    let (node, _, mut consumer) = start().await;
+    consumer.id = node.client().create("denied", 1).await;
+    let (news, took) = consumer.fetch(&[(0, 0)]).await;
+    assert_eq!(Vec::from_iter(news.iter().map(|it| it.error_code)), [Code::TopicAuthorizationFailed.code()]);
+    assert!(took >= MAX_WAIT);
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_superseded_fetch_leaves_the_news_to_its_successor() {
+    let (node, _, mut consumer) = start().await;
+    let (mut client, request, id) =
+        (node.client(), consumer.request.clone().with_topics(Vec::new()), consumer.id);
+    consumer.request.session_epoch += 1;
+    let successor = async {
+        sleep(SECOND / 2).await;
+        consumer.fetch(&[]).await
+    };
+    let (superseded, (news, took), ()) =
+        tokio::join!(client.call(13, &request), successor, write(&node, id, &[4]));
+    assert_eq!(superseded.error_code, Code::InvalidFetchSessionEpoch.code());
+    assert!(with_records(&news) == [4] && took < SECOND);
     node.stop().await;
 }

@@ -128,15 +128,26 @@ impl Readers {
         range: Option<Range<u64>>,
     ) -> Result<Read, AttemptError> {
         let hdfs = clients.get();
-        if range.is_some()
+        if let Some(Range { end, .. }) = range
             && let Some(located) = hdfs.recent_files.get(&path)
+            // A truncated file may have been repaired meanwhile.
+            && end <= located.reader.file_length() as u64
         {
-            let file = OpenFile { path: path.clone(), located, hdfs };
-            match self.read_file(&file, range.clone()).await {
+            let (file, began) = (OpenFile { path: path.clone(), located, hdfs }, Instant::now());
+            let error = match self.read_file(&file, range.clone()).await {
                 Ok(read) => return Ok(read),
-                // The blocks may have been moved or deleted, which only the NameNode can tell.
-                Err(_) => file.hdfs.recent_files.remove(&path),
+                Err(error) => error,
+            };
+            // The blocks may have been moved or deleted, which only the NameNode can tell. After a timeout, the next attempt asks.
+            file.hdfs.recent_files.remove(&path);
+            if began.elapsed() >= file.hdfs.datanode_limit() {
+                return Err(error);
             }
+            debug!(
+                path,
+                error = error.detail,
+                "could not read from the known block locations; opening the file again"
+            );
         }
         let file = OpenFile::open(clients, path).await?;
         if range.is_some() && file.size() > WINDOW_BYTES {

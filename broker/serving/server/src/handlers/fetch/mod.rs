@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use aquifer_access::{Operation, Quota, Resource};
 use aquifer_types::TopicId;
+use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{FetchRequest, TopicName};
 
 use self::read::{Limits, ReadPass};
@@ -101,6 +102,9 @@ async fn answer(
                 }
                 return respond(call, &fetching, pass);
             }
+        }
+        if fetching.is_superseded() {
+            return respond::failed(call, Code::InvalidFetchSessionEpoch);
         }
         fetching.refresh();
     }

@@ -64,9 +64,10 @@ impl From<ApiError> for PartitionFailure {
 }
 
 impl PartitionFailure {
-    /// Whether there is no such partition.
+    /// Whether there is no such partition, or the client may not read it.
     fn is_unknown(&self) -> bool {
-        [Code::UnknownTopicOrPartition.code(), Code::UnknownTopicId.code()].contains(&self.failure.code)
+        let codes = [Code::UnknownTopicOrPartition, Code::UnknownTopicId, Code::TopicAuthorizationFailed];
+        codes.iter().any(|code| code.code() == self.failure.code)
     }
 }
 
@@ -93,7 +94,7 @@ pub(super) struct ReadPass {
     pub(super) bytes: usize,
     /// The response must be sent without waiting for more bytes.
     pub(super) settled: bool,
-    /// A partition does not exist. Every response repeats that error, so it must not end the wait by itself: the client would
+    /// A partition does not exist or is denied. Every response repeats that error, so it must not end the wait by itself: the client would
     /// fetch in a busy loop.
     pub(super) unknown: bool,
     pub(super) hold: Option<Hold>,
