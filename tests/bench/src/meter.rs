@@ -68,8 +68,8 @@ impl Meter {
     }
 }
 
-/// The idle time of an average processor. Time that a hypervisor has taken away is not idle. The kernel measures idle time exactly,
-/// but only samples the busy time, and those samples can miss a periodic load.
+/// The idle time of an average processor. Time that a hypervisor has taken away is not idle. The kernel's figures can be far off
+/// for a load that has the period of its own tick.
 pub(crate) fn idle_seconds() -> Result<f64, BenchError> {
     let text = fs::read_to_string("/proc/stat").map_err(BenchError::io("read /proc/stat"))?;
     // The first line has the sums, and each processor has another line.
