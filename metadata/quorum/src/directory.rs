@@ -29,6 +29,8 @@ const FORMAT: u32 = 1;
 pub(crate) struct Directory {
     dir: PathBuf,
     lock: Mutex<Option<File>>,
+    /// Held during a change of the identity. A member can learn its cluster's id while it completes the bootstrap.
+    changing: Mutex<()>,
 }
 
 /// The content of `identity.json`.
@@ -90,7 +92,7 @@ impl Directory {
         if free < DISK_RESERVE_BYTES {
             return Err(StartError::DiskFull { dir: dir.to_owned(), free, needed: DISK_RESERVE_BYTES });
         }
-        Ok(Self { dir: dir.to_owned(), lock: Mutex::new(Some(lock)) })
+        Ok(Self { dir: dir.to_owned(), lock: Mutex::new(Some(lock)), changing: Mutex::default() })
     }
 
     /// Releases the lock, even if handles of this member still exist.
@@ -143,11 +145,21 @@ impl Directory {
 
     /// Records that a bootstrap in progress has completed.
     pub(crate) fn founded(&self, node: NodeId) -> Result<(), StartError> {
+        let _changing = self.changing.lock();
         match self.identity(node, None)? {
             Some(identity) if identity.founding => {
                 self.set_identity(&Identity { founding: false, ..identity })
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Records the cluster's id, or checks it against the one that is already recorded.
+    pub(crate) fn joined(&self, node: NodeId, cluster: ClusterId, directory: u32) -> Result<(), StartError> {
+        let _changing = self.changing.lock();
+        match self.identity(node, Some(cluster))? {
+            Some(identity) if identity.cluster.is_some() => Ok(()),
+            _ => self.set_identity(&Identity::new(node, Some(cluster), directory)),
         }
     }
 
@@ -191,4 +203,28 @@ pub(crate) fn sync_directory(dir: &Path) -> io::Result<()> {
 pub(crate) fn io_error(action: &'static str, path: &Path) -> impl Fn(io::Error) -> StartError {
     let path = path.to_owned();
     move |source| StartError::Io { action, path: path.clone(), source }
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_runtime::Random;
+
+    use super::*;
+
+    #[test]
+    fn concurrent_changes_of_the_identity_are_both_kept() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let directory = Directory::open(dir.path()).expect("it is not in use");
+        let (node, cluster) = (NodeId(1), ClusterId(Random::seeded(1).uuid()));
+        for _ in 0..20 {
+            let founding = Identity { founding: true, ..Identity::new(node, None, 7) };
+            directory.set_identity(&founding).expect("written");
+            std::thread::scope(|scope| {
+                scope.spawn(|| directory.founded(node).expect("written"));
+                directory.joined(node, cluster, 7).expect("written");
+            });
+            let found = directory.identity(node, None).expect("readable");
+            assert_eq!(found, Some(Identity::new(node, Some(cluster), 7)));
+        }
+    }
 }

@@ -354,11 +354,7 @@ async fn bootstrap(quorum: Quorum, mine: Bootstrap) -> Result<(), String> {
         }
     };
     let Some(directory) = &inner.directory else { return Ok(()) };
-    let known = directory.identity(inner.node, Some(cluster)).map_err(|error| error.to_string())?;
-    if known.is_none_or(|identity| identity.cluster.is_none()) {
-        let identity = Identity::new(inner.node, Some(cluster), quorum.directory());
-        directory.set_identity(&identity).map_err(|error| error.to_string())?;
-    }
+    directory.joined(inner.node, cluster, quorum.directory()).map_err(|error| error.to_string())?;
     directory.write_meta_properties(inner.node, cluster, quorum.directory());
     Ok(())
 }
