@@ -155,7 +155,10 @@ impl Health {
                 (now_ms >= since_ms + health.grace_ms(symptom, now_ms)).then_some((since_ms, node, symptom))
             },
         );
-        due.min().map(|(_, node, symptom)| MarkDegraded { node, symptom: Some(symptom) })
+        let (_, node, symptom) = due.min()?;
+        // A slow disk holds up commits, and may therefore be noticed by these stalls first.
+        let is_disk = self.brokers[&node].samples.stalls_are_due_to_disk(self.disk_limit_us(node));
+        Some(MarkDegraded { node, symptom: Some(if is_disk { Symptom::SlowDisk } else { symptom }) })
     }
 
     /// A broker's vitals over the last 20 s, unless it has not reported recently.
@@ -169,10 +172,14 @@ impl Health {
 
     /// Whether a broker is a suspect, or its disk has just become much slower than its peers' disks.
     pub(crate) fn looks_slow(&self, node: NodeId) -> bool {
-        let peers_us = self.peer_median(node, Samples::disk_us).unwrap_or(0.0);
-        let limit_us = SUSPECT.disk_us.max(peers_us * SUSPECT.times_peers);
+        let limit_us = self.disk_limit_us(node);
         let health = self.brokers.get(&node);
         health.is_some_and(|health| health.suspect.is_some() || health.samples.disk_is_slow_again(limit_us))
+    }
+
+    /// The latency from which a broker's disk counts as slow.
+    fn disk_limit_us(&self, node: NodeId) -> f64 {
+        SUSPECT.disk_us.max(self.peer_median(node, Samples::disk_us).unwrap_or(0.0) * SUSPECT.times_peers)
     }
 
     /// Whether more than half of the brokers in service, and at least two, are slow in absolute terms.

@@ -30,7 +30,8 @@ pub(super) fn caused(
 }
 
 /// For each host, the delay of its own disk, or the mean delay that its peers report if that is longer. The mean is weighted by
-/// frames, because a nearly idle owner notices few pauses. A peer's delays below its `floor` count as none.
+/// frames, because a nearly idle owner notices few pauses. A peer's delays below its `floor` are left out. Counted as zero, they
+/// would lower the means with which that peer is then compared.
 fn by_host(
     reports: &BTreeMap<NodeId, LoadReport>,
     floor: impl Fn(NodeId, &LoadReport) -> f64,
@@ -42,9 +43,9 @@ fn by_host(
             let delay = fraction(delayed_ms, report);
             if host == owner {
                 longest.insert(owner, delay);
-            } else {
+            } else if delay >= floor {
                 let (weighted, weights) = sums.entry(host).or_default();
-                *weighted += if delay >= floor { delay * frames as f64 } else { 0.0 };
+                *weighted += delay * frames as f64;
                 *weights += frames as f64;
             }
         }

@@ -30,6 +30,8 @@ struct Sample {
     interval_ms: u64,
     disk_us: Option<f64>,
     stalled_ms: u64,
+    /// The part of `stalled_ms` for which the process was paused.
+    paused_ms: u64,
     written_bytes: f64,
 }
 
@@ -52,6 +54,7 @@ impl Samples {
             interval_ms: report.interval_ms,
             disk_us: report.vitals.disk_latency_us.map(|micros| micros as f64),
             stalled_ms: report.vitals.stalled_ms.max(delayed_ms).min(STALL_WINDOW_MS),
+            paused_ms: report.vitals.stalled_ms.min(STALL_WINDOW_MS),
             written_bytes: usages.map(|(_, usage)| usage.written_bytes as f64).sum(),
         });
         true
@@ -93,6 +96,13 @@ impl Samples {
     /// The fraction of the last `window_ms` for which the broker was stalled.
     pub(super) fn stalled_fraction(&self, window_ms: u64) -> Option<f64> {
         self.per_ms(window_ms, |sample| sample.stalled_ms as f64).map(|fraction| fraction.min(1.0))
+    }
+
+    /// Whether the disk explains the stalls: its recent latencies reach `limit_us`, and the process was mostly running.
+    pub(super) fn stalls_are_due_to_disk(&self, limit_us: f64) -> bool {
+        let total = |ms: fn(&Sample) -> u64| self.within(WINDOW_MS).map(ms).sum::<u64>();
+        self.disk_is_slow_again(limit_us)
+            && 2 * total(|sample| sample.paused_ms) < total(|sample| sample.stalled_ms)
     }
 
     pub(super) fn has_just_stalled(&self) -> bool {

@@ -298,6 +298,22 @@ fn a_stuttering_owner_cannot_blame_its_mirrors() {
 }
 
 #[test]
+fn a_broker_with_less_than_three_times_the_delays_of_its_peers_is_not_marked() {
+    let reports = |node, _| {
+        let copies = [(1, 400, 280), (2, 400, 100), (3, 400, 100)];
+        delayed(0, &Vec::from_iter(copies.into_iter().filter(|(host, ..)| *host != node)))
+    };
+    assert_eq!(Cluster::new(3).run(300, reports), []);
+}
+
+#[test]
+fn a_slow_disk_that_holds_up_commits_is_reported_as_a_slow_disk() {
+    let delays = delayed(0, &[(1, 400, 1_500)]).expect("a report").delays;
+    let reports = first(|_| LoadReport { delays: delays.clone(), ..disk(200) });
+    assert_eq!(Cluster::new(5).run(60, reports), [(16, 1, Some(Symptom::SlowDisk))]);
+}
+
+#[test]
 fn delays_that_all_brokers_cause_mark_none() {
     let reports = |node, _| delayed(0, &[(node % 5 + 1, 400, if node == 1 { 500 } else { 200 })]);
     assert_eq!(Cluster::new(5).run(300, reports), []);
