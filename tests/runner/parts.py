@@ -90,6 +90,22 @@ EXTENDED = [
         minutes=3,
     ),
     Part(
+        "links",
+        "links from Kafka 3.9 and Aquifer, and applications that move while brokers are killed",
+        tests="package(aquifer-compat) and test(/^links::extended::/)",
+        installs="kafka kafka3 streams flink",
+        covers=f"{COMPAT}/links.rs tests/compat/links broker/services/link",
+        minutes=10,
+    ),
+    Part(
+        "compliance",
+        "Samba's Active Directory with Kerberos, and erasure from MinIO across an outage",
+        tests="package(aquifer-compat) and test(/^compliance::extended::/)",
+        installs="kafka kerberos slapd samba minio",
+        covers=f"{COMPAT}/compliance.rs tests/compat/compliance broker/security/ldap broker/log/erasure",
+        minutes=3,
+    ),
+    Part(
         "plan",
         "the planner's figures, compared with a running cluster",
         tests="package(aquifer-compat) and test(/^plan::/)",
@@ -146,7 +162,7 @@ STANDARD = [
             "real Kafka clients and tools against the binary",
             tests="package(aquifer-compat)",
             installs="minio hdfs kafka streams applications clients matrix kcat kerberos logins prometheus "
-            "browser jq",
+            "browser kafka2 slapd",
         )
     ),
     Part(
@@ -155,5 +171,5 @@ STANDARD = [
         tests="package(aquifer-faults)",
         installs="minio hdfs kafka streams clients kcat kerberos faketime uml",
     ),
-    Part("sim", "500 seeds, restores, drills and every planted bug", function=simulation.standard),
+    Part("sim", "500 seeds, restores, drills, links and every planted bug", function=simulation.standard),
 ]

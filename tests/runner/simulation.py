@@ -17,6 +17,7 @@ def standard(step: Step) -> None:
     simulate(step, "0..40", "--restore")
     simulate(step, "0..3", "--lagging")
     simulate(step, "0..30", "--drills")
+    simulate(step, "0..20", "--links")
     for seed, *options in rows(REGRESSION_SEEDS):
         simulate(step, only(seed), *options)
     find_planted_bugs(step)
@@ -25,6 +26,7 @@ def standard(step: Step) -> None:
 def more_seeds(step: Step) -> None:
     simulate(step, "500..20000" if step.run.full else "500..2000")
     simulate(step, "3..1000" if step.run.full else "3..76", "--lagging")
+    simulate(step, "20..2000" if step.run.full else "20..100", "--links")
 
 
 def balancing(step: Step) -> None:

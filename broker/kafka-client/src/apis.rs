@@ -16,7 +16,7 @@ mod m {
 }
 
 /// A request that this client can send.
-pub(crate) trait Api: Request + Sync {
+pub trait Api: Request + Sync {
     /// The versions that it knows.
     const SUPPORTED_VERSIONS: RangeInclusive<i16>;
     /// The layout of the response, for the guard.
@@ -124,6 +124,7 @@ apis! {
     AlterClientQuotasRequest 0..=1, ALTER_CLIENT_QUOTAS;
     ListTransactionsRequest 0..=2, LIST_TRANSACTIONS;
     DescribeTransactionsRequest 0..=0, DESCRIBE_TRANSACTIONS;
+    EndTxnRequest 0..=5, END_TXN;
     DescribeProducersRequest 0..=0, DESCRIBE_PRODUCERS;
     WriteTxnMarkersRequest 1..=1, WRITE_TXN_MARKERS;
     UpdateFeaturesRequest 1..=2, UPDATE_FEATURES;

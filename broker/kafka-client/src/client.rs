@@ -34,7 +34,7 @@ type Leaders = BTreeMap<TopicPartition, Option<i32>>;
 /// A client of a Kafka cluster. Calls can run concurrently, and can be cancelled.
 pub struct Client {
     config: ClientConfig,
-    pool: Pool,
+    pub(crate) pool: Pool,
     /// The most recently reported brokers.
     nodes: Mutex<Vec<Node>>,
     /// The cached leaders of the most recently requested partitions. A failure clears the cache.
@@ -144,13 +144,16 @@ impl Client {
         Ok(())
     }
 
-    /// Sends `request` to the first broker that answers.
-    pub(crate) async fn any<R: Api>(&self, request: &R) -> Result<R::Response, ClientError> {
+    /// Sends `request` to the first broker that answers, once.
+    ///
+    /// # Errors
+    /// No broker responds. Error codes in the response are left to the caller.
+    pub async fn any<R: Api>(&self, request: &R) -> Result<R::Response, ClientError> {
         self.send_to_any(request).await?.decode()
     }
 
     #[boxed]
-    async fn send_to_any(&self, request: &dyn AnyRequest) -> Result<RawResponse, ClientError> {
+    pub(crate) async fn send_to_any(&self, request: &dyn AnyRequest) -> Result<RawResponse, ClientError> {
         let mut failed = None;
         for address in self.candidates() {
             match self.pool.send(&address, request).await {
@@ -214,8 +217,11 @@ impl Client {
         self.pool.send(&self.address(node).await?, request).await?.decode()
     }
 
-    /// Sends `request` to the broker at `address`.
-    pub(crate) async fn to<R: Api>(&self, address: &str, request: &R) -> Result<R::Response, ClientError> {
+    /// Sends `request` to the broker at `address`, once.
+    ///
+    /// # Errors
+    /// The broker does not respond. Error codes in the response are left to the caller.
+    pub async fn to<R: Api>(&self, address: &str, request: &R) -> Result<R::Response, ClientError> {
         self.pool.send(address, request).await?.decode()
     }
 
@@ -240,12 +246,30 @@ impl Client {
     }
 
     /// The address of a group's coordinator.
-    pub(crate) async fn coordinator(&self, group: &str) -> Result<String, ClientError> {
+    ///
+    /// # Errors
+    /// The coordinator is not available, or the user may not describe the group.
+    #[boxed]
+    pub async fn coordinator(&self, group: &str) -> Result<String, ClientError> {
         let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(group.to_owned()));
         let answer = self.any(&request).await?;
         let message = answer.error_message.as_deref();
         accepted(format_args!("the coordinator of group '{group}'"), answer.error_code, message)?;
         Ok(address(&answer.host, answer.port))
+    }
+
+    /// The address of a partition's leader.
+    ///
+    /// # Errors
+    /// The partition does not exist, or has no leader until the timeout.
+    #[boxed]
+    pub async fn leader_address(&self, partition: &TopicPartition) -> Result<String, ClientError> {
+        self.with_retries(|| async {
+            self.learn_leaders(std::slice::from_ref(partition)).await?;
+            let leaders = self.by_leader(std::slice::from_ref(partition)).await?;
+            self.address(leaders.into_keys().next().unwrap_or_default()).await
+        })
+        .await
     }
 
     /// Groups partitions by their leader. A partition without a leader causes a retriable error.

@@ -9,7 +9,7 @@ use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response as quorum_response;
 use kafka_protocol::messages::{
-    BrokerId, DescribeClusterRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
+    BrokerId, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest, DescribeQuorumRequest,
     ListPartitionReassignmentsRequest,
 };
 
@@ -18,6 +18,7 @@ use crate::client::{Client, topic_name};
 use crate::error::{ClientError, accepted};
 use crate::metadata::{Node, TopicPartition, address};
 use crate::offsets::by_topic;
+use crate::raw::InVersions;
 
 /// The topic name of the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -124,7 +125,8 @@ impl Client {
     pub async fn cluster_rights(&self) -> Result<Vec<AclOperation>, ClientError> {
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
         self.with_retries(|| async {
-            let answer = self.any(&request).await?;
+            let answer: DescribeClusterResponse =
+                self.send_to_any(&InVersions(&request, 0..=2)).await?.decode()?;
             accepted("the cluster", answer.error_code, answer.error_message.as_deref())?;
             let bits = answer.cluster_authorized_operations;
             let operations = (0..i32::BITS - 1).filter(|bit| bits & (1 << bit) != 0);

@@ -9,6 +9,7 @@ use aquifer_sasl::JaasError;
 use aquifer_tls::{ClientTls, TlsError, TlsOptions};
 
 use crate::login::{LoginOptions, SaslCredentials};
+use crate::raw::Dialer;
 
 const PROTOCOLS: Kind = Kind::Choice(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]);
 
@@ -56,6 +57,8 @@ pub struct ClientConfig {
     pub login: LoginOptions,
     /// Credentials that take precedence over all configured ones.
     pub obtained: Option<Obtained>,
+    /// Replaces TCP and TLS.
+    pub dialer: Option<Arc<dyn Dialer>>,
 }
 
 /// Credentials that the caller has obtained itself.

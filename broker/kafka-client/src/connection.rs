@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_guard::check_response;
@@ -10,7 +11,7 @@ use aquifer_tls::{ClientTls, remedy};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
@@ -18,11 +19,12 @@ use crate::apis::{AnyRequest, Api};
 use crate::config::{ClientConfig, ConfigError};
 use crate::error::{ClientError, accepted};
 use crate::login::{SaslCredentials, log_in};
+use crate::raw::{ByteStream, Dialer};
 
 /// The largest answer that is read.
 const MOST_ANSWER_BYTES: usize = 256 << 20;
-/// A response's buffer grows with the received bytes, not with the announced length.
-const READ_AHEAD_BYTES: usize = 1 << 20;
+/// Beyond this size, a response's buffer grows with the received bytes, not with the announced length.
+const READ_AHEAD_BYTES: usize = 32 << 20;
 
 /// The settings that all connections of a client share.
 #[derive(Debug)]
@@ -33,17 +35,15 @@ pub(crate) struct Connector {
     login: Option<SaslCredentials>,
     /// Addresses that the user gave. Others come from the brokers.
     given: Vec<String>,
+    dialer: Option<Arc<dyn Dialer>>,
 }
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// A connection to a broker, with one request at a time. Drop it after a call has failed or was cancelled.
 pub(crate) struct Connection {
     address: String,
     client_id: StrBytes,
     limit: Duration,
-    stream: Box<dyn Stream>,
+    stream: Box<dyn ByteStream>,
     correlation: i32,
     /// The lowest and the highest version that the broker supports, by API key.
     served: BTreeMap<i16, (i16, i16)>,
@@ -76,6 +76,7 @@ impl Connector {
             tls: config.client_tls()?,
             login: config.login()?,
             given: config.options.bootstrap_servers.clone(),
+            dialer: config.dialer.clone(),
         })
     }
 
@@ -101,7 +102,10 @@ impl Connector {
         Ok(connection)
     }
 
-    async fn open(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+    async fn open(&self, address: &str) -> io::Result<Box<dyn ByteStream>> {
+        if let Some(dialer) = &self.dialer {
+            return dialer.dial(address).await;
+        }
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
@@ -233,7 +237,7 @@ fn host(address: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
-async fn exchange(stream: &mut Box<dyn Stream>, frame: &[u8]) -> io::Result<Bytes> {
+async fn exchange(stream: &mut Box<dyn ByteStream>, frame: &[u8]) -> io::Result<Bytes> {
     stream.write_all(frame).await?;
     stream.flush().await?;
     let mut length = [0; 4];
@@ -258,7 +262,7 @@ async fn exchange(stream: &mut Box<dyn Stream>, frame: &[u8]) -> io::Result<Byte
 fn broken(address: &str, error: &io::Error) -> ClientError {
     let reason = match error.kind() {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-            "the connection was closed; check that security.protocol matches the listener, which may require TLS or SASL"
+            "the connection was closed; check that security.protocol matches the listener, which may require TLS or SASL, and see the broker's log"
                 .to_owned()
         }
         io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),

@@ -2,7 +2,7 @@ mod fetched;
 
 use std::collections::BTreeMap;
 
-use aquifer_record::{BatchError, Batches, Header, Records};
+use aquifer_record::{BatchError, FetchedBatches, Header, Records};
 use aquifer_runtime::boxed;
 use bytes::Bytes;
 use futures::future::join_all;
@@ -141,12 +141,8 @@ fn read(
     mut aborted: Aborted,
     records: &mut Vec<ConsumedRecord>,
 ) -> Result<(), BatchError> {
-    for batch in Batches::new(bytes) {
-        let (header, batch) = match batch {
-            // Kafka may truncate the last batch of a full response, but never the first.
-            Err(BatchError::Truncated { .. }) => break,
-            batch => batch?,
-        };
+    for batch in FetchedBatches::new(bytes, *next) {
+        let (header, batch) = batch?;
         if !aborted.covers(&header, &batch)? && !header.is_control() {
             for record in Records::new(&batch)? {
                 let record = record?;

@@ -80,7 +80,7 @@ pub enum ClientError {
 
 impl ClientError {
     /// Whether the same call may succeed soon.
-    pub(crate) fn is_retriable(&self) -> bool {
+    pub fn is_retriable(&self) -> bool {
         match self {
             Self::Connection { .. } | Self::Timeout { .. } => true,
             Self::Refused { code, .. } => code.is_retriable(),
@@ -107,7 +107,10 @@ impl ClientError {
 }
 
 /// Converts an error code to a result. `what` is the subject of the request.
-pub(crate) fn accepted(what: impl ToString, code: i16, message: Option<&str>) -> Result<(), ClientError> {
+///
+/// # Errors
+/// The code is not 0.
+pub fn accepted(what: impl ToString, code: i16, message: Option<&str>) -> Result<(), ClientError> {
     match ResponseError::try_from_code(code) {
         None => Ok(()),
         Some(code) => {

@@ -84,7 +84,7 @@ pub struct Metadata {
 
 impl Metadata {
     /// Takes the brokers of a response, and its topics that have no error.
-    pub(crate) fn from_response(response: &MetadataResponse) -> Self {
+    pub fn from_response(response: &MetadataResponse) -> Self {
         let mut nodes: Vec<_> = response
             .brokers
             .iter()

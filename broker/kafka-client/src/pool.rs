@@ -9,8 +9,8 @@ use crate::apis::AnyRequest;
 use crate::connection::{Connection, Connector, RawResponse};
 use crate::error::ClientError;
 
-/// Idle connections that are kept for each address.
-const MOST_IDLE: usize = 4;
+/// Idle connections that are kept for each address. A link needs one for each producer whose request it is forwarding.
+const MOST_IDLE: usize = 256;
 /// How long a connection may be idle. Brokers close theirs after `connections.max.idle.ms`, ten minutes by default.
 const LONGEST_IDLE: Duration = Duration::from_secs(60);
 
@@ -42,6 +42,9 @@ impl Pool {
         // An unsupported request was not sent, so the connection is still usable.
         if matches!(answer, Ok(_) | Err(ClientError::Unsupported { .. })) {
             self.put_back(connection);
+        } else if matches!(answer, Err(ClientError::Connection { .. })) {
+            // If the broker has restarted, its other connections would each fail a request too.
+            self.idle.lock().remove(address);
         }
         answer
     }

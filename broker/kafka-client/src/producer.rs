@@ -243,7 +243,13 @@ impl<'a> Producer<'a> {
             .with_acks(-1)
             .with_timeout_ms(DURABLE_LIMIT_MS)
             .with_topic_data(vec![topic]);
-        let response = self.client.at(leader, &request).await?;
+        let response = self.client.at(leader, &request).await.map_err(|error| match error {
+            // The leader has left the cluster since the last metadata.
+            ClientError::Missing(what) => {
+                ClientError::Refused { what, code: ResponseError::LeaderNotAvailable, message: None }
+            }
+            error => error,
+        })?;
         let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let results: BTreeMap<i32, _> = results.map(|result| (result.index, result)).collect();
         let mut failure = None;

@@ -341,7 +341,11 @@ impl Client {
     }
 
     /// The node id and the address of the coordinator.
-    async fn transaction_coordinator(&self, id: &str) -> Result<(i32, String), ClientError> {
+    ///
+    /// # Errors
+    /// The coordinator is not available, or the user may not describe the transactional id.
+    #[boxed]
+    pub async fn transaction_coordinator(&self, id: &str) -> Result<(i32, String), ClientError> {
         let request = FindCoordinatorRequest::default()
             .with_key(StrBytes::from_string(id.to_owned()))
             .with_key_type(TRANSACTION_KEY);

@@ -32,7 +32,8 @@ impl Client {
     /// The request fails, for example because the user lacks the required permission.
     #[boxed]
     pub async fn users(&self) -> Result<Vec<User>, ClientError> {
-        let request = DescribeUserScramCredentialsRequest::default().with_users(None);
+        // Kafka does not respond if it denies a request whose list is null.
+        let request = DescribeUserScramCredentialsRequest::default().with_users(Some(Vec::new()));
         self.with_retries(|| async {
             let answer = self.any(&request).await?;
             accepted("users", answer.error_code, answer.error_message.as_deref())?;

@@ -76,9 +76,12 @@ pub(crate) struct Bundle {
 }
 
 #[derive(Debug, Args)]
+#[command(subcommand_negates_reqs = true)]
 pub(crate) struct Certs {
+    #[command(subcommand)]
+    pub(crate) command: Option<CertsCommand>,
     /// Output directory. An existing CA in this directory is reused.
-    #[arg(long, default_value = "certs")]
+    #[arg(long, default_value = "certs", global = true)]
     pub(crate) dir: PathBuf,
     /// Comma-separated node ids. Creates a certificate for each node's internal port.
     #[arg(long, value_name = "ID,…", value_delimiter = ',', required_unless_present = "host")]
@@ -89,6 +92,16 @@ pub(crate) struct Certs {
     /// With --host: keep an existing certificate if it has exactly these names, and replace it otherwise.
     #[arg(long, requires = "host")]
     pub(crate) if_needed: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CertsCommand {
+    /// Add certificates that this CA has issued to its revocation list, `crl.pem`.
+    Revoke {
+        /// PEM files with the certificates, such as `certs/node-2/keystore.pem`. Without any, the list is only created.
+        #[arg(value_name = "FILE")]
+        certificates: Vec<PathBuf>,
+    },
 }
 
 #[derive(Debug, Subcommand)]

@@ -22,7 +22,7 @@ use rcgen::{
 };
 
 /// Far in the future, so that certificates never expire unexpectedly.
-const LAST_YEAR: i32 = 2126;
+pub(crate) const LAST_YEAR: i32 = 2126;
 
 /// Why no certificates were made.
 #[derive(Debug, thiserror::Error)]
@@ -137,7 +137,7 @@ fn is_name(name: &str) -> bool {
 }
 
 /// The certificate and the issuer of the CA in `dir`. Creates the CA if necessary.
-fn authority(dir: &Path) -> Result<(String, Issuer<'static, KeyPair>), CertsError> {
+pub(crate) fn authority(dir: &Path) -> Result<(String, Issuer<'static, KeyPair>), CertsError> {
     fs::create_dir_all(dir).map_err(file(dir))?;
     let (certificate, key) = (dir.join("ca.pem"), dir.join("ca.key"));
     match (certificate.exists(), key.exists()) {
@@ -261,7 +261,7 @@ mod tests {
         let files = |node: u32| {
             let keystore = dir.path().join(format!("node-{node}/keystore.pem"));
             let ca = dir.path().join(format!("node-{node}/truststore.pem"));
-            Security::Tls(TlsFiles { certificate: keystore.clone(), key: keystore, ca })
+            Security::Tls(TlsFiles { crl: None, certificate: keystore.clone(), key: keystore, ca })
         };
         for node in [1, 2] {
             TcpTransport::bind("127.0.0.1:0", NodeId(node), &files(node)).await.expect("fits");
@@ -284,7 +284,7 @@ mod tests {
                 .contains("already exists")
         );
         let ca = dir.path().join("ca.pem");
-        let files = TlsFiles { certificate: keystore.clone(), key: keystore, ca };
+        let files = TlsFiles { crl: None, certificate: keystore.clone(), key: keystore, ca };
         let error = files.check(NodeId(1)).expect_err("it is no node's").to_string();
         assert!(error.contains("contains no node id"), "{error}");
         for bad in ["", "../x", "a/b", "a b"] {

@@ -12,9 +12,10 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 use tokio::runtime::Runtime;
 
+use crate::acl_explain::AclCommand;
 use crate::arguments::{
-    AccessCommand, BalanceCommand, Bundle, Certs, Check, DemoCommand, Doctor, NodeCommand, Quickstart,
-    Recover, Serve, StoreCommand,
+    AccessCommand, BalanceCommand, Bundle, Certs, CertsCommand, Check, DemoCommand, Doctor, NodeCommand,
+    Quickstart, Recover, Serve, StoreCommand,
 };
 use crate::certs::{self, HostKeystore};
 use crate::deleted_topics::{self, TopicCommand};
@@ -55,7 +56,7 @@ pub(crate) enum Command {
     /// Describe and alter the dynamic configuration of topics, brokers and groups.
     Config(config::ConfigArguments),
     /// List, create, delete, export and import ACLs, and show who can access a resource.
-    Acl(acl::AclArguments),
+    Acl(AclCommand),
     /// List, create and delete SCRAM users.
     User(user::UserArguments),
     /// List and alter client quotas.
@@ -84,6 +85,21 @@ pub(crate) enum Command {
     /// --command-config or --profile selects.
     #[command(subcommand)]
     Balance(BalanceCommand),
+    /// Move from Apache Kafka or another Aquifer cluster at the same offsets, and back. See docs/start/migration.md.
+    ///
+    /// All commands except `check` and `verify` use the admin socket of a running broker on this host, or the cluster that
+    /// --bootstrap-server, --command-config or --profile selects.
+    #[command(subcommand)]
+    Link(crate::link::LinkCommand),
+    /// Show the progress of the erasure of removed records. See docs/operate/compliance.md.
+    ///
+    /// Uses the admin socket of a running broker on this host, or the cluster that --bootstrap-server, --command-config or --profile
+    /// selects.
+    #[command(subcommand)]
+    Erase(crate::erase::EraseCommand),
+    /// Verify a node's audit log. See docs/operate/compliance.md.
+    #[command(subcommand)]
+    Audit(crate::audit::AuditCommand),
     /// Run a node in the foreground.
     Serve(Serve),
     /// Validate a node's configuration without starting the node.
@@ -148,7 +164,10 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Check(arguments) => serve::check(&arguments),
         Command::Bundle(arguments) => bundle::run(&arguments),
         Command::Doctor(arguments) => return doctor::run(&arguments),
-        Command::Certs(Certs { dir, nodes, host, if_needed }) => {
+        Command::Certs(Certs { dir, command: Some(CertsCommand::Revoke { certificates }), .. }) => {
+            crate::revoke::revoke(&dir, &certificates).map(|advice| show(&advice))
+        }
+        Command::Certs(Certs { dir, nodes, host, if_needed, command: None }) => {
             if !nodes.is_empty() {
                 certs::make(&dir, &nodes)?;
                 show(&certs::advice(&dir, &nodes));
@@ -166,16 +185,20 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Access(command) => return access_commands::run(&command),
         Command::Node(command) => return node_commands::run(&command),
         Command::Balance(command) => return balance::run(&command),
+        Command::Link(command) => return ask(crate::link::run(&command)),
+        Command::Erase(command) => return ask(crate::erase::run(&command)),
+        Command::Audit(command) => return crate::audit::run(&command),
         Command::Recover(recover) => return node_commands::recover(&recover),
         Command::Restore(arguments) => crate::restore::run(&arguments),
         Command::Quorum(command) => crate::restore::quorum(&command),
         Command::Plan(arguments) => return ask(aquifer_cli::plan::run(&arguments)),
         Command::Cluster(arguments) => return ask(cluster::run(&arguments)),
         Command::Topic(TopicCommand::Kafka(arguments)) => ask(topic::run(&arguments)),
-        Command::Topic(TopicCommand::Deleted(command)) => ask(deleted_topics::run(&command)),
+        Command::Topic(TopicCommand::Admin(command)) => ask(deleted_topics::run(&command)),
         Command::Group(arguments) => ask(group::run(&arguments)),
         Command::Config(arguments) => ask(config::run(&arguments)),
-        Command::Acl(arguments) => ask(acl::run(&arguments)),
+        Command::Acl(AclCommand::Kafka(arguments)) => ask(acl::run(&arguments)),
+        Command::Acl(AclCommand::Admin(command)) => ask(crate::acl_explain::run(&command)),
         Command::User(arguments) => ask(user::run(&arguments)),
         Command::Profile(arguments) => aquifer_cli::profile::run(&arguments),
         Command::Quota(arguments) => ask(quota::run(&arguments)),

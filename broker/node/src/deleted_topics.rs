@@ -4,44 +4,17 @@ use aquifer_admin::{AdminClient, DeletedTopicReport, PurgeRequest, UndeleteReque
 use aquifer_cli::topic::TopicArguments;
 use aquifer_cli::{Outcome, Table, confirm};
 use aquifer_types::Counted;
-use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use clap::{Args, Subcommand};
 use hyper::Method;
 use indicatif::BinaryBytes;
 use serde_json::json;
 
 use crate::balance::topic_name;
 use crate::broker_admin::{BrokerArgs, note, timestamp};
+use crate::extended::Extended;
 
 /// The subcommands of `aquifer topic`: those of `aquifer-cli`, and those of this module.
-#[derive(Debug)]
-pub(crate) enum TopicCommand {
-    Kafka(TopicArguments),
-    Deleted(DeletedCommand),
-}
-
-impl Args for TopicCommand {
-    fn augment_args(command: clap::Command) -> clap::Command {
-        DeletedCommand::augment_subcommands(TopicArguments::augment_args(command))
-    }
-
-    fn augment_args_for_update(command: clap::Command) -> clap::Command {
-        Self::augment_args(command)
-    }
-}
-
-impl FromArgMatches for TopicCommand {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        match matches.subcommand_name().is_some_and(DeletedCommand::has_subcommand) {
-            true => DeletedCommand::from_arg_matches(matches).map(Self::Deleted),
-            false => TopicArguments::from_arg_matches(matches).map(Self::Kafka),
-        }
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
-    }
-}
+pub(crate) type TopicCommand = Extended<TopicArguments, DeletedCommand>;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeletedCommand {
@@ -214,7 +187,7 @@ mod tests {
         Cli::command().debug_assert();
         assert!(matches!(parse("aquifer topic ls -b host:1 --format json"), TopicCommand::Kafka(_)));
         let line = "aquifer topic undelete a --id -AB --as b --retention-ms -1 --json";
-        let TopicCommand::Deleted(DeletedCommand::Undelete(undelete)) = parse(line) else { panic!("{line}") };
+        let TopicCommand::Admin(DeletedCommand::Undelete(undelete)) = parse(line) else { panic!("{line}") };
         assert_eq!((undelete.selection.id.as_deref(), undelete.retention_ms), (Some("-AB"), Some(-1)));
     }
 
@@ -223,7 +196,7 @@ mod tests {
         for line in
             ["aquifer topic -b host:1 purge a --socket s", "aquifer topic purge a -b host:1 --socket s"]
         {
-            let TopicCommand::Deleted(DeletedCommand::Purge(purge)) = parse(line) else { panic!("{line}") };
+            let TopicCommand::Admin(DeletedCommand::Purge(purge)) = parse(line) else { panic!("{line}") };
             assert!(
                 purge.broker.client().is_err_and(|error| error.to_string().contains("--bootstrap-server"))
             );

@@ -4,7 +4,9 @@
 //! are in `aquifer-cli`.
 
 mod access_commands;
+mod acl_explain;
 mod arguments;
+mod audit;
 mod balance;
 mod broker_admin;
 mod bundle;
@@ -13,13 +15,17 @@ mod commands;
 mod configuration;
 mod deleted_topics;
 mod doctor;
+mod erase;
+mod extended;
 mod installed;
+mod link;
 mod manual;
 mod node_commands;
 mod options_file;
 mod probe;
 mod quickstart;
 mod restore;
+mod revoke;
 mod serve;
 mod store;
 mod version;

@@ -55,11 +55,19 @@ pub(crate) fn check(arguments: &Check) -> Outcome {
     let mut given = given(arguments.config.as_deref(), &arguments.overrides)?;
     fit_defaults(&mut given);
     given.notices().iter().for_each(|notice| show(notice));
-    let settings = Settings::from_raw(&given)?;
+    let mut settings = Settings::from_raw(&given)?;
     let found = keys::check(&settings);
     found.notices.iter().for_each(|notice| show(notice));
     if !found.problems.is_empty() {
         return Err(keys::Unusable(found.problems).into());
+    }
+    if settings.ldap.is_on() && settings.roles.broker {
+        let checked = crate::commands::ask(async { Ok(keys::check_directory(&settings).await) })?;
+        let failures = checked.map_err(|error| format!("the node cannot use the directory: {error}"))?;
+        show("the directory accepts the service account, and its users and groups can be read");
+        settings
+            .warnings
+            .extend(failures.iter().map(|failure| format!("a server of ldap.url is unavailable: {failure}")));
     }
     settings.warnings.iter().for_each(|warning| show(&format!("warning: {warning}")));
     let verdict =

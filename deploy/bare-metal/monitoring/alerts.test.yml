@@ -43,6 +43,9 @@ tests:
       - {series: 'process_max_fds{job="aquifer", instance="n1"}', values: 1000x120}
       - {series: 'aquifer_server_unsupported_requests_total{job="aquifer", instance="n1"}', values: 0x120}
       - {series: 'aquifer_server_connection_panics_total{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_link_stopped_partitions{job="aquifer", instance="n1", link="old"}', values: 0x120}
+      - {series: 'aquifer_link_failures{job="aquifer", instance="n1", link="old"}', values: 0x120}
+      - {series: 'aquifer_link_groups_on_both_clusters{job="aquifer", instance="n1", link="old"}', values: 0x120}
     promql_expr_test:
       - {expr: 'count(ALERTS) or vector(0)', eval_time: 2h, exp_samples: [{labels: '{}', value: 0}]}
 
@@ -121,6 +124,11 @@ tests:
       - {series: 'aquifer_spool_single_copy_objects{job="aquifer", instance="n1"}', values: 3x120}
       - {series: 'aquifer_compaction_failing{job="aquifer", instance="n1", topic="t", partition="0"}', values: 1x120}
       - {series: 'aquifer_audit_dropped_events_total{job="aquifer", instance="n1"}', values: 0+1x120}
+      - {series: 'aquifer_audit_sequence{job="aquifer", instance="n1"}', values: 90x30 20x90}
+      - {series: 'aquifer_audit_failing{job="aquifer", instance="n1"}', values: 1x120}
+      - {series: 'aquifer_directory_available{job="aquifer", instance="n1"}', values: 0x120}
+      - {series: 'aquifer_crl_next_update_timestamp_seconds{job="aquifer", instance="n1", listener="SSL"}', values: 5000x120}
+      - {series: 'aquifer_erasure_delay_used_ratio{job="aquifer", instance="n1"}', values: 0.8x120}
       - {series: 'aquifer_share_dead_letters_dropped_total{job="aquifer", instance="n1"}', values: 0+1x120}
       - {series: 'aquifer_partitions_without_leader{job="aquifer", instance="n1"}', values: 4x120}
       - {series: 'aquifer_takeovers_blocked{job="aquifer", instance="n1"}', values: 1x120}
@@ -151,6 +159,9 @@ tests:
       - {series: 'process_max_fds{job="aquifer", instance="n1"}', values: 1000x120}
       - {series: 'aquifer_server_unsupported_requests_total{job="aquifer", instance="n1"}', values: 0+1x120}
       - {series: 'aquifer_server_connection_panics_total{job="aquifer", instance="n1"}', values: 0+1x120}
+      - {series: 'aquifer_link_stopped_partitions{job="aquifer", instance="n1", link="old"}', values: 1x120}
+      - {series: 'aquifer_link_failures{job="aquifer", instance="n1", link="old"}', values: 1x120}
+      - {series: 'aquifer_link_groups_on_both_clusters{job="aquifer", instance="n1", link="old"}', values: 1x120}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 1h
@@ -161,6 +172,11 @@ tests:
           - {labels: '{alertname="AquiferSpoolSingleCopy"}', value: 1}
           - {labels: '{alertname="AquiferCompactionFails"}', value: 1}
           - {labels: '{alertname="AquiferAuditEventsDropped"}', value: 1}
+          - {labels: '{alertname="AquiferAuditLogFails"}', value: 1}
+          - {labels: '{alertname="AquiferAuditLogShortened"}', value: 1}
+          - {labels: '{alertname="AquiferDirectoryUnavailable"}', value: 1}
+          - {labels: '{alertname="AquiferRevocationListEnds"}', value: 1}
+          - {labels: '{alertname="AquiferErasureLate"}', value: 1}
           - {labels: '{alertname="AquiferPartitionsWithoutLeader"}', value: 1}
           - {labels: '{alertname="AquiferTakeoverBlocked"}', value: 1}
           - {labels: '{alertname="AquiferUploadsBehind"}', value: 1}
@@ -187,3 +203,6 @@ tests:
           - {labels: '{alertname="AquiferFilesRunOut"}', value: 1}
           - {labels: '{alertname="AquiferOldClients"}', value: 1}
           - {labels: '{alertname="AquiferBug"}', value: 1}
+          - {labels: '{alertname="AquiferLinkStopped"}', value: 1}
+          - {labels: '{alertname="AquiferLinkFails"}', value: 1}
+          - {labels: '{alertname="AquiferGroupOnBothClusters"}', value: 1}

@@ -246,6 +246,28 @@ groups:
           summary: "A share group on {{ $labels.instance }} has archived records without writing their dead letters."
           action: "Find `without a dead letter` in the node's log, and correct the dead-letter topic: see docs/reference/groups.md#dead-letter-topics."
 
+      - alert: AquiferLinkStopped
+        expr: sum by (link) (aquifer_link_stopped_partitions) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Link {{ $labels.link }} has stopped {{ $value }} partition(s), because the source's log has lost records or has diverged."
+          action: "Run `aquifer link status {{ $labels.link }}` for the cause and the remedy: see docs/start/migration.md#problems."
+
+      - alert: AquiferLinkFails
+        expr: sum by (link) (aquifer_link_failures) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} cannot read or write its source."
+          action: "Run `aquifer link status {{ $labels.link }}` for the cause."
+
+      - alert: AquiferGroupOnBothClusters
+        expr: sum by (link) (aquifer_link_groups_on_both_clusters) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} group(s) of link {{ $labels.link }} process the same records on both clusters."
+          action: "Find the groups with `aquifer link status {{ $labels.link }}`, and stop their members on one cluster."
+
       - alert: AquiferFilesRunOut
         expr: process_open_fds{job="aquifer"} / process_max_fds{job="aquifer"} > 0.8
         for: 5m
@@ -260,6 +282,43 @@ groups:
         annotations:
           summary: "Events are missing from the audit log of {{ $labels.instance }}."
           action: "Check the free space and the speed of the disk that holds the audit log."
+
+      - alert: AquiferAuditLogFails
+        expr: aquifer_audit_failing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log."
+          action: "Find the cause in the node's log. With audit.on.failure=reject, the audited topics are unavailable meanwhile."
+
+      - alert: AquiferAuditLogShortened
+        expr: resets(aquifer_audit_sequence[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} has lost its end, or has begun a new chain."
+          action: "Unless the node's disk was replaced, treat this as tampering, and compare the log with a shipped copy."
+
+      - alert: AquiferDirectoryUnavailable
+        expr: aquifer_directory_available == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the directory, and refuses users after ldap.cache.max.age.ms."
+          action: "Run `aquifer check` on that host for the cause."
+
+      - alert: AquiferRevocationListEnds
+        expr: aquifer_crl_next_update_timestamp_seconds - time() < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "A revocation list of listener {{ $labels.listener }} on {{ $labels.instance }} expires within an hour, or has expired."
+          action: "Replace the file in ssl.crl.location. The node reloads it without a restart."
+
+      - alert: AquiferErasureLate
+        expr: max(aquifer_erasure_delay_used_ratio) > 0.75
+        labels: {severity: critical}
+        annotations:
+          summary: "An erasure has taken {{ $value | humanizePercentage }} of the time until its deadline."
+          action: "Run `aquifer erase status`, and remove the obstacles that it lists."
 
       - alert: AquiferOldClients
         expr: increase(aquifer_server_unsupported_requests_total[1h]) > 0

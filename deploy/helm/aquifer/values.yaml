@@ -70,6 +70,41 @@ sasl:
   # The user in that Secret who has all permissions. The aquifer command in the pods logs in as this user.
   admin: admin
 
+# Users and groups from LDAP or Active Directory. It needs sasl.existingSecret. With TLS, it also enables PLAIN.
+ldap:
+  # Such as ldaps://dc1.example.org. Setting it enables the directory.
+  urls: []
+  # openldap (the default) or active-directory.
+  schema: ""
+  bindDn: ""
+  userBaseDn: ""
+  # Default: userBaseDn.
+  groupBaseDn: ""
+  # A Secret whose key password has the password of bindDn.
+  existingSecret: ""
+  # A Secret whose key ca.crt has the private CA of the servers.
+  caSecret: ""
+
+audit:
+  # Such as /var/lib/aquifer/audit.log, on the pod's volume. Setting it enables the audit log. Nothing rotates the file.
+  file: ""
+  # Whether successful logins are recorded.
+  logins: false
+  # The topics whose reads and writes are recorded, as names or prefixes, such as "payments*".
+  topics: []
+  # continue (the default), or reject to refuse access to those topics while the file is unwritable.
+  onFailure: ""
+  # A Secret whose key secret makes the log tamper-evident.
+  existingSecret: ""
+
+crl:
+  # A Secret whose key crl.pem has the certificate revocation lists for all TLS ports. The nodes reload it without a restart.
+  existingSecret: ""
+
+erasure:
+  # The time within which removed records leave all storage, for topics that do not set their own. 0 sets no deadline.
+  maxDelayMs: 0
+
 # A listener for clients outside Kubernetes, with one Service for each broker.
 external:
   enabled: false

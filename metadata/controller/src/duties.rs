@@ -1,6 +1,8 @@
 //! The deletions that are due, and how the live brokers share them.
 
-use aquifer_image::{Command, ExpirePrepared, Image, RemoveObjects};
+use std::collections::BTreeSet;
+
+use aquifer_image::{Command, ExpirePrepared, Image, ObjectState, RemoveObjects};
 use aquifer_types::{NodeId, ObjectId};
 
 /// Objects in one [`Duty::DeleteObjects`]: a few seconds' work for a slow store, so that a controller
@@ -78,7 +80,9 @@ pub fn due(image: &Image, policy: &Policy, node: NodeId, now_ms: i64) -> Vec<Dut
     let marked_before = now_ms.saturating_sub(policy.removal_delay_ms);
     let Some(rank) = Rank::of(image, node) else { return duties };
     let is_free = |object: &ObjectId| !(policy.keeps_restore_point && image.is_protected(*object));
-    let deletable = || image.marked_until(marked_before).filter(is_free);
+    let is_early = |object: &ObjectId| matches!(image.object(*object), Some(ObjectState::Marked { at_ms, .. }) if *at_ms > marked_before);
+    let for_erasure: BTreeSet<_> = image.objects_to_erase(now_ms).filter(is_early).collect();
+    let deletable = || for_erasure.iter().copied().chain(image.marked_until(marked_before)).filter(is_free);
     let is_shared = deletable().nth(UNSHARED).is_some();
     let turn = (now_ms / TURN_MS).cast_unsigned();
     // The hash spreads ids that follow a pattern, such as every third one.

@@ -133,6 +133,9 @@ pub struct Topic {
     pub replication_factor: i16,
     /// Dynamic configs.
     pub configs: OrdMap<String, String>,
+    /// Present if a link has created the topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<Arc<crate::TopicLink>>,
 }
 
 /// A partition: who leads it and where its records are.
@@ -275,15 +278,20 @@ impl Share {
 
 /// The shares that some ranges have of their objects.
 #[derive(Debug, Default)]
-pub(crate) struct Shares(BTreeMap<ObjectId, Share>);
+pub(crate) struct Shares {
+    by_object: BTreeMap<ObjectId, Share>,
+    /// The stream and the object of each range.
+    pub(crate) ranges: Vec<(StreamId, ObjectId)>,
+}
 
 impl Shares {
     pub(crate) fn add(&mut self, range: &CommittedRange) {
-        self.0.entry(range.object).or_default().count(range.bytes);
+        self.by_object.entry(range.object).or_default().count(range.bytes);
+        self.ranges.push((range.stream, range.object));
     }
 
     pub(crate) fn by_object(self) -> BTreeMap<ObjectId, Share> {
-        self.0
+        self.by_object
     }
 }
 

@@ -37,7 +37,7 @@ use crate::entities::Broker;
 use crate::image::Image;
 use crate::rejection::Rejection;
 use crate::supported::Supported;
-use crate::{PointStep, Stage};
+use crate::{ERASE_DELAY_CONFIG, PointStep, Stage};
 
 /// A level of `aquifer.version`: which commands and which fields may be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -72,6 +72,10 @@ impl Level {
     pub const RECOVERY: Self = Self(10);
     /// Packed commands, batch headers in objects, and nested folders in the store.
     pub const THROUGHPUT: Self = Self(11);
+    /// Links to other clusters.
+    pub const LINKS: Self = Self::THROUGHPUT;
+    /// Erasure deadlines.
+    pub const ERASURE: Self = Self::THROUGHPUT;
     /// The highest level, at which new clusters start.
     pub const NEWEST: Self = Self::THROUGHPUT;
 }
@@ -86,6 +90,19 @@ impl Command {
             Self::MergeRanges(merge) if merge.index_bytes > 0 => Level::SCALE,
             Self::MergeRanges(merge) if merge.ranges.iter().any(MergedRange::is_of_compaction) => {
                 Level::TRANSACTIONS
+            }
+            Self::CreateTopic(create)
+                if create.configs.iter().any(|(name, _)| name == ERASE_DELAY_CONFIG) =>
+            {
+                Level::ERASURE
+            }
+            Self::AlterConfigs(alter)
+                if alter
+                    .changes
+                    .iter()
+                    .any(|(name, value)| name.ends_with(ERASE_DELAY_CONFIG) && value.is_some()) =>
+            {
+                Level::ERASURE
             }
             Self::AlterConfigs(alter) if !alter.expected.is_empty() => Level::TRANSACTIONS,
             Self::Bootstrap(_)
@@ -133,6 +150,8 @@ impl Command {
             | Self::UndeleteTopic(_)
             | Self::PurgeTopic(_)
             | Self::ChangeStore(_) => Level::RECOVERY,
+            Self::ChangeLink(_) => Level::LINKS,
+            Self::Erase(_) => Level::ERASURE,
         }
     }
 

@@ -72,6 +72,8 @@ pub struct Image {
     pub(crate) reassignments: OrdMap<(TopicId, i32), Reassignment>,
     /// The configs of brokers and groups. A topic's configs are stored in the topic.
     pub(crate) configs: OrdMap<ConfigResource, Configs>,
+    pub(crate) links: OrdMap<Arc<str>, Arc<crate::Link>>,
+    pub(crate) erasures: crate::erasure::Erasures,
     pub(crate) streams: StreamTable,
     /// By stream and first offset.
     pub(crate) manifests: OrdMap<(StreamId, u64), Manifest>,
@@ -244,6 +246,13 @@ impl Image {
         topic_changes(older, self)
     }
 
+    /// A copy with only what [`topic_changes`](Self::topic_changes) and [`changed`](Self::changed) need. A whole image would keep all
+    /// of its ranges in memory.
+    #[must_use]
+    pub fn only_topics(&self) -> Self {
+        Self { topics: self.topics.clone(), changed: self.changed, ..Self::default() }
+    }
+
     /// The partitions that differ from an older image. The cost is proportional to the changes.
     pub fn partition_changes<'a>(&'a self, older: &'a Image) -> impl Iterator<Item = PartitionChange<'a>> {
         partition_changes(older, self)
@@ -309,6 +318,11 @@ impl Image {
     /// All objects, by id.
     pub fn objects(&self) -> impl Iterator<Item = (ObjectId, &ObjectState)> {
         self.objects.iter().map(|(id, state)| (*id, state))
+    }
+
+    /// The objects from an id on.
+    pub fn objects_from(&self, first: ObjectId) -> impl Iterator<Item = (ObjectId, &ObjectState)> {
+        self.objects.range(first..).map(|(id, state)| (*id, state))
     }
 
     /// The live ranges that the stream's next leader replays: see [`Stream::replay_from`].

@@ -30,10 +30,12 @@ mod deleted;
 mod delta;
 mod diff;
 mod entities;
+mod erasure;
 pub mod features;
 mod generations;
 mod image;
 mod limits;
+mod links;
 mod manifests;
 mod names;
 mod object_ids;
@@ -64,10 +66,12 @@ pub use entities::{
     Broker, Commit, CommittedRange, Endpoint, Leaving, Moving, ObjectState, Parked, Partition, Reassignment,
     SecurityProtocol, Segment, SegmentMember, SegmentState, Share, Stream, StreamKind, Topic,
 };
+pub use erasure::{ERASE_DELAY_CONFIG, Erased, Erasure, ErasureStage, TopicErasure};
 pub use features::Level;
 pub use generations::{ConfirmGeneration, Generation, Generations, ReserveGeneration};
 pub use image::{Changed, Configs, Image};
 pub use limits::*;
+pub use links::{LINK_PRODUCER_IDS, Link, LinkSettings, LinkState, LinkStop, Selection, TopicLink};
 pub use manifests::{Extent, Head, Manifest, ManifestBlock, Summary};
 pub use names::{
     INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, SHARE_STATE_TOPIC, check_topic_name, is_internal,

@@ -56,3 +56,7 @@ pub const MAX_TOKEN_RENEWERS: usize = 100;
 pub const MAX_SECURITY_CHANGES: usize = 10_000;
 /// Comparisons of ACLs with filters that name no single resource, in one command.
 pub const MAX_ACL_COMPARISONS: usize = 10_000_000;
+/// Links of a cluster.
+pub const MAX_LINKS: usize = 100;
+/// Groups that one link records as moved.
+pub const MAX_MOVED_GROUPS: usize = 100_000;

@@ -92,6 +92,7 @@ impl OpenPoint {
             // These may depend on records after the cut.
             Command::MergeRanges(_)
             | Command::MarkCompacted(_)
+            | Command::Erase(_)
             | Command::SealRanges(_)
             | Command::UnsealRanges(_)
             | Command::HandOver(_)

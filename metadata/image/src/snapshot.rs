@@ -11,9 +11,11 @@ use crate::command::ConfigResource;
 use crate::entities::{
     Broker, CommittedRange, ObjectState, Parked, Partition, Reassignment, Segment, Stream, Topic, is_default,
 };
+use crate::erasure::Erasures;
 use crate::features::Level;
 use crate::generations::Generations;
 use crate::image::{Changed, Configs, Image};
+use crate::links::Link;
 use crate::manifests::Manifest;
 use crate::packed::{Packing, Unpacked};
 use crate::recovery::Recovery;
@@ -53,6 +55,10 @@ pub(crate) struct SnapshotWritten<'a> {
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     reassignments: &'a OrdMap<(TopicId, i32), Reassignment>,
     configs: &'a OrdMap<ConfigResource, Configs>,
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    links: &'a OrdMap<Arc<str>, Arc<Link>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    erasures: Option<&'a Erasures>,
     streams: NewRows<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ranges: Option<NewRows<'a>>,
@@ -99,6 +105,10 @@ pub(crate) struct SnapshotRead {
     #[serde(default)]
     reassignments: OrdMap<(TopicId, i32), Reassignment>,
     configs: OrdMap<ConfigResource, Configs>,
+    #[serde(default)]
+    links: OrdMap<Arc<str>, Arc<Link>>,
+    #[serde(default)]
+    erasures: Erasures,
     streams: BTreeMap<StreamId, Stream>,
     #[serde(default)]
     ranges: BTreeMap<(StreamId, u64), RangeRow>,
@@ -137,6 +147,8 @@ impl<'a> SnapshotWritten<'a> {
             assigned: &image.assigned,
             reassignments: &image.reassignments,
             configs: &image.configs,
+            links: &image.links,
+            erasures: (!is_default(&image.erasures)).then_some(&image.erasures),
             streams: NewRows::Streams(streams),
             ranges: (!is_packed).then_some(NewRows::Ranges(streams)),
             objects: (!is_packed).then_some(&image.objects),
@@ -183,6 +195,8 @@ impl SnapshotRead {
             assigned: self.assigned,
             reassignments: self.reassignments,
             configs: self.configs,
+            links: self.links,
+            erasures: self.erasures,
             manifests,
             objects,
             parked: self.parked,

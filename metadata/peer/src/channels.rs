@@ -111,6 +111,8 @@ channels! {
     67 LEGACY_CLIENTS "legacy-clients": Bulk, Empty => Json, 4 * MIB, 16 * MIB, 16;
     /// How long each copy of a broker's WAL has held up its commits.
     68 COPY_DELAYS "copy-delays": Bulk, Empty => PackedMap, 64 * KIB, 64 * KIB, 4;
+    /// The progress of a link on a broker.
+    69 LINK_PROGRESS "link-progress": Bulk, PackedMap => PackedMap, 64 * MIB, 128 * MIB, 16;
 }
 
 const _: () = {
@@ -164,6 +166,7 @@ mod tests {
         "65 dead-letters Bulk Raw Raw 16777236 50331648 256",
         "67 legacy-clients Bulk Empty Json 4194304 16777216 16",
         "68 copy-delays Bulk Empty PackedMap 65536 65536 4",
+        "69 link-progress Bulk PackedMap PackedMap 67108864 134217728 16",
     ];
 
     #[test]

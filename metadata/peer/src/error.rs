@@ -109,6 +109,14 @@ pub enum SetupError {
         /// What is wrong with it.
         reason: String,
     },
+    /// The revocation lists cannot be used.
+    #[error("cannot use {} (ssl.crl.location): {error}; `aquifer certs revoke` creates the list of the cluster's CA", path.display())]
+    Crl {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: aquifer_pki::CrlError,
+    },
     /// A file cannot be read.
     #[error("{}: {source}{}", path.display(), remedy(source))]
     File {

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_pki::RejectedCertificate;
+use aquifer_pki::{RejectedCertificate, Role};
 use aquifer_runtime::ReadAhead;
 use aquifer_types::NodeId;
 use futures::FutureExt as _;
@@ -174,6 +174,7 @@ impl Transport for TcpTransport {
             };
             // The protocol requires a server name, but the certificate is not checked against it.
             let name = ServerName::try_from("aquifer").expect("a legal name");
+            let (socket, switch) = tls.connections.wrap(socket);
             let connecting = tls
                 .connector()
                 .connect_with(name, ReadAhead::new(socket), |tls| tls.set_buffer_limit(SEND_BYTES));
@@ -181,7 +182,9 @@ impl Transport for TcpTransport {
                 io::ErrorKind::InvalidData => stranger(RejectedCertificate::unwrapped(error).to_string()),
                 _ => failed(error),
             })?;
-            let node = proven(stream.get_ref().1.peer_certificates()).map_err(stranger)?;
+            let chain = stream.get_ref().1.peer_certificates();
+            tls.connections.add(switch, chain, Role::Server).map_err(|error| stranger(error.to_string()))?;
+            let node = proven(chain).map_err(stranger)?;
             Ok(Wire { io: Box::new(stream), proven: Some(node), sealed: true })
         }
         .boxed()
@@ -190,16 +193,20 @@ impl Transport for TcpTransport {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Option<IpAddr>, Arrival)>> {
         async move {
             let (socket, from) = self.listener.accept().await?;
-            let acceptor = self.tls.as_ref().map(|tls| tls.acceptor());
+            let tls = self.tls.clone();
             let handshake = async move {
                 prepare(&socket)?;
-                let Some(acceptor) = acceptor else {
+                let Some(tls) = tls else {
                     return Ok(Wire { io: Box::new(socket), proven: None, sealed: false });
                 };
-                let accepting =
-                    acceptor.accept_with(ReadAhead::new(socket), |tls| tls.set_buffer_limit(SEND_BYTES));
+                let (socket, switch) = tls.connections.wrap(socket);
+                let accepting = tls
+                    .acceptor()
+                    .accept_with(ReadAhead::new(socket), |tls| tls.set_buffer_limit(SEND_BYTES));
                 let stream = accepting.await.map_err(RejectedCertificate::unwrapped)?;
-                let node = proven(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)?;
+                let chain = stream.get_ref().1.peer_certificates();
+                tls.connections.add(switch, chain, Role::Client).map_err(io::Error::other)?;
+                let node = proven(chain).map_err(io::Error::other)?;
                 Ok(Wire { io: Box::new(stream), proven: Some(node), sealed: true })
             };
             Ok((Some(from.ip().to_canonical()), handshake.boxed()))

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aquifer_pki::{
-    ClientVerifier, FileVersion, RejectedCertificate, ServerVerifier, Truststore, certified_key, provider,
-    validity,
+    ClientVerifier, Connections, FileVersion, RejectedCertificate, ServerVerifier, Truststore, certified_key,
+    provider, validity,
 };
 use aquifer_types::NodeId;
 use parking_lot::Mutex;
@@ -31,6 +31,8 @@ pub struct TlsFiles {
     pub key: PathBuf,
     /// The cluster's CA, or the nodes' own certificates. Only a CA vouches for the certificates that it signs.
     pub ca: PathBuf,
+    /// Revocation lists. With them, a reload also closes the connections that are no longer trusted.
+    pub crl: Option<PathBuf>,
 }
 
 /// The URI name that a node's certificate carries.
@@ -47,8 +49,12 @@ impl TlsFiles {
         load(self, node).map(drop)
     }
 
-    fn versions(&self) -> [Option<FileVersion>; 3] {
-        [&self.certificate, &self.key, &self.ca].map(|path| FileVersion::of(path))
+    fn versions(&self) -> Vec<Option<FileVersion>> {
+        [&self.certificate, &self.key, &self.ca]
+            .into_iter()
+            .chain(&self.crl)
+            .map(|path| FileVersion::of(path))
+            .collect()
     }
 }
 
@@ -58,6 +64,7 @@ pub struct NodeTls {
     files: TlsFiles,
     node: NodeId,
     loaded: Mutex<Arc<Loaded>>,
+    pub(crate) connections: Connections,
 }
 
 #[derive(Debug)]
@@ -66,7 +73,8 @@ struct Loaded {
     server: Arc<ServerConfig>,
     validity: (i64, i64),
     own_rejection: Option<RejectedCertificate>,
-    versions: [Option<FileVersion>; 3],
+    truststore: Arc<Truststore>,
+    versions: Vec<Option<FileVersion>>,
 }
 
 impl NodeTls {
@@ -75,7 +83,23 @@ impl NodeTls {
     /// # Errors
     /// As [`TlsFiles::check`].
     pub fn load(files: &TlsFiles, node: NodeId) -> Result<Self, SetupError> {
-        Ok(Self { files: files.clone(), node, loaded: Mutex::new(Arc::new(load(files, node)?)) })
+        let loaded = Mutex::new(Arc::new(load(files, node)?));
+        let tls = Self { files: files.clone(), node, loaded, connections: Connections::default() };
+        tls.close_untrusted();
+        Ok(tls)
+    }
+
+    fn close_untrusted(&self) {
+        if self.files.crl.is_some() {
+            for rejection in self.connections.follow(self.truststore()) {
+                tracing::warn!("closed a connection with another node: {rejection}");
+            }
+        }
+    }
+
+    /// The certificates and the revocation lists that other nodes are verified with.
+    pub fn truststore(&self) -> Arc<Truststore> {
+        Arc::clone(&self.loaded().truststore)
     }
 
     /// Reads the files again if they have changed, and returns whether it did. Blocks.
@@ -88,6 +112,7 @@ impl NodeTls {
         }
         let new = Arc::new(load(&self.files, self.node)?);
         *self.loaded.lock() = new;
+        self.close_untrusted();
         Ok(true)
     }
 
@@ -132,7 +157,14 @@ fn load(files: &TlsFiles, node: NodeId) -> Result<Loaded, SetupError> {
     }
     let validity = validity(&chain[0]).unwrap_or((i64::MIN, i64::MAX));
     let trusted = Truststore::new(&certificates(&files.ca)?);
-    let trusted = Arc::new(trusted.map_err(|error| unfit_file(&files.ca, error.to_string()))?);
+    let trusted = trusted.map_err(|error| unfit_file(&files.ca, error.to_string()))?;
+    // An expired list must never stop the quorum.
+    let trusted = Arc::new(match &files.crl {
+        Some(path) => trusted
+            .with_revocations(path, false)
+            .map_err(|error| SetupError::Crl { path: path.clone(), error })?,
+        None => trusted,
+    });
     let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| match error {
         pem::Error::Io(source) => SetupError::File { path: files.key.clone(), source },
         error => unfit_file(&files.key, format!("could not read a private key: {error}")),
@@ -152,11 +184,18 @@ fn load(files: &TlsFiles, node: NodeId) -> Result<Loaded, SetupError> {
     let mut server = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(unfit)?
-        .with_client_cert_verifier(Arc::new(ClientVerifier::new(trusted, true)))
+        .with_client_cert_verifier(Arc::new(ClientVerifier::new(trusted.clone(), true)))
         .with_cert_resolver(own);
     // Connections are long-lived, so session resumption would only prolong old authentications.
     server.send_tls13_tickets = 0;
-    Ok(Loaded { client: Arc::new(client), server: Arc::new(server), validity, own_rejection, versions })
+    Ok(Loaded {
+        client: Arc::new(client),
+        server: Arc::new(server),
+        validity,
+        own_rejection,
+        truststore: trusted,
+        versions,
+    })
 }
 
 /// The node that a certificate identifies, or the reason why it identifies none.

@@ -19,6 +19,7 @@ mod base64_uuid;
 mod counted;
 mod escape;
 mod number;
+mod pattern;
 
 pub use balance::{
     BalancePlan, BalanceState, BalanceStatus, BrokerLoad, BrokerVitals, Exclusion, LoadSample, Move,
@@ -28,3 +29,4 @@ pub use base64_uuid::{ClusterId, DiskId, InvalidId, StoreId, TopicId};
 pub use counted::Counted;
 pub use escape::{printable, single_line};
 pub use number::{BrokerEpoch, LeaderEpoch, LogIndex, NodeId, ObjectId, ProducerId, SegmentId, StreamId};
+pub use pattern::matches_pattern;

@@ -9,22 +9,26 @@
 //! `webpki` builds and validates every chain. This crate adds what Java accepts and `webpki` with `ring` does not: version 1
 //! certificates, the curve P-521, and ECDSA with SHA-512.
 //!
-//! Out of scope: options, keystore formats and sockets.
+//! Out of scope: options, keystore formats, and opening sockets.
 
 mod algorithms;
 mod common_name;
+mod connections;
 mod file_version;
 mod key;
 mod names;
 mod rejection;
+mod revocation;
 mod truststore;
 mod verifier;
 mod version1;
 
 pub use algorithms::provider;
+pub use connections::{Connections, Revocable, Switch};
 pub use file_version::FileVersion;
 pub use key::{KeyError, certified_key};
 pub use names::{hosts, subject, validity};
 pub use rejection::{Reason, RejectedCertificate};
-pub use truststore::{Truststore, UnusableEntry};
+pub use revocation::{CrlError, Revocations, serial_from};
+pub use truststore::{Role, Truststore, UnusableEntry};
 pub use verifier::{ClientVerifier, ServerVerifier};

@@ -42,6 +42,14 @@ pub enum Reason {
         "the certificate or an intermediate certificate has expired; renew it in the peer's ssl.keystore.location"
     )]
     Expired,
+    /// A revocation list names it, or one of its issuers.
+    #[error("the certificate or one of its issuers is revoked (ssl.crl.location); issue a new certificate")]
+    Revoked,
+    /// Its revocation status is unknown.
+    #[error(
+        "its issuer has no current revocation list, which ssl.crl.required demands; update the file of ssl.crl.location"
+    )]
+    NoCurrentList,
     /// The certificate is not valid yet.
     #[error(
         "the certificate or an intermediate certificate is not valid yet; check the clocks of both hosts"

@@ -1,6 +1,7 @@
 //! Which certificates are trusted.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use rustls::DistinguishedName;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
@@ -10,6 +11,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 use crate::algorithms::{ALGORITHMS, Algorithm};
 use crate::names::rfc2253;
 use crate::rejection::{Reason, RejectedCertificate};
+use crate::revocation::{CrlError, Revocations};
 use crate::version1::Relabelled;
 
 /// Trusted certificates. Each entry is trusted itself, byte for byte. Only entries that are CAs also vouch for what they sign.
@@ -19,6 +21,9 @@ pub struct Truststore {
     entries: BTreeSet<Vec<u8>>,
     /// The encoded subjects of all entries.
     subjects: BTreeSet<Vec<u8>>,
+    revocations: Option<Revocations>,
+    /// Whether a certificate is rejected unless its issuer has a current revocation list.
+    requires_list: bool,
 }
 
 /// A truststore entry that cannot be parsed.
@@ -31,8 +36,10 @@ pub struct UnusableEntry {
 
 /// The side of a connection that presents a certificate.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Role {
+pub enum Role {
+    /// It has opened the connection.
     Client,
+    /// It has accepted the connection.
     Server,
 }
 
@@ -65,6 +72,27 @@ impl Truststore {
             let _ = store.add(certificate.as_ref());
         }
         store
+    }
+
+    /// The same truststore with the revocation lists in a file. Revoked entries are no longer trusted. Blocks.
+    ///
+    /// # Errors
+    /// The file is unusable.
+    pub fn with_revocations(&self, path: &Path, requires_list: bool) -> Result<Self, CrlError> {
+        let mut entries: Vec<&[u8]> = self.entries.iter().map(Vec::as_slice).collect();
+        let revocations = Revocations::read(path, &entries)?;
+        entries.retain(|entry| !revocations.has(entry));
+        Ok(Self { revocations: Some(revocations), requires_list, ..Self::of_parsable(&entries) })
+    }
+
+    /// Its revocation lists, if it has any.
+    pub fn revocations(&self) -> Option<&Revocations> {
+        self.revocations.as_ref()
+    }
+
+    /// The number of certificates in its revocation lists.
+    pub fn revoked(&self) -> Option<usize> {
+        self.revocations.as_ref().map(|lists| lists.serials().count())
     }
 
     /// Whether nothing is trusted.
@@ -111,6 +139,29 @@ impl Truststore {
 
     /// Decides whether a peer's certificate is trusted. Host names are not checked here.
     pub(crate) fn verify(
+        &self,
+        (certificate, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        role: Role,
+        algorithms: &[Algorithm],
+        now: UnixTime,
+    ) -> Result<(), Reason> {
+        let Some(revocations) = &self.revocations else {
+            return self.verify_path((certificate, intermediates), role, algorithms, now);
+        };
+        if revocations.has(certificate) {
+            return Err(Reason::Revoked);
+        }
+        // Another path may remain without the revoked intermediates.
+        let usable: Vec<_> = intermediates.iter().filter(|it| !revocations.has(it)).cloned().collect();
+        let verified = self.verify_path((certificate, &usable), role, algorithms, now);
+        verified
+            .map_err(|reason| if usable.len() < intermediates.len() { Reason::Revoked } else { reason })?;
+        let is_known =
+            !self.requires_list || revocations.is_current_for(certificate, now.as_secs().cast_signed());
+        if is_known { Ok(()) } else { Err(Reason::NoCurrentList) }
+    }
+
+    fn verify_path(
         &self,
         (certificate, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
         role: Role,

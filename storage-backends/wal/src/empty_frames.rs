@@ -19,6 +19,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             && self.ensemble.needs_trim_notice(self.shared.is_short_of_room())
             && self.ring.room() > LAST;
         (trimmed > self.next_frame.trimmed && (frees_file || feeds))
+            || (self.scrub.wants_frame && self.ensemble.room() > LAST && self.ring.room() > LAST)
             || (self.taken.is_empty() && self.closing && self.needs_idle_frame && self.all_done())
     }
 
@@ -46,7 +47,8 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         }
         let mut frame = self.pool.take(HEADER);
         frame.extend_zeros(HEADER);
-        self.needs_idle_frame = false;
+        // This frame proves nothing about records that are still being written.
+        self.needs_idle_frame &= self.in_flight.iter().any(|flight| !flight.synced && flight.bytes > 0);
         let tags = self.spare_tags.pop().unwrap_or_default();
         let (lsn, continues, records) = (self.next_frame.lsn, self.cut > 0, Vec::new());
         let contents = Contents { lsn, continues, fragments: 0, checksum: 0, bytes: 0, tags, records };

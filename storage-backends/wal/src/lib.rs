@@ -37,6 +37,7 @@ mod recovery;
 mod ring;
 mod roll;
 mod rolling;
+mod scrub;
 mod shared;
 mod store;
 mod survey;

@@ -5,7 +5,7 @@ use aquifer_runtime::{OnEnd, TaskGroup};
 
 use crate::preallocation::Preallocator;
 use crate::recovery::{self, Accepted, Scan};
-use crate::ring::{Files, Name, Ring, RingFile};
+use crate::ring::{Files, Name, NewNames, Ring, RingFile};
 use crate::roll::Control;
 use crate::shared::Shared;
 use crate::writer::{NextFrame, Start, Writer};
@@ -67,7 +67,7 @@ pub async fn open(config: WalConfig, disk: Arc<dyn Disk>, identity: Identity) ->
     }
     let Scan { segments, live, free, next_lsn, trimmed, checksum, newest, recovered_bytes, absence } =
         recovery::scan(ready, &identity, Accepted::of(&config), &config.needed).await?;
-    let mut files = Files { live, free, zeroing };
+    let mut files = Files { live, free, zeroing, names: NewNames::after(&names) };
     files.complete(&disk, &config).await?;
     for segment in &segments {
         let RecoveredSegment { id, records, end, verdict } = segment;
@@ -160,7 +160,7 @@ impl Opened {
         {
             return Err(OpenError::StaleSegment { segment, newest });
         }
-        let zeroing = std::mem::take(&mut files.zeroing);
+        let (zeroing, names) = (std::mem::take(&mut files.zeroing), std::mem::take(&mut files.names));
         let zeroing_bytes = zeroing.iter().map(RingFile::length).sum();
         let (control, commands) = Control::new();
         let (capacity, file) = (config.capacity_bytes, config.ring_file_bytes());
@@ -168,7 +168,7 @@ impl Opened {
         shared.recovered(next_lsn, recovered_bytes);
         let ring = Ring::new(files, zeroing_bytes, &config);
         let (preallocator, zeroed, file_requests) =
-            Preallocator::new(disk.clone(), zeroing, config.zeroing_bytes_per_second);
+            Preallocator::new(disk.clone(), zeroing, names, config.zeroing_bytes_per_second);
         let next_frame =
             NextFrame { identity, segment, sequence: 0, lsn: next_lsn, touched: next_lsn, checksum, trimmed };
         let pool = disk.pool().clone();

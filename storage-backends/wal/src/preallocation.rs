@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use aquifer_disk::{Disk, DiskError};
 use aquifer_runtime::{CancellationToken, RateLimiter};
-use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 
-use crate::ring::{Name, RingFile, Zeroer};
+use crate::ring::{NewNames, RingFile, Zeroer};
 
-/// Maximum number of files that wait to be removed. Beyond it a file stays in the directory until the next start.
-const REMOVALS: usize = 64;
 /// Pause after the filesystem was found full.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Number of files that are zeroed in advance.
@@ -17,13 +15,24 @@ const AHEAD: usize = 2;
 /// The longest pause between two writes of zeros, however much the log writes.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
+/// A request to remove files. These requests are performed in order, and their number is bounded by that of the files.
+#[derive(Debug)]
+pub(crate) enum Removal {
+    /// Removes a file that is no longer needed.
+    Surplus(RingFile),
+    /// Removes a file, and adds a new one of its size.
+    Replace(RingFile),
+    /// Reports that all earlier requests have been performed.
+    Confirm(oneshot::Sender<()>),
+}
+
 /// The writer's requests for files.
 #[derive(Debug)]
 pub(crate) struct FileRequests {
     awaited: Arc<Notify>,
     wanted: Arc<Semaphore>,
     written_bytes: Arc<AtomicU64>,
-    removals: mpsc::Sender<RingFile>,
+    removals: mpsc::UnboundedSender<Removal>,
     extras: mpsc::Sender<u64>,
 }
 
@@ -46,11 +55,9 @@ impl FileRequests {
         self.extras.try_send(bytes).is_ok()
     }
 
-    /// Gives back a file that is no longer needed.
-    pub(crate) fn remove(&self, file: RingFile) {
-        if self.removals.try_send(file).is_err() {
-            tracing::debug!("a surplus WAL file will not be deleted until the next start");
-        }
+    /// Queues a removal. It is dropped if the log has ended.
+    pub(crate) fn remove(&self, removal: Removal) {
+        drop(self.removals.send(removal));
     }
 }
 
@@ -60,9 +67,10 @@ impl FileRequests {
 pub(crate) struct Preallocator {
     disk: Arc<dyn Disk>,
     zeroing: Vec<RingFile>,
+    names: NewNames,
     schedule: Schedule,
     zeroed: mpsc::Sender<RingFile>,
-    removals: mpsc::Receiver<RingFile>,
+    removals: mpsc::UnboundedReceiver<Removal>,
     extras: mpsc::Receiver<u64>,
 }
 
@@ -71,6 +79,7 @@ impl Preallocator {
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         zeroing: Vec<RingFile>,
+        names: NewNames,
         bytes_per_second: u64,
     ) -> (Self, mpsc::Receiver<RingFile>, FileRequests) {
         let (zeroed, zeroed_receiver) = mpsc::channel(zeroing.len().max(1));
@@ -82,19 +91,21 @@ impl Preallocator {
             wanted: wanted.clone(),
             written_bytes: written_bytes.clone(),
         };
-        let (removal_sender, removals) = mpsc::channel(REMOVALS);
+        let (removal_sender, removals) = mpsc::unbounded_channel();
         let (extra_sender, extras) = mpsc::channel(1);
         let file_requests =
             FileRequests { awaited, wanted, written_bytes, removals: removal_sender, extras: extra_sender };
-        (Self { disk, zeroing, schedule, zeroed, removals, extras }, zeroed_receiver, file_requests)
+        (Self { disk, zeroing, names, schedule, zeroed, removals, extras }, zeroed_receiver, file_requests)
     }
 
     /// Runs until the writer has `ended`. An error is the disk's.
     pub(crate) async fn run(self, ended: CancellationToken) -> Result<(), DiskError> {
-        let Self { disk, zeroing, schedule, zeroed, mut removals, mut extras } = self;
+        let Self { disk, zeroing, names, schedule, zeroed, mut removals, mut extras } = self;
         let pace = |bytes| schedule.wait(bytes);
+        let (to_zero, mut reserved) = mpsc::unbounded_channel();
+        zeroing.into_iter().for_each(|file| drop(to_zero.send(file)));
         let zero = async {
-            for file in zeroing {
+            while let Some(file) = reserved.recv().await {
                 schedule.until_wanted().await;
                 let ready = Zeroer::new(disk.clone(), file).run(pace).await?;
                 tracing::debug!(file = ready.name, "preallocated a WAL file");
@@ -105,14 +116,25 @@ impl Preallocator {
             Ok(())
         };
         let remove = async {
-            while let Some(file) = removals.recv().await {
-                disk.remove(&file.name).await?;
+            while let Some(removal) = removals.recv().await {
+                match removal {
+                    Removal::Surplus(file) => disk.remove(&file.name).await?,
+                    Removal::Replace(file) => {
+                        let bytes = file.length();
+                        disk.remove(&file.name).await?;
+                        // The file system frees the space when the file is closed.
+                        drop(file);
+                        drop(to_zero.send(reserve(&disk, bytes, names.next()).await?));
+                    }
+                    Removal::Confirm(done) => _ = done.send(()),
+                }
             }
             Ok(())
         };
         let add = async {
             while let Some(bytes) = extras.recv().await {
-                let file = add(&disk, bytes, pace).await?;
+                let file =
+                    Zeroer::new(disk.clone(), reserve(&disk, bytes, names.next()).await?).run(pace).await?;
                 tracing::info!(
                     file = file.name,
                     "added a WAL file because segments are rolling faster than they are uploaded"
@@ -131,17 +153,10 @@ impl Preallocator {
 }
 
 /// Creates a file as soon as the filesystem has space for it.
-async fn add<F: Future<Output = bool>>(
-    disk: &Arc<dyn Disk>,
-    bytes: u64,
-    pace: impl FnMut(usize) -> F,
-) -> Result<RingFile, DiskError> {
+async fn reserve(disk: &Arc<dyn Disk>, bytes: u64, name: String) -> Result<RingFile, DiskError> {
     loop {
-        let name = Name::next(&disk.list().await?).to_string();
         match disk.create(&name, bytes).await {
-            Ok(file) => {
-                return Zeroer::new(disk.clone(), RingFile { name, file }).run(pace).await;
-            }
+            Ok(file) => return Ok(RingFile { name, file }),
             Err(error @ DiskError::NoSpace { .. }) => {
                 tracing::warn!(%error, "could not allocate a new WAL file; retrying in {RETRY_AFTER:?}");
                 tokio::time::sleep(RETRY_AFTER).await;
@@ -201,13 +216,13 @@ mod tests {
         faults: SimulatedFaults,
     ) -> (Preallocator, mpsc::Receiver<RingFile>, FileRequests) {
         let disk = SimulatedDisk::new(1, faults).attach().expect("a disk that nobody has");
-        let mut zeroing = Vec::new();
-        for number in 1..=3 {
-            let name = format!("ring-0000000{number}.zeroing");
+        let (mut zeroing, names) = (Vec::new(), NewNames::default());
+        for _ in 0..3 {
+            let name = names.next();
             let file = disk.create(&name, length).await.expect("there is room");
             zeroing.push(RingFile { name, file });
         }
-        Preallocator::new(disk, zeroing, bytes_per_second)
+        Preallocator::new(disk, zeroing, names, bytes_per_second)
     }
 
     #[tokio::test(start_paused = true)]

@@ -309,7 +309,7 @@ impl Scanner<'_> {
     ) -> Result<Stop, OpenError> {
         let mut sequence = runs.first().map_or(0, |run| run.sequence);
         let mut before = None;
-        for run in runs {
+        for (at, run) in runs.iter().enumerate() {
             if run.sequence != sequence {
                 break;
             }
@@ -339,7 +339,10 @@ impl Scanner<'_> {
             };
             self.trimmed = self.trimmed.max(self.durable_trim);
             self.span(&run.file, end);
-            if let Some(cause) = cause {
+            // A scrub leaves a file before it is full.
+            let continues =
+                position > run.position && runs.get(at + 1).is_some_and(|next| next.sequence == sequence);
+            if let Some(cause) = cause.filter(|_| !continues) {
                 return Ok(Stop { sequence, place: Some((run.file.clone(), position)), cause });
             }
         }

@@ -7,10 +7,11 @@
 //! The oldest file is reused first, and only after a durable frame records its trim. Recovery can therefore
 //! determine whether each old file is needed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
-use aquifer_disk::{BLOCK, BlockFile, Disk, DiskError, FileEntry};
+use aquifer_disk::{BLOCK, BlockFile, Disk, DiskError};
 
 use crate::frame::MAX_FRAME;
 use crate::{OpenError, WalConfig};
@@ -56,6 +57,12 @@ pub(crate) struct Ring {
     zeroing_bytes: u64,
     capacity_bytes: u64,
     file_bytes: u64,
+    /// The names of the free files that this process has zeroed and not used yet.
+    unused: BTreeSet<String>,
+    /// The names of the files in use that a [scrub](crate::scrub) will replace.
+    condemned: BTreeSet<String>,
+    /// The condemned files that are no longer needed, oldest first. They count as being zeroed.
+    retired: Vec<RingFile>,
 }
 
 /// The position of a frame.
@@ -78,6 +85,9 @@ impl Ring {
             zeroing_bytes,
             capacity_bytes: config.capacity_bytes,
             file_bytes: config.ring_file_bytes(),
+            unused: BTreeSet::new(),
+            condemned: BTreeSet::new(),
+            retired: Vec::new(),
         }
     }
 
@@ -99,6 +109,7 @@ impl Ring {
 
     fn next_file(&mut self, end: u64) -> bool {
         let Some(next) = self.free.pop_front() else { return false };
+        self.unused.remove(&next.name);
         let file = std::mem::replace(&mut self.current, next);
         self.live.push_back(LiveFile { file, end });
         self.position = 0;
@@ -116,6 +127,7 @@ impl Ring {
     /// Adds a file that was zeroed.
     pub(crate) fn zeroed(&mut self, file: RingFile) {
         self.zeroing_bytes -= file.length();
+        self.unused.insert(file.name.clone());
         self.free.push_back(file);
     }
 
@@ -146,7 +158,9 @@ impl Ring {
         let mut surplus = Vec::new();
         while self.frees(trimmed) {
             let live = self.live.pop_front().expect("frees() saw it");
-            if self.total() + live.file.length() > self.capacity_bytes && self.free.len() > 1 {
+            if self.condemned.remove(&live.file.name) {
+                self.retire(live.file);
+            } else if self.total() + live.file.length() > self.capacity_bytes && self.free.len() > 1 {
                 surplus.push(live.file);
             } else {
                 self.free.push_back(live.file);
@@ -155,10 +169,53 @@ impl Ring {
         surplus
     }
 
+    /// Excludes all files that have been written from reuse.
+    pub(crate) fn condemn(&mut self) {
+        let in_use = self.live.iter().map(|live| &live.file).chain([&self.current]);
+        self.condemned.extend(in_use.map(|file| file.name.clone()));
+        for file in std::mem::take(&mut self.free) {
+            if self.unused.contains(&file.name) {
+                self.free.push_back(file);
+            } else {
+                self.retire(file);
+            }
+        }
+    }
+
+    fn retire(&mut self, file: RingFile) {
+        self.zeroing_bytes += file.length();
+        self.retired.push(file);
+    }
+
+    /// Takes the condemned files that are no longer needed. Each must be replaced by one of its size.
+    pub(crate) fn take_retired(&mut self) -> Vec<RingFile> {
+        std::mem::take(&mut self.retired)
+    }
+
+    /// Whether the file that is being written is condemned, and has frames.
+    pub(crate) fn writes_condemned(&self) -> bool {
+        self.position > 0 && self.condemned.contains(&self.current.name)
+    }
+
+    /// Whether any condemned file has not been taken yet.
+    pub(crate) fn has_condemned(&self) -> bool {
+        !self.condemned.is_empty() || !self.retired.is_empty()
+    }
+
+    /// Whether no frame has been placed in the current file.
+    pub(crate) fn is_at_file_start(&self) -> bool {
+        self.position == 0
+    }
+
     /// Bytes that can be written before anything is trimmed.
     pub(crate) fn room(&self) -> u64 {
         let free = self.free.iter().map(RingFile::length).sum::<u64>();
         self.current.length() - self.position + free + self.zeroing_bytes
+    }
+
+    /// What would remain of the [room](Self::room) without the rest of the current file. `None` if no file is free.
+    pub(crate) fn room_in_next_file(&self) -> Option<u64> {
+        (!self.free.is_empty()).then(|| self.room() - (self.current.length() - self.position))
     }
 
     /// Size of all files.
@@ -178,6 +235,8 @@ pub(crate) struct Files {
     pub(crate) free: VecDeque<RingFile>,
     /// Reserved files that are not zeroed yet.
     pub(crate) zeroing: Vec<RingFile>,
+    /// The names for further files.
+    pub(crate) names: NewNames,
 }
 
 /// Whether a file with this name counts toward the capacity of a log.
@@ -193,12 +252,6 @@ pub(crate) enum Name {
 }
 
 impl Name {
-    /// The name of a new file to be zeroed.
-    pub(crate) fn next(entries: &[FileEntry]) -> Self {
-        let numbers = entries.iter().filter_map(|entry| Self::parse(&entry.name)).map(Self::number);
-        Self::Zeroing(numbers.max().unwrap_or(0) + 1)
-    }
-
     pub(crate) fn parse(name: &str) -> Option<Self> {
         let (number, kind) = name.strip_prefix("ring-")?.split_once('.')?;
         let number = number.parse().ok()?;
@@ -226,6 +279,22 @@ impl std::fmt::Display for Name {
     }
 }
 
+/// Gives new files their names. They are counted, because a listing of the directory can miss a file that is being renamed.
+#[derive(Debug, Default)]
+pub(crate) struct NewNames(AtomicU32);
+
+impl NewNames {
+    /// Continues after the files that exist.
+    pub(crate) fn after(names: &[Name]) -> Self {
+        Self(names.iter().copied().map(Name::number).max().unwrap_or(0).into())
+    }
+
+    /// The name of a new file to be zeroed.
+    pub(crate) fn next(&self) -> String {
+        Name::Zeroing(self.0.fetch_add(1, Ordering::Relaxed) + 1).to_string()
+    }
+}
+
 impl Files {
     /// Reserves the missing part of the capacity, and prepares a first file if none is free.
     pub(crate) async fn complete(
@@ -233,11 +302,6 @@ impl Files {
         disk: &Arc<dyn Disk>,
         config: &WalConfig,
     ) -> Result<(), OpenError> {
-        let mut number = Name::next(&disk.list().await?).number();
-        let mut next = || {
-            number += 1;
-            Name::Zeroing(number - 1).to_string()
-        };
         let live = self.live.iter().map(|live| live.file.length());
         let existing: u64 = live.chain(self.free.iter().chain(&self.zeroing).map(RingFile::length)).sum();
         let file_bytes = config.ring_file_bytes();
@@ -249,14 +313,14 @@ impl Files {
             return Err(OpenError::NoSpace { path, capacity, needed, available });
         }
         if first > 0 {
-            let name = next();
+            let name = self.names.next();
             let file = disk.create(&name, first).await?;
             let ready =
                 Zeroer::new(disk.clone(), RingFile { name, file }).run(|_| std::future::ready(true)).await?;
             self.free.push_back(ready);
         }
         for _ in 0..more {
-            let name = next();
+            let name = self.names.next();
             let file = disk.create(&name, file_bytes).await?;
             self.zeroing.push(RingFile { name, file });
         }

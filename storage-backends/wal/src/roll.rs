@@ -28,6 +28,10 @@ pub(crate) enum Command {
     Freeze(oneshot::Sender<Frozen>),
     /// Continue in this segment, as the frozen one was closed.
     Resume(u64, Box<Ensemble>),
+    /// Replace all files that have been written, and then respond.
+    Scrub(oneshot::Sender<()>),
+    /// Announce the trimmed end to the mirrors, even if that frees no space.
+    AnnounceTrim,
 }
 
 /// The handles' side of the connection to the writer.
@@ -63,6 +67,10 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
                     "segment {segment} is older than the one before it"
                 );
                 self.next_segment = Some((segment, ensemble));
+            }
+            Command::Scrub(done) => self.begin_scrub(done),
+            Command::AnnounceTrim => {
+                self.scrub.wants_frame |= self.shared.trimmed_end() > self.next_frame.trimmed;
             }
         }
     }

@@ -212,6 +212,17 @@ impl<T> Shared<T> {
         Some(AppendError::Full { limit_kind, used, limit })
     }
 
+    /// Lowers the space to `room`, unless the accepted records and the reservations need more.
+    pub(crate) fn try_limit_room(&self, room: u64) -> bool {
+        let mut queue = self.queue();
+        let promised = queue.queued_bytes + queue.reserved_bytes;
+        let fits = promised == 0 || self.space_for(promised) <= room;
+        if fits {
+            queue.room = queue.room.min(room);
+        }
+        fits
+    }
+
     /// Whether there is space for this many more bytes.
     pub(crate) fn has_room(&self, bytes: u64) -> bool {
         let queue = self.queue();

@@ -112,10 +112,16 @@ impl Scanner<'_> {
         }
         if let Some((file, position)) = &stop.place {
             survey.file(file, *position, position + WINDOW, false).await?;
-            return Ok(claims(file, *position, at).await?.then(|| (file.clone(), *position)));
+            if claims(file, *position, at).await? {
+                return Ok(Some((file.clone(), *position)));
+            }
         }
         let mut claimed = None;
         for file in &self.blank {
+            // Only after a scrub can the frame begin another file, although this one has space. Unused files are not searched for that.
+            if stop.place.is_some() && file.file.read(0, BLOCK).await?.iter().all(|byte| *byte == 0) {
+                continue;
+            }
             survey.file(file, 0, WINDOW, false).await?;
             if claims(file, 0, at).await? {
                 claimed = Some((file.clone(), 0));

@@ -212,6 +212,27 @@ impl<T: Send + 'static> Wal<T> {
         self.order(Command::Resume(segment, Box::new(ensemble))).await
     }
 
+    /// Replaces all files that have been written, so that no earlier record remains in the directory. It ends only after the caller has
+    /// [trimmed](Self::trim) these records, and those that are appended until the log has begun a new file.
+    ///
+    /// Earlier releases cannot recover a log while it is being scrubbed.
+    ///
+    /// # Errors
+    /// The log is dead or closed.
+    pub async fn scrub(&self) -> Result<(), WalDead> {
+        let (sender, receiver) = oneshot::channel();
+        self.order(Command::Scrub(sender)).await?;
+        receiver.await.map_err(|_| self.shared.death())
+    }
+
+    /// Tells the mirrors about the latest trim, which an idle log would otherwise keep to itself.
+    ///
+    /// # Errors
+    /// The log is dead or closed.
+    pub async fn announce_trim(&self) -> Result<(), WalDead> {
+        self.order(Command::AnnounceTrim).await
+    }
+
     async fn order(&self, order: Command) -> Result<(), WalDead> {
         tokio::select! {
             biased;

@@ -15,9 +15,10 @@ use tokio::time::{Instant, sleep_until};
 use crate::ack_timeout::{self, AckTimeout};
 use crate::frame::{FRAGMENT, Fragment, HEADER, Header, MAX_FRAME};
 use crate::future_set::FutureSet;
-use crate::preallocation::FileRequests;
+use crate::preallocation::{FileRequests, Removal};
 use crate::ring::{RESERVE, Ring, RingFile};
 use crate::roll::Command;
+use crate::scrub::Scrub;
 use crate::shared::{Entry, Framed, Shared};
 use crate::{Ensemble, Identity, Record, WalConfig, WalDead};
 
@@ -74,6 +75,7 @@ pub(crate) struct Writer<T, S> {
     pub(crate) recheck_at: Option<Instant>,
     /// Number of trimmed frames that the last frame has announced.
     pub(crate) announced_frames: u64,
+    pub(crate) scrub: Scrub,
 }
 
 /// The fields of the next frame's header.
@@ -93,10 +95,10 @@ pub(crate) struct NextFrame {
 
 /// A frame that is not committed.
 pub(crate) struct FrameInFlight<T> {
-    sequence: u64,
+    pub(crate) sequence: u64,
     pub(crate) issued: Instant,
     /// Whether it is synced to the local disk.
-    synced: bool,
+    pub(crate) synced: bool,
     /// Whether its wait counts as a [delay](crate::delays).
     is_judged: bool,
     /// The LSN after its last whole record.
@@ -170,6 +172,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
                 return Ok(());
             }
             self.try_roll();
+            self.continue_scrub();
             self.issue();
             self.shared.set_awaits_commit(self.frozen || !self.in_flight.is_empty());
             *self.shared.writing_since.lock() = self.oldest_write().map(|flight| flight.issued);
@@ -379,6 +382,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         self.idle_frame_at = None;
         let place = self.ring.place(frame.len());
         self.file_requests.wrote(place.position, frame.len());
+        self.scrub.launched(sequence, place.position);
         let frame = Arc::new(frame);
         let issued = Instant::now();
         let shared = || Bytes::from_owner(SharedFrame(frame.clone()));
@@ -405,7 +409,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     }
 
     /// The oldest frame that is not synced to the local disk.
-    fn oldest_write(&self) -> Option<&FrameInFlight<T>> {
+    pub(crate) fn oldest_write(&self) -> Option<&FrameInFlight<T>> {
         self.in_flight.iter().find(|flight| !flight.synced)
     }
 
@@ -477,7 +481,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     pub(crate) fn free(&mut self, trimmed: u64) {
         if self.ring.frees(trimmed) {
             for surplus in self.ring.release(trimmed) {
-                self.file_requests.remove(surplus);
+                self.file_requests.remove(Removal::Surplus(surplus));
             }
             self.publish(0);
         }
@@ -567,6 +571,7 @@ impl<T, S> Writer<T, S> {
             closing: false,
             recheck_at: None,
             announced_frames: 0,
+            scrub: Scrub::default(),
         }
     }
 }

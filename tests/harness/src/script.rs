@@ -56,6 +56,7 @@ impl Script {
     }
 
     fn spawn(mut command: Command, name: &str, arguments: &[&str]) -> Self {
+        let name = name.rsplit('/').next().unwrap_or(name);
         let transcript = evidence::create(&format!("{name}.log"));
         let stderr = evidence::new_path(&format!("{name}.stderr"));
         command.stderr(File::create(&stderr).expect("the evidence directory is writable"));
@@ -160,6 +161,7 @@ pub fn python() -> Option<Command> {
 fn interpreter(python: Artifact) -> Option<Command> {
     let mut command = or_skip(python.find()).map(|path| owned(&path))?;
     command.env("PYTHONPATH", artifacts::shared_scripts()).env("PYTHONDONTWRITEBYTECODE", "1");
+    command.env("AQUIFER_BIN", crate::aquifer());
     Some(command)
 }
 

@@ -11,6 +11,9 @@ const KMS: &str = "kms/3.4.3";
 const KAFKA: &str = "kafka/4.4.0";
 const BROWSER: &str = "browser/complete-1.65.2-4.14.1";
 const APPLICATIONS: &str = "applications/4.3.1";
+const KAFKA2: &str = "kafka2/2.8.2";
+const KAFKA3: &str = "kafka3/3.9.1";
+const FLINK: &str = "flink/2.2.0";
 const STREAMS: &str = "streams/4.4.0";
 /// The paths of libfaketime on Debian, by architecture.
 const FAKETIME: [&str; 2] = [
@@ -38,6 +41,12 @@ pub enum Artifact {
     Kms,
     /// The jars of Apache Kafka and its tools.
     Kafka,
+    /// The jars of Kafka 2.8 and ZooKeeper.
+    Kafka2,
+    /// The jars of Kafka 3.9.
+    Kafka3,
+    /// The jars of Apache Flink and its Kafka connector.
+    Flink,
     /// The jars of Kafka Streams.
     Streams,
     /// The jars of Kafka Connect and MirrorMaker.
@@ -58,6 +67,10 @@ pub enum Artifact {
     Clients,
     /// The directory of the client matrix's releases and compiled drivers.
     Matrix,
+    /// OpenLDAP's server and tools.
+    Slapd,
+    /// Samba's Active Directory domain controller.
+    Samba,
     /// A Kerberos KDC and its tools.
     Kerberos,
     /// The directory of clients that log in by several mechanisms.
@@ -87,6 +100,9 @@ impl fmt::Display for Artifact {
             Artifact::Hdfs => "HDFS",
             Artifact::Kms => "Hadoop's KMS",
             Artifact::Kafka => "Apache Kafka",
+            Artifact::Kafka2 => "Apache Kafka 2.8",
+            Artifact::Kafka3 => "Apache Kafka 3.9",
+            Artifact::Flink => "Apache Flink",
             Artifact::Streams => "Kafka Streams",
             Artifact::Applications => "Kafka Connect and MirrorMaker",
             Artifact::Python => "Python with confluent-kafka",
@@ -97,6 +113,8 @@ impl fmt::Display for Artifact {
             Artifact::Hosts => "a Debian root for systemd-nspawn",
             Artifact::Clients => "Python with kafka-python and aiokafka",
             Artifact::Matrix => "the client matrix",
+            Artifact::Slapd => "OpenLDAP",
+            Artifact::Samba => "Samba's domain controller",
             Artifact::Kerberos => "a Kerberos KDC",
             Artifact::Logins => "franz-go, kafkajs and gssapi for Python",
             Artifact::Promtool => "Prometheus' promtool",
@@ -119,6 +137,9 @@ impl Artifact {
             Artifact::Hdfs => "hdfs",
             Artifact::Kms => "kms",
             Artifact::Kafka => "kafka",
+            Artifact::Kafka2 => "kafka2",
+            Artifact::Kafka3 => "kafka3",
+            Artifact::Flink => "flink",
             Artifact::Streams => "streams",
             Artifact::Applications => "applications",
             Artifact::Python => "python",
@@ -129,6 +150,8 @@ impl Artifact {
             Artifact::Hosts => "hosts",
             Artifact::Clients => "clients",
             Artifact::Matrix => "matrix",
+            Artifact::Slapd => "slapd",
+            Artifact::Samba => "samba",
             Artifact::Kerberos => "kerberos",
             Artifact::Logins => "logins",
             Artifact::Promtool | Artifact::Prometheus => "prometheus",
@@ -152,6 +175,9 @@ impl Artifact {
             Artifact::Hdfs => jars(&cache.join(HDFS)),
             Artifact::Kms => jars(&cache.join(KMS)),
             Artifact::Kafka => jars(&cache.join(KAFKA)),
+            Artifact::Kafka2 => jars(&cache.join(KAFKA2)),
+            Artifact::Kafka3 => jars(&cache.join(KAFKA3)),
+            Artifact::Flink => jars(&cache.join(FLINK)),
             Artifact::Streams => jars(&cache.join(STREAMS)),
             Artifact::Applications => jars(&cache.join(APPLICATIONS)),
             Artifact::Python => file(cache.join("python/bin/python")),
@@ -164,6 +190,8 @@ impl Artifact {
                 .map(|complete| complete.with_file_name("root")),
             Artifact::Clients => file(cache.join("clients/bin/python")),
             Artifact::Matrix => file(cache.join("matrix/complete")).map(|_| cache.join("matrix")),
+            Artifact::Slapd => on_path("ldapmodify").and(file(sbin("slapd"))),
+            Artifact::Samba => on_path("samba-tool").and(file(sbin("samba"))),
             Artifact::Kerberos => {
                 let administrator = |program: &str| on_path(program).or_else(|| file(sbin(program)));
                 on_path("kinit").and(administrator("kadmin.local")).and(administrator("krb5kdc"))

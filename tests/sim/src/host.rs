@@ -67,6 +67,10 @@ impl Host for SimulatedHost<'_> {
         }
     }
 
+    fn discarded_mirror(&self) -> Option<std::path::PathBuf> {
+        None
+    }
+
     fn discard_mirror(&self, _: &OpenError) -> Result<()> {
         self.machine.replace_mirror_disk(self.random);
         Ok(())

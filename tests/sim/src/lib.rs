@@ -15,6 +15,7 @@
 //!                           ├── balancing: in runs of their own, the traffic changes and the load must follow
 //!                           ├── restore: in runs of their own, all disks are lost and a new cluster starts from the store
 //!                           ├── lagging: such runs with a slow broker among up to 100
+//!                           ├── links: in runs of their own, a topic moves between two clusters and back
 //!                           ├── forwarding: in some runs, Kafka servers and producers that stay with former leaders
 //!                           ├── groups: in some runs, the members of a consumer, streams or share group
 //!                           └── producers, consumers, groups ──> Checkers: one file per invariant ──> Trace, its hash
@@ -35,6 +36,7 @@ mod inventory;
 mod journal;
 mod lagging;
 mod late_epochs;
+mod links;
 mod liveness;
 mod machine;
 mod nemesis;

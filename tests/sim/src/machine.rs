@@ -17,6 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
 use crate::lagging::Lag;
+use crate::links::LinkSource;
 use crate::planted::Planted;
 use crate::process::Process;
 use crate::release::Releases;
@@ -69,6 +70,8 @@ pub(crate) struct Machine {
     pub(crate) lag: Option<Lag>,
     /// Whether its process has a Kafka server.
     pub(crate) has_server: bool,
+    /// In a link scenario, the way to the source.
+    pub(crate) link_source: Option<Arc<LinkSource>>,
     /// The disk of the machine's own WAL.
     wal_disk: Mutex<Identified>,
     /// The disk with the copies of other brokers' segments.
@@ -148,7 +151,8 @@ impl Machine {
             is_busy: scenario.pattern.is_some(),
             is_among_many: scenario.is_large(),
             lag: scenario.lag,
-            has_server: scenario.has_forwarding(),
+            has_server: scenario.has_forwarding() || scenario.is_link,
+            link_source: scenario.is_link.then(Arc::default),
             wal_disk: Mutex::new(blank(random, &faults)),
             mirror_disk: Mutex::new(blank(random, &faults)),
             spool_disk: Mutex::new(SpoolDisk::new(blank_spool(random, &faults, scenario.planted))),

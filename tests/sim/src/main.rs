@@ -47,6 +47,9 @@ struct Arguments {
     /// Runs restore scenarios with a slow broker. Every 25th seed has 100 brokers.
     #[arg(long, conflicts_with_all = ["balancing", "restore", "drills"])]
     lagging: bool,
+    /// Runs the link scenarios of the seeds, which have two clusters. A planted bug in links implies it.
+    #[arg(long, conflicts_with_all = ["balancing", "restore", "drills", "lagging"])]
+    links: bool,
     /// Processes at once; without it, as many as there are cores.
     #[arg(long)]
     jobs: Option<usize>,
@@ -76,6 +79,7 @@ fn main() -> ExitCode {
     }
     let kind = match arguments.restore || arguments.planted.is_some_and(Planted::needs_restore) {
         _ if arguments.lagging || arguments.planted == Some(Planted::UnpausedBegin) => Kind::Lagging,
+        _ if arguments.links || arguments.planted.is_some_and(Planted::needs_link) => Kind::Link,
         true => Kind::Restore,
         false if arguments.balancing => Kind::Balancing,
         false if arguments.drills => Kind::Drill,

@@ -103,11 +103,19 @@ pub enum Planted {
     EarlyBarrier,
     /// A transaction begins on a slow broker that has not cut yet, although its coordinator has already continued.
     UnpausedBegin,
+    /// The source of a link lists the ACL that fences a topic, but does not apply it.
+    IgnoredFence,
+    /// A batch that could not be forwarded to the source of a link is acknowledged.
+    AssumedForward,
+    /// The markers that fill offsets on the source of a link are sent twice.
+    RepeatedMarkers,
+    /// A group that moves over a link gets the last periodic copy of its positions.
+    StalePositions,
 }
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 46] = [
+    pub const ALL: [Planted; 50] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -154,6 +162,10 @@ impl Planted {
         Planted::UnprotectedPoint,
         Planted::EarlyBarrier,
         Planted::UnpausedBegin,
+        Planted::IgnoredFence,
+        Planted::AssumedForward,
+        Planted::RepeatedMarkers,
+        Planted::StalePositions,
     ];
 
     /// Whether the bug takes effect during a store outage.
@@ -178,6 +190,14 @@ impl Planted {
                 | Self::UnprotectedPoint
                 | Self::EarlyBarrier
                 | Self::UnpausedBegin
+        )
+    }
+
+    /// Whether only a [link scenario](crate::Scenario::link) can find it.
+    pub fn needs_link(self) -> bool {
+        matches!(
+            self,
+            Self::IgnoredFence | Self::AssumedForward | Self::RepeatedMarkers | Self::StalePositions
         )
     }
 
@@ -242,6 +262,10 @@ impl Planted {
             Self::UnprotectedPoint => "unprotected-point",
             Self::EarlyBarrier => "early-barrier",
             Self::UnpausedBegin => "unpaused-begin",
+            Self::IgnoredFence => "ignored-fence",
+            Self::AssumedForward => "assumed-forward",
+            Self::RepeatedMarkers => "repeated-markers",
+            Self::StalePositions => "stale-positions",
         }
     }
 }

@@ -115,7 +115,7 @@ pub(crate) async fn start(
         metadata: broker.metadata.clone(),
         quorum: quorum.clone(),
         streams: broker.streams.clone(),
-        server: machine.has_server.then(|| KafkaServer::start(&deps, &broker, &port, machine.planted)),
+        server: machine.has_server.then(|| KafkaServer::start(&deps, &broker, &port, machine)),
         body,
         layers: Layers { tasks, quorum, broker: Some(broker) },
     })

@@ -34,6 +34,7 @@ pub(crate) enum Kind {
     Restore,
     Lagging,
     Drill,
+    Link,
 }
 
 impl Variant {
@@ -44,6 +45,7 @@ impl Variant {
             Kind::Restore => Scenario::restore(seed, self.planted),
             Kind::Lagging => Scenario::lagging(seed, self.planted),
             Kind::Drill => Scenario::drill(seed),
+            Kind::Link => Scenario::link(seed, self.planted),
         }
     }
 
@@ -55,6 +57,7 @@ impl Variant {
             Kind::Restore => Some("--restore"),
             Kind::Lagging => Some("--lagging"),
             Kind::Drill => Some("--drills"),
+            Kind::Link => Some("--links"),
         })
     }
 }

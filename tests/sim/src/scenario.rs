@@ -168,6 +168,8 @@ pub struct Scenario {
     pub lag: Option<Lag>,
     /// Whether the run is a sequence of disasters and of an operator's recoveries.
     pub is_drill: bool,
+    /// Whether the run has a second cluster, and a link to it.
+    pub is_link: bool,
     /// How the WAL is mirrored.
     pub wal_mode: WalMode,
     /// Partitions of the topic.
@@ -264,6 +266,7 @@ impl Scenario {
             disaster: None,
             lag: None,
             is_drill: false,
+            is_link: false,
             wal_mode: match random.below(8) {
                 _ if object => WalMode::Object,
                 _ if controllers + brokers == 1 => WalMode::Local,

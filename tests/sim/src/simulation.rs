@@ -25,6 +25,7 @@ use crate::forwarding;
 use crate::groups;
 use crate::idle_compaction;
 use crate::journal;
+use crate::links;
 use crate::liveness;
 use crate::machine::Order;
 use crate::nemesis;
@@ -95,6 +96,9 @@ async fn phases(world: &Arc<World>) {
     }
     if world.scenario.is_drill {
         return Box::pin(drills::run(world)).await;
+    }
+    if world.scenario.is_link {
+        return Box::pin(links::run(world)).await;
     }
     if let Some(disaster) = world.scenario.disaster {
         return Box::pin(restore::run(world, disaster)).await;

@@ -17,6 +17,7 @@
 
 mod codec;
 mod coordinator;
+mod gateway;
 mod offsets_log;
 mod owner;
 mod refusal;
@@ -27,6 +28,7 @@ mod tests;
 
 pub use codec::{Reader, SchemaError, Writer};
 pub use coordinator::{Coordinator, Parts, partition_for};
+pub use gateway::{Forwarded, ForwardedBatch, LinkGateway, SourceTransaction};
 pub use offsets_log::{MarkerWrite, OFFSETS_TOPIC, OffsetsLog};
 pub use refusal::Refusal;
 pub use shard::{

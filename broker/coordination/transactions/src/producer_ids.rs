@@ -15,8 +15,10 @@ const BLOCK: u32 = 1_000;
 pub(crate) struct ProducerIds(Mutex<VecDeque<Range<i64>>>);
 
 impl ProducerIds {
-    fn take(&self) -> Option<i64> {
+    /// Blocks below `lowest` were allocated before a link was created.
+    fn take(&self, lowest: i64) -> Option<i64> {
         let mut blocks = self.0.lock();
+        blocks.retain(|block| block.start >= lowest);
         let block = blocks.front_mut()?;
         let id = block.next();
         if block.is_empty() {
@@ -39,7 +41,7 @@ impl ProducerIds {
     /// The quorum did not allocate a block.
     pub(crate) async fn next(&self, node: NodeId, metadata: &MetadataClient) -> Result<i64, String> {
         loop {
-            if let Some(id) = self.take() {
+            if let Some(id) = self.take(metadata.image().lowest_usable_producer()) {
                 return Ok(id);
             }
             let broker_epoch = metadata.image().broker_epoch(node);
@@ -60,10 +62,12 @@ mod tests {
     #[test]
     fn every_id_of_every_block_is_given_once() {
         let ids = ProducerIds::default();
-        assert_eq!(ids.take(), None);
+        assert_eq!(ids.take(0), None);
         ids.add(ProducerId(10), 2);
         ids.add(ProducerId(30), 0);
         ids.add(ProducerId(20), 1);
-        assert_eq!([ids.take(), ids.take(), ids.take(), ids.take()], [Some(10), Some(11), Some(20), None]);
+        assert_eq!([0; 4].map(|lowest| ids.take(lowest)), [Some(10), Some(11), Some(20), None]);
+        ids.add(ProducerId(40), 2);
+        assert_eq!(ids.take(100), None);
     }
 }

@@ -78,7 +78,6 @@ fn a_security_option_that_would_be_dropped_is_refused() {
         "ssl.truststore.locaton=/ca.pem",
         "securty.protocol=SSL",
         "SECURITY_PROTOCOL=SSL",
-        "ssl.crl.location=/crl.pem",
         "ssl.engine.factory.class=com.example.Revocation",
         "security.providers=com.example.Fips",
         "enable.ssl.certificate.verification=false",

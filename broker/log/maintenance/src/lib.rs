@@ -52,6 +52,14 @@ pub fn sweep_once(tier: &Tier) -> BoxFuture<'static, ()> {
     Box::pin(async move { sweep::round(&sweeper).await })
 }
 
+/// Deletes the objects that the metadata does not know, in this broker's share of the folders. Returns whether none is left there.
+///
+/// # Errors
+/// The store has failed.
+pub async fn delete_orphans(tier: &Tier) -> Result<bool, aquifer_objects::StoreError> {
+    Box::pin(sweep::remove_orphans(&sweeper(tier))).await
+}
+
 fn sweeper(tier: &Tier) -> sweep::Sweeper {
     let Tier { context, access, cold, counters, .. } = tier.clone();
     sweep::Sweeper { context, access, cold, counters }

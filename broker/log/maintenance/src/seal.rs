@@ -97,6 +97,7 @@ impl Sealing {
         }
 
         let object = prepare_object(&tier.context).await.map_err(|error| error.to_string())?;
+        let _writing = aquifer_tier::Writing::new(&tier.context, object);
         let written = put_checked(&tier.access, &Draft::new(&tier.access, object, batches))
             .await
             .map_err(|error| error.to_string())?;

@@ -155,12 +155,12 @@ async fn remove_unused_folders(
 
 /// Deletes objects that the metadata does not know, in this broker's share of the folders. A PUT may take effect after its object was
 /// given up and deleted, for example if the process was suspended for hours. It also removes folders that will stay empty, as HDFS
-/// limits their number.
-async fn remove_orphans(sweeper: &Sweeper) -> Result<(), StoreError> {
+/// limits their number. Returns whether those folders have no orphans left.
+pub(crate) async fn remove_orphans(sweeper: &Sweeper) -> Result<bool, StoreError> {
     let image = sweeper.context.metadata.image();
     // A newer restore point than the survivor's metadata needs objects that this image does not know.
     if image.lacks_point_since_recovery() {
-        return Ok(());
+        return Ok(false);
     }
     // Ids are assigned in order and never reused, so an id that has left the image never returns.
     let known = image.next_object().get();
@@ -173,13 +173,14 @@ async fn remove_orphans(sweeper: &Sweeper) -> Result<(), StoreError> {
         .flat_map(|number| ObjectFolder::of_serial(number * OBJECTS_PER_FOLDER))
         .filter(|folder| folder.ids().start < known)
         .collect();
-    let mut empty = BTreeSet::new();
+    let (mut empty, mut is_complete) = (BTreeSet::new(), true);
     for folder in folders {
         let stored = sweeper.access.store().list(&folder.key()).await?;
         let ids = stored.iter().filter_map(|object| object_of(&object.key));
         let strays: Vec<_> = ids.filter(|id| id.get() < known && image.object(*id).is_none()).collect();
         if !strays.is_empty() {
-            let deleted = delete(sweeper, strays).await.len();
+            let (found, deleted) = (strays.len(), delete(sweeper, strays).await.len());
+            is_complete &= deleted == found;
             info!(
                 deleted,
                 folder = folder.key(),
@@ -191,7 +192,8 @@ async fn remove_orphans(sweeper: &Sweeper) -> Result<(), StoreError> {
             empty.insert(folder);
         }
     }
-    remove_unused_folders(sweeper, &image, empty).await
+    remove_unused_folders(sweeper, &image, empty).await?;
+    Ok(is_complete)
 }
 
 /// Deletes objects from a store that has just passed a check: in any other store, these ids may name objects that are needed. Returns

@@ -30,6 +30,11 @@ pub struct MirrorServer {
 }
 
 impl MirrorServer {
+    /// The store of the copies.
+    pub fn store(&self) -> &MirrorStore {
+        &self.store
+    }
+
     /// Serves the channels of this crate from now on, and deletes copies of segments that the metadata has released.
     pub fn serve(
         store: MirrorStore,

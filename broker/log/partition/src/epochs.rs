@@ -21,9 +21,9 @@ pub(crate) struct Epochs(Vec<EpochStart>);
 
 impl Epochs {
     /// Assigns the records from `start` onwards to `epoch`. Ignores an epoch that is not newer than the
-    /// latest.
+    /// latest, and the negative epochs of copied batches that have none.
     pub(crate) fn assign(&mut self, epoch: i32, start: i64) {
-        if self.0.last().is_some_and(|last| last.epoch >= epoch) {
+        if epoch < 0 || self.0.last().is_some_and(|last| last.epoch >= epoch) {
             return;
         }
         while self.0.last().is_some_and(|last| last.start >= start) {

@@ -118,6 +118,17 @@ pub enum AppendError {
         /// The producer.
         producer_id: i64,
     },
+    /// The topic follows the source of a link, or is being promoted or reverted. (NOT_ENOUGH_REPLICAS)
+    #[error("the topic follows the source of a link, or is being promoted or reverted")]
+    Linked,
+    /// The source of the topic's link may have assigned the same producer id. (INVALID_RECORD)
+    #[error(
+        "producer id {producer_id} was assigned before the topic's link was created; restart the producer"
+    )]
+    FromBeforeLink {
+        /// The producer.
+        producer_id: i64,
+    },
     /// A marker of a transaction coordinator that was replaced. (TRANSACTION_COORDINATOR_FENCED)
     #[error(
         "coordinator epoch {epoch} for producer {producer_id} is smaller than the last seen epoch {current}"
@@ -185,6 +196,7 @@ impl AppendError {
         match self {
             Self::NotEnoughReplicas { .. }
             | Self::NotLeader
+            | Self::Linked
             | Self::TooManyTransactions(_)
             | Self::Full(_)
             | Self::Storage(_) => true,
@@ -196,6 +208,7 @@ impl AppendError {
             | Self::OutsideTransaction { .. }
             | Self::NotInTransaction { .. }
             | Self::FromBeforeRestore { .. }
+            | Self::FromBeforeLink { .. }
             | Self::CoordinatorFenced { .. } => false,
         }
     }
@@ -269,6 +282,12 @@ pub enum DeleteError {
         "cannot delete records from a topic with cleanup.policy=compact; the policy must also include `delete`"
     )]
     Policy,
+    /// The topic's log start follows the source of a link. (POLICY_VIOLATION)
+    #[error("the topic follows the source of a link; delete the records on the source")]
+    Linked,
+    /// The records are not on the source yet, which a link keeps current. (REQUEST_TIMED_OUT)
+    #[error("the records cannot be deleted before the link has appended them to its source")]
+    NotReturned,
     /// This node no longer leads the partition. (NOT_LEADER_OR_FOLLOWER)
     #[error("this broker is no longer the leader of the partition")]
     NotLeader,

@@ -17,6 +17,7 @@ use tracing::{info, warn};
 use crate::config::ConfigSources;
 use crate::error::OpenError;
 use crate::fresh::is_fresh;
+use crate::linked::LinkRole;
 use crate::partition::{Partition, stream_offset};
 use crate::partitions::{Inner, ProducerConfig};
 use crate::replay::ReplayInput;
@@ -74,7 +75,7 @@ fn start_upkeep(inner: &Arc<Inner>) {
             tokio::select! {
                 _ = retention.tick() => {
                     let Some(inner) = weak.upgrade() else { return };
-                    inner.apply_retention().await;
+                    inner.apply_retention(inner.open()).await;
                 }
                 _ = expiry.tick() => {
                     let Some(inner) = weak.upgrade() else { return };
@@ -186,7 +187,7 @@ fn configure(inner: &Inner, image: &Image, topic: TopicId) {
     for (index, _) in image.partitions_of(topic.id) {
         if let Some(partition) = inner.opened((topic.id, index)) {
             let was_compacted = partition.config().compact;
-            partition.configure(config.clone());
+            partition.configure(config.clone(), LinkRole::of(image, topic));
             if was_compacted || config.compact {
                 inner.shared.compaction_schedule.check_soon((topic.id, index));
             }
@@ -266,11 +267,10 @@ async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> 
 }
 
 impl Inner {
-    /// Raises the start of every log that exceeds its retention limits. Returns the number of such logs.
-    pub(crate) async fn apply_retention(&self) -> usize {
+    /// Raises the start of each of these logs that exceeds its retention limits. Returns the number of such logs.
+    pub(crate) async fn apply_retention(&self, mut open: Vec<Arc<Partition>>) -> usize {
         let (image, now_ms) = (self.metadata.image(), self.shared.clock.wall_ms());
         let (mut trims, mut sealed, mut concerned) = (Vec::new(), Vec::new(), Vec::new());
-        let mut open = self.open();
         open.sort_unstable_by_key(|partition| partition.stream_id());
         for partition in open {
             let Expiry { start, partial } = partition.expired(&image, now_ms);

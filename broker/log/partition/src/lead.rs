@@ -51,7 +51,7 @@ impl LeadershipCheck {
     }
 
     /// Whether the image has everything that was committed when this was called.
-    async fn catch_up(&self) -> bool {
+    pub(crate) async fn catch_up(&self) -> bool {
         let before = self.asked.load(Ordering::Relaxed);
         let mut last = self.last.lock().await;
         // Reuse the result of a query that started after this call. A recent failure can be reused too,

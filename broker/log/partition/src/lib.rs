@@ -40,6 +40,7 @@ mod handover_barrier;
 mod handover_listener;
 mod interruptions;
 mod lead;
+mod linked;
 mod next_record;
 mod offsets;
 mod partition;
@@ -60,16 +61,18 @@ mod usage;
 mod varint;
 mod verification;
 mod watch;
+mod write;
 
 pub use aborted::AbortedTransaction;
 pub use aquifer_stream::JoinedLimits;
-pub use compaction::{CompactionConfig, CompactionStats, Uncompacted, filler, lost_filler};
+pub use compaction::{CompactionConfig, CompactionStats, StartCut, Uncompacted, filler, lost_filler};
 pub use epochs::EpochStart;
 pub use error::{
     AppendError, DeleteError, EndError, EpochError, LookupError, OpenError, ReadError, Unsettled,
 };
 pub use handover_barrier::{HandoverBarrier, HandoverGuard};
 pub use handover_listener::HandoverListener;
+pub use linked::LinkedLog;
 pub use next_record::NextRecord;
 pub use offsets::{FoundOffset, OffsetSpec};
 pub use partition::{Acks, AppendRequest, Appended, Partition, PartitionId, describe};

@@ -3,10 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use aquifer_record::{
-    BatchHeader, EndMarker, Origin, TimestampType, Validated, Validator, empty_batch, patch_offset_and_epoch,
-};
-use aquifer_stream::{AppendError as StreamAppendError, Batch, Description, Durability, Stream, StreamOwner};
+use aquifer_record::{BatchHeader, EndMarker, Origin, Validated, Validator, empty_batch};
+use aquifer_stream::{Description, Durability, Stream, StreamOwner};
 use aquifer_types::{NodeId, StreamId, TopicId};
 use bytes::BytesMut;
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -19,8 +17,8 @@ use crate::config::TopicConfig;
 use crate::epochs::EpochStart;
 use crate::error::{AppendError, EpochError, OpenError, Unsettled};
 use crate::lead::LeadershipCheck;
+use crate::linked::{LinkRole, SourceOffsets};
 use crate::producers::BatchMetadata;
-use crate::progress::TransactionStep;
 use crate::read::ReadResult;
 use crate::recent_rejections;
 use crate::replay::{ReplayInput, Replayed};
@@ -132,6 +130,7 @@ pub struct Partition {
     watchers: Watchers,
     config: RwLock<Arc<TopicConfig>>,
     pub(crate) compaction: CompactionState,
+    pub(crate) source: SourceOffsets,
     closed: AtomicBool,
     /// Whether appends wait because the partition is being handed over.
     held: watch::Sender<bool>,
@@ -147,6 +146,7 @@ impl Partition {
         stream: Stream,
         replay: ReplayInput,
         config: Arc<TopicConfig>,
+        role: LinkRole,
     ) -> Result<Arc<Self>, OpenError> {
         let now_ms = shared.clock.wall_ms();
         let empty =
@@ -158,6 +158,7 @@ impl Partition {
         }
         state.replayed(kafka_offset(stream.start()), kafka_offset(stream.end()), now_ms);
         state.trim(kafka_offset(stream.start()));
+        state.role = role;
         state.lead(leader_epoch);
         let watchers = Watchers::new(state.open_transactions().iter().copied());
         let traffic = shared.traffic.of(id.topic_id, &shared.lead.image());
@@ -171,6 +172,7 @@ impl Partition {
             state: Mutex::new(state),
             watchers,
             config: RwLock::new(config),
+            source: SourceOffsets::default(),
             closed: AtomicBool::new(false),
             held: watch::Sender::new(false),
         });
@@ -191,6 +193,12 @@ impl Partition {
             let missing = self.log_start_offset() - self.log_end_offset();
             if missing <= 0 {
                 return Ok(());
+            }
+            if self.follows() {
+                let skipped = self.skip_copy(self.log_start_offset());
+                return skipped
+                    .map(|()| self.trimmed())
+                    .map_err(|error| OpenError::Stream(error.to_string()));
             }
             let batch = empty_batch(i32::try_from(missing).unwrap_or(i32::MAX));
             let header = BatchHeader::parse(&batch).expect("it was just built");
@@ -293,8 +301,7 @@ impl Partition {
         let appended = self.check_and_append(records, request);
         match &appended {
             Ok(new) if !new.duplicate => {
-                self.traffic.wrote((new.last_offset - new.base_offset + 1).unsigned_abs(), bytes);
-                self.shared.used.wrote(&self.usage, bytes);
+                self.count_written((new.last_offset - new.base_offset + 1).unsigned_abs(), bytes);
             }
             Err(error) if error.is_passing() && request.origin == Origin::Client => {
                 self.refused_at(Instant::now());
@@ -304,6 +311,11 @@ impl Partition {
             _ => {}
         }
         appended
+    }
+
+    pub(crate) fn count_written(&self, records: u64, bytes: usize) {
+        self.traffic.wrote(records, bytes);
+        self.shared.used.wrote(&self.usage, bytes);
     }
 
     /// Counts a read result as sent to a client.
@@ -388,7 +400,7 @@ impl Partition {
     }
 
     /// Builds the result for a duplicate batch.
-    fn duplicate(&self, state: &State, old: &BatchMetadata, acks: Acks) -> Appended {
+    pub(crate) fn duplicate(&self, state: &State, old: &BatchMetadata, acks: Acks) -> Appended {
         // The original batch may not be durable yet. Waiting for the latest append also covers it.
         let pending = state.last_lsn().filter(|_| self.high_watermark() <= old.last_offset);
         let ticket = |lsn| CommitTicket::new(&self.stream, lsn, stream_offset(old.last_offset + 1), acks);
@@ -399,67 +411,6 @@ impl Partition {
             log_start_offset: self.log_start_offset(),
             duplicate: true,
             ticket: pending.map_or(CommitTicket::durable(acks), ticket),
-        }
-    }
-
-    /// Appends a batch. The caller must have held the lock since it planned the append.
-    pub(crate) fn append_placed(
-        &self,
-        mut state: MutexGuard<'_, State>,
-        batch: PlacedBatch,
-        request: &AppendRequest,
-        now_ms: i64,
-    ) -> Result<Appended, AppendError> {
-        let PlacedBatch {
-            place: BatchPosition { base_offset, leader_epoch, turn },
-            mut header,
-            marker,
-            mut bytes,
-        } = batch;
-        if turn != TransactionStep::None {
-            self.check_level()?;
-        }
-        header.base_offset = base_offset;
-        header.partition_leader_epoch = leader_epoch;
-        patch_offset_and_epoch(&mut bytes, base_offset, leader_epoch);
-        let (end, size) = (header.end_offset(), bytes.len());
-        let appended = Batch {
-            first: stream_offset(base_offset),
-            end: stream_offset(end),
-            records: header.records_count.unsigned_abs(),
-            max_timestamp_ms: header.max_timestamp,
-            payload: header.summed(bytes.freeze()),
-        };
-        self.watchers.appending((base_offset, end), size, turn);
-        let buffer_bytes = request.buffer_bytes.max(size);
-        let lsn = match self.stream.append_reserved(appended, buffer_bytes, request.reserved_bytes) {
-            Ok(lsn) => lsn,
-            Err(error) => {
-                self.watchers.refused(base_offset, turn);
-                return Err(refused(error));
-            }
-        };
-        state.appended(&header, marker, lsn, now_ms);
-        drop(state);
-        Ok(Appended {
-            base_offset,
-            last_offset: header.last_offset(),
-            log_append_time_ms: append_time(header.timestamp_type(), header.max_timestamp),
-            log_start_offset: self.log_start_offset(),
-            duplicate: false,
-            ticket: CommitTicket::new(&self.stream, lsn, stream_offset(end), request.acks),
-        })
-    }
-
-    /// Reports a sequence gap only if the preceding batch would have been accepted. As in Kafka, batches sent
-    /// after a rejected batch get the same error as that batch. On a sequence error, librdkafka starts a new
-    /// epoch and resends all unacknowledged batches, which would duplicate those that did become durable.
-    fn whose_gap(&self, error: AppendError, bytes: usize) -> AppendError {
-        match error {
-            AppendError::OutOfOrderSequence { .. } | AppendError::BehindRefused { .. } => {
-                self.stream.refusal(bytes).map_or(error, refused)
-            }
-            error => error,
         }
     }
 
@@ -493,8 +444,9 @@ impl Partition {
         self.watchers.wake_all();
     }
 
-    /// Applies changed configs.
-    pub(crate) fn configure(&self, config: Arc<TopicConfig>) {
+    /// Applies changed configs, and the state of the topic's link.
+    pub(crate) fn configure(&self, config: Arc<TopicConfig>, role: LinkRole) {
+        self.state().assume(role);
         *self.config.write() = config;
     }
 
@@ -566,23 +518,6 @@ pub fn describe(payload: &[u8]) -> Option<Description> {
         records: header.records_count.unsigned_abs(),
         max_timestamp_ms: header.max_timestamp,
     })
-}
-
-fn append_time(kind: TimestampType, timestamp_ms: i64) -> i64 {
-    match kind {
-        TimestampType::LogAppendTime => timestamp_ms,
-        TimestampType::CreateTime => -1,
-    }
-}
-
-fn refused(error: StreamAppendError) -> AppendError {
-    match error {
-        StreamAppendError::Full { .. } => AppendError::Full(error.to_string()),
-        StreamAppendError::TooLarge { .. } | StreamAppendError::Dead(_) => {
-            AppendError::Storage(error.to_string())
-        }
-        StreamAppendError::Closed(_) => AppendError::NotLeader,
-    }
 }
 
 /// Converts a stream offset to a Kafka offset.

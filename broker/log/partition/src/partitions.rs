@@ -26,6 +26,7 @@ use crate::handover_barrier::HandoverBarrier;
 use crate::handover_listener::HandoverListener;
 use crate::interruptions::Interruptions;
 use crate::lead::LeadershipCheck;
+use crate::linked::LinkRole;
 use crate::partition::{Partition, PartitionId};
 use crate::recent_rejections::RecentRejections;
 use crate::replay::ReplayInput;
@@ -139,9 +140,10 @@ impl Partitions {
         tasks: &TaskGroup,
     ) -> Self {
         let (node, options) = (config.node, config.options.clone());
+        let removal_delay_ms = streams.tier().context.config.removal_delay_ms;
         streams.set_merge_policy(move |image, topic| {
             let sources = ConfigSources::new(image, node, &options, Some(&topic.configs));
-            TopicConfig::of_topic(&topic.name, &sources).merge_policy()
+            TopicConfig::of_topic(&topic.name, &sources).merge_policy(&topic.name, removal_delay_ms)
         });
         let lead = LeadershipCheck::new(config.node, metadata.clone());
         let (check_compressed, decompressors) = (config.check_compressed, Decompressors::default());
@@ -312,7 +314,17 @@ impl Partitions {
     /// Applies retention now, and returns the number of partitions whose log start advanced. Retention also
     /// runs every [`PartitionsConfig::retention_interval`].
     pub async fn apply_retention(&self) -> usize {
-        self.0.apply_retention().await
+        self.apply_retention_to(self.open()).await
+    }
+
+    /// Applies retention to these partitions now.
+    pub async fn apply_retention_to(&self, partitions: Vec<Arc<Partition>>) -> usize {
+        self.0.apply_retention(partitions).await
+    }
+
+    /// Whether the image has all entries that were committed at the time of the call. Concurrent callers share one query to the quorum.
+    pub async fn confirm_image(&self) -> bool {
+        self.0.shared.lead.catch_up().await
     }
 
     /// Compacts the due partitions now, and returns their number. Compaction also runs every
@@ -442,7 +454,8 @@ impl Inner {
         let stream = self.streams.stream(metadata.data, metadata.meta)?;
         let id = PartitionId { topic: topic.name.clone(), topic_id: topic.id, index };
         let epoch = metadata.leader_epoch.get();
-        let partition = Partition::open(id, self.shared.clone(), epoch, stream, replay, config)?;
+        let role = LinkRole::of(&now, now.topic(topic.id).unwrap_or(topic));
+        let partition = Partition::open(id, self.shared.clone(), epoch, stream, replay, config, role)?;
         let key = (topic.id, index);
         if let Some(refused_at) = self.refusals().take(key) {
             partition.refused_at(refused_at);

@@ -249,7 +249,7 @@ impl Producers {
                 timestamp_ms: header.max_timestamp,
             });
         }
-        let begins = header.is_transactional() && producer.transaction.is_none();
+        let begins = header.is_transactional() && !header.is_control() && producer.transaction.is_none();
         if begins {
             producer.transaction = Some(header.base_offset);
         }

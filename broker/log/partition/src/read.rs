@@ -186,9 +186,16 @@ impl Partition {
     pub fn is_out_of_range(&self, request: &ReadRequest) -> bool {
         let known = self.log_start_offset()..=self.high_watermark();
         !known.contains(&request.offset)
-            && (request.offset < *known.start() || request.offset > self.log_end_offset())
+            && (request.offset < *known.start() || !self.may_reach(request.offset))
             && !self.is_closed()
             && self.check_leader_epoch(request.current_leader_epoch).is_ok()
+    }
+
+    /// Whether an offset above the high watermark is in range, although it is not readable: it is not durable yet, or a link may not
+    /// have copied it yet.
+    fn may_reach(&self, offset: i64) -> bool {
+        let state = self.state();
+        offset <= state.end() || state.role.follows()
     }
 
     /// Performs the checks that precede a read from the stream. Returns no stream request if there is nothing
@@ -215,8 +222,7 @@ impl Partition {
         }
         let limit = if request.read_committed { result.last_stable_offset } else { high_watermark };
         if request.offset < result.log_start_offset || request.offset > high_watermark {
-            // An offset that is appended but not yet durable is in range, although it is not readable.
-            if request.offset > high_watermark && request.offset <= self.log_end_offset() {
+            if request.offset > high_watermark && self.may_reach(request.offset) {
                 return Ok((result, None));
             }
             return Err(self.out_of_range(request.offset));

@@ -19,6 +19,12 @@ impl Partition {
             return Err(DeleteError::Policy);
         }
         let offset = if offset == -1 { self.high_watermark() } else { offset };
+        if self.follows() {
+            return Err(DeleteError::Linked);
+        }
+        if offset > self.needed_from() && offset <= self.high_watermark() {
+            return Err(DeleteError::NotReturned);
+        }
         // The client may rely on a committed offset that is later than a restore point that this broker is still cutting.
         drop(self.coordinator_permit().await);
         self.raise_log_start(offset).await
@@ -59,14 +65,20 @@ impl Partition {
     /// The records that retention would delete now.
     pub(crate) fn expired(&self, image: &Image, now_ms: i64) -> Expiry {
         let config = self.config();
-        if self.is_closed() || !config.delete {
-            return Expiry::default();
+        let mut expiry = match self.follows() {
+            _ if self.is_closed() => Expiry::default(),
+            true => Expiry { start: u64::try_from(self.source_start()).ok(), partial: None },
+            false if config.delete => {
+                expiry(image, self.stream_id(), config.retention, self.stream().tail_bytes(), now_ms)
+            }
+            false => Expiry::default(),
+        };
+        let needed = self.needed_from();
+        if needed < kafka_offset(self.stream().offloaded_end()) {
+            expiry.partial = None;
         }
-        let expiry = expiry(image, self.stream_id(), config.retention, self.stream().tail_bytes(), now_ms);
-        Expiry {
-            start: expiry.start.filter(|start| kafka_offset(*start) > self.log_start_offset()),
-            ..expiry
-        }
+        let start = expiry.start.map(|start| start.min(stream_offset(needed)));
+        Expiry { start: start.filter(|start| kafka_offset(*start) > self.log_start_offset()), ..expiry }
     }
 
     /// Updates the state after the stream's start has advanced.

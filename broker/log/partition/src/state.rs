@@ -12,6 +12,7 @@ use crate::epochs::Epochs;
 use crate::error::{AppendError, OpenError};
 use crate::first_batch::RefusedBatches;
 use crate::interruptions::Interruptions;
+use crate::linked::LinkRole;
 use crate::partition::AppendRequest;
 use crate::producers::{BatchMetadata, MAX_PRODUCERS, Producers, Verdict};
 use crate::progress::TransactionStep;
@@ -37,6 +38,7 @@ pub(crate) struct State {
     /// The number of aborted transactions in a chunk.
     aborted_per_chunk: usize,
     pub(crate) budget: Budget,
+    pub(crate) role: LinkRole,
     /// The latest append of this process. The acknowledgement of a duplicate waits for it.
     last_lsn: Option<Lsn>,
     closed: bool,
@@ -86,6 +88,7 @@ impl State {
             aborted,
             aborted_per_chunk,
             budget: Budget::default(),
+            role: LinkRole::default(),
             last_lsn: None,
             closed: false,
             held: false,
@@ -187,9 +190,31 @@ impl State {
 
     /// Starts to lead at the current log end, or continues to lead in a newer epoch.
     pub(crate) fn lead(&mut self, leader_epoch: i32) {
-        if leader_epoch > self.leader_epoch {
-            self.leader_epoch = leader_epoch;
-            self.epochs.assign(leader_epoch, self.end);
+        self.leader_epoch = self.leader_epoch.max(leader_epoch);
+        if !self.role.follows() {
+            self.epochs.assign(self.leader_epoch, self.end);
+        }
+    }
+
+    /// Applies the state of the topic's link, unless the partition was opened with a newer one.
+    pub(crate) fn assume(&mut self, role: LinkRole) {
+        if role.is_newer_than(self.role) {
+            self.role = role;
+            self.lead(self.leader_epoch);
+        }
+    }
+
+    /// Checks that a batch of the link's source may be appended at `offset`.
+    pub(crate) fn check_copy(&self, offset: i64) -> Result<(), AppendError> {
+        self.check_open()?;
+        if self.role.follows() && offset >= self.end { Ok(()) } else { Err(AppendError::NotLeader) }
+    }
+
+    /// A producer whose id the link's source may also have assigned could lose batches as duplicates of the other producer's.
+    pub(crate) fn check_producer_id(&self, producer_id: i64) -> Result<(), AppendError> {
+        match (0..self.role.earlier_producers).contains(&producer_id) {
+            true => Err(AppendError::FromBeforeLink { producer_id }),
+            false => Ok(()),
         }
     }
 
@@ -203,6 +228,10 @@ impl State {
     ) -> Result<AppendPlan, AppendError> {
         let origin = request.origin;
         self.check_open()?;
+        if !self.role.is_writable() {
+            return Err(AppendError::Linked);
+        }
+        self.check_producer_id(header.producer_id)?;
         if header.is_transactional() {
             let producer_id = header.producer_id;
             if origin == Origin::Client && self.interruptions.is_stale(producer_id) {
@@ -245,6 +274,11 @@ impl State {
         transaction_version: i16,
     ) -> Result<BatchPosition, AppendError> {
         self.check_open()?;
+        // While a topic is being reverted, only open transactions can still end.
+        let ends_open = self.producers.transaction(marker.producer_id).is_some();
+        if self.role.follows() || !(self.role.is_writable() || ends_open) {
+            return Err(AppendError::Linked);
+        }
         if marker.commit {
             self.check_not_orphaned(marker.producer_id)?;
         }
@@ -354,6 +388,7 @@ impl State {
         now_ms: i64,
     ) {
         assert_eq!(header.base_offset, self.end, "offsets are assigned under the lock");
+        self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         self.record(header, marker, now_ms);
         self.last_lsn = Some(lsn);
         self.end = header.end_offset();

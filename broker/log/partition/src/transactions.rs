@@ -37,8 +37,15 @@ impl Partition {
     pub async fn end_transaction(&self, marker: EndMarker, transaction_version: i16) -> Result<(), EndError> {
         // The decision may be later than a restore point that this broker is still cutting.
         drop(self.coordinator_permit().await);
-        let appended = self.append_end(marker, transaction_version)?;
-        Ok(appended.ticket.wait().await?)
+        match self.append_end(marker, transaction_version) {
+            // The transaction has written nothing here, and its marker would take an offset that the link's source assigns.
+            Err(AppendError::Linked)
+                if self.state().producers().transaction(marker.producer_id).is_none() =>
+            {
+                Ok(())
+            }
+            appended => Ok(appended?.ticket.wait().await?),
+        }
     }
 
     /// Appends a marker without waiting for durability. This is for the coordinator that owns the partition,

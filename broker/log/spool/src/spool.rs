@@ -487,6 +487,19 @@ impl Spool {
         files.retain_excerpts(|object| needed(object) || may_be_committed(image, object)).await;
     }
 
+    /// Removes this broker's replicas and excerpts of all objects that are unreferenced in this image.
+    pub async fn discard_unreferenced(&self, image: &Image) {
+        let Some(files) = &self.parts.files else { return };
+        let is_referenced = |object| {
+            matches!(image.object(object), Some(ObjectState::Committed { .. } | ObjectState::Prepared { .. }))
+                || object >= image.next_object()
+        };
+        files.retain_excerpts(is_referenced).await;
+        for object in files.replicas().into_iter().filter(|object| !is_referenced(*object)) {
+            files.discard(Key::Whole(object)).await;
+        }
+    }
+
     fn keepers(&self, image: &Image, object: ObjectId) -> Vec<NodeId> {
         match self.parts.peers {
             Some(_) => placement::keepers(image, object),

@@ -51,6 +51,7 @@ mod reservation;
 mod retiring;
 mod rewrite;
 mod roll_backoff;
+mod scrub;
 mod segment;
 mod shared;
 mod signals;

@@ -144,7 +144,18 @@ impl Streams {
             ..config
         };
         let stop = tasks.stopping().child_token();
-        let context = Arc::new(Context { config, metadata, clock, tasks, stop, node, broker_epoch, cluster });
+        let unfinished = aquifer_tier::Unfinished::default();
+        let context = Arc::new(Context {
+            config,
+            metadata,
+            clock,
+            tasks,
+            stop,
+            node,
+            broker_epoch,
+            cluster,
+            unfinished,
+        });
         let shared = Arc::new(Shared {
             tier: Tier::new(Arc::clone(&context), stores, spool),
             readers: Readers::new(context.config.block_cache_bytes),

@@ -16,7 +16,7 @@ use aquifer_objects::StoreError;
 use aquifer_tier::fence::{self, WriteGuard};
 use aquifer_tier::manifest::{self, UnsealError};
 use aquifer_tier::put::{NewObject, STREAMS_PER_OBJECT, Target, prepare_object};
-use aquifer_tier::{Tier, object_key};
+use aquifer_tier::{Tier, Writing, object_key};
 use aquifer_types::{ObjectId, StreamId};
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -55,6 +55,7 @@ pub struct Rewrite {
     sources: Vec<(StreamId, u64)>,
     new: NewObject,
     guard: WriteGuard,
+    writing: Writing,
 }
 
 impl fmt::Debug for Rewrite {
@@ -146,9 +147,9 @@ impl Rewrite {
     async fn begin(tier: &Tier, bytes: u64) -> Result<Self, RewriteError> {
         fence::ensure_ours(&tier.access).await.map_err(RewriteError::Marker)?;
         let object = prepare_object(&tier.context).await?;
-        let guard = WriteGuard::new(tier.access.store());
+        let (guard, writing) = (WriteGuard::new(tier.access.store()), Writing::new(&tier.context, object));
         let new = Target::new(&tier.access, object).begin(bytes, SINGLE_PUT_BYTES, [].into()).await?;
-        Ok(Self { tier: tier.clone(), object, sources: Vec::new(), new, guard })
+        Ok(Self { tier: tier.clone(), object, sources: Vec::new(), new, guard, writing })
     }
 
     /// Begins the range that replaces the ranges of a scan. The ids of the streams must ascend.
@@ -190,7 +191,7 @@ impl Rewrite {
     /// # Errors
     /// As for [`commit`](Self::commit).
     pub async fn commit_each(self, is_wanted: impl Fn(usize) -> bool) -> Result<Vec<bool>, RewriteError> {
-        let Self { tier, object, sources, new, guard } = self;
+        let Self { tier, object, sources, new, guard, writing: _writing } = self;
         let written = new.finish().await?;
         assert_eq!(written.ranges.len(), sources.len(), "each range that was begun has batches");
         guard.confirm(&tier.access, &object_key(object)).await.map_err(RewriteError::Marker)?;

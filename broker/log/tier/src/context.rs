@@ -5,7 +5,7 @@ use aquifer_image::Image;
 use aquifer_runtime::{CancellationToken, Clock, TaskGroup};
 use aquifer_types::{BrokerEpoch, ClusterId, NodeId};
 
-use crate::StreamsConfig;
+use crate::{StreamsConfig, Unfinished};
 
 /// The values that all storage tasks of a broker share. It gives no access to records.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub struct Context {
     pub broker_epoch: BrokerEpoch,
     /// The cluster's id.
     pub cluster: ClusterId,
+    /// The objects whose writing has failed.
+    pub unfinished: Unfinished,
 }
 
 /// Whether `node` is responsible for this share of the work that belongs to no partition leader. Shares rotate among the serving brokers.

@@ -33,6 +33,7 @@ mod sized_cache;
 pub mod state;
 mod store_set;
 mod tier;
+mod unfinished;
 
 pub use access::{Fence, StoreAccess};
 pub use config::{Durability, StreamsConfig};
@@ -44,3 +45,4 @@ pub use merge_policy::{Class, MergePolicy, Period};
 pub use merge_queue::{MERGE_BACKLOG_ADVICE, MergeQueue};
 pub use store_set::StoreSet;
 pub use tier::{MaintenanceCounters, OpenStreams, Tier};
+pub use unfinished::{Unfinished, Writing};

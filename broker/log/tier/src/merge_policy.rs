@@ -14,6 +14,10 @@ pub struct MergePolicy {
     pub retention: Retention,
     /// For a compacted topic, the longest time that a range may span before it has been compacted.
     pub uncompacted_span_ms: Option<i64>,
+    /// For a compacted topic, its `max.compaction.lag.ms`.
+    pub max_compaction_lag_ms: Option<i64>,
+    /// The time within which removed records must be erased.
+    pub erase_delay_ms: Option<i64>,
 }
 
 /// Streams of one class share merged objects, so that an object expires as a whole.
@@ -27,6 +31,8 @@ pub enum Class {
         has_size_limit: bool,
         /// Whether the topic is compacted.
         is_compacted: bool,
+        /// The erasure delay. An erasure rewrites all other records of an object.
+        erase_delay_ms: Option<i64>,
     },
     /// The data that a leader reads to open a partition. Brokers keep excerpts of these objects, so the
     /// objects stay small.
@@ -50,6 +56,7 @@ impl MergePolicy {
             retention_ms: self.retention.ms,
             has_size_limit: self.retention.bytes.is_some(),
             is_compacted: self.uncompacted_span_ms.is_some(),
+            erase_delay_ms: self.erase_delay_ms,
         }
     }
 

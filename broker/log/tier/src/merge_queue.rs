@@ -9,6 +9,7 @@ use std::time::Duration;
 use aquifer_image::{Image, Topic};
 use aquifer_types::{StreamId, TopicId};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -27,6 +28,7 @@ pub struct MergeQueue {
     /// The data streams whose ranges have changed since the merger's last round.
     changed: Mutex<BTreeSet<StreamId>>,
     policies: OnceLock<PolicySource>,
+    woken: Notify,
     /// `None` while merging has caught up.
     backlog: Mutex<Option<Backlog>>,
     /// A copy of [`Backlog::percent`], which every produce request reads.
@@ -48,6 +50,16 @@ impl MergeQueue {
     /// Queues these data streams for the merger's next round.
     pub fn note(&self, streams: impl IntoIterator<Item = StreamId>) {
         self.changed.lock().extend(streams);
+    }
+
+    /// Starts the merger's next round without waiting for `store.merge.interval.ms`.
+    pub fn wake(&self) {
+        self.woken.notify_one();
+    }
+
+    /// Resolves after a call of [`wake`](Self::wake).
+    pub async fn woken(&self) {
+        self.woken.notified().await;
     }
 
     /// Whether the last round has found small ranges to merge.

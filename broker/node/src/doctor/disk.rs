@@ -69,6 +69,7 @@ impl<'a> DataDir<'a> {
             }
             Err(error) => findings.refusal(subject, format!("{}: {error}", existing.display())),
         }
+        findings.fine(subject, super::encryption::describe(&existing));
         match measure(&existing, self.engine).await {
             Ok(info) => {
                 judge(subject, &info, findings);

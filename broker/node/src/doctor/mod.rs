@@ -12,6 +12,7 @@
 //! the permissions of the unit's user.
 
 mod disk;
+mod encryption;
 mod finding;
 mod host;
 mod network;
@@ -202,6 +203,15 @@ async fn user_dependent_checks(settings: &Settings, runs: bool, skip_store: bool
     let keys = keys::check(settings);
     keys.problems.iter().for_each(|problem| findings.refusal("keys", problem));
     keys.notices.iter().for_each(|notice| findings.notice("keys", notice));
+    if settings.ldap.is_on() && settings.roles.broker {
+        match keys::check_directory(settings).await {
+            Ok(failures) if failures.is_empty() => {
+                findings.fine("directory", "its users and groups can be read");
+            }
+            Ok(failures) => failures.iter().for_each(|failure| findings.notice("directory", failure)),
+            Err(error) => findings.refusal("directory", error),
+        }
+    }
     network::look(settings, runs, findings).await;
     if let Some(storage) = settings.storage.as_ref().filter(|_| !skip_store) {
         store(storage, runs, findings).await;

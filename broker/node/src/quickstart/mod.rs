@@ -124,6 +124,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
         ("node.id", "1".to_owned()),
         ("listeners", format!("PLAINTEXT://{}", arguments.listen)),
         ("metadata.dir", below("metadata")),
+        ("link.config.dir", below("links")),
         ("wal.dir", below("wal")),
         ("wal.size", "512MiB".to_owned()),
         ("store.url", store.clone()),

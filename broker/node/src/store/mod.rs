@@ -101,7 +101,7 @@ pub(crate) struct CopyArgs {
     broker: BrokerArgs,
 }
 
-fn rate(text: &str) -> std::result::Result<u64, String> {
+pub(crate) fn rate(text: &str) -> std::result::Result<u64, String> {
     let kind = Kind::Bytes { min: 1, max: i64::MAX };
     match kind.parse(text.strip_suffix("/s").unwrap_or(text)) {
         Ok(Value::Int(bytes)) => Ok(bytes.unsigned_abs()),

@@ -32,6 +32,8 @@ pub struct BatchBuilder {
     base_timestamp: i64,
     max_timestamp: i64,
     count: i32,
+    /// The offset delta of the next record.
+    next_delta: i32,
     records: Vec<u8>,
 }
 
@@ -47,6 +49,7 @@ impl BatchBuilder {
             base_timestamp: NO_TIMESTAMP,
             max_timestamp: NO_TIMESTAMP,
             count: 0,
+            next_delta: 0,
             records: Vec::new(),
         }
     }
@@ -84,14 +87,31 @@ impl BatchBuilder {
         self
     }
 
+    /// Leaves a gap, so that the next record has this offset delta. A record must follow.
+    pub fn skip_to(&mut self, offset_delta: i32) {
+        self.next_delta = self.next_delta.max(offset_delta);
+    }
+
+    /// Counts a record, and returns its timestamp delta and its offset delta.
+    fn next_deltas(&mut self, timestamp_ms: i64) -> (i64, i64) {
+        if self.count == 0 {
+            self.base_timestamp = timestamp_ms;
+        }
+        self.max_timestamp = self.max_timestamp.max(timestamp_ms);
+        self.count += 1;
+        self.next_delta += 1;
+        (timestamp_ms.wrapping_sub(self.base_timestamp), i64::from(self.next_delta - 1))
+    }
+
+    /// Appends a record whose key, value and headers are already encoded.
+    pub(crate) fn push_encoded(&mut self, timestamp_ms: i64, fields: &[u8]) {
+        let (timestamp_delta, offset_delta) = self.next_deltas(timestamp_ms);
+        crate::walk::put(&mut self.records, fields, timestamp_delta, offset_delta);
+    }
+
     /// Appends a record.
     pub fn push(&mut self, record: NewRecord<'_>) {
-        if self.count == 0 {
-            self.base_timestamp = record.timestamp_ms;
-        }
-        self.max_timestamp = self.max_timestamp.max(record.timestamp_ms);
-        let timestamp_delta = record.timestamp_ms.wrapping_sub(self.base_timestamp);
-        let offset_delta = i64::from(self.count);
+        let (timestamp_delta, offset_delta) = self.next_deltas(record.timestamp_ms);
         let headers: usize = record
             .headers
             .iter()
@@ -116,7 +136,6 @@ impl BatchBuilder {
             put_field(out, Some(key.as_bytes()));
             put_field(out, *value);
         }
-        self.count += 1;
     }
 
     /// Number of records so far.
@@ -157,7 +176,7 @@ impl BatchBuilder {
                 self.transactional,
                 self.control,
             ),
-            last_offset_delta: (self.count - 1).max(0),
+            last_offset_delta: (self.next_delta - 1).max(0),
             base_timestamp: self.base_timestamp,
             max_timestamp: self.max_timestamp,
             producer_id,

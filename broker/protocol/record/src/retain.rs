@@ -6,7 +6,7 @@ use crate::error::BatchError;
 use crate::header::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, NO_TIMESTAMP};
 use crate::record::record_timestamp;
 use crate::walk::Layout;
-use crate::{Compression, TimestampType, builder, compress, decompress, walk};
+use crate::{BatchBuilder, Compression, TimestampType, builder, compress, decompress, walk};
 
 /// The fields of a record that compaction examines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +89,15 @@ impl OpenBatch {
         &self,
         horizon_ms: i64,
         expires: bool,
+        keep: impl FnMut(KeyedRecord<'_>) -> bool,
+    ) -> Result<Retained, BatchError> {
+        self.retain_with(Some(horizon_ms), expires, keep)
+    }
+
+    fn retain_with(
+        &self,
+        horizon_ms: Option<i64>,
+        expires: bool,
         mut keep: impl FnMut(KeyedRecord<'_>) -> bool,
     ) -> Result<Retained, BatchError> {
         let (mut at, mut kept, mut expires) = (0, Vec::new(), expires);
@@ -104,11 +113,48 @@ impl OpenBatch {
         if kept.is_empty() {
             return Ok(Retained::Nothing);
         }
-        let new_horizon = (expires && self.header.delete_horizon_ms().is_none()).then_some(horizon_ms);
+        let new_horizon = horizon_ms.filter(|_| expires && self.header.delete_horizon_ms().is_none());
         if kept.len() == self.header.records_count as usize && new_horizon.is_none() {
             return Ok(Retained::Whole);
         }
         self.rebuild(&kept, new_horizon).map(Retained::Part)
+    }
+
+    /// Removes the records below an offset, and changes nothing else.
+    ///
+    /// # Errors
+    /// A record cannot be read.
+    pub fn retain_from(&self, offset: i64) -> Result<Retained, BatchError> {
+        self.retain_with(None, false, |record| record.offset >= offset)
+    }
+
+    /// Appends the records at consecutive offsets from `from` on to `builder`, and returns the offset after the last of them. It stops at
+    /// a gap, and before a record that would make a builder with records exceed `max_bytes`.
+    ///
+    /// # Errors
+    /// A record cannot be read.
+    pub fn copy_into(
+        &self,
+        builder: &mut BatchBuilder,
+        from: i64,
+        max_bytes: usize,
+    ) -> Result<i64, BatchError> {
+        let (mut at, mut next) = (0, from);
+        for index in 0..self.header.records_count {
+            let layout = self.record(at, index)?;
+            let (offset, size) = (self.keyed(&layout).offset, layout.end - at);
+            at = layout.end;
+            if offset < next {
+                continue;
+            }
+            if offset > next || (!builder.is_empty() && builder.plain_size() + size > max_bytes) {
+                break;
+            }
+            let timestamp_ms = record_timestamp(&self.header, layout.timestamp_delta);
+            builder.push_encoded(timestamp_ms, &self.section[layout.rest..layout.end]);
+            next += 1;
+        }
+        Ok(next)
     }
 
     fn record(&self, start: usize, index: i32) -> Result<Layout, BatchError> {

@@ -9,7 +9,7 @@ pub(crate) struct Layout {
     pub(crate) timestamp_delta: i64,
     pub(crate) offset_delta: i32,
     /// The position after the offset delta, where the key, value and headers follow.
-    rest: usize,
+    pub(crate) rest: usize,
     pub(crate) key: Option<Range<usize>>,
     pub(crate) value: Option<Range<usize>>,
     /// Header count and position of the first header.
@@ -68,7 +68,7 @@ pub(crate) fn put_record(out: &mut Vec<u8>, section: &[u8], layout: &Layout, tim
 }
 
 /// Appends a record whose key, value and headers are `rest`.
-fn put(out: &mut Vec<u8>, rest: &[u8], timestamp_delta: i64, offset_delta: i64) {
+pub(crate) fn put(out: &mut Vec<u8>, rest: &[u8], timestamp_delta: i64, offset_delta: i64) {
     let length = 1 + varint::size(timestamp_delta) + varint::size(offset_delta) + rest.len();
     varint::write(out, length as i64);
     out.push(0);

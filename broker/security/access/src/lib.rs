@@ -24,4 +24,4 @@ pub use new_user::{NewUser, NewUserError, SALT_BYTES, scram_keys};
 pub use operation::Operation;
 pub use quotas::{Limit, Quota, QuotaRules};
 pub use resource::Resource;
-pub use rules::{AclAuthorizer, Images, RulesConfig, acl};
+pub use rules::{AclAuthorizer, DecisionBasis, Images, RulesConfig, acl};

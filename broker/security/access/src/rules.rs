@@ -1,10 +1,10 @@
 //! Evaluates ACLs with the semantics of Kafka's StandardAuthorizer.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use aquifer_image::{Acl, Image};
+use aquifer_sasl::{GroupName, Principal, Refusal};
 use aquifer_types::LogIndex;
 use parking_lot::RwLock;
 
@@ -29,10 +29,25 @@ pub mod acl {
 /// The authorizer's options, which apply in addition to the ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RulesConfig {
-    /// Principals that have all permissions, such as `User:admin`.
+    /// Principals that have all permissions, such as `User:admin` or `Group:operators`.
     pub super_users: BTreeSet<String>,
     /// Whether all clients may access a resource that has no ACLs.
     pub allow_if_none: bool,
+}
+
+/// What has decided about an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DecisionBasis {
+    /// The user's state in the directory.
+    Refused(Refusal),
+    /// This entry of `super.users`.
+    SuperUser(String),
+    /// This ACL.
+    Acl(Acl),
+    /// The resource has ACLs, and none of them matches.
+    NoMatch,
+    /// The resource has no ACLs.
+    NoAcls,
 }
 
 /// Returns the current metadata.
@@ -41,6 +56,8 @@ pub type Images = Box<dyn Fn() -> Arc<Image> + Send + Sync>;
 /// Authorizes requests with the cluster's ACLs. A change applies from the next request of every connection.
 pub struct AclAuthorizer {
     config: RulesConfig,
+    /// The groups among the super users.
+    super_groups: Vec<(String, GroupName)>,
     images: Images,
     /// The cached index, with the log position at which its ACLs last changed.
     index: RwLock<(LogIndex, Arc<Index>)>,
@@ -55,7 +72,35 @@ impl std::fmt::Debug for AclAuthorizer {
 impl AclAuthorizer {
     /// Creates an authorizer that reads the ACLs from the current image.
     pub fn new(config: RulesConfig, images: Images) -> Self {
-        Self { config, images, index: RwLock::default() }
+        let super_groups =
+            config.super_users.iter().filter_map(|it| Some((it.clone(), GroupName::of(it)?))).collect();
+        Self { config, super_groups, images, index: RwLock::default() }
+    }
+
+    /// Decides like [`Authorizer::allows`], and returns the basis of the decision.
+    pub fn explain(
+        &self,
+        requester: Requester<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> (bool, DecisionBasis) {
+        let basis = match (requester.principal.refusal(), self.super_user(requester.principal)) {
+            (Some(refusal), _) => DecisionBasis::Refused(refusal),
+            (None, Some(entry)) => DecisionBasis::SuperUser(entry.clone()),
+            (None, None) => match self.index().deciding_rule(requester, operation, resource) {
+                Ok(rule) => DecisionBasis::Acl(rule.acl.clone()),
+                Err(basis) => basis,
+            },
+        };
+        (self.allows(requester, operation, resource), basis)
+    }
+
+    /// The entry of `super.users` that matches a user.
+    fn super_user(&self, principal: &Principal) -> Option<&String> {
+        let users = &self.config.super_users;
+        let by_group =
+            || self.super_groups.iter().find(|(_, group)| principal.is_in(group)).map(|(entry, _)| entry);
+        if users.is_empty() { None } else { users.get(&principal.to_string()).or_else(by_group) }
     }
 
     fn index(&self) -> Arc<Index> {
@@ -77,8 +122,9 @@ impl AclAuthorizer {
 
 impl Authorizer for AclAuthorizer {
     fn allows(&self, requester: Requester<'_>, operation: Operation, resource: Resource<'_>) -> bool {
-        self.is_unlimited(requester)
-            || self.index().decide(requester, operation, resource).unwrap_or(self.config.allow_if_none)
+        requester.principal.refusal().is_none()
+            && (self.is_unlimited(requester)
+                || self.index().decide(requester, operation, resource).unwrap_or(self.config.allow_if_none))
     }
 
     fn allows_any(&self, requester: Requester<'_>, operation: Operation, kind: Resource<'_>) -> bool {
@@ -92,8 +138,7 @@ impl Authorizer for AclAuthorizer {
     }
 
     fn is_unlimited(&self, requester: Requester<'_>) -> bool {
-        !self.config.super_users.is_empty()
-            && self.config.super_users.contains(&requester.principal.to_string())
+        self.super_user(requester.principal).is_some()
     }
 }
 
@@ -115,10 +160,11 @@ struct Kind {
 
 #[derive(Debug)]
 struct Rule {
-    principal: String,
+    acl: Acl,
+    /// Present if the principal is a group.
+    group: Option<GroupName>,
     /// `None` for a stored host that cannot match; new ACLs with such a host are rejected.
     host: Option<AclHost>,
-    operation: i8,
     allows: bool,
 }
 
@@ -134,9 +180,9 @@ impl Index {
                 &mut kind.literal
             };
             names.entry(acl.resource_name.clone()).or_default().push(Rule {
-                principal: acl.principal.clone(),
+                acl: acl.clone(),
+                group: GroupName::of(&acl.principal),
                 host: acl.host.parse().ok(),
-                operation: acl.operation,
                 allows: acl.permission == acl::ALLOW,
             });
         }
@@ -145,22 +191,36 @@ impl Index {
 
     /// Allows the operation if an ALLOW rule matches and no DENY rule does. Returns `None` if the resource has no ACLs.
     fn decide(&self, requester: Requester<'_>, operation: Operation, resource: Resource<'_>) -> Option<bool> {
-        let (kind, name) = (self.kinds.get(&resource.number())?, resource.name());
+        match self.deciding_rule(requester, operation, resource) {
+            Ok(rule) => Some(rule.allows),
+            Err(basis) => (basis == DecisionBasis::NoMatch).then_some(false),
+        }
+    }
+
+    /// A DENY rule that matches, or else an ALLOW rule that does.
+    fn deciding_rule(
+        &self,
+        requester: Requester<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<&Rule, DecisionBasis> {
+        let (kind, name) =
+            (self.kinds.get(&resource.number()).ok_or(DecisionBasis::NoAcls)?, resource.name());
         let beginnings = kind.lengths.iter().filter_map(|length| name.get(..*length));
         let prefixed = beginnings.filter_map(|beginning| kind.prefixed.get(beginning));
         let literal = [name, acl::ANY].into_iter().filter_map(|name| kind.literal.get(name));
-        let (mut named, mut allowed) = (false, false);
+        let (mut named, mut allowing) = (false, None);
         let principal = requester.principal.to_string();
         for rule in prefixed.chain(literal).flatten() {
             named = true;
-            if rule.concerns(&principal, requester.host, operation) {
+            if rule.concerns(&principal, requester, operation) {
                 if !rule.allows {
-                    return Some(false);
+                    return Ok(rule);
                 }
-                allowed = true;
+                allowing = Some(rule);
             }
         }
-        named.then_some(allowed)
+        allowing.ok_or(if named { DecisionBasis::NoMatch } else { DecisionBasis::NoAcls })
     }
 
     /// Whether a rule allows the operation for a name or a prefix for which no rule denies it.
@@ -169,7 +229,7 @@ impl Index {
         let principal = requester.principal.to_string();
         let named = |names: &HashMap<String, Vec<Rule>>, allows: bool| -> Vec<String> {
             let concerns =
-                |rule: &Rule| rule.allows == allows && rule.concerns(&principal, requester.host, operation);
+                |rule: &Rule| rule.allows == allows && rule.concerns(&principal, requester, operation);
             names
                 .iter()
                 .filter(|(_, rules)| rules.iter().any(concerns))
@@ -189,10 +249,14 @@ impl Index {
 }
 
 impl Rule {
-    fn concerns(&self, principal: &str, host: IpAddr, operation: Operation) -> bool {
-        (self.principal == principal || self.principal == "User:*")
-            && self.host.is_some_and(|hosts| hosts.contains(host))
-            && self.covers(operation)
+    /// `user` is the requester's principal as text. In doubt about a membership, only a denial applies.
+    fn concerns(&self, user: &str, requester: Requester<'_>, operation: Operation) -> bool {
+        let is_named = match &self.group {
+            Some(group) if self.allows => requester.principal.is_in(group),
+            Some(group) => requester.principal.may_be_in(group),
+            None => self.acl.principal == user || self.acl.principal == "User:*",
+        };
+        is_named && self.host.is_some_and(|hosts| hosts.contains(requester.host)) && self.covers(operation)
     }
 
     /// Allowing Read, Write, Delete or Alter implies Describe, and allowing AlterConfigs implies DescribeConfigs. A denial implies nothing.
@@ -203,15 +267,17 @@ impl Rule {
             DescribeConfigs if self.allows => &[AlterConfigs],
             _ => &[],
         };
-        self.operation == acl::ALL_OPERATIONS
-            || self.operation == operation as i8
-            || implied.iter().any(|implying| self.operation == *implying as i8)
+        self.acl.operation == acl::ALL_OPERATIONS
+            || self.acl.operation == operation as i8
+            || implied.iter().any(|implying| self.acl.operation == *implying as i8)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use aquifer_sasl::Principal;
+    use std::net::IpAddr;
+
+    use aquifer_sasl::{Account, AccountState, Membership};
 
     use super::*;
     use Operation::{AlterConfigs, Create, Describe, DescribeConfigs, Read, Write};
@@ -252,6 +318,32 @@ mod tests {
         assert_eq!(decide(&acls, "ann", Read, "secret-1"), Some(false));
         assert_eq!(decide(&acls, "ann", Read, "secret"), Some(true));
         assert_eq!(decide(&acls, "bob", Read, "secret-1"), Some(true));
+    }
+
+    #[test]
+    fn a_doubtful_membership_matches_only_denials() {
+        let for_group = |permission| Acl {
+            principal: "Group:Staff".to_owned(),
+            ..acl("", "t", acl::LITERAL, Read as i8, permission)
+        };
+        let granting = Index::of([for_group(acl::ALLOW)].iter());
+        let denying =
+            Index::of([acl("*", "t", acl::LITERAL, Read as i8, acl::ALLOW), for_group(acl::DENY)].iter());
+        let membership = Arc::new(Membership::default());
+        let principal = Principal::user("ann").in_directory(Arc::clone(&membership), false);
+        let requester = Requester { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
+        let staff = || BTreeSet::from(["staff".to_owned()]);
+        for (state, expected) in [
+            (AccountState::Enabled(Account { groups: staff(), ..Account::default() }), [true, false]),
+            (AccountState::Enabled(Account { ambiguous: staff(), ..Account::default() }), [false, false]),
+            (AccountState::Unknown, [false, false]),
+            (AccountState::Absent, [false, true]),
+        ] {
+            membership.set(state);
+            let decisions =
+                [&granting, &denying].map(|acls| acls.decide(requester, Read, Resource::Topic("t")));
+            assert_eq!(decisions, expected.map(Some), "{membership:?}");
+        }
     }
 
     #[test]

@@ -1,17 +1,22 @@
 use std::fmt::Write as _;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde::Serialize;
 
 /// Texts are truncated to this many bytes, because clients can choose long names.
 const MAX_TEXT: usize = 1000;
 
+/// The actions that enclose the events of one process, if accesses are recorded or lines are chained.
+pub(crate) const START: &str = "Start";
+pub(crate) const STOP: &str = "Stop";
+
 /// The category of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// A login was rejected.
+    /// A client logged in, or was rejected.
     Login,
-    /// An operation was denied.
+    /// Records were read or written, or an operation was denied.
     Access,
     /// A change of the cluster was made or attempted.
     Change,
@@ -63,6 +68,22 @@ impl Event {
         Self { kind: Kind::Login, actor, action, resource, details, error: Some(reason) }
     }
 
+    /// The completion of an erasure, for the records that a topic had lost until `removed_ms`.
+    pub fn erased(topic: &str, removed_ms: i64, deadline_ms: i64) -> Self {
+        let details = format!(
+            "no copy remains of any record that was removed until {}; the deadline was {}",
+            timestamp(removed_ms),
+            timestamp(deadline_ms)
+        );
+        Self { details, ..Self::of_node("Erase", format!("topic:{topic}")) }
+    }
+
+    /// A change that no client has requested.
+    pub(crate) fn of_node(action: &str, resource: String) -> Self {
+        let (actor, action) = (Actor::default(), action.to_owned());
+        Self { kind: Kind::Change, actor, action, resource, details: String::new(), error: None }
+    }
+
     /// The memory that it takes.
     pub(crate) fn bytes(&self) -> usize {
         let Actor { user, address, listener, client_id } = &self.actor;
@@ -79,6 +100,11 @@ impl Event {
         }
         self
     }
+}
+
+/// A time in milliseconds since 1970, in the format of the log.
+pub(crate) fn timestamp(ms: i64) -> impl std::fmt::Display {
+    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(u64::try_from(ms).unwrap_or(0)))
 }
 
 fn shorten(text: &mut String) {

@@ -1,93 +1,43 @@
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
-use std::{fs, io};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
-use aquifer_options::{Kind as OptionKind, options, ours};
 use aquifer_runtime::{CancellationToken, Clock, OnEnd, TaskGroup, blocking};
 use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use tokio::sync::Notify;
-use tokio::time::sleep;
-use tracing::{error, warn};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{error, info, warn};
 
-use crate::event::{Event, Kind};
+use crate::chain::{Chain, ChainKey};
+use crate::event::{Event, Kind, START, STOP, timestamp};
+use crate::options::{AuditError, AuditOptions, UNIT_LOGS};
 use crate::queue::{Entry, Queue};
 use crate::target::Target;
+use crate::usage::{Access, Counter, Counters, Usage};
 
 /// The maximum number of lines in one write.
 const MAX_LINES: usize = 512;
-/// Made by systemd when it starts the node (`LogsDirectory=`).
-const UNIT_LOGS: &str = "/var/log/aquifer";
 /// How often the writer checks for counts that are due, and retries after a failure.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-
-options! {
-    /// Where the audit log goes.
-    #[derive(Clone, Debug)]
-    pub struct AuditOptions {
-        /// Path of the audit log file, or `journal` for the systemd journal. The log has one JSON line for each failed login,
-        /// each denied request, and each change to topics, configs, users, ACLs, quotas and nodes, with the user, client
-        /// address, action and outcome. The file is created again after logrotate has moved it. If empty, there is no audit log.
-        pub log: Option<String> = ours("audit.log", OptionKind::Text),
-    }
-}
-
-impl AuditOptions {
-    /// Checks that the log can be written, as far as possible without creating it.
-    ///
-    /// # Errors
-    /// The log is unusable, so the node would not start.
-    pub fn check(&self) -> Result<(), AuditError> {
-        let path = match self.log.as_deref() {
-            None => return Ok(()),
-            Some("journal") => return Target::journal().map(drop).map_err(AuditError::Journal),
-            Some(path) => PathBuf::from(path),
-        };
-        let directory = match path.parent() {
-            Some(parent) if !parent.as_os_str().is_empty() => parent,
-            _ => Path::new("."),
-        };
-        match fs::metadata(directory) {
-            Ok(found) if found.is_dir() => Ok(()),
-            Ok(_) => Err(AuditError::File { path, source: io::ErrorKind::NotADirectory.into() }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && directory == Path::new(UNIT_LOGS) => {
-                Ok(())
-            }
-            Err(source) => Err(AuditError::File { path, source }),
-        }
-    }
-}
-
-/// The audit log cannot be written.
-#[derive(Debug, thiserror::Error)]
-pub enum AuditError {
-    /// Its file cannot be opened.
-    #[error(
-        "cannot write the audit log {path} (audit.log): {source}; its directory must exist and be writable by the node's user"
-    )]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-    /// There is no journal.
-    #[error(
-        "cannot connect to the systemd journal for the audit log (audit.log): {0}; configure a file instead"
-    )]
-    Journal(io::Error),
-}
+/// The interval between two summaries of logins and accesses.
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
+/// The same with `audit.on.failure=reject`, where only a write can reveal a full disk.
+const STRICT_SUMMARY_INTERVAL: Duration = Duration::from_secs(10);
+/// A write that takes this long counts as a failure until it ends.
+const WRITE_LIMIT: Duration = Duration::from_secs(5);
 
 /// A handle for recording audit events. Cheap to clone. It does nothing if no audit log is configured.
 #[derive(Clone, Debug, Default)]
-pub struct Audit(Option<Arc<Inner>>);
+pub struct Audit(pub(crate) Option<Arc<Inner>>);
 
 #[derive(Debug)]
-struct Inner {
+pub(crate) struct Inner {
     node: u32,
+    pub(crate) options: AuditOptions,
+    pub(crate) counters: Mutex<Counters>,
     queue: Mutex<Queue>,
     /// Wakes the writer.
     queued: Notify,
@@ -99,11 +49,16 @@ struct Inner {
 struct Counts {
     told: AtomicU64,
     dropped: AtomicU64,
+    /// The number of the last chained line.
+    sequence: AtomicU64,
+    is_failing: AtomicBool,
 }
 
 /// The task that writes the queued events.
 struct Writer {
-    target: Option<Target>,
+    /// `None` during a write.
+    output: Option<(Target, Option<Chain>)>,
+    next_summary: Instant,
     inner: Arc<Inner>,
     /// The number of dropped events that the log has already reported.
     told_dropped: u64,
@@ -119,6 +74,8 @@ struct Line<'a> {
     node: u32,
     #[serde(flatten)]
     event: &'a Event,
+    #[serde(flatten)]
+    usage: &'a Option<Usage>,
     outcome: &'static str,
 }
 
@@ -142,8 +99,15 @@ impl Audit {
             }
         };
         let (queue, queued, counts) = (Mutex::default(), Notify::new(), Counts::default());
-        let inner = Arc::new(Inner { node, queue, queued, clock, counts });
-        let writer = Writer { target: Some(target), inner: inner.clone(), told_dropped: 0, fails: false };
+        let chain = options.secret.as_ref().map(|secret| {
+            let file = options.log.as_deref().filter(|log| *log != "journal").map(Path::new);
+            Chain::resume(ChainKey::new(secret.reveal()), bookmark_of(file), file)
+        });
+        let (options, counters) = (options.clone(), Mutex::default());
+        let inner = Arc::new(Inner { node, options, counters, queue, queued, clock, counts });
+        inner.mark(START);
+        let (output, next_summary) = (Some((target, chain)), Instant::now());
+        let writer = Writer { output, next_summary, inner: inner.clone(), told_dropped: 0, fails: false };
         tasks.spawn("audit log", OnEnd::Continue, writer.run(tasks.stopping().clone()));
         Ok(Self(Some(inner)))
     }
@@ -158,7 +122,7 @@ impl Audit {
         let Some(inner) = &self.0 else { return };
         let event = event();
         match event.kind {
-            Kind::Change => inner.add_change(event.shortened()),
+            Kind::Change => inner.add_change(event.shortened(), None),
             Kind::Login | Kind::Access => inner.add_refusal(event.shortened()),
         }
     }
@@ -170,10 +134,20 @@ impl Audit {
         }
     }
 
+    /// Whether the latest write has failed, or is stuck.
+    pub fn is_failing(&self) -> bool {
+        self.0.as_ref().is_some_and(|inner| inner.counts.is_failing.load(Ordering::Relaxed))
+    }
+
+    /// The `seq` of the last line that this process has written, if lines are chained.
+    pub fn sequence(&self) -> Option<u64> {
+        Some(self.0.as_ref()?.counts.sequence.load(Ordering::Relaxed)).filter(|sequence| *sequence > 0)
+    }
+
     /// Events so far, and how many of them were dropped because they could not be written in time.
     pub fn counts(&self) -> (u64, u64) {
         self.0.as_ref().map_or((0, 0), |inner| {
-            let Counts { told, dropped } = &inner.counts;
+            let Counts { told, dropped, .. } = &inner.counts;
             (told.load(Ordering::Relaxed), dropped.load(Ordering::Relaxed))
         })
     }
@@ -184,9 +158,22 @@ impl Inner {
         self.queue.lock()
     }
 
-    fn add_change(&self, event: Event) {
+    /// Marks the start or the stop of the process, so that a reader can tell where a crash may have lost events.
+    fn mark(&self, action: &str) {
+        if self.options.logins || !self.options.topics.is_empty() || self.options.secret.is_some() {
+            self.add_change(Event::of_node(action, format!("node:{}", self.node)), None);
+        }
+    }
+
+    pub(crate) fn count(&self, counter: &Counter, access: Option<Access>) {
+        if let Some(usage) = counter.add(access) {
+            self.add_change(counter.event.clone(), Some(usage));
+        }
+    }
+
+    fn add_change(&self, event: Event, usage: Option<Usage>) {
         self.counts.told.fetch_add(1, Ordering::Relaxed);
-        let overflow = self.queue().push_change(self.clock.wall_ms(), event);
+        let overflow = self.queue().push_change(self.clock.wall_ms(), event, usage);
         match overflow {
             Some(entry) => self.divert(&entry),
             None => self.queued.notify_one(),
@@ -206,13 +193,14 @@ impl Inner {
         error!("a change could not be written to the audit log: {}", self.line(entry));
     }
 
-    fn line(&self, Entry { at_ms, event, times, .. }: &Entry) -> String {
+    fn line(&self, Entry { at_ms, event, times, usage, .. }: &Entry) -> String {
         let outcome = match (event.kind, &event.error) {
+            _ if usage.is_some() => "done",
             (Kind::Login | Kind::Access, _) => "refused",
             (Kind::Change, Some(_)) => "failed",
             (Kind::Change, None) => "done",
         };
-        let line = Line { times: *times, node: self.node, event, outcome };
+        let line = Line { times: *times, node: self.node, event, usage, outcome };
         timed(*at_ms, &serde_json::to_string(&line).expect("texts and numbers always encode"))
     }
 }
@@ -229,7 +217,9 @@ impl Writer {
                 () = sleep(LOOK_EVERY) => false,
             };
             inner.queue().push_counts(inner.clock.wall_ms(), stops);
-            let batches = inner.queue().len().div_ceil(MAX_LINES);
+            self.summarize(stops);
+            // An empty write reopens a file that was moved, and thus reveals most failures before an access depends on it.
+            let batches = inner.queue().len().div_ceil(MAX_LINES).max(usize::from(inner.options.rejects()));
             for _ in 0..batches {
                 let batch = inner.queue().take(MAX_LINES);
                 let unwritten = self.write(batch).await;
@@ -247,9 +237,22 @@ impl Writer {
         }
     }
 
+    fn summarize(&mut self, stops: bool) {
+        let inner = &self.inner;
+        if stops || Instant::now() >= self.next_summary {
+            self.next_summary = Instant::now()
+                + if inner.options.rejects() { STRICT_SUMMARY_INTERVAL } else { SUMMARY_INTERVAL };
+            let summaries = inner.counters.lock().summaries();
+            summaries.into_iter().for_each(|(event, usage)| inner.add_change(event, Some(usage)));
+        }
+        if stops {
+            inner.mark(STOP);
+        }
+    }
+
     /// Writes lines, and returns those that were not written. A line about missing events comes first.
     async fn write(&mut self, mut entries: Vec<Entry>) -> Vec<Entry> {
-        let Some(mut target) = self.target.take() else { return entries };
+        let Some((mut target, mut chain)) = self.output.take() else { return entries };
         let mut lines: Vec<String> = entries.iter().map(|entry| self.inner.line(entry)).collect();
         let dropped = self.inner.counts.dropped.load(Ordering::Relaxed);
         let missing = dropped - self.told_dropped;
@@ -257,13 +260,24 @@ impl Writer {
             let line = format!("{{\"node\":{},\"event\":\"dropped\",\"times\":{missing}}}", self.inner.node);
             lines.insert(0, timed(self.inner.clock.wall_ms(), &line));
         }
-        let writing = blocking(move || {
-            let written = target.write(&lines);
-            (target, written)
-        });
+        let (counts, syncs) = (&self.inner.counts, self.inner.options.rejects() && !lines.is_empty());
+        let mut writing = Box::pin(blocking(move || {
+            let written = write_chained(&mut target, chain.as_mut(), &mut lines);
+            let written =
+                written.and_then(|()| if syncs { target.sync().map_err(|error| (0, error)) } else { Ok(()) });
+            (target, chain, written)
+        }));
+        let finished = timeout(WRITE_LIMIT, &mut writing).await;
+        counts.is_failing.fetch_or(finished.is_err(), Ordering::Relaxed);
+        let finished = match finished {
+            Ok(finished) => finished,
+            Err(_) => writing.await,
+        };
         // This fails only when the runtime shuts down.
-        let Ok((target, written)) = writing.await else { return entries };
-        self.target = Some(target);
+        let Ok((target, chain, written)) = finished else { return entries };
+        counts.is_failing.store(written.is_err(), Ordering::Relaxed);
+        counts.sequence.store(chain.as_ref().map_or(0, |chain| chain.last.sequence), Ordering::Relaxed);
+        self.output = Some((target, chain));
         let unwritten = written.as_ref().map_or_else(|(unwritten, _)| *unwritten, |()| 0);
         if missing > 0 && unwritten <= entries.len() {
             warn!(missing, "events are missing from the audit log because they could not be written in time");
@@ -271,24 +285,51 @@ impl Writer {
         }
         if let (Err((_, error)), false) = (&written, self.fails) {
             warn!(
-                "the audit log cannot be written; until it can, change events are queued, and failed logins and denied \
+                "the audit log cannot be written; until it can, changes and accesses are queued, and failed logins and denied \
                  requests are not recorded: {error}"
             );
         }
-        self.fails = written.is_err();
+        if std::mem::replace(&mut self.fails, written.is_err()) && !self.fails {
+            info!("the audit log is being written again");
+        }
         entries.split_off(entries.len().saturating_sub(unwritten))
     }
 }
 
+/// Chains and writes lines. The chain advances only over those that were written. Blocks.
+fn write_chained(
+    target: &mut Target,
+    chain: Option<&mut Chain>,
+    lines: &mut [String],
+) -> Result<(), (usize, std::io::Error)> {
+    let Some(chain) = chain else { return target.write(lines) };
+    let mut links = Vec::with_capacity(lines.len());
+    for line in &mut *lines {
+        links.push(chain.key.seal(line, links.last().unwrap_or(&chain.last)));
+    }
+    let written = target.write(lines);
+    links.truncate(lines.len() - written.as_ref().map_or_else(|(unwritten, _)| *unwritten, |()| 0));
+    if let Some(Err(error)) = links.pop().map(|last| chain.advance(last)) {
+        warn!(%error, "could not save the end of the audit log's chain; a restart after a rotation would begin a new chain");
+    }
+    written
+}
+
+/// The file that keeps the end of the chain. Its name matches no pattern of logrotate.
+fn bookmark_of(log: Option<&Path>) -> PathBuf {
+    let log = log.map_or_else(|| Path::new(UNIT_LOGS).join("journal"), Path::to_owned);
+    log.with_file_name(format!(".{}.chain", log.file_name().unwrap_or_default().display()))
+}
+
 /// A line with its time in front.
 fn timed(ms: i64, line: &str) -> String {
-    let since = Duration::from_millis(u64::try_from(ms).unwrap_or(0));
-    let time = humantime::format_rfc3339_millis(UNIX_EPOCH + since);
-    format!("{{\"time\":\"{time}\",{}", &line[1..])
+    format!("{{\"time\":\"{}\",{}", timestamp(ms), &line[1..])
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use serde_json::Value;
 
     use super::*;
@@ -299,12 +340,14 @@ mod tests {
     #[test]
     fn a_log_that_could_not_be_written_is_known_before() {
         let dir = tempfile::tempdir().expect("a directory");
-        let check = |path: &Path| AuditOptions { log: Some(path.display().to_string()) }.check();
+        let check = |path: &Path| {
+            AuditOptions { log: Some(path.display().to_string()), ..Default::default() }.check()
+        };
         check(&dir.path().join("audit.log")).expect("its directory is there");
         let error = check(&dir.path().join("missing/audit.log")).expect_err("it is not").to_string();
         assert!(error.contains("missing/audit.log (audit.log)"), "{error}");
         assert_eq!(fs::read_dir(dir.path()).expect("it is there").count(), 0, "nothing is made");
-        AuditOptions { log: None }.check().expect("no log, no trouble");
+        AuditOptions { log: None, ..Default::default() }.check().expect("no log, no trouble");
     }
 
     fn event(kind: Kind, action: &str) -> Event {
@@ -323,7 +366,7 @@ mod tests {
     fn start(path: &str) -> (Audit, TaskGroup) {
         let tasks = TaskGroup::new();
         let (clock, _) = Clock::simulated(1_700_000_000_000);
-        let options = AuditOptions { log: Some(path.to_owned()) };
+        let options = AuditOptions { log: Some(path.to_owned()), ..Default::default() };
         (Audit::start(&options, 7, clock, &tasks).expect("it can be written"), tasks)
     }
 
@@ -410,7 +453,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_start_says_what_is_wrong_with_the_file() {
-        let options = AuditOptions { log: Some("/nowhere/audit.log".to_owned()) };
+        let options = AuditOptions { log: Some("/nowhere/audit.log".to_owned()), ..Default::default() };
         let refused =
             Audit::start(&options, 1, Clock::system(), &TaskGroup::new()).expect_err("no directory");
         assert!(refused.to_string().contains("/nowhere/audit.log (audit.log): No such file"), "{refused}");

@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 
-use crate::event::Event;
+use crate::event::{Event, Kind};
 use crate::refusals::Refusals;
+use crate::usage::Usage;
 
 /// Memory of the changes that wait: about 200 000 of them.
 pub(crate) const MAX_CHANGE_BYTES: usize = 64 << 20;
@@ -15,8 +16,16 @@ pub(crate) struct Entry {
     pub(crate) event: Event,
     /// For a line that stands for folded refusals: their number.
     pub(crate) times: Option<u64>,
-    /// A change, which must not be lost.
+    /// Present for successful logins and accesses.
+    pub(crate) usage: Option<Usage>,
+    /// A change or a usage, which must not be lost.
     pub(crate) is_change: bool,
+}
+
+impl Entry {
+    fn bytes(&self) -> usize {
+        self.event.bytes() + self.usage.as_ref().map_or(0, |usage| usage.ranges * 4 * size_of::<i64>())
+    }
 }
 
 /// The unwritten lines. [`Refusals`] limits the lines for refusals in each window, and only the writer ends a window.
@@ -28,13 +37,14 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// Adds a change, or returns it if too many wait.
-    pub(crate) fn push_change(&mut self, at_ms: i64, event: Event) -> Option<Entry> {
-        let entry = Entry { at_ms, event, times: None, is_change: true };
+    /// Adds a change or a usage, or returns it if too many wait.
+    pub(crate) fn push_change(&mut self, at_ms: i64, event: Event, usage: Option<Usage>) -> Option<Entry> {
+        let times = usage.as_ref().map(|usage| usage.times).filter(|_| event.kind == Kind::Login);
+        let entry = Entry { at_ms, event, times, usage, is_change: true };
         if self.change_bytes >= MAX_CHANGE_BYTES {
             return Some(entry);
         }
-        self.change_bytes += entry.event.bytes();
+        self.change_bytes += entry.bytes();
         self.entries.push_back(entry);
         None
     }
@@ -43,7 +53,7 @@ impl Queue {
     pub(crate) fn push_refusal(&mut self, at_ms: i64, event: Event) -> bool {
         let is_new = self.refusals.is_new(&event, at_ms);
         if is_new {
-            self.entries.push_back(Entry { at_ms, event, times: None, is_change: false });
+            self.entries.push_back(Entry { at_ms, event, times: None, usage: None, is_change: false });
         }
         is_new
     }
@@ -51,7 +61,7 @@ impl Queue {
     /// Adds the counts of folded refusals if they are due, or if this is the `last` time.
     pub(crate) fn push_counts(&mut self, at_ms: i64, last: bool) {
         for (event, times) in self.refusals.take(at_ms, last) {
-            self.entries.push_back(Entry { at_ms, event, times: Some(times), is_change: false });
+            self.entries.push_back(Entry { at_ms, event, times: Some(times), usage: None, is_change: false });
         }
     }
 
@@ -80,5 +90,5 @@ impl Queue {
 }
 
 fn change_bytes(entries: &[Entry]) -> usize {
-    entries.iter().filter(|entry| entry.is_change).map(|entry| entry.event.bytes()).sum()
+    entries.iter().filter(|entry| entry.is_change).map(Entry::bytes).sum()
 }

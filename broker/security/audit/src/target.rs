@@ -1,6 +1,6 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
@@ -41,7 +41,15 @@ impl Target {
     /// Opens the file at `path`, and creates it if necessary.
     pub(crate) fn file(path: PathBuf) -> io::Result<Self> {
         let open = Some(open(&path)?);
-        Ok(Self::File(LogFile { path, open, torn: false }))
+        Ok(Self::File(LogFile { torn: is_torn(&path), path, open }))
+    }
+
+    /// Waits until the written lines are on the disk.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        match self {
+            Self::File(LogFile { open: Some(file), .. }) if file.metadata()?.is_file() => file.sync_data(),
+            _ => Ok(()),
+        }
     }
 
     /// Writes lines, which must not include their line breaks.
@@ -89,7 +97,11 @@ impl LogFile {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => error,
             };
-            self.torn = true;
+            // A part of a line would look like tampering, so it is removed if possible.
+            let written = &text.as_bytes()[..text.len() - rest.len()];
+            let part = written.iter().rev().take_while(|byte| **byte != b'\n').count() as u64;
+            let removed = || file.set_len(file.metadata()?.len().saturating_sub(part));
+            self.torn = (self.torn && written.is_empty()) || (part > 0 && removed().is_err());
             // Complete lines must not be written again.
             let unwritten = rest.iter().filter(|byte| **byte == b'\n').count();
             return Err((unwritten.min(lines.len()), error));
@@ -104,6 +116,13 @@ impl LogFile {
             |at: std::fs::Metadata, open: std::fs::Metadata| (at.dev(), at.ino()) == (open.dev(), open.ino());
         self.path.metadata().is_ok_and(|at| file.metadata().is_ok_and(|open| same(at, open)))
     }
+}
+
+/// Whether a crash has cut off the last line of a file.
+fn is_torn(path: &Path) -> bool {
+    let Some(last) = path.metadata().ok().and_then(|found| found.len().checked_sub(1)) else { return false };
+    let mut byte = [0];
+    File::open(path).and_then(|file| file.read_exact_at(&mut byte, last)).is_ok() && byte != *b"\n"
 }
 
 fn open(path: &Path) -> io::Result<File> {
@@ -137,8 +156,11 @@ mod tests {
         let mut target = Target::file("/dev/full".into()).expect("opens");
         let (lost, error) = target.write(&lines(&["one", "two"])).expect_err("the disk is full");
         assert_eq!((lost, error.kind()), (2, io::ErrorKind::StorageFull));
-        let Target::File(file) = &target else { panic!("{target:?}") };
-        assert!(file.torn);
+
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        fs::write(&file, "one\ntw").expect("written");
+        Target::file(file.path().to_owned()).expect("opens").write(&lines(&["three"])).expect("written");
+        assert_eq!(fs::read_to_string(&file).expect("there"), "one\ntw\nthree\n");
     }
 
     #[test]

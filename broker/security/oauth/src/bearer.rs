@@ -149,7 +149,7 @@ impl OAuthBearer {
                     .to_owned(),
             ));
         }
-        let principal = Principal::user(accepted.user);
+        let principal = Principal::user(accepted.user).claiming(accepted.groups);
         let until_ms = Some(accepted.until_ms);
         let identity = Identity { principal, until_ms, proof: Proof::External };
         Ok(Step::Done { reply: Vec::new(), identity })

@@ -39,6 +39,8 @@ options! {
         /// Name of the claim that contains the user name.
         pub subject_claim: String =
             kafka("sasl.oauthbearer.sub.claim.name", Kind::Text).default("sub").per_mechanism(),
+        /// Name of the claim that lists the user's groups, such as `groups` or `realm_access.roles`. `Group:` principals match its entries.
+        pub groups_claim: Option<String> = aquifer_options::ours("sasl.oauthbearer.groups.claim.name", Kind::Text).per_mechanism(),
         /// Name of the claim that contains the token's scopes.
         pub scope_claim: String =
             kafka("sasl.oauthbearer.scope.claim.name", Kind::Text).default("scope").per_mechanism(),

@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Validation, decode, decode_header};
 use serde_json::{Map, Value};
@@ -16,6 +18,8 @@ pub(crate) struct Accepted {
     pub(crate) user: String,
     /// When the token expires, in milliseconds since 1970.
     pub(crate) until_ms: i64,
+    /// The groups that it claims.
+    pub(crate) groups: BTreeSet<String>,
 }
 
 /// Why a token is rejected. Only the log gets the reason; the client learns only that the token is invalid.
@@ -101,7 +105,28 @@ impl TokenRules {
         let user = claim(&options.subject_claim);
         let user = user.as_str().map(str::trim).filter(|user| !user.is_empty());
         let user = user.ok_or_else(|| malformed(&options.subject_claim))?.to_owned();
-        Ok(Accepted { user, until_ms })
+        let groups = match &options.groups_claim {
+            Some(name) => groups(claims, name).ok_or_else(|| malformed(name))?,
+            None => BTreeSet::new(),
+        };
+        Ok(Accepted { user, until_ms, groups })
+    }
+}
+
+/// The groups in a claim. Providers omit the claim for a user without groups. `None` if the groups are unknown, as when Entra ID refers
+/// to another source for a long list.
+fn groups(claims: &Map<String, Value>, claim: &str) -> Option<BTreeSet<String>> {
+    let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some())
+        || claims.contains_key("hasgroups");
+    let nested = || {
+        let (outer, path) = claim.split_once('.')?;
+        path.split('.').try_fold(claims.get(outer)?, |value, name| value.get(name))
+    };
+    match claims.get(claim).or_else(nested) {
+        None | Some(Value::Null) => (!is_elsewhere).then(BTreeSet::new),
+        Some(Value::String(name)) => Some([name.clone()].into()),
+        Some(Value::Array(names)) => names.iter().map(|name| name.as_str().map(str::to_owned)).collect(),
+        Some(_) => None,
     }
 }
 
@@ -132,6 +157,22 @@ mod tests {
         TokenRules::new(OAuthOptions { issuer, audience, ..OAuthOptions::default() })
     }
 
+    #[test]
+    fn groups_are_known_only_from_a_complete_claim() {
+        let of = |claims: Value| {
+            groups(claims.as_object().expect("an object"), "groups").map(|groups| groups.len())
+        };
+        assert_eq!(
+            [of(json!({})), of(json!({"groups": "a"})), of(json!({"groups": ["a", "b"]}))],
+            [0, 1, 2].map(Some)
+        );
+        for unknown in
+            [json!({"groups": ["a", 1]}), json!({"groups": 1}), json!({"_claim_names": {"groups": "src1"}})]
+        {
+            assert_eq!(of(unknown), None);
+        }
+    }
+
     /// Valid claims with `changes` applied. A null removes a claim.
     fn claims(changes: &[(&str, Value)]) -> Value {
         let now = NOW_MS / 1000;
@@ -153,7 +194,7 @@ mod tests {
 
     #[test]
     fn a_right_token_names_its_user_and_its_end() {
-        let right = Accepted { user: "ann".to_owned(), until_ms: NOW_MS + 60_000 };
+        let right = Accepted { user: "ann".to_owned(), until_ms: NOW_MS + 60_000, groups: BTreeSet::new() };
         assert_eq!(checked(&[]).as_ref(), Ok(&right));
         assert_eq!(checked(&[("aud", json!("kafka")), ("scope", json!("a b"))]), Ok(right));
     }

@@ -10,6 +10,7 @@
 //! sockets, requests, ACLs or where credentials are stored.
 
 mod browser;
+mod groups;
 mod jaas;
 mod java_regex;
 mod kerberos_names;
@@ -23,6 +24,7 @@ mod tls_names;
 mod tokens;
 
 pub use browser::{browser_address, console_client_id};
+pub use groups::{Account, AccountState, GroupName, Membership, Refusal, fold_case};
 pub use jaas::{JaasError, LoginModule, parse_jaas};
 pub use kerberos_names::KerberosNames;
 pub use mechanism::{Identity, Mechanism, Negotiation, Proof, SaslError, Step};

@@ -33,6 +33,18 @@ impl PlainUsers {
         self.0.is_empty()
     }
 
+    /// Whether there is a user with this name.
+    pub fn has(&self, user: &str) -> bool {
+        self.0.contains_key(user)
+    }
+
+    /// The name and the password in a token that is valid, except that its user is not among these.
+    pub fn foreign_credentials<'a>(&self, token: &'a [u8]) -> Option<(&'a str, &'a str)> {
+        let [authorization_id, user, password] = fields(token).ok()?;
+        let is_valid = !user.is_empty() && !password.is_empty() && ["", user].contains(&authorization_id);
+        (is_valid && !self.has(user)).then_some((user, password))
+    }
+
     fn verify(&self, user: &str, password: &str) -> bool {
         let stored = self.0.get(user);
         // The comparison also runs for an unknown user, so that timing does not reveal who exists.

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::material::{identity, truststore};
+use crate::material::{identity, truststore, with_revocations};
 use crate::protocols::Protocols;
 use crate::{TlsError, TlsOptions};
 
@@ -33,7 +33,7 @@ impl ClientTls {
         let Protocols { provider, versions, .. } = Protocols::of(options)?;
         let own = truststore(options)?;
         let is_own = own.is_some();
-        let trusted = own.unwrap_or_else(system_truststore);
+        let trusted = own.map_or_else(|| system_truststore(options), Ok)?;
         if trusted.is_empty() {
             return Err(TlsError::NoAuthorities);
         }
@@ -74,7 +74,7 @@ impl ClientTls {
 /// # Errors
 /// The truststore cannot be used.
 pub fn https_client_config(options: &TlsOptions) -> Result<ClientConfig, TlsError> {
-    let trusted = truststore(options)?.unwrap_or_else(system_truststore);
+    let trusted = truststore(options)?.map_or_else(|| system_truststore(options), Ok)?;
     let builder = ClientConfig::builder_with_provider(Arc::new(aquifer_pki::provider()))
         .with_safe_default_protocol_versions()
         .map_err(TlsError::Protocols)?
@@ -83,6 +83,6 @@ pub fn https_client_config(options: &TlsOptions) -> Result<ClientConfig, TlsErro
     Ok(builder.with_no_client_auth())
 }
 
-fn system_truststore() -> Arc<Truststore> {
-    Arc::new(Truststore::of_parsable(&rustls_native_certs::load_native_certs().certs))
+fn system_truststore(options: &TlsOptions) -> Result<Arc<Truststore>, TlsError> {
+    with_revocations(Truststore::of_parsable(&rustls_native_certs::load_native_certs().certs), options)
 }

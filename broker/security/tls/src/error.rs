@@ -31,6 +31,17 @@ impl fmt::Display for StoreSource {
 /// Why a TLS configuration is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
+    /// The revocation lists are unusable.
+    #[error("cannot use {path} (ssl.crl.location): {error}")]
+    Crl {
+        /// The file.
+        path: std::path::PathBuf,
+        /// The cause.
+        error: aquifer_pki::CrlError,
+    },
+    /// Revocation lists are required, and none is configured.
+    #[error("ssl.crl.required is true, but ssl.crl.location is not set")]
+    NoCrl,
     /// A keystore or truststore cannot be used.
     #[error("{place}: {error}")]
     Store {

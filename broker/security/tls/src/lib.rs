@@ -23,12 +23,12 @@ mod renewal;
 mod store;
 mod tls;
 
-pub use aquifer_pki::RejectedCertificate;
+pub use aquifer_pki::{Reason, RejectedCertificate, Revocations, serial_from};
 pub use client::{ClientTls, https_client_config};
 pub use error::{StoreSource, TlsError, ValidityProblem};
 pub use http::{http_client, http_failure};
 pub use java::JAVA_TLS_OPTIONS;
-pub use material::{Certificate, first_certificate};
+pub use material::{Certificate, first_certificate, pem_certificate};
 pub use options::TlsOptions;
 pub use overrides::StoreOverrides;
 pub use remedy::remedy;

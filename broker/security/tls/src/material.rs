@@ -60,7 +60,19 @@ pub(crate) fn truststore(options: &TlsOptions) -> Result<Option<Arc<Truststore>>
         [] => Err(StoreError::NoAuthority),
         found => Ok(Truststore::new(found)?),
     });
-    store.map(|store| Some(Arc::new(store))).map_err(|error| TlsError::Store { place, error })
+    with_revocations(store.map_err(|error| TlsError::Store { place, error })?, options).map(Some)
+}
+
+/// Adds the revocation lists that the options name.
+pub(crate) fn with_revocations(store: Truststore, options: &TlsOptions) -> Result<Arc<Truststore>, TlsError> {
+    match &options.crl {
+        Some(path) => {
+            let store = store.with_revocations(path, options.requires_crl);
+            store.map(Arc::new).map_err(|error| TlsError::Crl { path: path.clone(), error })
+        }
+        None if options.requires_crl => Err(TlsError::NoCrl),
+        None => Ok(Arc::new(store)),
+    }
 }
 
 /// The expiry time and the names of a certificate.
@@ -74,7 +86,11 @@ pub struct Certificate {
 
 /// The first certificate of a PEM file; `None` if it has none. Blocks.
 pub fn first_certificate(path: &Path) -> Option<Certificate> {
-    let certificates = store::trusted(path, Format::Pem, None).ok()?;
-    let first = certificates.first()?;
-    Some(Certificate { ends_at: validity(first)?.1, names: hosts(first) })
+    let first = pem_certificate(path)?;
+    Some(Certificate { ends_at: validity(&first)?.1, names: hosts(&first) })
+}
+
+/// The same certificate in DER.
+pub fn pem_certificate(path: &Path) -> Option<Vec<u8>> {
+    store::trusted(path, Format::Pem, None).ok()?.into_iter().next()
 }

@@ -1,6 +1,6 @@
 use std::path::PathBuf;
 
-use aquifer_options::{Kind, Secret, Update, kafka, options};
+use aquifer_options::{Kind, Secret, Update, kafka, options, ours};
 
 options! {
     /// The TLS options of a listener or a client.
@@ -34,6 +34,12 @@ options! {
             kafka("ssl.truststore.password", Kind::Secret).per_listener(),
         /// Trusted CA certificates in PEM format, as an alternative to a truststore file.
         pub authorities: Option<Secret> = kafka("ssl.truststore.certificates", Kind::Secret).per_listener(),
+        /// File with certificate revocation lists: one in DER, or any number in PEM. Without a listener prefix, it applies to all TLS
+        /// ports, including the internal one. The file is reloaded when it changes, and connections with revoked certificates are closed.
+        pub crl: Option<PathBuf> = ours("ssl.crl.location", Kind::Text).per_listener(),
+        /// Whether a client certificate is rejected if its issuer has no list in `ssl.crl.location`, or only an expired one. It never
+        /// applies to the internal port.
+        pub requires_crl: bool = ours("ssl.crl.required", Kind::Bool).default("false").per_listener(),
         /// Whether clients must present a certificate. With `requested`, a certificate is optional, and is verified if the
         /// client presents one.
         pub client_auth: String =

@@ -23,7 +23,9 @@ pub fn remedy(error: &io::Error) -> Option<&'static str> {
             | AlertDescription::UnknownCA
             | AlertDescription::CertificateUnknown
             | AlertDescription::HandshakeFailure,
-        ) => Some("the broker requires a client certificate that it trusts: set ssl.keystore.location"),
+        ) => Some(
+            "the broker requires a client certificate that it trusts: set ssl.keystore.location, or see the broker's log if it is set",
+        ),
         _ => None,
     }
 }

@@ -1,7 +1,10 @@
 use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
-use aquifer_pki::{ClientVerifier, FileVersion, Reason, RejectedCertificate, Truststore, subject};
+use aquifer_pki::{
+    ClientVerifier, Connections, FileVersion, Reason, RejectedCertificate, Revocable, Role, Truststore,
+    subject,
+};
 use aquifer_runtime::Clock;
 use aquifer_runtime::ReadAhead;
 use aquifer_sasl::{Principal, TlsNames};
@@ -31,10 +34,13 @@ pub struct Tls {
     loaded: Mutex<Arc<Loaded>>,
     /// Held while files are read, so that a slow reload cannot overwrite a later one.
     reloading: Mutex<()>,
+    connections: Connections,
 }
 
 struct Loaded {
     config: Arc<ServerConfig>,
+    /// `None` if clients are not asked for certificates.
+    truststore: Option<Arc<Truststore>>,
     place: StoreSource,
     /// The validity period of the leaf certificate, in seconds since 1970.
     validity: (i64, i64),
@@ -57,8 +63,34 @@ impl Tls {
     /// An option, a key or a certificate is missing or invalid.
     pub fn load(options: TlsOptions, clock: Clock) -> Result<Self, TlsError> {
         let names = TlsNames::parse(&options.names)?;
-        let loaded = Mutex::new(Arc::new(load(&options, StoreOverrides::default())?));
-        Ok(Self { options, names, clock, overrides: OnceLock::new(), loaded, reloading: Mutex::new(()) })
+        let first = Arc::new(load(&options, StoreOverrides::default())?);
+        let (loaded, connections) = (Mutex::new(Arc::clone(&first)), Connections::default());
+        let tls = Self {
+            options,
+            names,
+            clock,
+            overrides: OnceLock::new(),
+            loaded,
+            reloading: Mutex::new(()),
+            connections,
+        };
+        tls.install(first);
+        Ok(tls)
+    }
+
+    /// Applies to new connections. With revocation lists, it also closes the connections that it would not accept. Its sessions begin
+    /// with an empty cache, so no earlier session is resumed.
+    fn install(&self, loaded: Arc<Loaded>) {
+        let truststore = loaded.truststore.clone().filter(|_| self.options.crl.is_some());
+        *self.loaded.lock() = loaded;
+        for rejection in truststore.into_iter().flat_map(|truststore| self.connections.follow(truststore)) {
+            warn!("closed a connection: {rejection}");
+        }
+    }
+
+    /// The certificates and the revocation lists that clients are verified with.
+    pub fn truststore(&self) -> Option<Arc<Truststore>> {
+        self.loaded().truststore.clone()
     }
 
     /// Performs the TLS handshake on a new connection. Also returns the principal of the client's certificate, if there is one.
@@ -66,10 +98,14 @@ impl Tls {
     /// # Errors
     /// The handshake fails, or no rule maps the certificate to a name. [`RejectedCertificate::of`] returns the subject and the
     /// reason if the certificate is the cause.
-    pub async fn accept<S>(&self, socket: S) -> io::Result<(TlsStream<ReadAhead<S>>, Option<Principal>)>
+    pub async fn accept<S>(
+        &self,
+        socket: S,
+    ) -> io::Result<(TlsStream<ReadAhead<Revocable<S>>>, Option<Principal>)>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        let (socket, switch) = self.connections.wrap(socket);
         let stream = TlsAcceptor::from(self.loaded().config.clone()).accept(ReadAhead::new(socket)).await;
         let stream = stream.map_err(RejectedCertificate::unwrapped)?;
         let certificates = stream.get_ref().1.peer_certificates();
@@ -77,6 +113,9 @@ impl Tls {
         let rejected = |subject, reason| {
             io::Error::new(io::ErrorKind::PermissionDenied, RejectedCertificate { subject, reason })
         };
+        self.connections
+            .add(switch, certificates, Role::Client)
+            .map_err(|it| rejected(it.subject, it.reason))?;
         let subject = subject(certificate)
             .ok_or_else(|| rejected(String::new(), Reason::Invalid("unreadable subject".to_owned())))?;
         let name = self.names.short_name(&subject).ok_or_else(|| rejected(subject, Reason::NoRule))?;
@@ -93,9 +132,12 @@ impl Tls {
         self.concern_of(&self.loaded())
     }
 
-    /// Entries of the options that are left out because they are not supported.
+    /// Entries of the options that are left out because they are not supported, and concerns about the revocation lists.
     pub fn notices(&self) -> Vec<String> {
-        self.loaded().notices.clone()
+        let loaded = self.loaded();
+        let lists = loaded.truststore.as_ref().and_then(|truststore| truststore.revocations());
+        let of_lists = lists.into_iter().flat_map(|lists| lists.notices(self.clock.wall_ms() / 1000));
+        loaded.notices.iter().cloned().chain(of_lists).collect()
     }
 
     /// The options of the configuration file.
@@ -151,8 +193,9 @@ impl Tls {
             present.overrides.as_ref().is_some_and(|old| old.has_truststore_of(&overrides));
         match load(&self.options, overrides) {
             Ok(new) => {
-                info!(ends_at = new.validity.1, "reloaded TLS certificates: {}", new.place);
-                *self.loaded.lock() = Arc::new(new);
+                let revoked = new.truststore.as_ref().and_then(|truststore| truststore.revoked());
+                info!(ends_at = new.validity.1, revoked, "reloaded TLS certificates: {}", new.place);
+                self.install(Arc::new(new));
                 true
             }
             // Files may be half-way through being replaced: the next reload tries again.
@@ -173,22 +216,23 @@ impl Tls {
     /// Replaces only the truststore, with an empty one if that of `options` cannot be read. The present truststore may have been
     /// replaced to withdraw a CA, so it must not stay in use.
     fn replace_truststore(&self, options: &TlsOptions, present: &Loaded) {
-        let trusted = || {
-            Ok(required_truststore(options).unwrap_or_else(|error| {
+        let trusted = (options.client_auth != "none").then(|| {
+            required_truststore(options).unwrap_or_else(|error| {
                 error!("every client certificate is rejected until the truststore can be read: {error}");
                 Arc::default()
-            }))
-        };
-        let (builder, notices) = config_builder(options, trusted)
+            })
+        });
+        let (builder, notices) = config_builder(options, trusted.clone())
             .expect("the protocols were accepted at the start and cannot change");
-        *self.loaded.lock() = Arc::new(Loaded {
+        self.install(Arc::new(Loaded {
             config: Arc::new(builder.with_cert_resolver(present.config.cert_resolver.clone())),
+            truststore: trusted,
             place: present.place.clone(),
             validity: present.validity,
             overrides: None,
             files: Vec::new(),
             notices,
-        });
+        }));
     }
 
     fn concern_of(&self, loaded: &Loaded) -> Option<ValidityProblem> {
@@ -212,36 +256,43 @@ impl Renewable for Tls {
 }
 
 fn versions_of(options: &TlsOptions) -> Vec<Option<FileVersion>> {
-    options.keystore.iter().chain(&options.truststore).map(|path| FileVersion::of(path)).collect()
+    options
+        .keystore
+        .iter()
+        .chain(&options.truststore)
+        .chain(&options.crl)
+        .map(|path| FileVersion::of(path))
+        .collect()
 }
 
 fn load(options: &TlsOptions, overrides: StoreOverrides) -> Result<Loaded, TlsError> {
     let options = &overrides.apply(options);
     let files = versions_of(options);
-    let (builder, notices) = config_builder(options, || required_truststore(options))?;
+    let truststore = (options.client_auth != "none").then(|| required_truststore(options)).transpose()?;
+    let (builder, notices) = config_builder(options, truststore.clone())?;
     let Identity { place, key, validity } = identity(options)?;
     let config = Arc::new(builder.with_cert_resolver(key));
-    Ok(Loaded { config, place, validity, overrides: Some(overrides), files, notices })
+    Ok(Loaded { config, truststore, place, validity, overrides: Some(overrides), files, notices })
 }
 
 fn required_truststore(options: &TlsOptions) -> Result<Arc<Truststore>, TlsError> {
     truststore(options)?.ok_or_else(|| TlsError::NoTruststore(options.client_auth.clone()))
 }
 
-/// A listener's configuration without its own certificate, and the notices about its protocols. `trusted` is called only if clients
+/// A listener's configuration without its own certificate, and the notices about its protocols. `trusted` is present if clients
 /// are asked for certificates.
 fn config_builder(
     options: &TlsOptions,
-    trusted: impl FnOnce() -> Result<Arc<Truststore>, TlsError>,
+    trusted: Option<Arc<Truststore>>,
 ) -> Result<(ConfigBuilder<ServerConfig, WantsServerCert>, Vec<String>), TlsError> {
     let Protocols { provider, versions, notices } = Protocols::of(options)?;
     let builder = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_protocol_versions(&versions)
         .map_err(TlsError::Protocols)?;
-    let builder = match options.client_auth.as_str() {
-        "none" => builder.with_no_client_auth(),
-        auth => {
-            let verifier = ClientVerifier::new(trusted()?, auth == "required").allowing_sha1();
+    let builder = match trusted {
+        None => builder.with_no_client_auth(),
+        Some(trusted) => {
+            let verifier = ClientVerifier::new(trusted, options.client_auth == "required").allowing_sha1();
             builder.with_client_cert_verifier(Arc::new(verifier))
         }
     };

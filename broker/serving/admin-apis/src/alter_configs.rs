@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use aquifer_access::Operation;
 use aquifer_client::ProposeError;
 use aquifer_group_configs::GroupKey;
-use aquifer_image::{AlterConfigs, ConfigResource, Configs, Image, Level, Rejection};
+use aquifer_image::{
+    AlterConfigs, ConfigResource, Configs, ERASE_DELAY_CONFIG, Image, Level, Rejection, is_internal,
+};
 use aquifer_options::{KafkaType, Kind, Update, entries};
 use aquifer_partition::config::{ConfigSources, InvalidConfig, check_topic_configs};
 use aquifer_server::handler::{
@@ -281,6 +283,11 @@ fn topic(
             Some(value) => after.insert(name, value),
             None => after.remove(name.as_str()),
         };
+    }
+    if let Some(value) = after.get(ERASE_DELAY_CONFIG).filter(|_| is_internal(&topic.name)) {
+        let (name, value) = (ERASE_DELAY_CONFIG.to_owned(), (*value).to_owned());
+        let expected = "an internal topic cannot have an erasure deadline".to_owned();
+        return Err(aquifer_partition::config::InvalidConfig::Value { name, value, expected }.into());
     }
     let defaults = ConfigSources::new(image, config.node, &config.options, None);
     check_topic_configs(after, |definition| defaults.value(definition))?;

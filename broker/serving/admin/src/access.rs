@@ -160,9 +160,13 @@ impl AccessSpec {
                 }
                 if present.acls.contains(&acl) == entry.absent {
                     let done = if entry.absent { "removed" } else { "added" };
-                    let is_effective = entry.absent || acl.principal.starts_with("User:");
-                    let caveat =
-                        if is_effective { "" } else { " (no effect: clients have only User: principals)" };
+                    let is_effective =
+                        entry.absent || ["User:", "Group:"].iter().any(|it| acl.principal.starts_with(it));
+                    let caveat = if is_effective {
+                        ""
+                    } else {
+                        " (no effect: clients have only User: and Group: principals)"
+                    };
                     plan.changes.changes.push(format!("ACL {done}: {}{caveat}", described(&acl)));
                     plan.audited.push(Change::of_acl(&acl, entry.absent));
                     match entry.absent {
@@ -322,7 +326,7 @@ fn operation(name: &str) -> Option<i8> {
     all.or_else(|| operations().find(|known| same(&format!("{known:?}"))).map(|known| known as i8))
 }
 
-fn described(acl: &Acl) -> String {
+pub(super) fn described(acl: &Acl) -> String {
     let kind = match acl.resource_type {
         2 => "topic",
         3 => "group",
@@ -509,9 +513,9 @@ mod tests {
 
     #[test]
     fn a_principal_of_another_type_is_stored_and_reported_as_ineffective() {
-        let file = r#"{"acls": [{"principal": "Group:ops", "operations": ["Read"], "topic": "t"}]}"#;
+        let file = r#"{"acls": [{"principal": "Role:ops", "operations": ["Read"], "topic": "t"}]}"#;
         let plan = plan(file, &Security::default()).expect("CreateAcls accepts it too");
-        assert_eq!(plan.acls.add[0].principal, "Group:ops");
+        assert_eq!(plan.acls.add[0].principal, "Role:ops");
         assert!(plan.changes.changes[0].contains("no effect"), "{plan:?}");
     }
 

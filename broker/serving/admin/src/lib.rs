@@ -19,11 +19,13 @@ mod build_info;
 mod bundle;
 mod client;
 mod deleted_topics;
+mod explain;
 mod health;
 mod http;
 mod jobs;
 mod journal;
 mod legacy_clients;
+mod links;
 mod nodes;
 mod open_broker;
 mod permissions;
@@ -44,6 +46,7 @@ use std::sync::Arc;
 
 use aquifer_audit::Audit;
 use aquifer_client::Source;
+pub use aquifer_erasure::{EraseStatus, PendingErasure, TopicStatus};
 use aquifer_heartbeat::Port;
 use aquifer_rebalancing::BalancerHandle;
 pub use aquifer_recovery::{
@@ -66,12 +69,14 @@ use self::bundle::Collector;
 pub use self::bundle::{BundleFiles, ClusterBundle};
 pub use self::client::{AdminClient, AdminError};
 pub use self::deleted_topics::{DeletedTopicReport, PurgeRequest, UndeleteRequest};
+pub use self::explain::{Decision, ExplainRequest, ExplainedResource, Explanation};
 pub use self::health::{Diagnostics, Health, RecentLog};
 pub use self::http::serve_connection;
 pub use self::jobs::JobState;
 use self::jobs::Jobs;
 pub use self::journal::JournalMonitor;
 pub use self::legacy_clients::LegacyClientQuery;
+pub use self::links::ImportRequest;
 use self::nodes::NodeAdmin;
 pub use self::open_broker::{OpenBroker, ServingBroker};
 pub use self::recovery::{Gap, LossReport, Recovery, ResumeOffset, TakeoverWatch};
@@ -110,6 +115,7 @@ pub struct NodeOperations {
     relay: Arc<Relay>,
     store: OpenStore,
     metadata: OpenMetadata,
+    broker: OpenBroker,
     check: SelfCheck,
     /// Queries and controls the balancer.
     pub balance: BalanceOperations,
@@ -145,6 +151,12 @@ impl NodeOperations {
     #[boxed]
     pub async fn quorum_lost(&self) -> Option<String> {
         self.check.confirm_quorum(CHECK_LIMIT).await.err()
+    }
+
+    /// The status of the links to other clusters.
+    #[boxed]
+    pub async fn links(&self) -> Result<Vec<aquifer_link::LinkStatus>, String> {
+        links::status(&self.broker).await
     }
 
     /// What this node's own image last recorded about `node`.
@@ -199,6 +211,7 @@ pub fn start(
         relay,
         store: open.store.clone(),
         metadata: open.metadata.clone(),
+        broker: open.broker.clone(),
         check: check.clone(),
     };
     let audit = open.audit.clone();
@@ -271,9 +284,21 @@ fn routes(
         let query = query.clone();
         async move { Reply::from(query.run().await) }
     };
-    let router = store_change::routes(Router::default(), &broker, jobs, &audit);
+    let explaining = broker.clone();
+    let explain = move |call: Call| {
+        let broker = explaining.get();
+        async move { Reply::from(async { explain::explain(&*broker?, call.json()?).await }.await) }
+    };
+    let erasing = broker.clone();
+    let erasure = move |_: Call| {
+        let broker = erasing.get();
+        async move { Reply::from(async { broker?.eraser.status().await }.await) }
+    };
+    let router = store_change::routes(links::routes(Router::default(), &broker), &broker, jobs, &audit);
     balance_relay::routes(deleted_topics::routes(router, &broker), &operations.balance)
         .route(Method::GET, "/v1/state", state)
+        .route(Method::GET, "/v1/erasure", erasure)
+        .route(Method::POST, "/v1/acls/explain", explain)
         .route(Method::GET, "/v1/legacy-clients", legacy_clients)
         .route(Method::POST, "/v1/access", access(false))
         .route(Method::POST, "/v1/access/preview", access(true))

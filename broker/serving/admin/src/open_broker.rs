@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use aquifer_client::MetadataClient;
 use aquifer_groups::Groups;
+use aquifer_link::Links;
 use aquifer_recovery::Recovery;
 use aquifer_runtime::Clock;
 
@@ -13,10 +14,18 @@ use crate::journal::JournalMonitor;
 pub struct ServingBroker {
     /// Verifies and changes the store.
     pub recovery: Recovery,
+    /// Reports the erasures of removed records.
+    pub eraser: aquifer_erasure::Eraser,
     /// The broker's access to the metadata.
     pub metadata: MetadataClient,
+    /// Absent if ACLs are not enforced.
+    pub authorizer: Option<Arc<aquifer_access::AclAuthorizer>>,
+    /// The directory of users and groups.
+    pub directory: Option<Arc<aquifer_ldap::Directory>>,
     /// The group coordinator.
     pub groups: Groups,
+    /// The links to other clusters.
+    pub links: Links,
     /// The age of the newest restore point.
     pub journal: JournalMonitor,
     /// The node's clock.

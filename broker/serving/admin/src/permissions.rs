@@ -24,16 +24,19 @@ pub(super) fn required<'a>(method: &Method, path: &'a str) -> Option<Required<'a
             "GET",
             ["nodes", _]
             | ["nodes", _, "safe-to-stop" | "recovery"]
-            | ["balance" | "store" | "deleted-topics"]
+            | ["balance" | "store" | "deleted-topics" | "erasure"]
             | ["balance", "plan"]
-            | ["store", "progress"],
-        ) => (Describe, None),
+            | ["store" | "links", "progress"],
+        )
+        | ("POST", ["acls", "explain"]) => (Describe, None),
         // Logs and the results of jobs name any topic, group or user.
         ("GET", ["cluster", "bundle"] | ["nodes", _, "bundle"] | ["store", "jobs", _, "progress"])
         | (
             "POST",
             ["nodes", _, "drain" | "resume" | "decommission" | "accept-loss"]
             | ["balance", "pause" | "resume"]
+            | ["links", _, "change"]
+            | ["users", "import"]
             | ["store", "jobs", "step" | "verify" | "accept-loss"],
         ) => (Alter, None),
         ("POST", ["topics", topic, "unpin"]) => (Alter, Some((Describe, *topic))),

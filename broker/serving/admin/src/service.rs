@@ -57,7 +57,8 @@ impl AdminService {
             true => debug!(%method, path, status, user, "admin request"),
             false => info!(%method, path, status, user, "admin request"),
         }
-        let is_change = method != Method::GET && !path.ends_with("/preview") && !path.starts_with(JOBS);
+        let is_query = method == Method::GET || path.ends_with("/preview") || path.ends_with("/explain");
+        let is_change = !is_query && !path.starts_with(JOBS);
         if is_change || path.ends_with("/bundle") {
             self.audit.record(|| changed(actor, &path, &body.unwrap_or_default(), &reply));
         }
@@ -73,10 +74,10 @@ fn changed(actor: Actor, path: &str, request: &[u8], reply: &Reply) -> Event {
         kind: Kind::Change,
         actor,
         action: action.to_owned(),
-        resource: resource.replace("nodes/", "node:").replace("topics/", "topic:"),
+        resource: resource.replace("nodes/", "node:").replace("topics/", "topic:").replace("links/", "link:"),
         details: match action {
-            // These requests identify the topic, and contain no secret.
-            "undelete" | "purge" => String::from_utf8_lossy(request).into_owned(),
+            // These requests identify the topics, and contain no secret.
+            "undelete" | "purge" | "change" => String::from_utf8_lossy(request).into_owned(),
             _ => {
                 reply.body.get("unpinned").map(|indexes| format!("partitions {indexes}")).unwrap_or_default()
             }

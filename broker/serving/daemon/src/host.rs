@@ -158,6 +158,10 @@ impl Host for Machine<'_> {
         Ok(std::fs::rename(self.path(Directory::Mirror), kept)?)
     }
 
+    fn discarded_mirror(&self) -> Option<PathBuf> {
+        Some(self.storage.wal_dir.join(DAMAGED_MIRROR))
+    }
+
     fn opened(&self, layer: Opened<'_>) {
         match layer {
             Opened::Metadata(metadata) => {

@@ -280,7 +280,10 @@ mod tests {
     async fn a_wrong_password_is_audited_without_the_password() {
         let (listener, tasks) = (TcpListener::bind("127.0.0.1:0").await.expect("a port"), TaskGroup::new());
         let file = tempfile::NamedTempFile::new().expect("a file");
-        let options = aquifer_audit::AuditOptions { log: Some(file.path().display().to_string()) };
+        let options = aquifer_audit::AuditOptions {
+            log: Some(file.path().display().to_string()),
+            ..Default::default()
+        };
         let audit = Audit::start(&options, 1, aquifer_runtime::Clock::system(), &tasks).expect("writable");
         let protection = Protection { tls: None, password: Some(Secret::new("right")) };
         let address = serve(listener, Arc::new(Ready), None, protection, audit, &tasks).expect("bound");

@@ -36,7 +36,16 @@ impl Renewable for InternalCertificate {
         match self.0.reload() {
             Ok(false) => false,
             Ok(true) => {
-                info!(ends_at = self.0.validity().1, "reloaded TLS certificates: {}", place(&self.0));
+                let revoked = self.0.truststore().revoked();
+                info!(
+                    ends_at = self.0.validity().1,
+                    revoked,
+                    "reloaded TLS certificates: {}",
+                    place(&self.0)
+                );
+                if let Some(rejection) = self.0.own_rejection() {
+                    warn!("other nodes with the same files will not accept this node: {rejection}");
+                }
                 true
             }
             Err(error) => {

@@ -58,6 +58,14 @@ pub fn check(settings: &Settings) -> Findings {
     findings
 }
 
+/// Tests the servers and the settings of the directory, which must be configured. Returns the failures of single servers.
+///
+/// # Errors
+/// The directory cannot be used.
+pub async fn check_directory(settings: &Settings) -> Result<Vec<String>, aquifer_ldap::LdapError> {
+    aquifer_ldap::Directory::new(&settings.ldap, aquifer_runtime::Clock::system())?.check().await
+}
+
 impl Findings {
     fn add_concern(&mut self, listener: &str, concern: Option<ValidityProblem>) {
         let Some(concern) = concern else { return };
@@ -70,13 +78,19 @@ impl Findings {
         let Security::Tls(files) = &internal.security else { return };
         let error = match NodeTls::load(files, node) {
             Ok(tls) => {
-                let rejected = tls.own_rejection().map(|rejected| {
-                    format!(
+                if let Some(rejected) = tls.own_rejection() {
+                    let is_revoked = rejected.reason == aquifer_tls::Reason::Revoked;
+                    let list = if is_revoked { &mut self.problems } else { &mut self.notices };
+                    list.push(format!(
                         "listener '{}': according to this node's own truststore, {rejected}",
                         internal.name
-                    )
-                });
-                self.notices.extend(rejected);
+                    ));
+                }
+                let now = aquifer_runtime::Clock::system().wall_ms() / 1000;
+                let of_lists =
+                    tls.truststore().revocations().map(|lists| lists.notices(now)).unwrap_or_default();
+                self.notices
+                    .extend(of_lists.iter().map(|notice| format!("listener '{}': {notice}", internal.name)));
                 return self.add_concern(&internal.name, internal_certificate::concern(&tls));
             }
             Err(error) => error,
@@ -112,7 +126,8 @@ mod tests {
         let pem = key.serialize_pem() + &params.self_signed(&key).expect("a certificate").pem();
         std::fs::write(&file, pem).expect("written");
         let path = file.path().to_owned();
-        let security = Security::Tls(TlsFiles { certificate: path.clone(), key: path.clone(), ca: path });
+        let security =
+            Security::Tls(TlsFiles { crl: None, certificate: path.clone(), key: path.clone(), ca: path });
         let port =
             InternalPort { name: "CONTROLLER".to_owned(), listen: String::new(), advertised: None, security };
         let mut findings = Findings::default();

@@ -53,6 +53,7 @@ impl Logins {
         let mut sasl = Sasl {
             mechanisms: settings.mechanisms.clone(),
             plain: settings.plain.clone(),
+            has_directory_logins: settings.has_directory_logins,
             max_sessions: settings.max_sessions.clone(),
             limits: settings.limits,
             ..Sasl::default()

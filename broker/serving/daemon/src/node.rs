@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
-use aquifer_access::{AclAuthorizer, AllowAll, Authorizer};
+use aquifer_access::{AclAuthorizer, AllowAll};
 use aquifer_admin::{
     BuildInfo, JournalMonitor, NodeOperations, OpenBroker, OpenLayers, RemoteAdmin, SelfCheck, ServingBroker,
 };
 use aquifer_admin_apis::ADMIN_APIS;
-use aquifer_audit::Audit;
+use aquifer_audit::{Audit, Event};
 use aquifer_client::{MetadataClient, Source};
 use aquifer_group_apis::{GROUP_APIS, SHARE_APIS, ShareSessions};
 use aquifer_heartbeat::Port;
+use aquifer_ldap::Directory;
 use aquifer_lifecycle::{Broker, BrokerDeps, Layers, Result, Tasks, logging_waits, open_broker, quorum};
-use aquifer_runtime::{Clock, Pool, Random, boxed};
+use aquifer_link::{ConfigDirectory, LinkConfig, LinkParts, Links};
+use aquifer_runtime::{Clock, OnEnd, Pool, Random, TaskGroup, boxed};
 use aquifer_server::{ApiTable, Server, Services};
 use aquifer_settings::{ClusterSettings, Settings};
 use tokio::sync::watch;
@@ -193,16 +195,24 @@ async fn start_broker(
 ) -> Result<(Broker, BrokerLayers)> {
     let (settings, serving) = (machine.settings, &deps.tasks.serving);
     let journal = JournalMonitor::new(machine.storage, deps.clock.clone());
+    let directory = start_directory(settings, &deps.clock, serving)?;
     let open = open_broker(deps, machine).await?;
     let listeners = clients.listen(serving)?;
     let broker = open.announce().await?;
+    let links = start_links(settings, deps, &broker);
+    let authorizer = authorizer(settings, &broker.metadata);
     machine.open.broker.set(ServingBroker {
+        authorizer: authorizer.clone(),
+        directory: directory.clone(),
+        links: links.clone(),
         recovery: broker.recovery.clone(),
+        eraser: broker.eraser.clone(),
         metadata: broker.metadata.clone(),
         groups: broker.groups.clone(),
         journal: journal.clone(),
         clock: deps.clock.clone(),
     });
+    audit_erasures(&broker, server.audit.clone());
     let services = Services {
         clock: deps.clock.clone(),
         random: deps.random.clone(),
@@ -212,10 +222,15 @@ async fn start_broker(
         transactions: broker.transactions.clone(),
         loggers: Arc::new(server.log_levels),
         decommissioner: Arc::new(server.operations),
-        authorizer: authorizer(settings, &broker.metadata),
+        authorizer: match authorizer {
+            Some(authorizer) => authorizer,
+            None => Arc::new(AllowAll),
+        },
+        directory: directory.clone(),
         audit: server.audit,
         readers: server.readers,
         health: Some(Arc::new(server.check)),
+        links: Some(Arc::new(links.clone())),
         forwarder: deps.port.as_ref().map(|port| forwarding::forwarder(port, broker.forwarding.clone())),
     };
     let share_sessions = ShareSessions::new(broker.shares.clone());
@@ -227,15 +242,59 @@ async fn start_broker(
     if let Some(port) = &deps.port {
         forwarding::serve(port, server.clone());
     }
-    let measured = measured_layers(&broker, server, share_sessions, journal);
+    let measured = measured_layers(&broker, server, share_sessions, journal, links, directory);
     Ok((broker, measured))
 }
 
-/// Authorizes by the cluster's ACLs if an authorizer is configured, and allows everything otherwise.
-fn authorizer(settings: &Settings, metadata: &MetadataClient) -> Arc<dyn Authorizer> {
-    let Some(rules) = &settings.access else { return Arc::new(AllowAll) };
+/// Records each erasure that this broker completes.
+fn audit_erasures(broker: &Broker, audit: Audit) {
+    broker.eraser.on_erased(move |topic, erased| {
+        audit.record(|| Event::erased(topic, erased.removed_ms, erased.deadline_ms));
+    });
+}
+
+fn start_links(settings: &Settings, deps: &BrokerDeps, broker: &Broker) -> Links {
+    let config = LinkConfig {
+        sources: Arc::new(ConfigDirectory(settings.link_dir.clone())),
+        options: settings.partitions.options.clone(),
+        offsets_topic: (
+            settings.server.offsets_topic_partitions,
+            settings.server.offsets_topic_replication_factor,
+        ),
+        enforces_acls: settings.access.is_some(),
+    };
+    let parts = LinkParts {
+        node: broker.node,
+        epoch: broker.epoch,
+        metadata: broker.metadata.clone(),
+        partitions: broker.partitions.clone(),
+        streams: broker.streams.clone(),
+        groups: broker.groups.clone(),
+        clock: deps.clock.clone(),
+        random: deps.random.clone(),
+    };
+    let port = deps.port.as_ref().map(|port| (&port.peers, &port.listener));
+    Links::start(config, parts, port, &deps.tasks.serving)
+}
+
+/// The authorizer, if the cluster's ACLs are enforced.
+fn authorizer(settings: &Settings, metadata: &MetadataClient) -> Option<Arc<AclAuthorizer>> {
     let metadata = metadata.clone();
-    Arc::new(AclAuthorizer::new(rules.clone(), Box::new(move || metadata.image())))
+    Some(Arc::new(AclAuthorizer::new(settings.access.clone()?, Box::new(move || metadata.image()))))
+}
+
+/// The directory, if one is configured. A broker starts even while it is unavailable.
+fn start_directory(settings: &Settings, clock: &Clock, tasks: &TaskGroup) -> Result<Option<Arc<Directory>>> {
+    if !settings.ldap.is_on() {
+        return Ok(None);
+    }
+    let directory = Arc::new(Directory::new(&settings.ldap, clock.clone())?);
+    let (refreshed, stopping) = (Arc::clone(&directory), tasks.stopping().clone());
+    tasks.spawn("directory", OnEnd::StopGroup, async move {
+        stopping.run_until_cancelled(refreshed.keep_current()).await;
+        Ok::<_, std::convert::Infallible>(())
+    });
+    Ok(Some(directory))
 }
 
 /// The layers that the metrics page reads.
@@ -244,8 +303,12 @@ fn measured_layers(
     server: Server,
     share_sessions: ShareSessions,
     journal: JournalMonitor,
+    links: Links,
+    directory: Option<Arc<Directory>>,
 ) -> BrokerLayers {
     BrokerLayers {
+        directory,
+        links,
         metadata: broker.metadata.clone(),
         server,
         share_sessions,

@@ -42,6 +42,7 @@ async fn heartbeat(
     if call.version() >= OWN_MEMBER_ID_FROM && request.member_id.trim().is_empty() {
         return Err(failed(GroupError::InvalidRequest.with("MemberId must not be empty.")));
     }
+    call.admit_group(&request.group_id).await.map_err(|waits| (waits.code, Some(waits.message)))?;
     let may_describe = |topic: &str| call.may(Operation::Describe, Resource::Topic(topic));
     let response = groups.consumer_heartbeat(convert(call, request), may_describe).await.map_err(failed)?;
     let assignment = response.assignment.map(|partitions| {

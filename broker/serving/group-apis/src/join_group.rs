@@ -27,6 +27,9 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
             if let Err(failure) = allowed {
                 return refused(call.version(), failure.code, request.member_id);
             }
+            if let Err(failure) = call.admit_group(&request.group_id).await {
+                return refused(call.version(), failure.code, request.member_id);
+            }
             response(call.version(), groups.join(request).await)
         }
     })

@@ -83,6 +83,7 @@ async fn commit(
         let discarded = offsets.iter().map(|_| Ok(())).collect();
         return if options.join { Err(Code::TransactionAbortable.code()) } else { Ok(discarded) };
     }
+    call.admit_group(&request.group_id).await.map_err(|failure| code(failure.code))?;
     let transactional_id = request.transactional_id.as_str();
     let admitted = verify(call, groups, transactional_id, Producer { id, epoch }, &request.group_id, options)
         .await

@@ -1,5 +1,6 @@
 //! The machine that a broker runs on.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use aquifer_client::MetadataClient;
@@ -29,6 +30,9 @@ pub trait Host: Sync {
 
     /// Replaces a damaged [`Directory::Mirror`] with an empty one.
     fn discard_mirror(&self, damage: &OpenError) -> Result<()>;
+
+    /// The directory in which [`discard_mirror`](Self::discard_mirror) keeps the damaged files, if it keeps them.
+    fn discarded_mirror(&self) -> Option<PathBuf>;
 
     /// Reports a layer as soon as it is open. The rest of the start can take long, and operators need answers meanwhile.
     fn opened(&self, layer: Opened<'_>);

@@ -18,6 +18,7 @@ use aquifer_client::{ClientConfig, MetadataClient, Source};
 use aquifer_controller::{LoadDigest, MirrorSwap};
 use aquifer_coordinator::Parts;
 use aquifer_disk::Disk;
+use aquifer_erasure::Eraser;
 use aquifer_groups::Groups;
 use aquifer_heartbeat::{Heart, Port};
 use aquifer_image::{Endpoint, OfferMirror, Outcome, RegisterBroker};
@@ -81,6 +82,8 @@ pub struct Broker {
     pub metadata: MetadataClient,
     /// Restore points, and the verification and change of the store.
     pub recovery: Recovery,
+    /// Erases removed records before their deadline.
+    pub eraser: Eraser,
     /// Takeovers of dead brokers. A standalone node has none.
     pub takeovers: Option<Takeovers<PeerCopies>>,
     /// The streams that the broker writes.
@@ -380,11 +383,14 @@ impl Start<'_> {
             random: random.clone(),
         };
         let recovery = Recovery::start(recovery, &tasks.serving);
+        let copies = mirror.as_ref().map(|mirror| mirror.server.store().clone());
+        let eraser = Eraser::start(streams.clone(), copies, self.host.discarded_mirror(), &tasks.serving);
         Broker {
             node,
             epoch,
             metadata,
             recovery,
+            eraser,
             takeovers,
             streams,
             partitions,

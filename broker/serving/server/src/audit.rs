@@ -109,11 +109,6 @@ impl Call {
 
     /// The caller, as the audit log records it.
     pub fn actor(&self) -> Actor {
-        Actor {
-            user: self.peer.principal().to_string(),
-            address: self.peer.ip.to_string(),
-            listener: self.peer.listener.to_string(),
-            client_id: self.client_id.as_deref().unwrap_or_default().to_owned(),
-        }
+        self.peer.actor(self.client_id.as_deref().unwrap_or_default())
     }
 }

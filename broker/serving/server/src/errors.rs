@@ -172,7 +172,8 @@ impl From<&AppendError> for ApiError {
             | AppendError::NotInTransaction { .. }
             | AppendError::FromBeforeRestore { .. } => Code::InvalidTxnState,
             AppendError::CoordinatorFenced { .. } => Code::TransactionCoordinatorFenced,
-            AppendError::NotEnoughReplicas { .. } => Code::NotEnoughReplicas,
+            AppendError::NotEnoughReplicas { .. } | AppendError::Linked => Code::NotEnoughReplicas,
+            AppendError::FromBeforeLink { .. } => Code::InvalidRecord,
             AppendError::NotLeader | AppendError::BehindRefused { .. } => Code::NotLeaderOrFollower,
             // Every client retries this error, and none treats it as fatal.
             AppendError::Full(_) | AppendError::TooManyTransactions(_) => Code::RequestTimedOut,
@@ -214,9 +215,9 @@ impl From<DeleteError> for ApiError {
     fn from(error: DeleteError) -> Self {
         let code = match &error {
             DeleteError::OutOfRange { .. } => Code::OffsetOutOfRange,
-            DeleteError::Policy => Code::PolicyViolation,
+            DeleteError::Policy | DeleteError::Linked => Code::PolicyViolation,
             DeleteError::NotLeader => Code::NotLeaderOrFollower,
-            DeleteError::Metadata(_) => Code::RequestTimedOut,
+            DeleteError::Metadata(_) | DeleteError::NotReturned => Code::RequestTimedOut,
         };
         Self::new(code, error.to_string())
     }

@@ -6,8 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use aquifer_audit::{Actor, ConnectionCounters};
 use aquifer_runtime::CancellationToken;
 use aquifer_sasl::{Identity, Principal, Proof};
+use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use tokio::task::yield_now;
 use tokio::time::Instant;
@@ -57,6 +59,7 @@ pub(crate) struct Activity {
     is_starved: AtomicBool,
     handler_state: OnceLock<Arc<dyn Any + Send + Sync>>,
     hung_up: CancellationToken,
+    audit_counters: Mutex<(StrBytes, ConnectionCounters)>,
 }
 
 impl Peer {
@@ -93,9 +96,25 @@ impl Peer {
         }
     }
 
+    /// The same client of a listener without SASL, whose principal now has its groups.
+    pub(crate) fn with_groups(&self, principal: Principal) -> Self {
+        Self::without_sasl(self.listener.clone(), self.ip, Some(principal), self.activity.clone())
+    }
+
     /// The user that the client acts as; anonymous before the login.
     pub(crate) fn principal(&self) -> &Principal {
         &self.principal
+    }
+
+    /// The client, as the audit log records it.
+    pub(crate) fn actor(&self, client_id: &str) -> Actor {
+        let (user, address) = (self.principal.to_string(), self.ip.to_string());
+        Actor { user, address, listener: self.listener.to_string(), client_id: client_id.to_owned() }
+    }
+
+    /// The client id of the latest audited access, and the counters for that id.
+    pub(crate) fn audit_counters(&self) -> &Mutex<(StrBytes, ConnectionCounters)> {
+        &self.activity.audit_counters
     }
 
     /// Whether the principal is final: the client has logged in, or does not have to.
@@ -116,7 +135,10 @@ impl Peer {
         match &self.authentication {
             Authentication::WithoutSasl => self.principal != Principal::anonymous(),
             Authentication::Pending => false,
-            Authentication::Sasl(proof) => !matches!(proof, Proof::Token(_)),
+            // A delegation token does not carry claimed groups, so it would evade their Deny ACLs.
+            Authentication::Sasl(proof) => {
+                !matches!(proof, Proof::Token(_)) && !self.principal.has_claimed_groups()
+            }
         }
     }
 

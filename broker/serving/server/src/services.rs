@@ -5,6 +5,7 @@ use std::sync::Arc;
 use aquifer_access::Authorizer;
 use aquifer_audit::Audit;
 use aquifer_client::MetadataClient;
+use aquifer_coordinator::LinkGateway;
 use aquifer_partition::Partitions;
 use aquifer_runtime::{Clock, Pool, Random};
 use aquifer_share_state::ShareStates;
@@ -35,6 +36,8 @@ pub struct Services {
     pub decommissioner: Arc<dyn Decommissioner>,
     /// Authorizes requests.
     pub authorizer: Arc<dyn Authorizer>,
+    /// Has users and their groups.
+    pub directory: Option<Arc<aquifer_ldap::Directory>>,
     /// Records denied requests and changes.
     pub audit: Audit,
     /// Threads for connections that fetch, so that sending records does not delay producers, heartbeats or votes.
@@ -43,4 +46,6 @@ pub struct Services {
     pub health: Option<Arc<dyn HealthCheck>>,
     /// Carries produced batches to the new leaders of moved partitions. A standalone node has none.
     pub forwarder: Option<Arc<dyn Forwarder>>,
+    /// Passes requests to the sources of links.
+    pub links: Option<Arc<dyn LinkGateway>>,
 }

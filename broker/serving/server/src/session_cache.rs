@@ -77,8 +77,9 @@ impl<T> SessionCache<T> {
 
     /// The session that has to make way for one of `owner` that takes `bytes`.
     fn victim(&self, owner: &Principal, bytes: usize) -> Option<i32> {
-        let oldest = |of: Option<&Principal>| {
-            let entries = self.entries.iter().filter(|(_, entry)| of.is_none_or(|of| entry.owner == *of));
+        let oldest = |of: Option<&str>| {
+            let entries =
+                self.entries.iter().filter(|(_, entry)| of.is_none_or(|of| entry.owner.name() == of));
             entries.map(|(id, entry)| (entry.used, *id)).min()
         };
         let (used, id) = oldest(None)?;
@@ -86,13 +87,13 @@ impl<T> SessionCache<T> {
             return Some(id);
         }
         let weight = |bytes: usize| if self.entries.len() >= self.slots { 1 } else { bytes };
-        let mut held: HashMap<&Principal, usize> = HashMap::from([(owner, weight(bytes))]);
+        let mut held: HashMap<&str, usize> = HashMap::from([(owner.name(), weight(bytes))]);
         for entry in self.entries.values() {
-            *held.entry(&entry.owner).or_default() += weight(entry.bytes);
+            *held.entry(entry.owner.name()).or_default() += weight(entry.bytes);
         }
         let (largest, most) = held.iter().max_by_key(|(_, held)| **held)?;
         // Users who hold equal shares do not evict each other in turn.
-        oldest(Some(*largest)).filter(|_| *most > held[owner]).map(|(_, id)| id)
+        oldest(Some(*largest)).filter(|_| *most > held[owner.name()]).map(|(_, id)| id)
     }
 }
 

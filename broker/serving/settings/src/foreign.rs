@@ -67,7 +67,7 @@ pub(super) const REFUSED: &[(&str, &str)] = &[
     ("broker.users", AUTHORIZER),
     ("confluent.", "Confluent Server's authorization, audit and validation features are not supported; remove the option to run without them"),
     ("delegation.token.master.key", "Kafka 4.0 removed this name; rename it to 'delegation.token.secret.key'"),
-    ("ldap.", AUTHORIZER),
+    ("ldap.", "it is not one of Aquifer's directory options, and plug-ins cannot be loaded; `aquifer options` lists 'ldap.url' and the others"),
     ("opa.authorizer.", AUTHORIZER),
     ("quota.consumer.default", QUOTA),
     ("quota.producer.default", QUOTA),

@@ -6,6 +6,7 @@ use aquifer_group_configs::{
 };
 use aquifer_groups::GroupConfig;
 use aquifer_kerberos::KerberosOptions;
+use aquifer_ldap::LdapOptions;
 use aquifer_oauth::{CodeFlowOptions, OAuthOptions};
 use aquifer_objects::{HdfsOptions, S3Options, StoreOptions};
 use aquifer_options::properties::{PROVIDERS, ProviderOption};
@@ -77,6 +78,7 @@ pub(super) const SECTIONS: &[Section] = &[
             CodeFlowOptions::OPTIONS,
             TokenOptions::OPTIONS,
             AccessOptions::OPTIONS,
+            LdapOptions::OPTIONS,
             AuditOptions::OPTIONS,
             FoundingOptions::OPTIONS,
             &[PROVIDER_LIST],

@@ -300,10 +300,11 @@ fn undefined(name: &str, value: &str, origin: &Origin) -> Result<String, OptionE
             reason,
         });
     }
+    let is_misspelled = || known::all().any(|spec| strsim::damerau_levenshtein(name, spec.name) <= 2);
     match (idle::reason(name), foreign::reason(foreign::REFUSED, name)) {
         (Some(reason), _) => Ok(reason.to_owned()),
-        (None, Some(reason)) => Err(refused(reason)),
-        (None, None) => Err(OptionError::unknown(name, origin.clone())),
+        (None, Some(reason)) if !is_misspelled() => Err(refused(reason)),
+        (None, _) => Err(OptionError::unknown(name, origin.clone())),
     }
 }
 

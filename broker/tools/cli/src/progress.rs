@@ -16,13 +16,13 @@ impl Progress {
     }
 
     /// Counts records, with an optional total.
-    pub(crate) fn records(what: &'static str, total: Option<u64>) -> Self {
+    pub fn records(what: &'static str, total: Option<u64>) -> Self {
         let counted = "{human_pos} records  {per_sec}";
         Self::with(what, total, &format!("  {{msg}}  {{bar:40}}  {counted}  {{eta}} left"), counted)
     }
 
     /// Counts a known number of partitions.
-    pub(crate) fn partitions(what: &'static str, total: u64) -> Self {
+    pub fn partitions(what: &'static str, total: u64) -> Self {
         Self::with(
             what,
             Some(total),

@@ -4,19 +4,10 @@ use std::collections::BTreeSet;
 use std::error::Error;
 
 use aquifer_kafka_client::Client;
+pub(crate) use aquifer_types::matches_pattern as matches;
 
 pub(crate) fn is_pattern(text: &str) -> bool {
     text.contains('*')
-}
-
-/// Whether a pattern or a plain name matches the whole of `name`.
-pub(crate) fn matches(pattern: &str, name: &str) -> bool {
-    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == name };
-    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
-    name.strip_prefix(prefix)
-        .and_then(|name| name.strip_suffix(suffix))
-        .and_then(|name| middle.split('*').try_fold(name, |name, part| Some(name.split_once(part)?.1)))
-        .is_some()
 }
 
 /// Replaces each pattern with the topics that it matches, except internal topics. A pattern without a match is an error, unless
@@ -47,19 +38,4 @@ pub(crate) async fn expand(
         names.extend(found.map(|topic| topic.name.clone()));
     }
     Ok(Vec::from_iter(names))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_pattern_matches_whole_names() {
-        for pattern in ["*", "orders-eu", "orders-*", "*-eu", "o*r*-*u", "*orders-eu**"] {
-            assert!(matches(pattern, "orders-eu"), "{pattern}");
-        }
-        for pattern in ["orders", "orders.*", "*-e", "orders-*-eu", "*eu*orders*"] {
-            assert!(!matches(pattern, "orders-eu"), "{pattern}");
-        }
-    }
 }

@@ -16,6 +16,9 @@ pub trait Host: Send + Sync + 'static {
     /// Its `node.id`.
     fn node(&self) -> u32;
 
+    /// The SCRAM mechanisms for which the cluster has a password of this user.
+    fn scram_mechanisms(&self, user: &str) -> Vec<&'static str>;
+
     /// Whether the node serves clients. The error states why it does not.
     fn ready(&self) -> Result<(), String>;
 
@@ -60,6 +63,9 @@ pub trait Host: Send + Sync + 'static {
 
     /// The clients of all brokers that use protocol versions which Kafka 4 has removed.
     async fn legacy_clients(&self) -> Result<LegacyClients, String>;
+
+    /// The links to other clusters. The caller checks the user's permissions.
+    async fn cluster_links(&self) -> Result<Vec<LinkView>, String>;
 
     /// The site's schema registry, if one is configured.
     fn schemas(&self) -> Option<&crate::Registry> {
@@ -164,4 +170,38 @@ pub struct LegacyClient {
     pub requests: u64,
     /// When the last one arrived, in milliseconds since 1970.
     pub last_seen_ms: i64,
+}
+
+/// The status of a link to another cluster.
+#[derive(Clone, Debug)]
+pub struct LinkView {
+    /// Its name.
+    pub name: String,
+    /// The cluster id of its source.
+    pub source: String,
+    /// What the operator should do next.
+    pub next_step: String,
+    /// The subject, the cause and the remedy of each problem.
+    pub problems: Vec<[String; 3]>,
+    /// Its topics.
+    pub topics: Vec<LinkedTopic>,
+    /// The id and the state of each group.
+    pub groups: Vec<(String, String)>,
+}
+
+/// A topic of a link.
+#[derive(Clone, Debug)]
+pub struct LinkedTopic {
+    /// Its name.
+    pub name: String,
+    /// Its state in words.
+    pub state: &'static str,
+    /// Its number of partitions.
+    pub partitions: i32,
+    /// Its offsets on the cluster that is ahead.
+    pub offsets: u64,
+    /// The offsets that the other cluster lacks, if they are known.
+    pub lag: Option<u64>,
+    /// The number of producers that still write to the source directly.
+    pub source_producers: usize,
 }

@@ -34,7 +34,7 @@ pub use history::topics::{TopicCounters, TopicHistory, TopicPoint, TopicTraffic}
 pub use history::{Counters, History, Point, SAMPLE_EVERY, shown};
 pub use host::consumers::{GroupActivity, Progress, ReadConditions, ReadQuery, Rebalance, Throttled, Unread};
 pub use host::{Gathered, TopicRate, TopicRates};
-pub use host::{Host, LegacyClient, LegacyClients, NodeChange, NodeReport};
+pub use host::{Host, LegacyClient, LegacyClients, LinkView, LinkedTopic, NodeChange, NodeReport};
 pub use lags::Lags;
 pub use registry::{Registry, RegistryConfig};
 pub use sign_in_limiter::Delay;

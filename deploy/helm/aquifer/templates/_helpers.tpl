@@ -89,6 +89,29 @@ ssl.keystore.location={{ include "aquifer.keystore" . }}
 {{- if .Values.tls.http }}
 http.security.protocol=SSL
 {{- end }}
+{{- include "aquifer.complianceOptions" . }}
+{{- end }}
+
+{{/* The options of the values ldap, audit, crl and erasure that are not empty. */}}
+{{- define "aquifer.complianceOptions" -}}
+{{- $ldap := .Values.ldap }}{{ $audit := .Values.audit }}
+{{- range $name, $value := dict
+      "ldap.url" (join "," $ldap.urls)
+      "ldap.schema" $ldap.schema
+      "ldap.bind.dn" $ldap.bindDn
+      "ldap.user.base.dn" $ldap.userBaseDn
+      "ldap.group.base.dn" $ldap.groupBaseDn
+      "ldap.ssl.truststore.location" (and $ldap.caSecret "/etc/aquifer-secrets/ldap/ca.crt")
+      "audit.log" $audit.file
+      "audit.logins" $audit.logins
+      "audit.access.topics" (join "," $audit.topics)
+      "audit.on.failure" $audit.onFailure
+      "ssl.crl.location" (and .Values.crl.existingSecret "/etc/aquifer-secrets/crl/crl.pem")
+      "log.erase.max.delay.ms" (int64 .Values.erasure.maxDelayMs) }}
+{{- if $value }}
+{{ $name }}={{ toString $value | replace "\\" "\\\\" }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "aquifer.keystore" -}}
@@ -109,6 +132,8 @@ ssl.truststore.location=/etc/aquifer-secrets/tls/ca.crt
 {{- $_ := set $options "store.s3.access.key" (dict "name" .existingSecret "key" .accessKeyKey) }}
 {{- $_ := set $options "store.s3.secret.key" (dict "name" .existingSecret "key" .secretKeyKey) }}
 {{- end }}{{ end }}
+{{- with .Values.ldap.existingSecret }}{{ $_ := set $options "ldap.bind.password" (dict "name" . "key" "password") }}{{ end }}
+{{- with .Values.audit.existingSecret }}{{ $_ := set $options "audit.secret" (dict "name" . "key" "secret") }}{{ end }}
 {{- toJson $options }}
 {{- end }}
 
@@ -117,7 +142,7 @@ ssl.truststore.location=/etc/aquifer-secrets/tls/ca.crt
 {{- $options := deepCopy (.Values.config | default dict) }}
 {{- if .Values.sasl.existingSecret }}
 {{- $options = merge $options (dict
-      "sasl.enabled.mechanisms" "SCRAM-SHA-256,SCRAM-SHA-512"
+      "sasl.enabled.mechanisms" (printf "SCRAM-SHA-256,SCRAM-SHA-512%s" (ternary ",PLAIN" "" (all .Values.ldap.urls .Values.tls.existingSecret)))
       "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer") }}
 {{- $_ := set $options "super.users" (list (printf "User:%s" .Values.sasl.admin) (get $options "super.users") | compact | join ";") }}
 {{- end }}

@@ -8,6 +8,7 @@
 {{- include "aquifer.validateUpgrade" . }}
 {{- include "aquifer.validateStore" . }}
 {{- include "aquifer.validateListeners" . }}
+{{- include "aquifer.validateCompliance" . }}
 {{- include "aquifer.validateOptions" . }}
 {{- end }}
 
@@ -116,6 +117,30 @@
 {{- end }}
 {{- end }}
 
+{{- define "aquifer.validateCompliance" -}}
+{{- with .Values.ldap }}
+{{- if and (compact (values .)) (not (all .urls .bindDn .userBaseDn .existingSecret $.Values.sasl.existingSecret)) }}
+{{- fail "a directory needs ldap.urls, ldap.bindDn, ldap.userBaseDn, ldap.existingSecret and sasl.existingSecret" }}
+{{- end }}
+{{- end }}
+{{- if and (compact (values .Values.audit)) (not .Values.audit.file) }}
+{{- fail "the values under audit have no effect: set audit.file, for example to /var/lib/aquifer/audit.log" }}
+{{- end }}
+{{- with .Values.audit.file }}
+{{- $mounted := eq (dir .) "/var/lib/aquifer" }}
+{{- range $.Values.extraVolumeMounts }}{{ $mounted = or $mounted (eq (clean .mountPath) (dir $.Values.audit.file)) }}{{ end }}
+{{- if not $mounted }}
+{{- fail "audit.file must be directly in /var/lib/aquifer, or in a directory of extraVolumeMounts" }}
+{{- end }}
+{{- end }}
+{{- if and (eq .Values.audit.onFailure "reject") (not .Values.audit.topics) }}
+{{- fail "audit.onFailure=reject needs audit.topics" }}
+{{- end }}
+{{- if and .Values.erasure.maxDelayMs (lt (int64 .Values.erasure.maxDelayMs) 60000) }}
+{{- fail "erasure.maxDelayMs must be 0, or at least 60000" }}
+{{- end }}
+{{- end }}
+
 {{- define "aquifer.validateOptions" -}}
 {{- $managed := list "node.id" "broker.id" "process.roles" "advertised.listeners" "http.listen" "http.security.protocol" "controller.listener.names" "controller.quorum.voters" }}
 {{- range splitList "\n" (include "aquifer.derivedOptions" .) }}
@@ -124,6 +149,8 @@
 {{- if .Values.racks.byNode }}{{ $managed = append $managed "broker.rack" }}{{ end }}
 {{- if .Values.sasl.existingSecret }}{{ $managed = append $managed "cluster.first.users" }}{{ end }}
 {{- if .Values.store.s3.existingSecret }}{{ $managed = concat $managed (list "store.s3.access.key" "store.s3.secret.key") }}{{ end }}
+{{- if .Values.ldap.existingSecret }}{{ $managed = append $managed "ldap.bind.password" }}{{ end }}
+{{- if .Values.audit.existingSecret }}{{ $managed = append $managed "audit.secret" }}{{ end }}
 {{- range concat (keys .Values.config) (keys .Values.secretConfig) }}
 {{- if has . $managed }}
 {{- fail (printf "the chart sets the option %s itself: remove it from config and secretConfig, and use the chart's values" .) }}

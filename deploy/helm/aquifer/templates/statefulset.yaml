@@ -160,6 +160,12 @@ spec:
             {{- if .Values.store.s3.caSecret }}
             - {name: store-ca, mountPath: /etc/aquifer-secrets/store, readOnly: true}
             {{- end }}
+            {{- if .Values.ldap.caSecret }}
+            - {name: ldap-ca, mountPath: /etc/aquifer-secrets/ldap, readOnly: true}
+            {{- end }}
+            {{- if .Values.crl.existingSecret }}
+            - {name: crl, mountPath: /etc/aquifer-secrets/crl, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -203,6 +209,12 @@ spec:
         {{- end }}
         {{- with .Values.store.s3.caSecret }}
         - {name: store-ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
+        {{- end }}
+        {{- with .Values.ldap.caSecret }}
+        - {name: ldap-ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
+        {{- end }}
+        {{- with .Values.crl.existingSecret }}
+        - {name: crl, secret: {secretName: {{ quote . }}, items: [{key: crl.pem, path: crl.pem}]}}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -50,7 +50,7 @@ pub(super) fn undelete(image: &mut Image, command: &UndeleteTopic) -> Result<Out
 
     image.recovery.deleted.remove(&id);
     flag_streams(image, &deleted.partitions, false);
-    let mut topic = Topic { name: name.as_str().into(), ..Topic::clone(&deleted.topic) };
+    let mut topic = Topic { name: name.as_str().into(), link: None, ..Topic::clone(&deleted.topic) };
     topic.configs.extend(configs.iter().cloned());
     topics::list(image, topic);
     let leader_epoch = deleted.partitions.iter().map(|it| it.leader_epoch).max().unwrap_or_default().next();

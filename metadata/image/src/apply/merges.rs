@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::objects::{self, CommitStatus};
-use super::{check_count, check_epoch};
+use super::{check_count, check_epoch, erasure};
 use crate::command::{KeptRecords, MarkCompacted, MergeRanges, MergedRange, Outcome, objects_read};
 use crate::entities::{Commit, CommittedRange, Share, Shares, Stream};
 use crate::features::Level;
@@ -24,7 +24,7 @@ pub(super) fn merge(image: &mut Image, command: &MergeRanges) -> Result<Outcome,
     let CommitStatus::New(new) = standing else { return Ok(Outcome::Done) };
     check(command)?;
     let (level, mut live, mut released) = (image.level(), Share::default(), Shares::default());
-    let mut sources = Vec::new();
+    let (mut sources, mut compacted) = (Vec::new(), Vec::new());
     let merge_one = |mut entry: EntryMut<'_>, merged: &MergedRange| {
         let MergedRange { stream, first, end, kept, .. } = *merged;
         sources.clear();
@@ -42,6 +42,7 @@ pub(super) fn merge(image: &mut Image, command: &MergeRanges) -> Result<Outcome,
             released.add(range);
         }
         if let Some(kept) = kept {
+            compacted.extend((kept.records < sum.records).then_some(stream));
             compact(entry.stream(), &mut sum, kept);
         }
         entry.stream().ranges -= sources.len() as u64 - 1;
@@ -50,6 +51,15 @@ pub(super) fn merge(image: &mut Image, command: &MergeRanges) -> Result<Outcome,
     };
     image.streams.update(ranges, |merged| merged.stream, merge_one);
     objects::release_all(image, released, now_ms);
+    erasure::note_unused(
+        image,
+        object,
+        ranges.iter().map(|range| (range.stream, range.first..range.end)),
+        now_ms,
+    );
+    for stream in compacted {
+        erasure::note_compacted(image, stream, now_ms);
+    }
     let commit = Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes, is_upload: false };
     objects::enter(image, object, new.deadline_ms, commit, live);
     Ok(Outcome::Done)

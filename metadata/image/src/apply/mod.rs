@@ -5,9 +5,11 @@
 
 mod balancing;
 mod deleted;
+mod erasure;
 mod features;
 mod generations;
 mod leaving;
+mod links;
 mod manifests;
 mod merges;
 mod moves;
@@ -97,6 +99,8 @@ impl Image {
             Command::UndeleteTopic(command) => deleted::undelete(self, command),
             Command::PurgeTopic(command) => deleted::purge(self, command),
             Command::ChangeStore(command) => store_change::change(self, command),
+            Command::ChangeLink(command) => links::change(self, command),
+            Command::Erase(command) => erasure::step(self, command),
         }
     }
 

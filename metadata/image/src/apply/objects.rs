@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId, StoreId, StreamId};
 
 use super::manifests::note_releasable;
-use super::{check_count, check_epoch};
+use super::{check_count, check_epoch, erasure};
 use crate::command::{
     AdoptStore, CommitObject, ExpirePrepared, Outcome, PrepareObjects, RemoveObjects, StreamRange,
     TrimStreams,
@@ -143,6 +143,12 @@ pub(super) fn carry_out(image: &mut Image, command: &CommitObject, new: NewCommi
     // A checkpoint covers all records up to those of its own commit.
     image.streams.update(&checkpointed, |id| *id, |mut entry, _| entry.stream().replay_from = None);
     trims.finish(image, now_ms);
+    erasure::note_unused(
+        image,
+        object,
+        ranges.iter().map(|range| (range.stream, range.first..range.end)),
+        now_ms,
+    );
     let is_upload = level >= Level::THROUGHPUT;
     let commit = Commit { at_ms: now_ms, size_bytes, fingerprint: new.fingerprint, index_bytes, is_upload };
     enter(image, object, new.deadline_ms, commit, live);
@@ -225,6 +231,7 @@ fn add_range(entry: &mut EntryMut<'_>, object: ObjectId, range: &StreamRange, li
 
 /// Subtracts ranges that were trimmed, merged or deleted from their objects.
 pub(super) fn release_all(image: &mut Image, released: Shares, now_ms: i64) {
+    erasure::note_stale(image, released.ranges.iter().copied(), image.applied);
     for (object, share) in released.by_object() {
         release(image, object, share, now_ms);
     }
@@ -269,6 +276,8 @@ struct Trims {
     released: Shares,
     /// The streams whose start has passed offsets outside their released ranges. These offsets may be sealed.
     maybe_releasable: Vec<StreamId>,
+    /// The new starts.
+    raised: Vec<(StreamId, u64)>,
 }
 
 impl Trims {
@@ -289,6 +298,7 @@ impl Trims {
         });
         let stream = entry.stream();
         stream.start = start;
+        self.raised.push((stream.id, start));
         stream.bytes -= removed.bytes;
         stream.records -= records;
         stream.ranges -= removed.ranges;
@@ -299,6 +309,9 @@ impl Trims {
 
     fn finish(self, image: &mut Image, now_ms: i64) {
         release_all(image, self.released, now_ms);
+        for (stream, start) in self.raised {
+            erasure::note_trimmed(image, stream, start, now_ms);
+        }
         for stream in self.maybe_releasable {
             note_releasable(image, stream);
         }
@@ -342,6 +355,14 @@ pub(super) fn expire_until(image: &mut Image, until_ms: i64, now_ms: i64) -> u64
     count
 }
 
+/// Marks an object if it is only prepared.
+pub(super) fn abandon(image: &mut Image, id: ObjectId, now_ms: i64) {
+    if let Some(&ObjectState::Prepared { deadline_ms, .. }) = image.object(id) {
+        image.prepared.remove(&(deadline_ms, id));
+        mark(image, id, None, now_ms);
+    }
+}
+
 pub(super) fn remove(image: &mut Image, command: &RemoveObjects) -> Result<Outcome, Rejection> {
     check_count("objects to remove", command.objects.len(), 0, MAX_OBJECTS_PER_COMMAND)?;
     for &object in &command.objects {
@@ -354,6 +375,7 @@ pub(super) fn remove(image: &mut Image, command: &RemoveObjects) -> Result<Outco
         if let Some(ObjectState::Marked { at_ms, .. }) = image.objects.remove(&object) {
             image.marked.remove(&(at_ms, object));
             image.recovery.points.protected.remove(&object);
+            erasure::note_deleted(image, object);
             count += 1;
         }
     }

@@ -145,7 +145,7 @@ fn grant_leadership_again(image: &mut Image, node: NodeId) {
 pub(super) fn alter_configs(image: &mut Image, command: &AlterConfigs) -> Result<Outcome, Rejection> {
     let mut configs = match &command.resource {
         ConfigResource::Topic(name) => match image.topic_by_name(name) {
-            Some(topic) => topic.configs.clone(),
+            Some(topic) => super::links::check_not_following(topic).map(|()| topic.configs.clone())?,
             None => return Err(Rejection::UnknownTopicName { name: name.clone() }),
         },
         resource => image.configs.get(resource).cloned().unwrap_or_default(),

@@ -44,6 +44,7 @@ pub(super) fn create(image: &mut Image, command: &CreateTopic) -> Result<Outcome
         partition_count: 0,
         replication_factor: command.replication_factor,
         configs: command.configs.iter().cloned().collect(),
+        link: None,
     };
     list(image, topic);
     add_partitions(image, id, &command.leaders);
@@ -74,6 +75,7 @@ pub(super) fn create_partitions(image: &mut Image, command: &CreatePartitions) -
     let Some(topic) = image.topic(command.id) else {
         return Err(Rejection::UnknownTopicId { id: command.id });
     };
+    super::links::check_not_following(topic)?;
     let (present, added) = (topic.partition_count, command.leaders.len());
     let invalid = |reason| Rejection::InvalidPartitions { topic: topic.name.to_string(), reason };
     if command.total <= present {
@@ -92,7 +94,19 @@ pub(super) fn create_partitions(image: &mut Image, command: &CreatePartitions) -
     image.check_partition_capacity(&topic.name, added)?;
     check_leaders(image, &command.leaders)?;
     add_partitions(image, command.id, &command.leaders);
+    raise_to_first_epoch(image, command.id);
     Ok(Outcome::Done)
+}
+
+/// Gives the new partitions of a linked topic its first leader epoch.
+pub(super) fn raise_to_first_epoch(image: &mut Image, id: TopicId) {
+    let Some(first) = image.topic(id).and_then(|topic| Some(topic.link.as_ref()?.first_epoch)) else {
+        return;
+    };
+    let new = image.partitions_of(id).rev().take_while(|(_, partition)| partition.leader_epoch < first);
+    for index in new.map(|(index, _)| index).collect::<Vec<_>>() {
+        image.partitions.get_mut(&(id, index)).expect("just listed").leader_epoch = first;
+    }
 }
 
 fn check_partition_count(topic: &str, count: usize) -> Result<(), Rejection> {
@@ -161,6 +175,7 @@ pub(super) fn delete(image: &mut Image, command: &DeleteTopic) -> Result<Outcome
 
 /// Removes a topic and its partitions, and returns them. Their streams remain.
 pub(super) fn unlist(image: &mut Image, id: TopicId) -> Result<(Arc<Topic>, Vec<Partition>), Rejection> {
+    image.topic(id).map_or(Ok(()), super::links::check_not_fenced)?;
     let topic = image.topics.remove(&id).ok_or(Rejection::UnknownTopicId { id })?;
     image.recovery.undeleted.remove(&id);
     let mut partitions = Vec::new();
@@ -187,6 +202,7 @@ pub(super) fn unlist(image: &mut Image, id: TopicId) -> Result<(Arc<Topic>, Vec<
 
 /// Removes streams and releases their listed ranges. Their sealed ranges are left for a broker to release.
 pub(super) fn remove_streams(image: &mut Image, partitions: &[Partition], now_ms: i64) {
+    super::erasure::note_purged(image, partitions, now_ms);
     let mut released = Shares::default();
     for stream in partitions.iter().flat_map(|partition| [partition.data, partition.meta]) {
         image.ranges(stream, 0).for_each(|range| released.add(&range));

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 mod balancing;
+mod erasure;
 mod features;
+mod links;
 mod manifests;
 mod merges;
 mod moves;
@@ -20,7 +22,9 @@ mod takeover;
 mod urgency;
 
 pub use self::balancing::*;
+pub use self::erasure::{Erase, EraseStep};
 pub use self::features::*;
+pub use self::links::*;
 pub use self::manifests::*;
 pub use self::merges::*;
 pub use self::moves::*;
@@ -141,6 +145,10 @@ pub enum Command {
     PurgeTopic(PurgeTopic),
     /// Performs a step of a change of the object store.
     ChangeStore(ChangeStore),
+    /// Creates, changes or deletes a link to another cluster.
+    ChangeLink(ChangeLink),
+    /// Performs a step of the erasure of removed records.
+    Erase(Erase),
 }
 
 /// See [`Command::Bootstrap`].
@@ -533,4 +541,6 @@ into_command!(
     UndeleteTopic,
     PurgeTopic,
     ChangeStore,
+    ChangeLink,
+    Erase,
 );

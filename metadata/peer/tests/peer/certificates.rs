@@ -28,7 +28,7 @@ impl Authority {
         let signer = Self::of(params);
         let (own, key) = (signer.path("ca.pem"), signer.path("ca.key"));
         fs::write(&key, signer.issuer.key().serialize_pem()).expect("written");
-        (signer, TlsFiles { certificate: own.clone(), key, ca: own })
+        (signer, TlsFiles { crl: None, certificate: own.clone(), key, ca: own })
     }
 
     fn of(params: CertificateParams) -> Self {
@@ -48,6 +48,7 @@ impl Authority {
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.issuer).expect("signed");
         let files = TlsFiles {
+            crl: None,
             certificate: self.path(&format!("{name}.pem")),
             key: self.path(&format!("{name}.key")),
             ca: self.path("ca.pem"),

@@ -49,6 +49,7 @@ pub(crate) struct StoredFrame {
     /// Its place in the store's log.
     pub(crate) place: Lsn,
     touched_end: u64,
+    has_records: bool,
     pub(crate) length: usize,
     /// The checksum of its header, which covers the segment, the owner and the checksum of the body.
     checksum: u32,
@@ -117,7 +118,16 @@ impl Copy {
         self.kept_bytes += bytes.len() as u64;
         let (sequence, touched_end) = (header.sequence, header.touched_end());
         let (length, checksum) = (bytes.len(), *checksum);
-        self.frames.push_back(StoredFrame { sequence, place, touched_end, length, checksum, recovered });
+        let has_records = header.fragments > 0;
+        self.frames.push_back(StoredFrame {
+            sequence,
+            place,
+            touched_end,
+            has_records,
+            length,
+            checksum,
+            recovered,
+        });
     }
 
     /// Removes frames that their owner has trimmed, and gives their places. The last frame stays, so that a restarted mirror still knows
@@ -147,6 +157,11 @@ impl Copy {
     /// The numbers and places of the stored frames.
     pub(crate) fn frame_places(&self) -> impl Iterator<Item = (u64, Lsn)> {
         self.frames.iter().map(|stored| (stored.sequence, stored.place))
+    }
+
+    /// Whether a stored frame before the one with this number has records.
+    pub(crate) fn has_records_before(&self, sequence: u64) -> bool {
+        self.frames.iter().take_while(|stored| stored.sequence < sequence).any(|stored| stored.has_records)
     }
 
     /// A stored frame by its number.

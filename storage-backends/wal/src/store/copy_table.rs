@@ -318,6 +318,11 @@ impl CopyTable {
         }
     }
 
+    /// The segment of each copy, and the number of its next frame.
+    pub(crate) fn ends(&self) -> Vec<(u64, u64)> {
+        self.copies.iter().map(|(segment, copy)| (*segment, copy.next)).collect()
+    }
+
     /// Number of copies.
     pub(crate) fn copies(&self) -> usize {
         self.copies.len()

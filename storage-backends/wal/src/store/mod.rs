@@ -19,6 +19,7 @@ mod copy_table;
 mod entry;
 mod error;
 mod read_back;
+mod scrub;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -104,6 +105,8 @@ struct Inner {
     rewrite_allowance: AtomicU64,
     rewriting_bytes: AtomicU64,
     nearly_full: Notify,
+    /// Held during a rewrite, so that no entry is rewritten twice.
+    rewriting: tokio::sync::Mutex<()>,
 }
 
 impl Inner {
@@ -170,6 +173,7 @@ impl MirrorStore {
             rewrite_allowance,
             rewriting_bytes,
             nearly_full,
+            rewriting: tokio::sync::Mutex::default(),
         };
         let store = Self(Arc::new(inner));
         tasks.spawn(
@@ -317,34 +321,37 @@ impl MirrorStore {
         let working = async {
             loop {
                 self.0.nearly_full.notified().await;
-                while let Some(last) = self.rewrite().await {
-                    // The old places are free once the new ones are durable.
-                    if self.0.wal.committed(last).await.is_err() {
-                        return;
-                    }
-                    self.trim();
-                    self.0.rewriting_bytes.store(0, Ordering::Relaxed);
-                }
+                while self.make_room().await.unwrap_or(false) {}
             }
         };
         stopping.run_until_cancelled(working).await;
         Ok(())
     }
 
-    /// Rewrites needed entries of the log's older half at its end, if the log is nearly full. Gives the last new place.
-    async fn rewrite(&self) -> Option<Lsn> {
+    /// Rewrites needed entries of the log's older half at its end, if the log is nearly full. Returns whether there were any.
+    async fn make_room(&self) -> Result<bool, WalDead> {
         let usage = self.0.wal.usage();
         if !is_nearly_full(&usage) {
-            return None;
+            return Ok(false);
         }
         // Most newer entries will be trimmed before they are in the way.
         let middle = Lsn(usage.trimmed.0.midpoint(usage.appended.0)).min(usage.committed);
-        let most = self.0.rewrite_allowance.load(Ordering::Relaxed).min(REWRITTEN_BYTES);
-        let wanted = self.copy_table().oldest_frames(middle, most);
+        self.rewrite(middle, self.0.rewrite_allowance.load(Ordering::Relaxed).min(REWRITTEN_BYTES)).await
+    }
+
+    /// Rewrites up to `most` bytes of the needed entries below `end`, and trims the log. Returns whether there were any.
+    async fn rewrite(&self, end: Lsn, most: u64) -> Result<bool, WalDead> {
+        let _turn = self.0.rewriting.lock().await;
+        let wanted = self.copy_table().oldest_frames(end, most);
         // After a failed read, the next frame that an owner sends starts another attempt.
-        let frames = self.load(&wanted).await.ok()??;
+        let Some(frames) = self.load(&wanted).await? else { return Ok(false) };
         let loaded = wanted.iter().map(|stored| stored.place).zip(frames).collect();
-        self.append_again(middle, most, loaded)
+        let Some(last) = self.append_again(end, most, loaded) else { return Ok(false) };
+        // The old places are free once the new ones are durable.
+        self.0.wal.committed(last).await?;
+        self.trim();
+        self.0.rewriting_bytes.store(0, Ordering::Relaxed);
+        Ok(true)
     }
 
     /// Appends up to `most` bytes of the entries below `middle` that are still needed now that their frames are `loaded`.

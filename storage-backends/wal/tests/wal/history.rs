@@ -9,7 +9,7 @@ use std::time::Duration;
 use aquifer_disk::SimulatedFaults;
 use aquifer_wal::{Lsn, OpenError, Record, Recovered};
 
-use crate::machine::{Machine, Node, flat, record, tag};
+use crate::machine::{Machine, Node, flat, has_records, record, tag};
 use proptest::prelude::*;
 use tokio::time::{sleep, timeout};
 
@@ -23,6 +23,8 @@ enum Step {
     Settle,
     /// Trims this fraction, in 255ths, of the durable untrimmed records.
     Trim(u8),
+    /// Begins a scrub, which continues during the following steps.
+    Scrub,
     /// A power cut.
     Crash,
     /// A power cut, and another one this many ms into the recovery.
@@ -40,6 +42,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => (0..12_u64).prop_map(Step::Wait),
         2 => Just(Step::Settle),
         3 => any::<u8>().prop_map(Step::Trim),
+        2 => Just(Step::Scrub),
         2 => Just(Step::Crash),
         1 => (0..30_u64).prop_map(Step::CrashInOpen),
         1 => Just(Step::Kill),
@@ -114,6 +117,7 @@ impl Model {
                 self.trimmed += (self.acknowledged - self.trimmed) * u64::from(part) / 255;
                 self.node().wal.trim(Lsn(self.trimmed));
             }
+            Step::Scrub => drop(timeout(Duration::from_millis(1), self.node().wal.scrub()).await),
             Step::Crash => self.restart(|machine| machine.disk.crash()).await,
             Step::CrashInOpen(time_ms) => {
                 self.note_acknowledged();
@@ -204,6 +208,20 @@ proptest! {
         });
     }
 
+    #[test]
+    fn a_scrub_leaves_no_trimmed_record(seed in any::<u64>(), steps in prop::collection::vec(step(), 1..40)) {
+        on_one_thread(async {
+            let mut model = Model::new(machine(seed, 4)).await;
+            model.run(&steps).await;
+            model.run(&[Step::Trim(255), Step::Append { count: 2, bytes: 3_000 }, Step::Settle, Step::Trim(255)]).await;
+            assert!(has_records(&model.machine.disk));
+            let scrubbed = timeout(Duration::from_secs(600), model.node().wal.scrub()).await;
+            scrubbed.expect("the scrub ends").expect("the disk works");
+            assert!(!has_records(&model.machine.disk));
+            model.run(&[Step::Crash, Step::Append { count: 3, bytes: 3_000 }, Step::Settle, Step::Crash]).await;
+        });
+    }
+
     /// After a graceful stop, all frames with records are known to have been durable. If any block is
     /// corrupted, the log must either return all needed records or refuse to open.
     #[test]
@@ -258,6 +276,19 @@ proptest! {
             model.step(&Step::Crash).await;
         });
     }
+}
+
+#[test]
+fn a_scrub_does_not_take_the_space_of_accepted_records() {
+    on_one_thread(async {
+        for filled in (0..120_000).step_by(8_000) {
+            let mut model = Model::new(machine(1, 1)).await;
+            model.run(&[Step::Append { count: 1, bytes: filled }, Step::Settle, Step::Wait(100)]).await;
+            model
+                .run(&[Step::Append { count: 600, bytes: 5_000 }, Step::Scrub, Step::Settle, Step::Restart])
+                .await;
+        }
+    });
 }
 
 /// Checks the suite itself: it must detect a disk that loses acknowledged writes.

@@ -97,6 +97,18 @@ pub(crate) fn record(tag: u64, bytes: usize) -> Record {
     Record { stream: tag % 3, first_offset, end_offset: first_offset + 10, payload }
 }
 
+/// Whether any file has 64 consecutive bytes of a [`record`].
+pub(crate) fn has_records(disk: &SimulatedDisk) -> bool {
+    let is_payload = |bytes: &[u8]| {
+        let place = |at: usize| u64::from_be_bytes(bytes[at * 16 + 8..][..8].try_into().expect("8 bytes"));
+        (1..4).all(|at| place(at) == place(0).wrapping_add(at as u64) && bytes[at * 16..][..8] == bytes[..8])
+    };
+    let has_payload = |block: &[u8]| block != [0; 4096] && block.windows(64).any(is_payload);
+    disk.files()
+        .iter()
+        .any(|file| disk.bytes(&file.name, 0, file.length as usize).chunks(4096).any(has_payload))
+}
+
 /// All records in LSN order, after checking that LSNs leave no gap.
 pub(crate) fn flat(recovered: &Recovered) -> Vec<(Lsn, Record)> {
     let all: Vec<_> = recovered.segments.iter().flat_map(|segment| segment.records.clone()).collect();

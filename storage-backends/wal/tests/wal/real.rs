@@ -4,7 +4,7 @@ use std::path::Path;
 
 use aquifer_disk::{DiskOptions, Engine};
 use aquifer_runtime::TaskGroup;
-use aquifer_wal::{Wal, WalConfig};
+use aquifer_wal::{Lsn, Wal, WalConfig};
 
 use crate::machine::{IDENTITY, record, tags};
 
@@ -67,4 +67,29 @@ async fn a_file_that_never_got_its_length_harms_no_start() {
         wal.close().await.expect("closes");
         tasks.shutdown(std::time::Duration::from_secs(60)).await.expect("ends");
     }
+}
+
+/// A scrub creates files while others are zeroed and renamed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scrubs_replace_files_while_others_are_renamed() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let open = async || {
+        let disk =
+            aquifer_disk::open(directory.path(), &DiskOptions::default()).await.expect("the disk opens");
+        let config = WalConfig { capacity_bytes: 8 << 20, ..WalConfig::default() };
+        aquifer_wal::open(config, disk, IDENTITY).await.expect("the log opens")
+    };
+    let tasks = TaskGroup::new();
+    let wal: Wal<u64> = open().await.start(1, |_: &mut Vec<u64>| {}, &tasks).await.expect("starts");
+    for tag in 0..100 {
+        let lsn = wal.append(record(tag, 1_000_000), tag).expect("appended");
+        wal.committed(lsn).await.expect("durable");
+        wal.trim(Lsn(lsn.0 + 1));
+        wal.scrub().await.expect("scrubbed");
+    }
+    let lsn = wal.append(record(100, 100), 100).expect("appended");
+    wal.committed(lsn).await.expect("durable");
+    drop(wal);
+    tasks.shutdown(std::time::Duration::from_secs(60)).await.expect("ends");
+    assert_eq!(tags(&open().await.recovered), [100]);
 }

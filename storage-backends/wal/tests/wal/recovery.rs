@@ -7,7 +7,7 @@ use aquifer_disk::DiskError;
 use aquifer_wal::{Absence, Corruption, LossPoint, LostRange, Lsn, Needed, OpenError, Verdict};
 
 use crate::machine::{Machine, flat, record, tag, tags};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const FIRST_FILE: &str = "ring-00000001.wal";
 const FRAME: u64 = 4096;
@@ -87,6 +87,20 @@ async fn of_a_segment_that_only_began_there_is_doubt_when_its_beginning_is_damag
     assert_eq!(machine.open().await.expect("whole").recovered.absence, Absence::Certain);
     machine.disk.rot(FIRST_FILE, 60, 1);
     assert_eq!(machine.open().await.expect("nothing is lost").recovered.absence, Absence::Doubtful);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_empty_frame_of_a_scrub_does_not_replace_the_one_that_protects_the_last_record() {
+    let mut machine = Machine::new(1);
+    let (_, node) = machine.start().await;
+    sleep(Duration::from_secs(1)).await;
+    machine.disk.set_latency_ms(50);
+    node.append(0, 1_000);
+    sleep(Duration::from_millis(1)).await;
+    assert!(timeout(Duration::from_millis(1), node.wal.scrub()).await.is_err());
+    node.close().await;
+    machine.disk.rot(FIRST_FILE, FRAME + 300, 1);
+    assert_eq!(corruption(&machine).await.at.sequence, 1);
 }
 
 #[tokio::test(start_paused = true)]

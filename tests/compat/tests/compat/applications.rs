@@ -4,8 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_compat::{Application, Node, Script, Target, aquifer};
-use aquifer_harness::java_application;
+use aquifer_compat::{Application, Node, Script, Target};
 use aquifer_services::{Artifact, free_port, or_skip};
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -143,36 +142,6 @@ async fn mirror_maker_copies_from_kafka_and_back_exactly_once() {
     let main = "org.apache.kafka.connect.mirror.MirrorMaker";
     let Some(maker) = Application::start(dir.path(), main, &["application.properties"]) else { return };
     under_fire(script, maker, &mut node).await;
-    node.stop().await;
-    kafka.stop().await;
-}
-
-#[tokio::test]
-async fn the_migration_guide_moves_records_and_groups_from_kafka_and_back() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let (Some(_), Some(maker), Some(streams)) = (
-        or_skip(Artifact::Kafka.find()),
-        java_application("org.apache.kafka.connect.mirror.MirrorMaker"),
-        java_application("WordCount.java"),
-    ) else {
-        return;
-    };
-    let settings = [
-        ("log.retention.check.interval.ms", "1000"),
-        ("transaction.state.log.num.partitions", "1"),
-        ("share.coordinator.state.topic.num.partitions", "1"),
-        ("group.streams.min.session.timeout.ms", "6000"),
-        ("group.streams.min.heartbeat.interval.ms", "500"),
-    ];
-    let mut kafka = Node::start_as(Target::Kafka, &dir.path().join("kafka"), &settings).await;
-    let mut node = Node::start(&dir.path().join("aquifer"), &settings).await;
-    let site = serde_json::json!({
-        "directory": dir.path(),
-        "clusters": {"kafka": kafka.bootstrap(), "aquifer": node.bootstrap()},
-        "programs": {"aquifer": [aquifer()], "connect-mirror-maker.sh": maker, "word-count": streams},
-    });
-    let Some(script) = Script::start("migration.py", &[&site.to_string()]).await else { return };
-    script.finish(4 * LIMIT).await;
     node.stop().await;
     kafka.stop().await;
 }

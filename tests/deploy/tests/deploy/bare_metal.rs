@@ -309,7 +309,12 @@ async fn a_running_cluster_is_secured_listener_by_listener() {
     load.finish(LIMIT).await;
     let alone = "[{ protocol: SASL_SSL, port: 9094 }]";
     let rules = "authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let _ = hosts.inventory(&secured(&binary, alone, &[http, rules]));
+    let revoke = std::process::Command::new(&binary).args(["certs", "revoke"]).current_dir(&dir).status();
+    assert!(revoke.expect("it runs").success());
+    let regulated = "aquifer_audit: { logins: true, topics: [first] }\n\
+                     aquifer_crl_files: ['{{ aquifer_certs_dir }}/crl.pem']\n\
+                     aquifer_erase_delay_ms: 86400000\n";
+    let _ = hosts.inventory(&(secured(&binary, alone, &[http, rules]) + regulated));
     played(&inventory, "site", &[]);
     let read = written_and_read_by_ann(&dir, &address, "alone").await.expect("kcat was there");
     assert!(read.contains("beside") && read.contains("alone"), "{read}");

@@ -11,6 +11,7 @@ const LAYERS: &[&str] = &[
     "node",
     "serving",
     "tools",
+    "services",
     "kafka-client",
     "coordination",
     "log",
@@ -79,6 +80,22 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mirror", &["runtime", "wal", "types", "image", "peer", "client", "stream"]),
     ("recovery", &["options", "runtime", "objects", "types", "image", "client", "stream", "format", "tier"]),
     ("partition", &["options", "runtime", "types", "image", "client", "stream", "record"]),
+    (
+        "erasure",
+        &[
+            "runtime",
+            "wal",
+            "types",
+            "image",
+            "client",
+            "format",
+            "tier",
+            "maintenance",
+            "stream",
+            "partition",
+        ],
+    ),
+    ("ldap", &["options", "runtime", "sasl", "tls"]),
     ("coordinator", &["runtime", "types", "image", "client", "partition", "record"]),
     ("group-configs", &["options", "types", "image"]),
     (
@@ -119,6 +136,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "ldap",
             "messages",
             "group-configs",
             "options",
@@ -204,6 +222,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "lifecycle",
         &[
+            "erasure",
             "client",
             "controller",
             "coordinator",
@@ -233,6 +252,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "settings",
         &[
+            "ldap",
             "sizing",
             "recovery",
             "group-configs",
@@ -259,8 +279,29 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "link",
+        &[
+            "client",
+            "controller",
+            "coordinator",
+            "group-configs",
+            "groups",
+            "image",
+            "kafka-client",
+            "partition",
+            "peer",
+            "record",
+            "runtime",
+            "stream",
+            "types",
+        ],
+    ),
+    (
         "admin",
         &[
+            "ldap",
+            "erasure",
+            "link",
             "admin-apis",
             "access",
             "audit",
@@ -292,6 +333,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "daemon",
         &[
+            "ldap",
+            "link",
             "admin",
             "access",
             "audit",
@@ -329,6 +372,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "node",
         &[
+            "audit",
+            "link",
             "admin",
             "cli",
             "daemon",
@@ -412,6 +457,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "shares",
             "access",
             "server",
+            "admin-apis",
+            "group-apis",
+            "kafka-client",
+            "link",
         ],
     ),
 ];

@@ -1,6 +1,7 @@
 //! A producer without idempotence, retries or leader hints, which has several requests in flight.
 
 use std::error::Error;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ pub(crate) async fn produce(world: Arc<World>, partition: i32, enough: watch::Re
         let leader =
             world.newest_image().and_then(|image| image.partition(topic_id(&world), partition)?.leader);
         let Some(process) = leader.and_then(|leader| world.process(leader)) else { continue };
-        let pipe = process.server.as_ref().expect("the run has servers").connect();
+        let pipe = process.server.as_ref().expect("the run has servers").connect(Ipv4Addr::LOCALHOST.into());
         let (node, dead) = (process.node, process.body.dead.clone());
         drop(process);
         producer += 1;

@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::ready;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_access::AllowAll;
+use aquifer_admin_apis::ADMIN_APIS;
+use aquifer_group_apis::GROUP_APIS;
 use aquifer_heartbeat::Port;
 use aquifer_lifecycle::{Broker, BrokerDeps};
+use aquifer_link::Links;
 use aquifer_peer::channels::PRODUCE_FORWARDING;
 use aquifer_peer::{CallError, Caller, Declined, Peers};
 use aquifer_rebalancing::ForwardingActivity;
@@ -23,12 +26,17 @@ use futures::future::BoxFuture;
 use tokio::io::{DuplexStream, duplex, split};
 use tracing::level_filters::LevelFilter;
 
+use crate::links::LinkedBroker;
+use crate::machine::Machine;
 use crate::planted::Planted;
 
 const SOCKET_BYTES: usize = 64 << 10;
 
-/// Serves the core APIs over pipes, and forwards over the simulated network.
-pub(crate) struct KafkaServer(Server);
+/// Serves Kafka's APIs over pipes, and forwards over the simulated network.
+pub(crate) struct KafkaServer {
+    server: Server,
+    pub(crate) links: Option<Links>,
+}
 
 impl fmt::Debug for KafkaServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -37,7 +45,11 @@ impl fmt::Debug for KafkaServer {
 }
 
 impl KafkaServer {
-    pub(crate) fn start(deps: &BrokerDeps, broker: &Broker, port: &Port, planted: Option<Planted>) -> Self {
+    pub(crate) fn start(deps: &BrokerDeps, broker: &Broker, port: &Port, machine: &Machine) -> Self {
+        let (planted, mut config) = (machine.planted, ServerConfig::new(broker.node));
+        let start =
+            |source| Arc::new(LinkedBroker::start(source, (deps, broker, port), &mut config, planted));
+        let linked = machine.link_source.clone().map(start);
         let node = Arc::new(Node { peers: port.peers.clone(), activity: broker.forwarding.clone(), planted });
         let services = Services {
             clock: deps.clock.clone(),
@@ -48,25 +60,27 @@ impl KafkaServer {
             transactions: broker.transactions.clone(),
             loggers: node.clone(),
             decommissioner: node.clone(),
-            authorizer: Arc::new(AllowAll),
+            authorizer: linked.clone().map_or_else(|| Arc::new(AllowAll) as _, |linked| linked as _),
             audit: Default::default(),
+            directory: None,
             readers: Pool::none(),
             health: None,
+            links: linked.clone().map(|linked| linked as _),
             forwarder: Some(node),
         };
-        let config = ServerConfig::new(broker.node);
-        let server = Server::start(config, ApiTable::core(), Vec::new(), services, &deps.tasks.serving);
+        let apis = ApiTable::core().with(ADMIN_APIS, None).with(GROUP_APIS, broker.groups.clone());
+        let server = Server::start(config, apis, Vec::new(), services, &deps.tasks.serving);
         let receiver = server.clone();
         port.listener.serve(&PRODUCE_FORWARDING, move |_: Caller, request: Bytes| {
             let server = receiver.clone();
             async move { server.append_forwarded(request).await.map_err(|error| Declined(error.to_string())) }
         });
-        Self(server)
+        Self { server, links: linked.map(|linked| linked.links.clone()) }
     }
 
-    pub(super) fn connect(&self) -> DuplexStream {
+    pub(crate) fn connect(&self, host: IpAddr) -> DuplexStream {
         let (client, server) = duplex(SOCKET_BYTES);
-        self.0.serve("PLAINTEXT".into(), Ipv4Addr::LOCALHOST.into(), ready(Ok(split(server))));
+        self.server.serve("PLAINTEXT".into(), host, ready(Ok(split(server))));
         client
     }
 }
@@ -112,6 +126,6 @@ impl Loggers for Node {
 
 impl Decommissioner for Node {
     fn decommission(&self, _: NodeId) -> BoxFuture<'_, Result<(), String>> {
-        unreachable!("the administrative APIs are not served")
+        unreachable!("no simulated client unregisters a broker")
     }
 }

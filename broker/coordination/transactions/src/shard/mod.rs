@@ -318,7 +318,14 @@ impl TransactionShard {
             self.renewed_for.remove(&id);
         }
         let initialised = |known: &Transaction| known.initialised(expected, timeout_ms, new_id, now.wall_ms);
-        let next = match self.transactions.get(&id) {
+        // A new instance gives up a producer id that the source of a link may have assigned too.
+        let is_kept = |known: &&Transaction| {
+            expected.is_some()
+                || known.producer.id >= self.image.lowest_usable_producer()
+                || known.phase == Phase::Ongoing
+                || known.phase.is_ending()
+        };
+        let next = match self.transactions.get(&id).filter(is_kept) {
             Some(known) => match known.admits(expected) {
                 // The previous producer may still write, so fence it first. The new producer retries.
                 Ok(()) if known.phase == Phase::Ongoing => {

@@ -35,6 +35,8 @@ pub(super) enum Reason<'a> {
     SmallObjects,
     /// These objects are mostly deleted.
     Sparse(&'a BTreeSet<ObjectId>),
+    /// These objects have removed records with a deadline. Even ranges that are about to expire are moved out of them.
+    Erasure(&'a BTreeSet<ObjectId>),
 }
 
 /// A range that may be merged.
@@ -94,7 +96,11 @@ impl Survey<'_> {
             time_ms = time_ms.max(image.timed(range).max_timestamp_ms);
             let expires_soon = policy.retention.ms.is_some_and(|ms| time_ms.saturating_add(ms) < soon_ms);
             let source = self.source(&range, range_bytes, is_state, reason);
-            let Some(commit) = source.filter(|_| is_state || !expires_soon) else { continue };
+            let Some(commit) =
+                source.filter(|_| is_state || !expires_soon || matches!(reason, Reason::Erasure(_)))
+            else {
+                continue;
+            };
             let class = if is_state || is_excerpted(&range) { Class::State } else { policy.class() };
             let period = match stream.kind {
                 StreamKind::Data => policy.period(time_ms, range.end <= stream.compacted, now_ms),
@@ -131,7 +137,7 @@ impl Survey<'_> {
             self.is_settled(range, &commit, live_ranges, range_bytes)
         };
         let is_wanted = match reason {
-            Reason::Sparse(objects) => objects.contains(&range.object),
+            Reason::Sparse(objects) | Reason::Erasure(objects) => objects.contains(&range.object),
             _ if is_settled => false,
             Reason::SmallRanges | Reason::SpooledRanges => self.is_small(range, &commit, live_ranges),
             Reason::SmallObjects => true,

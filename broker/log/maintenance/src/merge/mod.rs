@@ -29,7 +29,7 @@ use aquifer_spool::Quota;
 use aquifer_tier::{MergePolicy, OpenStreams, ReadError, Tier, object_of};
 use aquifer_types::{ObjectId, StreamId, TopicId};
 use futures::future::BoxFuture;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use self::candidates::{Reason, Survey};
@@ -82,6 +82,8 @@ struct Merger {
     postponed_objects: usize,
     /// Since when uploads have been late.
     busy_since: Option<Instant>,
+    /// Whether the last pass was for an erasure.
+    has_erased: bool,
 }
 
 impl Merger {
@@ -98,14 +100,16 @@ impl Merger {
             unreadable: Unreadable::default(),
             postponed_objects: 0,
             busy_since: None,
+            has_erased: false,
         }
     }
 
     async fn run(mut self) {
         let interval = self.tier.context.config.merge_interval;
         loop {
-            sleep(if self.tier.merging.is_behind() { interval.min(LONGEST_RETRY_PAUSE) } else { interval })
-                .await;
+            let pause =
+                if self.tier.merging.is_behind() { interval.min(LONGEST_RETRY_PAUSE) } else { interval };
+            _ = timeout(pause, self.tier.merging.woken()).await;
             while self.round().await {
                 tokio::task::yield_now().await;
             }
@@ -157,6 +161,11 @@ impl Merger {
 
     /// Runs the most urgent pass.
     async fn merge(&mut self) -> Result<Merged, String> {
+        // Erasures alternate with merges of small ranges, so that neither starves.
+        self.has_erased = !self.has_erased && self.erase().await?;
+        if self.has_erased {
+            return Ok(Merged::Pass);
+        }
         let urgent = match self.has_changes {
             true => self.plan(&self.led(), Reason::SmallRanges),
             false => None,
@@ -165,6 +174,9 @@ impl Merger {
         if let Some(plan) = urgent {
             self.limit_backlog(&plan);
             return self.execute(plan, Destination::Store).await;
+        }
+        if self.erase().await? {
+            return Ok(Merged::Pass);
         }
         if self.busy_since.is_some_and(|since| since.elapsed() < LONGEST_WAIT) {
             return Ok(Merged::NothingDue);
@@ -201,6 +213,15 @@ impl Merger {
             self.vacuum.resume(&selection.objects);
         }
         Ok(!selection.objects.is_empty())
+    }
+
+    /// Rewrites some objects that an erasure waits for. Returns whether a pass has run.
+    async fn erase(&mut self) -> Result<bool, String> {
+        let selection = vacuum::select_for_erasure(&self.tier, &mut self.unreadable.objects).await;
+        let selection = selection.map_err(|error| error.to_string())?;
+        let streams: Vec<_> = selection.streams.into_iter().collect();
+        let Some(plan) = self.plan(&streams, Reason::Erasure(&selection.objects)) else { return Ok(false) };
+        self.execute(plan, Destination::Store).await.map(|_| true)
     }
 
     async fn merge_in_spool(&mut self) -> Result<bool, String> {

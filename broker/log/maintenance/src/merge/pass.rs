@@ -14,7 +14,7 @@ use aquifer_runtime::{Pool, RateLimiter};
 use aquifer_spool::{ParkError, Quota};
 use aquifer_tier::fence::{self, WriteGuard};
 use aquifer_tier::put::{Draft, PutError, Target, WrittenObject, prepare_object};
-use aquifer_tier::{RangeLocation, ReadError, Tier, object_key};
+use aquifer_tier::{RangeLocation, ReadError, Tier, Writing, object_key};
 use aquifer_types::ObjectId;
 use futures::future::{BoxFuture, join_all, try_join, try_join_all};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -165,6 +165,7 @@ impl Writer<'_> {
         let mut remaining = self.runs.len();
         let Some(first) = next_block(&mut self.blocks, &mut remaining).await else { return Ok(()) };
         let object = prepare_object(&self.tier.context).await?;
+        let _writing = Writing::new(&self.tier.context, object);
         let written = match destination {
             Destination::Store => self.upload(object, first, remaining).await?,
             Destination::Spool(quota) => self.park(object, first, remaining, quota).await?,

@@ -88,7 +88,7 @@ impl<'a> Planner<'a> {
                 .or_else(|| self.plan_short_runs()),
             Reason::SmallObjects => self.plan_by_group(self.candidates(), self.growth()),
             Reason::SpooledRanges => self.plan_by_stream().or_else(|| self.plan_by_density()),
-            Reason::Sparse(objects) => {
+            Reason::Sparse(objects) | Reason::Erasure(objects) => {
                 let runs = self.runs(objects);
                 (!runs.is_empty()).then(|| self.lay_out(runs, false))
             }

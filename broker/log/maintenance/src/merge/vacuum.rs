@@ -1,4 +1,4 @@
-//! Selects sparse objects, whose few live ranges are copied so that the objects can be deleted.
+//! Selects sparse objects and those that an erasure waits for. Their live ranges are copied so that the objects can be deleted.
 //!
 //! An object may have ranges of partitions that many brokers lead by now. One broker is responsible for all of them, so the object is read
 //! once.
@@ -48,46 +48,11 @@ impl Vacuum {
         unreadable: &mut BTreeSet<ObjectId>,
     ) -> Result<Selection, UnsealError> {
         let due = self.due(tier, &tier.context.metadata.image(), unreadable);
-        let objects = match due.first() {
-            Some(&first) if has_sealed_ranges(&tier.context.metadata.image(), first) => {
-                // If this fails, the other objects must still get their turn.
-                self.postpone(tier, &BTreeSet::from([first]));
-                related(tier, first, &due).await?
-            }
-            _ => {
-                let image = tier.context.metadata.image();
-                let listed = due.into_iter().filter(|object| !has_sealed_ranges(&image, *object));
-                listed.take(tier.context.config.max_merge_sources()).collect()
-            }
-        };
-        let live_bytes = |object| match tier.context.metadata.image().object(object) {
-            Some(ObjectState::Committed { live_bytes, .. }) => *live_bytes,
-            _ => 0,
-        };
-        let objects = first_objects(objects, live_bytes, tier.context.config.merged_object_bytes);
-        let (mut streams, mut manifests) = (BTreeSet::new(), BTreeMap::new());
-        let reads = stream::iter(objects.clone()).map(|object| ranges_in(&tier.cold, object));
-        let reads = reads.buffered(INDEX_READS_IN_FLIGHT).collect::<Vec<_>>().await;
-        for (object, read) in objects.iter().zip(reads) {
-            let ranges = read.inspect_err(|error| unreadable.extend(lost_object(error)))?;
-            let image = tier.context.metadata.image();
-            streams.extend(ranges.iter().map(|(stream, _)| *stream));
-            // Otherwise a manifest at these offsets lists only the ranges that have replaced the object's.
-            if !has_sealed_ranges(&image, *object) {
-                continue;
-            }
-            for (stream, first) in ranges {
-                manifests.extend(
-                    image.manifest_at(stream, first).map(|found| ((stream, found.summary.first), found)),
-                );
-            }
-        }
-        let manifests: Vec<_> = manifests.into_values().collect();
-        manifest::unseal_where(&tier.cold, &tier.merging, &manifests, |range| {
-            objects.contains(&range.object)
-        })
-        .await?;
-        Ok(Selection { objects, streams })
+        let first =
+            due.first().copied().filter(|first| has_sealed_ranges(&tier.context.metadata.image(), *first));
+        // If it cannot be unsealed, the other objects must still get their turn.
+        self.postpone(tier, &first.into_iter().collect());
+        select_among(tier, due, unreadable).await
     }
 
     pub(super) fn postpone(&mut self, tier: &Tier, objects: &BTreeSet<ObjectId>) {
@@ -122,6 +87,65 @@ impl Vacuum {
         self.postponed.retain(|object| self.due_at.contains_key(object));
         self.due_at.iter().filter(|(_, at)| **at <= now).map(|(object, _)| *object).collect()
     }
+}
+
+/// Selects the next objects of this broker that an erasure waits for, and unseals their live ranges.
+pub(super) async fn select_for_erasure(
+    tier: &Tier,
+    unreadable: &mut BTreeSet<ObjectId>,
+) -> Result<Selection, UnsealError> {
+    let image = tier.context.metadata.image();
+    let is_ours = |object: &ObjectId| {
+        is_responsible(&image, tier.context.node, object.get() >> IDS_PER_BROKER)
+            && image.parked(*object).is_none()
+            && !unreadable.contains(object)
+    };
+    let due = image.objects_to_rewrite().filter(is_ours).take(TRACKED_OBJECTS).collect();
+    drop(image);
+    select_among(tier, due, unreadable).await
+}
+
+/// Selects the objects of one pass, and unseals their live ranges.
+async fn select_among(
+    tier: &Tier,
+    due: BTreeSet<ObjectId>,
+    unreadable: &mut BTreeSet<ObjectId>,
+) -> Result<Selection, UnsealError> {
+    let objects = match due.first() {
+        Some(&first) if has_sealed_ranges(&tier.context.metadata.image(), first) => {
+            related(tier, first, &due).await?
+        }
+        _ => {
+            let image = tier.context.metadata.image();
+            let listed = due.into_iter().filter(|object| !has_sealed_ranges(&image, *object));
+            listed.take(tier.context.config.max_merge_sources()).collect()
+        }
+    };
+    let live_bytes = |object| match tier.context.metadata.image().object(object) {
+        Some(ObjectState::Committed { live_bytes, .. }) => *live_bytes,
+        _ => 0,
+    };
+    let objects = first_objects(objects, live_bytes, tier.context.config.merged_object_bytes);
+    let (mut streams, mut manifests) = (BTreeSet::new(), BTreeMap::new());
+    let reads = stream::iter(objects.clone()).map(|object| ranges_in(&tier.cold, object));
+    let reads = reads.buffered(INDEX_READS_IN_FLIGHT).collect::<Vec<_>>().await;
+    for (object, read) in objects.iter().zip(reads) {
+        let ranges = read.inspect_err(|error| unreadable.extend(lost_object(error)))?;
+        let image = tier.context.metadata.image();
+        streams.extend(ranges.iter().map(|(stream, _)| *stream));
+        // Otherwise a manifest at these offsets lists only the ranges that have replaced the object's.
+        if !has_sealed_ranges(&image, *object) {
+            continue;
+        }
+        for (stream, first) in ranges {
+            manifests
+                .extend(image.manifest_at(stream, first).map(|found| ((stream, found.summary.first), found)));
+        }
+    }
+    let manifests: Vec<_> = manifests.into_values().collect();
+    manifest::unseal_where(&tier.cold, &tier.merging, &manifests, |range| objects.contains(&range.object))
+        .await?;
+    Ok(Selection { objects, streams })
 }
 
 /// The first objects, up to the one with which their live bytes reach `limit`. Uploads are not merged during a pass, so a long pass would

@@ -69,7 +69,8 @@ impl Partition {
             return (None, None);
         };
         let Unexamined { compacted, first, ranges, earlier_bytes, end } = unexamined;
-        let (stable, active) = (stream_offset(self.last_stable_offset()), *self.compaction.active.lock());
+        let stable = stream_offset(self.last_stable_offset().min(self.needed_from()));
+        let active = *self.compaction.active.lock();
         let dirty = dirty_range(&ranges, earlier_bytes, first, stable, &active, rules, now_ms);
         let dirty = dirty.map(|dirty| DirtyRange {
             from: compacted,

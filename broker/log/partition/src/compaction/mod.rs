@@ -23,6 +23,7 @@ mod keys;
 mod options;
 mod pass;
 mod schedule;
+mod start_cut;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -52,6 +53,7 @@ use self::keys::Keys;
 pub use self::options::CompactionConfig;
 pub(crate) use self::schedule::{CompactionState, Schedule};
 use self::schedule::{Key, key};
+pub use self::start_cut::StartCut;
 use self::throttle::Throttle;
 use crate::config::ConfigSources;
 use crate::partition::{Partition, kafka_offset};

@@ -1,6 +1,6 @@
 //! The table of topic configs, with the broker options that provide their defaults.
 
-use aquifer_options::{Kind, MILLIS, NATURAL, POSITIVE, Spec, Update, int, kafka, long};
+use aquifer_options::{Kind, MILLIS, NATURAL, POSITIVE, Spec, Update, int, kafka, long, ours};
 
 /// One topic config.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +25,9 @@ pub struct BrokerDefault {
 const FOREVER: &str = "9223372036854775807";
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
+/// The steps of an erasure take most of a minute even if there is little to rewrite.
+pub(super) const MIN_ERASE_DELAY_MS: i64 = MINUTE;
+pub(super) const MAX_ERASE_DELAY_MS: i64 = 366 * 24 * HOUR;
 
 /// An option with the type and the default of the topic config.
 const fn same(name: &'static str) -> BrokerDefault {
@@ -74,6 +77,9 @@ pub const TOPIC_CONFIGS: &[Definition] = &[
     topic(kafka("delete.retention.ms", long(0)).default("86400000")
         .doc("How long a compacted topic retains tombstones, so that a slow consumer still sees the deletion."),
         &[same("log.cleaner.delete.retention.ms")]),
+    topic(ours("erase.max.delay.ms", Kind::Int { min: MIN_ERASE_DELAY_MS, max: MAX_ERASE_DELAY_MS })
+        .doc("The time within which records leave the object store and the brokers' disks after retention, DeleteRecords, compaction or a purge has removed them. By default, only a compacted topic with `max.compaction.lag.ms` has such a deadline. Requires `aquifer.version` 11."),
+        &[same("log.erase.max.delay.ms")]),
     topic(kafka("errors.deadletterqueue.group.enable", Kind::Bool).default("false")
         .doc("Whether share groups may write their dead letters to this topic."),
         &[]),

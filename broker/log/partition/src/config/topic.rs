@@ -1,14 +1,14 @@
 //! The topic configs that a partition uses, parsed once per change.
 
-use aquifer_image::SHARE_STATE_TOPIC;
 use aquifer_image::retention::Retention;
+use aquifer_image::{ERASE_DELAY_CONFIG, SHARE_STATE_TOPIC, is_internal};
 use aquifer_options::entries;
 use aquifer_record::{
     Compression, CreateTimeBounds, MAX_DECOMPRESSED_BYTES, Rules, TargetCompression, TimestampType,
 };
 use aquifer_stream::MergePolicy;
 
-use super::definition::Definition;
+use super::definition::{Definition, MAX_ERASE_DELAY_MS, MIN_ERASE_DELAY_MS};
 use super::effective::ConfigSources;
 
 /// The configs that determine when compaction removes records.
@@ -43,6 +43,8 @@ pub struct TopicConfig {
     pub retention: Retention,
     /// `min.insync.replicas`.
     pub min_insync_replicas: i32,
+    /// `erase.max.delay.ms`, if it is set.
+    pub erase_delay_ms: Option<i64>,
 }
 
 impl TopicConfig {
@@ -85,7 +87,8 @@ impl TopicConfig {
                 .unwrap_or_else(|_| number(sources, "segment.bytes").unsigned_abs()),
             segment_ms: number(sources, "segment.ms"),
         };
-        Self { rules, compact, compaction, delete, retention, min_insync_replicas }
+        let erase_delay_ms = text(sources, ERASE_DELAY_CONFIG).parse().ok();
+        Self { rules, compact, compaction, delete, retention, min_insync_replicas, erase_delay_ms }
     }
 
     /// The configs of the topic `name`. Retention or compaction of `__share_group_state` would lose acknowledgements, so that topic
@@ -97,10 +100,18 @@ impl TopicConfig {
 
     /// How the topic's ranges may be merged. Compaction judges a range by its newest record, so a range must not span much of any time
     /// limit that compaction has to respect.
-    pub(crate) fn merge_policy(&self) -> MergePolicy {
+    pub(crate) fn merge_policy(&self, name: &str, removal_delay_ms: i64) -> MergePolicy {
         let CompactionRules { min_lag_ms, max_lag_ms, segment_ms, .. } = self.compaction;
         let min_lag_span_ms = if min_lag_ms > 0 { min_lag_ms / 2 } else { i64::MAX };
+        // Kafka deletes a segment soon after its compaction. This delay leaves `store.delete.delay.ms` in force.
+        let implied_ms = removal_delay_ms
+            .saturating_mul(8)
+            .max(max_lag_ms / 10)
+            .clamp(MIN_ERASE_DELAY_MS, MAX_ERASE_DELAY_MS);
+        let implied_ms = (self.compact && max_lag_ms < i64::MAX).then_some(implied_ms);
         MergePolicy {
+            erase_delay_ms: self.erase_delay_ms.or(implied_ms).filter(|_| !is_internal(name)),
+            max_compaction_lag_ms: self.compact.then_some(max_lag_ms),
             retention: if self.delete { self.retention } else { Retention::default() },
             uncompacted_span_ms: self.compact.then_some(segment_ms.min(max_lag_ms / 4).min(min_lag_span_ms)),
         }

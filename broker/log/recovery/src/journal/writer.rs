@@ -22,6 +22,8 @@ const TICK: Duration = Duration::from_millis(500);
 /// The first pause after a failure. It doubles, because each attempt may pause the coordinators.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+/// The shortest interval between points while the newest one delays an erasure.
+const ERASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the brokers may take to upload their parts of a point.
 const UPLOAD_LIMIT: Duration = Duration::from_secs(120);
 /// The log reports failures once they have lasted this long, and then at this interval. A failover always causes some.
@@ -111,7 +113,14 @@ impl<'a> Writer<'a> {
             let mut due = image.marked_until(now_ms.saturating_sub(streams_config.removal_delay_ms));
             known_for >= streams_config.sweep_interval && due.any(|object| image.is_protected(object))
         };
-        known_for >= interval || image.restore_point().is_some_and(is_outdated) || delays_deletions()
+        let delays_erasure = || {
+            known_for >= ERASURE_INTERVAL
+                && image.objects_to_erase(now_ms).any(|object| image.is_protected(object))
+        };
+        known_for >= interval
+            || image.restore_point().is_some_and(is_outdated)
+            || delays_deletions()
+            || delays_erasure()
     }
 
     async fn take(&mut self) -> Result<()> {

@@ -15,7 +15,7 @@ use aquifer_types::{ObjectId, StreamId};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 
-use crate::{Batch, ReadError, Stream};
+use crate::{Batch, ReadError, Stream, Streams};
 
 /// The maximum number of ranges in a run, because each of them may need its own request.
 const RANGES_PER_RUN: usize = 250;
@@ -50,6 +50,18 @@ struct Current {
 impl fmt::Debug for Scan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Scan").field("ranges", &self.ranges).finish_non_exhaustive()
+    }
+}
+
+impl Streams {
+    /// Begins to read the range that contains an offset, if there is one. Any broker may lead the stream.
+    ///
+    /// # Errors
+    /// A manifest cannot be read.
+    pub async fn scan_at(&self, stream: StreamId, offset: u64) -> Result<Option<Scan>, ReadError> {
+        let tier = self.tier();
+        let ranges = locate(&tier.cold, &tier.context.metadata.image(), stream, offset, 1).await?;
+        Ok((!ranges.is_empty()).then(|| Scan::new(tier, ranges)))
     }
 }
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
 use aquifer_runtime::Random;
 use aquifer_spool::{Quota, SpoolConfig};
-use aquifer_tier::object_key;
+use aquifer_tier::cold::read_excerpt;
 use aquifer_tier::put::prepare_object;
+use aquifer_tier::{RangeLocation, object_key};
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
@@ -165,6 +166,34 @@ async fn an_excerpt_that_is_missing_is_fetched_and_one_that_is_not_needed_goes()
     until_stored(&world, &node).await;
     sleep(2 * world.config.sweep_interval).await;
     assert_eq!(world.spool_disk.files().len(), 1, "that of the newest checkpoint");
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_excerpt_of_an_object_that_was_spooled_can_be_copied_without_the_store() {
+    let (world, store) = world(94, 64 * MIB).await;
+    let node = world.start().await;
+    let topic = node.create_topic("__consumer_offsets", 1).await;
+    let owner = node.open(topic, 0).await;
+    store.set_faults(SILENT());
+    *owner.defers.lock() = true;
+    owner.write(10, 100).await;
+    node.streams.flush().await.expect("flushed");
+    let object = node.metadata.image().backlog().next().expect("it is spooled").0;
+    *owner.defers.lock() = false;
+    store.set_faults(StoreFaults::default());
+    owner.write(10, 100).await;
+    until_stored(&world, &node).await;
+
+    store.set_faults(SILENT());
+    let (image, cold) = (node.metadata.image(), &node.streams.0.tier.cold);
+    let place = RangeLocation { is_state: true, ..RangeLocation::of_object(&image, object).expect("stored") };
+    let headers = cold.read_checked_index(&place).await.expect("the excerpt has it").headers[0];
+    let block = cold.get(&place, headers.position..headers.position + headers.size);
+    assert!(timeout(SOON, block).await.is_err(), "only the store has the header blocks");
+    let excerpt = timeout(SOON, read_excerpt(cold, &image, &place)).await;
+    assert!(!excerpt.expect("it does not wait for the store").expect("it is intact").is_empty());
+    store.set_faults(StoreFaults::default());
     world.stop(node).await;
 }
 

@@ -250,7 +250,7 @@ impl Node {
     /// Creates a topic, and returns its id.
     pub(super) async fn create_topic(&self, name: &str, partitions: usize) -> TopicId {
         let mut id = [0; 16];
-        id[..name.len()].copy_from_slice(name.as_bytes());
+        id.iter_mut().zip(name.bytes()).for_each(|(byte, letter)| *byte = letter);
         let id = TopicId(Uuid::from_bytes(id));
         let create = CreateTopic {
             name: name.to_owned(),

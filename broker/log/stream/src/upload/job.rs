@@ -254,7 +254,9 @@ async fn store_object(
                 // An object that may exist, now or later, gets no second attempt under the same id. It is deleted later.
                 let may_exist = matches!(&error, PutError::Store(error)
                     if error.effect == Effect::Unknown || error.kind == ErrorKind::AlreadyExists);
-                if !may_exist {
+                if may_exist {
+                    shared.context.stop_writing(object);
+                } else {
                     prepared = Some(draft);
                 }
                 warn!(%error, "an upload failed; retrying, and the records remain in the WAL");

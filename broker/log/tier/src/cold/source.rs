@@ -120,16 +120,19 @@ pub async fn read_excerpt(
 ) -> Result<Excerpt, ReadError> {
     let index = cold.read_checked_index(place).await?;
     let mut excerpt = Excerpt::default();
-    // Include outdated checkpoints, because adjacent checkpoints are read together.
-    let is_kept = |entry: &&IndexEntry| {
-        let stream = StreamId(entry.stream);
-        let is_needed = |range| {
+    let range_of = |entry: &IndexEntry| image.range_at(StreamId(entry.stream), entry.end - 1);
+    // The excerpt of an object that was spooled has no header blocks, so they are requested only while a replay needs them.
+    let mut ranges = index.headers.iter().filter_map(range_of);
+    let has_headers = ranges.any(|range| range.object == place.object && state::is_replayed(image, &range));
+    let is_kept = |entry: &&IndexEntry| match entry.kind {
+        // Include outdated checkpoints, because adjacent checkpoints are read together.
+        StreamKind::Meta => true,
+        StreamKind::Headers => has_headers,
+        StreamKind::Data | StreamKind::Manifest => range_of(entry).is_some_and(|range| {
             // An object without header blocks is replayed from its records.
             (index.headers.is_empty() && state::is_replayed(image, &range))
-                || image.stream(stream).is_some_and(|stream| state::is_state(image, stream))
-        };
-        matches!(entry.kind, StreamKind::Meta | StreamKind::Headers)
-            || image.range_at(stream, entry.end - 1).is_some_and(is_needed)
+                || image.stream(range.stream).is_some_and(|stream| state::is_state(image, stream))
+        }),
     };
     let kept: Vec<_> = index.all_blocks().filter(is_kept).collect();
     for run in kept.chunk_by(|before, next| before.position + before.size == next.position) {

@@ -14,10 +14,12 @@
 
 mod down;
 mod message;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod up;
 
 pub use down::{Converted, MessageWriter};
 pub use message::{Magic, Message, Messages, WholeMessages, cut_off_message, whole_messages};
+pub(crate) use stored::stored_batch;
 pub use up::{has_wrapper, is_message_set, to_batch};

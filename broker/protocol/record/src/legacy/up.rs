@@ -86,7 +86,7 @@ fn push_inner(builder: &mut BatchBuilder, wrapper: &Message<'_>, inner: &[u8]) -
     Ok(())
 }
 
-fn unwrap(wrapper: &Message<'_>, limit: usize) -> Result<Vec<u8>, CompressionError> {
+pub(super) fn unwrap(wrapper: &Message<'_>, limit: usize) -> Result<Vec<u8>, CompressionError> {
     let mut packed = Cow::Borrowed(wrapper.value.unwrap_or_default());
     if (wrapper.magic, wrapper.compression) == (Magic::V0, Compression::Lz4) {
         correct_lz4_header(packed.to_mut());

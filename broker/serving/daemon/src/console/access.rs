@@ -21,9 +21,11 @@ const PASSWORDS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 /// Offers a way to sign in for each kind of SASL mechanism or, if no listener authenticates clients, uses the first listener.
 pub(super) fn access_mode(listeners: &[Listener], endpoints: &[Endpoint]) -> AccessMode {
     let candidates = || listeners.iter().zip(endpoints);
-    let with_sasl: Vec<_> = candidates()
+    let mut with_sasl: Vec<_> = candidates()
         .filter_map(|(listener, endpoint)| Some((listener.sasl.as_ref()?, config(listener, endpoint))))
         .collect();
+    // Only some listeners accept the directory's users.
+    with_sasl.sort_by_key(|(sasl, _)| !sasl.has_directory_logins);
     if !with_sasl.is_empty() {
         return match sign_in_methods(&with_sasl) {
             Ok(methods) => AccessMode::Login(Box::new(methods)),

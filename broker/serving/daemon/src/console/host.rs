@@ -12,6 +12,7 @@ use aquifer_console::{
 };
 use aquifer_heartbeat::Port;
 use aquifer_image::{Endpoint, Image};
+use aquifer_kafka_client::ScramMechanism;
 use aquifer_peer::codec::{Empty, Json, Raw};
 use aquifer_peer::{Rpc, channels};
 use aquifer_runtime::{Clock, OnEnd, TaskGroup};
@@ -176,6 +177,12 @@ async fn lags_of(port: &Port, node: NodeId, group: &str) -> Vec<(i64, i64)> {
 
 #[async_trait]
 impl Host for ConsoleHost {
+    fn scram_mechanisms(&self, user: &str) -> Vec<&'static str> {
+        let Some(image) = self.health.image() else { return Vec::new() };
+        let stored = image.security().scram.range((user.to_owned(), i8::MIN)..=(user.to_owned(), i8::MAX));
+        stored.filter_map(|((_, number), _)| Some(ScramMechanism::numbered(*number)?.name())).collect()
+    }
+
     fn schemas(&self) -> Option<&Registry> {
         self.schemas.as_ref()
     }
@@ -305,6 +312,10 @@ impl Host for ConsoleHost {
 
     async fn read_conditions(&self, query: ReadQuery) -> Gathered<ReadConditions> {
         self.gather(|_| Ok(Query::Reads(Arc::new(query)))).await
+    }
+
+    async fn cluster_links(&self) -> Result<Vec<aquifer_console::LinkView>, String> {
+        Ok(self.links()?.0.links().await?.iter().map(super::links::view).collect())
     }
 
     async fn legacy_clients(&self) -> Result<LegacyClients, String> {

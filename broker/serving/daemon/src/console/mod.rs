@@ -2,6 +2,7 @@
 
 mod access;
 mod host;
+mod links;
 mod measurements;
 mod queries;
 mod schemas;

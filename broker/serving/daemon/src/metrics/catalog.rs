@@ -41,6 +41,8 @@ catalog! {
             "Always 1. The labels give the version of the running binary and the commit that it was built from.";
         CERTIFICATE_END: Gauge "aquifer_certificate_end_timestamp_seconds" [listener]
             "Expiry time of a listener's TLS certificate, as a Unix timestamp. Present only for listeners that use TLS.";
+        CRL_NEXT_UPDATE: Gauge "aquifer_crl_next_update_timestamp_seconds" [listener]
+            "When the first of a listener's revocation lists expires, as a Unix timestamp. Present only with `ssl.crl.location`.";
         PROCESS_CPU: Counter "process_cpu_seconds_total" "User and system CPU time used by the process.";
         PROCESS_RESIDENT_MEMORY: Gauge "process_resident_memory_bytes" "Resident memory of the process.";
         PROCESS_OPEN_FDS: Gauge "process_open_fds" "Open file descriptors.";
@@ -73,7 +75,12 @@ catalog! {
         LEGACY_REQUESTS: Counter "aquifer_server_legacy_requests_total" [api, version]
             "Requests in API versions that Kafka 4 has removed, including rejected ones. A version has a series after its first \
              request.";
+        DIRECTORY_AVAILABLE: Gauge "aquifer_directory_available"
+            "1 if the broker can read users and groups from the directory. It is tested every 15 s. Absent without `ldap.url`.";
         AUDIT_EVENTS: Counter "aquifer_audit_events_total" "Events submitted to the audit log.";
+        AUDIT_FAILING: Gauge "aquifer_audit_failing" "1 while the audit log cannot be written.";
+        AUDIT_SEQUENCE: Gauge "aquifer_audit_sequence"
+            "The `seq` of the last line in the audit log, for `aquifer audit verify --until`. Absent without `audit.secret`.";
         AUDIT_DROPPED: Counter "aquifer_audit_dropped_events_total"
             "Events missing from the audit log because they could not be written in time.";
     }
@@ -188,6 +195,20 @@ catalog! {
         STORE_DOWNLOAD_IN_FLIGHT: Gauge "aquifer_store_download_in_flight_bytes" "Bytes of downloads in progress.";
     }
 
+    "Links", "Brokers export these metrics for each link. They describe the broker's own partitions and groups." {
+        LINK_COPY_LAG: Gauge "aquifer_link_copy_lag_offsets" [link] "Offsets that the source has, and that are not copied yet.";
+        LINK_RETURN_LAG: Gauge "aquifer_link_return_lag_offsets" [link]
+            "Offsets of promoted topics that the source lacks, while the link keeps it current.";
+        LINK_STOPPED: Gauge "aquifer_link_stopped_partitions" [link]
+            "Partitions that the link has stopped working on, for example because their offsets have diverged.";
+        LINK_FAILURES: Gauge "aquifer_link_failures" [link]
+            "Partitions, groups and tasks whose last attempt has failed, and is retried.";
+        LINK_GROUPS_ON_BOTH: Gauge "aquifer_link_groups_on_both_clusters" [link] "Groups that have members on both clusters.";
+        LINK_COPIED: Counter "aquifer_link_copied_bytes_total" [link] "Bytes fetched from the source.";
+        LINK_FORWARDED: Counter "aquifer_link_forwarded_bytes_total" [link] "Bytes of producers that were forwarded to the source.";
+        LINK_RETURNED: Counter "aquifer_link_returned_bytes_total" [link] "Bytes appended to the source to keep it current.";
+    }
+
     "Restore points and deleted topics", "Brokers export these metrics. They describe the whole cluster, so do not add them up." {
         RESTORE_POINT_AGE: Gauge "aquifer_restore_point_age_seconds"
             "Age of the newest restore point: a restore would lose the writes of this period. Before the first restore point, the time \
@@ -196,6 +217,11 @@ catalog! {
             "The configured interval between two restore points. Present together with their age.";
         DELETED_TOPICS: Gauge "aquifer_deleted_topics" "Deleted topics in their grace period, which can be undeleted.";
         DELETED_TOPIC_BYTES: Gauge "aquifer_deleted_topic_bytes" "Bytes that the records of those topics occupy in the object store.";
+        ERASURES_PENDING: Gauge "aquifer_erasures_pending" "Erasures of removed records that are not complete, in the whole cluster.";
+        ERASURE_DEADLINE: Gauge "aquifer_erasure_deadline_timestamp_seconds"
+            "The nearest deadline of a pending erasure, as a Unix time. Absent if no erasure is pending.";
+        ERASURE_DELAY_USED: Gauge "aquifer_erasure_delay_used_ratio"
+            "The largest share of its `erase.max.delay.ms` that a pending erasure has taken so far. Above 1, a deadline has passed.";
     }
 
     "Spool", "Brokers that have a spool export these metrics. The spool holds objects on the brokers' disks during an \

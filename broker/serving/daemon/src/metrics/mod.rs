@@ -3,8 +3,10 @@
 mod balance;
 mod catalog;
 mod encoder;
+mod erasure;
 mod groups;
 mod kafka;
+mod links;
 mod recovery;
 #[cfg(test)]
 mod reference;
@@ -28,7 +30,7 @@ use aquifer_rebalancing::BalancerHandle;
 use aquifer_server::Server;
 use aquifer_settings::MetricsOptions;
 use aquifer_stream::Streams;
-use aquifer_tls::Tls;
+use aquifer_tls::{Revocations, Tls};
 use aquifer_transactions::Transactions;
 use tokio::sync::watch;
 
@@ -62,6 +64,13 @@ pub(crate) enum Certificate {
 }
 
 impl Certificate {
+    fn crl_next_update(&self) -> Option<i64> {
+        match self {
+            Self::Listener(tls) => tls.truststore()?.revocations().map(Revocations::next_update),
+            Self::Internal(tls) => tls.truststore().revocations().map(Revocations::next_update),
+        }
+    }
+
     fn ends_at(&self) -> i64 {
         match self {
             Self::Listener(tls) => tls.ends_at(),
@@ -79,6 +88,8 @@ pub(crate) struct BrokerLayers {
     pub(crate) partitions: Partitions,
     pub(crate) transactions: Transactions,
     pub(crate) journal: JournalMonitor,
+    pub(crate) links: aquifer_link::Links,
+    pub(crate) directory: Option<Arc<aquifer_ldap::Directory>>,
     /// Present in a cluster.
     pub(crate) takeovers: Option<Takeovers<PeerCopies>>,
 }
@@ -108,6 +119,8 @@ impl Page {
             spool::write(out, &broker.streams)?;
             store::write(out, broker.current_store())?;
             recovery::write(out, &broker.journal, &broker.metadata.image())?;
+            erasure::write(out, &broker.metadata.image(), broker.streams.tier().context.clock.wall_ms())?;
+            links::write(out, &broker.links)?;
             balance::write_recorded(out, &broker.metadata.image())?;
         }
         if let Some(device) = &self.wal_device {
@@ -124,6 +137,14 @@ impl Page {
             let mut family = out.family(catalog::CERTIFICATE_END)?;
             for (listener, certificate) in &self.certificates {
                 family.series(&[listener], certificate.ends_at())?;
+            }
+        }
+        let lists =
+            self.certificates.iter().filter_map(|(listener, it)| Some((listener, it.crl_next_update()?)));
+        if lists.clone().next().is_some() {
+            let mut family = out.family(catalog::CRL_NEXT_UPDATE)?;
+            for (listener, next_update) in lists {
+                family.series(&[listener], next_update)?;
             }
         }
         self.write_topics_and_groups(out)
@@ -165,8 +186,15 @@ impl BrokerLayers {
             out.single(Metric::from(&sample), sample.value)?;
         }
         let (events, dropped) = self.server.audit().counts();
+        if let Some(directory) = &self.directory {
+            out.single(catalog::DIRECTORY_AVAILABLE, directory.is_available())?;
+        }
         out.single(catalog::AUDIT_EVENTS, events)?;
         out.single(catalog::AUDIT_DROPPED, dropped)?;
+        out.single(catalog::AUDIT_FAILING, self.server.audit().is_failing())?;
+        if let Some(sequence) = self.server.audit().sequence() {
+            out.single(catalog::AUDIT_SEQUENCE, sequence)?;
+        }
         out.single(catalog::REQUEST_MEMORY, self.server.request_memory_bytes())?;
         let mut family = out.family(catalog::LEGACY_REQUESTS)?;
         for (api, version, requests) in self.server.legacy_requests() {

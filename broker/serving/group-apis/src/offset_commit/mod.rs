@@ -38,6 +38,8 @@ pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
         let offsets: Vec<_> = offsets.collect();
         if let Err(failure) = call.allow(Operation::Read, Resource::Group(&request.group_id)) {
             codes.refuse_all(failure.code);
+        } else if let Err(failure) = call.admit_group(&request.group_id).await {
+            codes.refuse(failure.code);
         } else if !offsets.is_empty() {
             let request = CommitRequest {
                 group_id: request.group_id.to_string(),

@@ -86,6 +86,7 @@ fn named(name: TopicName) -> RequestedTopic {
 /// Returns a group's committed offsets, or an error code.
 async fn fetch(call: &Call, groups: &Groups, query: GroupQuery) -> Result<Vec<Topic>, i16> {
     call.allow(Operation::Describe, Resource::Group(&query.group_id)).map_err(|failure| failure.code)?;
+    call.refresh_group(&query.group_id).await;
     let image = call.image();
     // All requested topics, and the partitions of the topics that the caller may describe.
     let (mut topics, mut partitions) = (Vec::new(), Vec::new());

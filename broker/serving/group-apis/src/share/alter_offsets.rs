@@ -40,6 +40,7 @@ async fn alter(
     request: &AlterShareGroupOffsetsRequest,
 ) -> Result<Vec<ResponseTopic>, ApiError> {
     admit(call, groups, Operation::Read, &request.group_id)?;
+    call.admit_group(&request.group_id).await?;
     let image = call.image();
     let (mut offsets, mut topics) = (BTreeMap::new(), Vec::new());
     for requested in &request.topics {

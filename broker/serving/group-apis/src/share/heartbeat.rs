@@ -27,6 +27,7 @@ async fn heartbeat(
     for topic in request.subscribed_topic_names.iter().flatten() {
         call.allow(Operation::Describe, Resource::Topic(topic))?;
     }
+    call.admit_group(&request.group_id).await?;
     let heartbeat = ShareHeartbeat {
         group_id: request.group_id.to_string(),
         member_id: request.member_id.to_string(),

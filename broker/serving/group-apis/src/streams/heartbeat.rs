@@ -46,6 +46,7 @@ async fn heartbeat(call: &Call, groups: &Groups, mut request: Request) -> Result
     }
     let request = decode(call, request, topology)?;
     let group_id = request.group_id.clone();
+    call.admit_group(&group_id).await?;
     let mut accepted = groups.streams_heartbeat(request).await.map_err(api_error)?;
     internal_topics::create(call, groups, &group_id, &mut accepted).await;
     Ok(accepted)

@@ -54,6 +54,9 @@ pub(crate) enum ConnectionError {
     /// The TLS handshake timed out.
     #[error("the TLS handshake did not complete within {OPENING_LIMIT:?}")]
     NeverOpened,
+    /// The directory rules out the user of the client's certificate.
+    #[error("{0}")]
+    Certified(String),
     /// The client did not log in before the deadline.
     #[error("the client did not log in within {0:?}")]
     LoginTimeout(Duration),
@@ -140,7 +143,8 @@ where
         () = evicted(slot.as_ref()) => return Err(ConnectionError::Evicted),
     };
     let (reader, writer) = opened.map_err(ConnectionError::Opening)?;
-    let login = Login::new(context.clone(), incoming.sasl.clone(), incoming.peer());
+    let mut login = Login::new(context.clone(), incoming.sasl.clone(), incoming.peer());
+    Box::pin(login.accept_certificate()).await.map_err(|error| ConnectionError::Certified(error.reason()))?;
     let (on_login, mut logged_in) = oneshot::channel();
     let (queue, replies) = mpsc::channel(MAX_PENDING_REPLIES);
     let (unsent, changing) = (Unsent::default(), AtomicBool::new(false));

@@ -70,6 +70,11 @@ async fn add(call: &Call, asked: &AddPartitionsToTxnTransaction) -> Vec<AddParti
             refusal(topic, index).unwrap_or(Code::OperationNotAttempted).code()
         });
     }
+    let image = call.image();
+    if partitions.keys().any(|topic| image.topic_by_name(topic).is_some_and(|topic| !topic.is_writable())) {
+        // Every client retries this error, so the transaction continues when the link's topics are promoted.
+        return results(&partitions, |_, _| Code::ConcurrentTransactions.code());
+    }
     let producer = Producer { id: asked.producer_id.0, epoch: asked.producer_epoch };
     let code = |result: Result<(), TransactionError>| {
         result.map_or_else(|error| transactional::code(error, call.version >= FENCED_FROM), |()| NONE)

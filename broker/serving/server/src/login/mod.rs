@@ -10,6 +10,7 @@
 //! or the password changes, the broker closes that user's connections at their next request.
 
 mod credentials;
+mod directory;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -19,13 +20,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::blocking;
-use aquifer_sasl::{Mechanism, PlainUsers, SaslError, ScramMechanism, ScramServer};
+use aquifer_sasl::{
+    Identity, Mechanism, PlainUsers, Principal, Proof, SaslError, ScramMechanism, ScramServer,
+};
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use tokio::time::Instant;
 use tracing::info;
 
 use self::credentials::StoredCredentials;
+use self::directory::Origin;
 use self::state::{CredentialStatus, EnabledMechanism, Environment, LoginState};
 use crate::audit::refused_login;
 use crate::config::LoginLimits;
@@ -48,6 +52,8 @@ pub struct Sasl {
     pub mechanisms: Vec<String>,
     /// The PLAIN mechanism with its users.
     pub plain: Arc<PlainUsers>,
+    /// Whether PLAIN also accepts the directory's users.
+    pub has_directory_logins: bool,
     /// Mechanisms other than PLAIN and SCRAM, by name.
     pub others: BTreeMap<String, Arc<dyn Mechanism>>,
     /// The maximum session lifetime of each mechanism that has one.
@@ -127,7 +133,21 @@ impl Login {
 
     /// Decides whether a request with this API key may be handled.
     pub(crate) fn check_request(&mut self, key: i16) -> Result<(), SessionError> {
-        self.state.on_request(key, &*self.context)
+        self.state.on_request(key, &*self.context)?;
+        check_account(&self.context, &self.peer)
+    }
+
+    /// Completes the login of a client that its certificate identifies. Does nothing for other clients.
+    pub(crate) async fn accept_certificate(&mut self) -> Result<(), SaslError> {
+        let principal = self.peer.principal().clone();
+        if principal == Principal::anonymous() {
+            return Ok(());
+        }
+        principal.name().clone_into(&mut self.claimed_user);
+        let member = directory::with_groups(&self.context, principal, Origin::External).await;
+        self.peer = Arc::new(self.peer.with_groups(member.inspect_err(|error| self.report(error))?));
+        self.audit_login("certificate");
+        Ok(())
     }
 
     /// Starts an exchange with the mechanism that the client names.
@@ -158,6 +178,7 @@ impl Login {
     pub(crate) async fn authenticate(&mut self, token: Bytes) -> Result<TokenReply, SaslError> {
         let mut state = std::mem::replace(&mut self.state, LoginState::Failed);
         let context = self.context.clone();
+        let is_from_directory = self.ask_directory(&mut state, &token).await;
         // Some mechanisms read files or compute for milliseconds, which must not delay other connections.
         let permit = self.context.logins.acquire().await;
         let stepped = blocking(move || {
@@ -169,28 +190,71 @@ impl Login {
         drop(permit);
         let (state, claimed_user, result) =
             stepped.map_err(|error| SaslError::Unavailable(error.to_string()))?;
-        self.state = state;
         if let Some(claimed_user) = claimed_user {
             self.claimed_user = claimed_user;
         }
-        if let Some(identity) = self.state.identity() {
-            if !self.peer.is_known() {
-                self.context.metrics.logins.add(1);
-            }
-            self.peer = Arc::new(self.peer.logged_in(identity));
+        let reply = result.inspect_err(|error| self.report(error));
+        if let (Some(identity), Some(mechanism)) =
+            (state.identity().cloned(), state.session_mechanism().map(str::to_owned))
+        {
+            self.accept(identity, &mechanism, is_from_directory)
+                .await
+                .inspect_err(|error| self.report(error))?;
         }
-        match &result {
-            // `Unavailable` is no verdict on the client. The connection closes, and that is logged.
-            Ok(_) | Err(SaslError::Unavailable(_)) => {}
-            Err(error) => self.report_failure(&error.reason()),
-        }
-        result
+        self.state = state;
+        reply
     }
 
-    fn report_failure(&self, reason: &str) {
-        let (peer, user) = (&self.peer, &self.claimed_user);
+    /// Lets the directory decide about a PLAIN token whose user the listener does not list. Returns whether it did.
+    async fn ask_directory(&mut self, state: &mut LoginState, token: &[u8]) -> bool {
+        let sasl = self.sasl.as_ref().filter(|sasl| sasl.has_directory_logins && state.expects_plain_token());
+        let Some((sasl, directory)) = sasl.zip(self.context.services.directory.as_ref()) else {
+            return false;
+        };
+        let Some(credentials) = sasl.plain.foreign_credentials(token) else { return false };
+        self.claimed_user = state.claimed_user(token).unwrap_or_default();
+        state.settle(directory::log_in(&self.context, directory, &sasl.plain, credentials).await);
+        true
+    }
+
+    /// Gives later requests the identity that a mechanism has established.
+    async fn accept(
+        &mut self,
+        identity: Identity,
+        mechanism: &str,
+        is_from_directory: bool,
+    ) -> Result<(), SaslError> {
+        let origin = match identity.proof {
+            _ if is_from_directory => Origin::Directory,
+            Proof::Scram(..) => Origin::Local,
+            _ if mechanism == "PLAIN" => Origin::Local,
+            _ => Origin::External,
+        };
+        let principal = directory::with_groups(&self.context, identity.principal.clone(), origin).await?;
+        let (is_first, identity) = (!self.peer.is_known(), Identity { principal, ..identity });
+        self.peer = Arc::new(self.peer.logged_in(&identity));
+        if is_first {
+            self.context.metrics.logins.add(1);
+            match &identity.proof {
+                Proof::Token(id) => self.audit_login(&format!("delegation token {id}")),
+                _ => self.audit_login(mechanism),
+            }
+        }
+        Ok(())
+    }
+
+    fn audit_login(&self, method: &str) {
+        self.context.services.audit.record_login(|| self.peer.actor(""), method);
+    }
+
+    fn report(&self, error: &SaslError) {
+        let (peer, user, reason) = (&self.peer, &self.claimed_user, &error.reason());
+        self.audit_failure(user, reason.clone());
+        // This is no verdict on the client. The connection closes, and that is logged.
+        if matches!(error, SaslError::Unavailable(_)) {
+            return;
+        }
         self.context.metrics.failed_logins.add(1);
-        self.audit_failure(user, reason.to_owned());
         let key = (peer.ip, ApiKey::SaslAuthenticate as i16, -1);
         if let Some(times) = self.context.log_limiter.note(key, Instant::now()) {
             info!(peer = %peer.ip, listener = %peer.listener, ?user, times, "a login was refused: {reason}");
@@ -207,6 +271,19 @@ impl Login {
 pub(crate) fn check_not_revoked(context: &Context, peer: &Peer) -> Result<(), SessionError> {
     match peer.proof().map(|proof| context.credential_status(peer.principal(), proof)) {
         Some(CredentialStatus::Revoked) => Err(SessionError::Revoked),
-        _ => Ok(()),
+        _ => check_account(context, peer),
     }
+}
+
+/// Fails if the directory rules out the client's user.
+fn check_account(context: &Context, peer: &Peer) -> Result<(), SessionError> {
+    let Some(refusal) = peer.principal().refusal() else { return Ok(()) };
+    refused_login(
+        &context.services.audit,
+        peer.ip,
+        &peer.listener,
+        peer.principal().name(),
+        refusal.to_string(),
+    );
+    Err(SessionError::Refused(refusal))
 }

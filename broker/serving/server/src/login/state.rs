@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_sasl::{Identity, Mechanism, Negotiation, Principal, Proof, SaslError, Step};
+use aquifer_sasl::{Identity, Mechanism, Negotiation, Principal, Proof, Refusal, SaslError, Step};
 use aquifer_types::LogIndex;
 use kafka_protocol::messages::ApiKey;
 
@@ -112,6 +112,8 @@ pub(crate) enum SessionError {
         "the client sent a Kerberos token without a SASL handshake, but GSSAPI is not enabled on this listener"
     )]
     KerberosNotEnabled,
+    #[error(transparent)]
+    Refused(Refusal),
 }
 
 /// The clock and the stored credentials.
@@ -215,6 +217,20 @@ impl LoginState {
         }
     }
 
+    /// Whether the next token is one of PLAIN.
+    pub(super) fn expects_plain_token(&self) -> bool {
+        let is_plain = |mechanism: &str| mechanism == "PLAIN";
+        self.exchange().is_some_and(|it| is_plain(&it.mechanism.name))
+            && self.session_mechanism().is_none_or(is_plain)
+    }
+
+    /// Makes the next token end the exchange with a result that was determined elsewhere.
+    pub(super) fn settle(&mut self, result: Result<Identity, SaslError>) {
+        if let Self::Authenticating(exchange) | Self::Reauthenticating(_, exchange) = self {
+            exchange.negotiation = Box::new(Settled(result));
+        }
+    }
+
     /// The identity of a completed login.
     pub(super) fn identity(&self) -> Option<&Identity> {
         let Self::Authenticated(session) = self else { return None };
@@ -281,6 +297,15 @@ impl Session {
             Some(expires_ms) if environment.now_ms() > expires_ms => Err(SessionError::Expired),
             _ => Ok(()),
         }
+    }
+}
+
+/// See [`LoginState::settle`].
+struct Settled(Result<Identity, SaslError>);
+
+impl Negotiation for Settled {
+    fn step(&mut self, _: &[u8]) -> Result<Step, SaslError> {
+        self.0.clone().map(|identity| Step::Done { reply: Vec::new(), identity })
     }
 }
 

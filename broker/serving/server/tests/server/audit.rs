@@ -25,7 +25,7 @@ use crate::node::{Node, Setup};
 async fn changes_are_told_with_their_outcome_and_nothing_else_is() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.log");
-    let audit = AuditOptions { log: Some(path.display().to_string()) };
+    let audit = AuditOptions { log: Some(path.display().to_string()), ..Default::default() };
     let node = Node::start_as(Setup { audit, ..Setup::default() }).await;
     let mut client = node.client();
     client.call(9, &MetadataRequest::default()).await;
@@ -49,7 +49,7 @@ async fn changes_are_told_with_their_outcome_and_nothing_else_is() {
 }
 
 async fn audited(path: &Path) -> Node {
-    let audit = AuditOptions { log: Some(path.display().to_string()) };
+    let audit = AuditOptions { log: Some(path.display().to_string()), ..Default::default() };
     Node::start_as(Setup { audit, authorizer: Arc::new(ByAddress), ..Setup::default() }).await
 }
 

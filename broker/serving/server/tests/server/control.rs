@@ -121,7 +121,7 @@ async fn unregistering_succeeds_only_once_the_broker_is_removed() {
 async fn log_levels_and_unregistering_are_audited() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.log");
-    let audit = AuditOptions { log: Some(path.display().to_string()) };
+    let audit = AuditOptions { log: Some(path.display().to_string()), ..Default::default() };
     let node = Node::start_as(Setup { audit, ..Setup::default() }).await;
     second(&node).await;
     let mut client = node.client();

@@ -62,6 +62,7 @@ pub(crate) async fn secured_as(setup: Setup) -> (Node, std::net::SocketAddr) {
     let sasl = Sasl {
         mechanisms: ["PLAIN", "SCRAM-SHA-256", "ANYONE"].map(str::to_owned).into(),
         plain: Arc::new(PlainUsers::of(&users)),
+        has_directory_logins: false,
         others: BTreeMap::from([("ANYONE".to_owned(), Arc::new(Anyone) as Arc<dyn Mechanism>)]),
         max_sessions: BTreeMap::from([("PLAIN".to_owned(), Duration::from_secs(50))]),
         limits: LoginLimits { max_request_bytes: 4096, ..LoginLimits::default() },

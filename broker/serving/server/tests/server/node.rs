@@ -170,6 +170,7 @@ impl Node {
         let (metadata_client, readers) = (metadata.clone(), Pool::none());
         let audit = Audit::start(&audit, node.get(), clock.clone(), &tasks).expect("it can be written");
         let services = Services {
+            directory: None,
             clock,
             random,
             metadata: metadata_client,
@@ -181,6 +182,7 @@ impl Node {
             authorizer,
             readers,
             health: None,
+            links: None,
             forwarder,
             audit,
         };

@@ -110,7 +110,7 @@ fn internal(
     let advertised = problems.keep(address_of("advertised.listeners", &listeners.advertised));
     let security = match listeners.protocol(&name).as_str() {
         "PLAINTEXT" => Some(Security::Plain),
-        "SSL" => tls(options, problems).map(Security::Tls),
+        "SSL" => tls(raw, options, problems).map(Security::Tls),
         _ => {
             let expected = format!("SSL for '{name}', or PLAINTEXT on a loopback address");
             problems.add(raw.invalid("listener.security.protocol.map", expected));
@@ -147,7 +147,7 @@ fn internal(
     Some(Some(InternalPort { name, listen, advertised, security }))
 }
 
-fn tls(options: &NodeOptions, problems: &mut Problems) -> Option<TlsFiles> {
+fn tls(raw: &RawConfig, options: &NodeOptions, problems: &mut Problems) -> Option<TlsFiles> {
     let mut file = |name: &'static str, path: &Option<PathBuf>| {
         let remedy = "the internal port uses mutual TLS; `aquifer certs` creates the files and prints the options to set";
         problems.keep(path.clone().ok_or(OptionError::Missing { name, remedy }))
@@ -155,5 +155,8 @@ fn tls(options: &NodeOptions, problems: &mut Problems) -> Option<TlsFiles> {
     let keystore = file("listener.name.controller.ssl.keystore.location", &options.internal_keystore);
     let ca = file("listener.name.controller.ssl.truststore.location", &options.internal_truststore);
     let (keystore, ca) = (keystore?, ca?);
-    Some(TlsFiles { certificate: keystore.clone(), key: keystore, ca })
+    let crl = options.internal_crl.clone().or_else(|| {
+        raw.get("ssl.crl.location").map(|(path, _)| path).filter(|path| !path.is_empty()).map(PathBuf::from)
+    });
+    Some(TlsFiles { certificate: keystore.clone(), key: keystore, ca, crl })
 }

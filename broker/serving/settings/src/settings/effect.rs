@@ -94,6 +94,11 @@ impl Setting<'_> {
         if self.spec.name == MAPPING_RULES && listener.sasl.is_some() {
             return Some("on a SASL_SSL listener, SASL authentication determines the principal".to_owned());
         }
+        if self.spec.name.starts_with("ssl.crl.")
+            && listener.tls.as_ref().is_some_and(|tls| tls.client_auth == "none")
+        {
+            return Some("the listener does not ask clients for a certificate (ssl.client.auth)".to_owned());
+        }
         let missing = self.mechanism().filter(|mechanism| !offers(listener, mechanism))?;
         Some(format!("{missing} is not in 'sasl.enabled.mechanisms'"))
     }
@@ -133,6 +138,12 @@ impl Ports<'_> {
         ))
     }
 
+    fn has_groups(&self) -> bool {
+        let mut tokens =
+            self.settings.listeners.iter().filter_map(|listener| listener.sasl.as_ref()?.oauth.as_ref());
+        self.settings.ldap.is_on() || tokens.any(|(oauth, _)| oauth.groups_claim.is_some())
+    }
+
     fn has_internal_tls(&self) -> bool {
         self.settings.cluster.internal.as_ref().is_some_and(|port| port.security != Security::Plain)
     }
@@ -158,7 +169,24 @@ impl Ports<'_> {
             "super.users" | "allow.everyone.if.no.acl.found" if access.is_none() => {
                 unused("'authorizer.class.name' is not set, so every client may do everything")
             }
+                        "super.users" if [",User:", ",Group:"].iter().any(|it| option.value.replace(' ', "").contains(it)) => {
+                Verdict::Unused("has a comma between two principals, but only a semicolon separates them".to_owned())
+            }
+            "super.users" if option.value.contains("Group:") && !self.has_groups() => Verdict::Unused(
+                "has Group: entries, which match no user without ldap.url or sasl.oauthbearer.groups.claim.name".to_owned(),
+            ),
+            name if name.starts_with("ldap.") && name != "ldap.url" && !self.settings.ldap.is_on() => {
+                Verdict::Refused("'ldap.url' is not set; set it, or remove the option".to_owned())
+            }
             CLIENT_AUTH => self.client_auth(),
+            "ssl.crl.location" if self.has_internal_tls() => Verdict::Effective,
+            name if name.starts_with("ssl.crl.") => {
+                let mut ports = listeners.iter().filter_map(|listener| listener.tls.as_ref()).chain(&http.tls);
+                match ports.any(|tls| tls.client_auth != "none") {
+                    true => Verdict::Effective,
+                    false => unused("no listener asks clients for a certificate (ssl.client.auth)"),
+                }
+            }
             "ssl.cipher.suites" if self.has_internal_tls() => Verdict::Unused(
                 "does not apply to the internal port, which uses the cipher suites of TLS 1.3".to_owned(),
             ),

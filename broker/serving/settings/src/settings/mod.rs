@@ -20,6 +20,7 @@ use aquifer_access::{NewUser, RulesConfig};
 use aquifer_audit::AuditOptions;
 use aquifer_group_configs::GroupOptions;
 use aquifer_groups::GroupConfig;
+use aquifer_ldap::LdapOptions;
 use aquifer_objects::StoreOptions;
 use aquifer_options::{Effect, Options, Owner, Secret, Spec};
 use aquifer_partition::PartitionsConfig;
@@ -62,12 +63,16 @@ pub struct Settings {
     pub weight: u16,
     /// `metadata.dir`
     pub metadata_dir: PathBuf,
+    /// `link.config.dir`
+    pub link_dir: PathBuf,
     /// The HTTP port.
     pub http: HttpSettings,
     /// The client listeners.
     pub listeners: Vec<Listener>,
     /// The authorizer's configuration; `None` allows all operations.
     pub access: Option<RulesConfig>,
+    /// The directory of users and groups.
+    pub ldap: LdapOptions,
     /// The audit log.
     pub audit: AuditOptions,
     /// The initial users of a cluster that this node founds.
@@ -174,10 +179,12 @@ fn check(raw: &RawConfig, problems: &mut Problems) -> Option<Settings> {
         rack: options.rack,
         weight: options.weight,
         metadata_dir: metadata_dir?,
+        link_dir: options.link_dir,
         http: http?,
         listeners: listeners?,
         access: access?,
-        audit: read(raw, problems)?,
+        ldap: security::ldap(raw, problems)?,
+        audit: security::audit(raw, problems)?,
         first_users: first_users?,
         server,
         partitions,

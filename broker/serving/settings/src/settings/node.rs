@@ -41,6 +41,8 @@ options! {
         /// PEM file with the cluster's CA certificate for the internal port.
         pub(super) internal_truststore: Option<PathBuf> =
             kafka("listener.name.controller.ssl.truststore.location", Kind::Text),
+        /// File with the revocation lists for the internal port. Default: `ssl.crl.location`.
+        pub(super) internal_crl: Option<PathBuf> = ours("listener.name.controller.ssl.crl.location", Kind::Text),
         /// Interval between a broker's heartbeats to the active controller.
         pub(super) heartbeat: Duration =
             kafka("broker.heartbeat.interval.ms", Kind::Int { min: 50, max: 60_000 }).default("250"),
@@ -56,6 +58,9 @@ options! {
         /// Directory of the metadata quorum's log and snapshots, and of the admin socket `admin.sock`. It must be on a
         /// disk that does not lose synced writes.
         pub(super) metadata_dir: Option<PathBuf> = ours("metadata.dir", Kind::Text),
+        /// Directory with the client configuration of each link's source, as `NAME.properties`. A broker reads a file again
+        /// within seconds after it has changed.
+        pub(super) link_dir: PathBuf = ours("link.config.dir", Kind::Text).default("/etc/aquifer/links"),
         /// Address of the HTTP port, which serves `/livez`, `/readyz`, `/metrics` and the web console. An empty value disables it.
         pub(super) http_listen: Option<String> = ours("http.listen", Kind::Text).default("127.0.0.1:9644"),
     }

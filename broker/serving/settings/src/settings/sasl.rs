@@ -51,6 +51,8 @@ pub struct SaslSettings {
     pub mechanisms: Vec<String>,
     /// Users of PLAIN.
     pub plain: Arc<PlainUsers>,
+    /// Whether PLAIN also accepts the directory's users.
+    pub has_directory_logins: bool,
     /// The maximum session lifetime of each mechanism that has one.
     pub max_sessions: BTreeMap<String, Duration>,
     /// Limits on attempts to log in.
@@ -79,6 +81,10 @@ pub(super) fn sasl(
         let expected = format!("one or more of {} for the listener '{listener}'", MECHANISMS.join(", "));
         return Err(reader.invalid("sasl.enabled.mechanisms", expected));
     }
+    // A directory's passwords open other systems too, so they never cross the network in clear text.
+    let has_directory_logins = protocol == SecurityProtocol::SaslSsl
+        && mechanisms.iter().any(|name| name == "PLAIN")
+        && reader.read::<aquifer_ldap::LdapOptions>().is_ok_and(|ldap| ldap.is_on());
     let mut max_sessions = BTreeMap::new();
     let (mut plain, mut kerberos, mut oauth) = (PlainUsers::default(), None, None);
     for mechanism in &mechanisms {
@@ -89,6 +95,7 @@ pub(super) fn sasl(
         }
         let modules = reader.modules(mechanism, options.jaas.as_ref())?;
         match mechanism.as_str() {
+            "PLAIN" if has_directory_logins => plain = PlainUsers::of(&modules),
             "PLAIN" => plain = reader.plain(listener, &modules)?,
             GSSAPI => kerberos = Some(reader.kerberos(&modules)?),
             OAUTHBEARER => oauth = Some(reader.oauth(modules)?),
@@ -99,7 +106,16 @@ pub(super) fn sasl(
     let console_oauth: CodeFlowOptions = reader.read()?;
     console_oauth.check().map_err(|wrong| reader.invalid(wrong.name, wrong.expected))?;
     let plain = Arc::new(plain);
-    Ok(Some(SaslSettings { mechanisms, plain, max_sessions, limits, kerberos, oauth, console_oauth }))
+    Ok(Some(SaslSettings {
+        mechanisms,
+        plain,
+        has_directory_logins,
+        max_sessions,
+        limits,
+        kerberos,
+        oauth,
+        console_oauth,
+    }))
 }
 
 /// Reads the options of one listener, or of one of its mechanisms.
@@ -131,7 +147,7 @@ impl Reader<'_> {
         if plain.is_empty() {
             let expected = format!(
                 "at least one PLAIN user, as user_NAME=\"password\". JAAS files are not read: copy the login module of \
-                 the KafkaServer section to 'listener.name.{}.plain.{JAAS}'",
+                 the KafkaServer section to 'listener.name.{}.plain.{JAAS}'. The users of ldap.url are accepted only on SASL_SSL listeners",
                 listener.to_lowercase()
             );
             return Err(self.invalid(JAAS, expected));

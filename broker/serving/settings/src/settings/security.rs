@@ -1,5 +1,7 @@
 use aquifer_access::{NewUser, RulesConfig};
+use aquifer_audit::AuditOptions;
 use aquifer_image::SecurityProtocol;
+use aquifer_ldap::LdapOptions;
 use aquifer_options::{Kind, Options, Scoped, Secret, Texts, kafka, options, ours};
 use aquifer_tls::TlsOptions;
 
@@ -16,7 +18,7 @@ options! {
         /// Set to `org.apache.kafka.metadata.authorizer.StandardAuthorizer` to authorize requests by the cluster's ACLs. No other class
         /// is supported. If unset, every client has all permissions.
         pub(super) authorizer: Option<String> = kafka("authorizer.class.name", Kind::Text),
-        /// Principals that have all permissions, separated by semicolons, such as `User:admin;User:root`.
+        /// Principals that have all permissions, separated by semicolons, such as `User:admin;Group:operators`.
         pub(super) super_users: Option<String> = kafka("super.users", Kind::Text),
         /// Whether every user may access a resource that has no ACLs.
         pub(super) allow_if_none: bool = kafka("allow.everyone.if.no.acl.found", Kind::Bool).default("false"),
@@ -61,12 +63,32 @@ pub(super) fn access(raw: &RawConfig, problems: &mut Problems) -> Option<Option<
     let super_users = options.super_users.unwrap_or_default();
     let super_users = super_users.split(';').map(str::trim).filter(|user| !user.is_empty());
     let super_users: std::collections::BTreeSet<_> = super_users.map(str::to_owned).collect();
-    if super_users.iter().any(|user| !user.starts_with("User:")) {
-        problems.add(
-            raw.invalid("super.users", "principals such as User:alice, separated by semicolons".to_owned()),
-        );
+    if super_users.iter().any(|user| !user.starts_with("User:") && !user.starts_with("Group:")) {
+        problems.add(raw.invalid(
+            "super.users",
+            "principals such as User:alice or Group:operators, separated by semicolons".to_owned(),
+        ));
     }
     Some(Some(RulesConfig { super_users, allow_if_none: options.allow_if_none }))
+}
+
+/// The options of the directory.
+pub(super) fn ldap(raw: &RawConfig, problems: &mut Problems) -> Option<LdapOptions> {
+    let options: LdapOptions = read(raw, problems)?;
+    problems.keep(options.invalid().map_or(Ok(options), |invalid| Err(wrong(raw, invalid))))
+}
+
+/// The options of the audit log.
+pub(super) fn audit(raw: &RawConfig, problems: &mut Problems) -> Option<AuditOptions> {
+    let options: AuditOptions = read(raw, problems)?;
+    problems.keep(options.invalid().map_or(Ok(options), |invalid| Err(wrong(raw, invalid))))
+}
+
+fn wrong(raw: &RawConfig, (name, expected): (&'static str, &'static str)) -> OptionError {
+    match raw.text(name) {
+        Some(_) => raw.invalid(name, expected.to_owned()),
+        None => OptionError::Missing { name, remedy: expected },
+    }
 }
 
 /// The TLS options of a listener, if its security protocol uses TLS.

@@ -198,8 +198,21 @@ fn kafkas_own_classes_and_harmless_vendor_options_are_accepted_with_a_notice() {
         let raw = raw(&[SECURED, &[line]].concat());
         assert!(Settings::from_raw(&raw).is_ok() && raw.notices().len() == 1, "{line}");
     }
-    for line in ["confluent.authorizer.access.rule.providers=CONFLUENT", "ldap.user.search.base=x"] {
-        assert!(error(&[line]).contains("is not supported"), "{line}");
+    assert!(error(&["confluent.authorizer.access.rule.providers=CONFLUENT"]).contains("is not supported"));
+}
+
+#[test]
+fn incomplete_options_of_the_directory_and_the_audit_log_are_refused() {
+    for (line, expected) in [
+        ("ldap.urls=ldaps://dc1", "did you mean 'ldap.url'"),
+        ("ldap.java.naming.provider.url=ldaps://dc1", "plug-ins cannot be loaded"),
+        ("ldap.url=ldaps://dc1", "ldap.bind.dn"),
+        ("ldap.url=https://dc1", "URLs such as"),
+        ("ldap.bind.dn=cn=a", "'ldap.url' is not set"),
+        ("audit.logins=true", "audit.log"),
+        ("audit.on.failure=reject", "at least one topic"),
+    ] {
+        assert!(error(&[line]).contains(expected), "{line}: {}", error(&[line]));
     }
 }
 

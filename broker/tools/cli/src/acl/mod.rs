@@ -236,11 +236,20 @@ fn warn_about_asterisks<'a>(names: impl IntoIterator<Item = &'a str>) {
 }
 
 fn warn_about_principal_types(acls: &[Acl]) {
-    let foreign: BTreeSet<_> =
-        acls.iter().map(|acl| &acl.principal).filter(|it| !it.starts_with("User:")).collect();
+    let foreign: BTreeSet<_> = acls
+        .iter()
+        .map(|acl| &acl.principal)
+        .filter(|it| !it.starts_with("User:") && !it.starts_with("Group:"))
+        .collect();
     warn_about(
-        "Aquifer's clients have only User: principals, so these principals match no client",
+        "Aquifer's clients have only User: and Group: principals, so these principals match no client",
         &Vec::from_iter(foreign),
+    );
+    let groups: BTreeSet<_> =
+        acls.iter().map(|acl| &acl.principal).filter(|it| it.starts_with("Group:")).collect();
+    warn_about(
+        "this command does not check that the brokers know these groups, nor who is in them; use `aquifer acl explain --user NAME`",
+        &Vec::from_iter(groups),
     );
 }
 

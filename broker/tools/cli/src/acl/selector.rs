@@ -53,7 +53,7 @@ pub(super) struct AclArgs {
     /// How resource names select ACLs. Default: `any` for `list` and `export`, and `literal` for `create` and `delete`.
     #[arg(long, value_enum, value_name = "TYPE", conflicts_with = "prefixed")]
     pattern_type: Option<PatternType>,
-    /// Principal, such as `User:ann`, or `User:*` for all users. May be repeated.
+    /// Principal, such as `User:ann` or `Group:billing`, or `User:*` for all users. May be repeated.
     #[arg(long, value_name = "TYPE:NAME")]
     principal: Vec<String>,
     /// Comma-separated operations: all, read, write, create, delete, alter, describe, describe-configs, alter-configs,

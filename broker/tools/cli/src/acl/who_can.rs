@@ -122,7 +122,11 @@ fn evaluate(acls: &[Acl], operation: AclOperation, options: &AuthorizerOptions) 
             denial.covers_principal(&grant.principal) && host_covers(&denial.host, &grant.host)
         };
         let overlaps = |denial: &&Acl| {
-            (denial.covers_principal(&grant.principal) || grant.covers_principal(&denial.principal))
+            // The members of a group are unknown here; `aquifer acl explain` shows the result for one user.
+            let has_group = [denial, &grant].iter().any(|acl| acl.principal.starts_with("Group:"));
+            (has_group
+                || denial.covers_principal(&grant.principal)
+                || grant.covers_principal(&denial.principal))
                 && (host_covers(&denial.host, &grant.host) || host_covers(&grant.host, &denial.host))
         };
         if !denials.iter().any(overrides) {

@@ -76,7 +76,10 @@ impl Console {
         let _permit = self.signing_in.acquire().await;
         Some(match account {
             "kafka" => {
-                credentials::with_password(methods.password.as_ref()?, name, password, peer.address).await
+                let (mut method, stored) = (methods.password.clone()?, self.host.scram_mechanisms(name));
+                // Each failed attempt is a refused login in the audit log, so the likely mechanism goes first.
+                method.mechanisms.sort_by_key(|it| (!stored.contains(&it.as_str()), it != "PLAIN"));
+                credentials::with_password(&method, name, password, peer.address).await
             }
             "kerberos" => {
                 credentials::with_kerberos(

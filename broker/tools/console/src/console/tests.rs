@@ -14,6 +14,10 @@ struct Fake;
 
 #[async_trait]
 impl Host for Fake {
+    fn scram_mechanisms(&self, _: &str) -> Vec<&'static str> {
+        Vec::new()
+    }
+
     fn node(&self) -> u32 {
         7
     }
@@ -72,6 +76,10 @@ impl Host for Fake {
 
     async fn read_conditions(&self, _: crate::ReadQuery) -> crate::Gathered<crate::ReadConditions> {
         crate::Gathered::default()
+    }
+
+    async fn cluster_links(&self) -> Result<Vec<crate::LinkView>, String> {
+        Ok(Vec::new())
     }
 
     async fn legacy_clients(&self) -> Result<LegacyClients, String> {

@@ -9,6 +9,7 @@ mod group_offsets;
 mod group_reset;
 mod groups;
 mod legacy_clients;
+mod links;
 mod nodes;
 mod options;
 mod overview;
@@ -171,6 +172,7 @@ async fn route(
         (&Method::GET, "nodes") => nodes::list(context).await?,
         (&Method::GET, "node") => nodes::show(context).await?,
         (&Method::POST, "node") => return nodes::change(context, form).await,
+        (&Method::GET, "links") => links::show(context).await?,
         (&Method::GET, "legacy-clients") => legacy_clients::show(context).await?,
         (&Method::GET, "balance") => balance::show(context).await?,
         (&Method::POST, "balance") => return balance::change(context, form).await,
@@ -220,6 +222,7 @@ async fn route(
             | "group/members"
             | "group/options"
             | "performance"
+            | "links"
             | "legacy-clients",
         ) => return Err(PageError::Method),
         _ => return Err(PageError::Unknown),

@@ -63,7 +63,10 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
             (moving(&leaving, moves.as_deref().unwrap_or_default()))
         }
         @if may_see {
-            div.sheet { p { a href=(link("legacy-clients", &[])) { "Clients that use legacy protocol versions" } } }
+            div.sheet {
+                p { a href=(link("legacy-clients", &[])) { "Clients that use legacy protocol versions" } }
+                p { a href=(link("links", &[])) { "Links to other clusters" } }
+            }
         }
     };
     Ok(Page { title: "Nodes".to_owned(), section: Section::Nodes, body })

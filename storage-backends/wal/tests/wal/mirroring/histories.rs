@@ -10,6 +10,7 @@ use proptest::prelude::*;
 use tokio::time::{sleep, timeout};
 
 use super::cluster::Cluster;
+use crate::machine::has_records;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -29,6 +30,8 @@ enum Step {
     Kill(usize),
     PowerOff(usize),
     Start(usize),
+    /// A mirror scrubs its log for a limited time.
+    Scrub(usize),
     /// The owner continues in another segment, with the mirrors that are up.
     Roll,
 }
@@ -45,6 +48,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0..2_usize).prop_map(Step::Kill),
         1 => (0..2_usize).prop_map(Step::PowerOff),
         2 => (0..2_usize).prop_map(Step::Start),
+        1 => (0..2_usize).prop_map(Step::Scrub),
         3 => Just(Step::Roll),
     ]
 }
@@ -71,6 +75,11 @@ async fn perform(cluster: &mut Cluster, step: &Step) {
                 cluster.hosts[host].start(host as u64).await.expect("nothing of this is corruption");
             }
         }
+        Step::Scrub(host) => {
+            if let Some(store) = &cluster.hosts[host].store {
+                drop(timeout(Duration::from_millis(260), store.scrub()).await);
+            }
+        }
         Step::Roll => cluster.roll().await,
     }
 }
@@ -85,6 +94,31 @@ fn config() -> ProptestConfig {
 fn on_one_thread<F: Future>(future: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime").block_on(future)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_of_an_idle_owner_scrubs_only_trimmed_records() {
+    let mut cluster = Cluster::new(1, 3, 2).await;
+    let append = Step::Append { count: 5, bytes: 3_000 };
+    for step in [&append, &Step::Settle] {
+        perform(&mut cluster, step).await;
+    }
+    let store = cluster.hosts[0].store.clone().expect("it runs");
+    assert!(timeout(Duration::from_secs(60), store.scrub()).await.is_err(), "the records are needed");
+    assert!(has_records(&cluster.hosts[0].disk));
+
+    cluster.trim(255);
+    cluster.wal.announce_trim().await.expect("the owner runs");
+    timeout(Duration::from_secs(60), store.scrub()).await.expect("it ends").expect("the disk works");
+    assert!(!has_records(&cluster.hosts[0].disk));
+
+    for step in [&append, &Step::Settle, &Step::PowerOff(0), &Step::Start(0)] {
+        perform(&mut cluster, step).await;
+    }
+    cluster.note_acknowledged();
+    assert_eq!(cluster.acknowledged, 10);
+    let found = cluster.recover(&[0], 1_000).await.expect("one copy is enough");
+    cluster.check(&found);
 }
 
 proptest! {

@@ -9,6 +9,11 @@ use aquifer_services::{Artifact, or_skip};
 use super::api::{ApiServer, NAMESPACE, helm};
 use super::{Directories, assert_fails_with, helm_path, isolated, run};
 
+const DIRECTORY: &str =
+    "ldap.urls={ldaps://dc1},ldap.bindDn=cn=a,ldap.userBaseDn=dc=b,ldap.existingSecret=c,ldap.caSecret=d";
+const AUDIT: &str =
+    "audit.file=/var/lib/aquifer/a,audit.logins=true,audit.topics={a,b.*},audit.existingSecret=c";
+
 /// Changes to the example `secured`, and a part of the error that each change causes.
 const INVALID: &[(&str, &str)] = &[
     ("store.url=", "set store.url to the object store"),
@@ -27,6 +32,10 @@ const INVALID: &[(&str, &str)] = &[
     ("external.type=LoadBalancer,external.host=a", "every load balancer needs its own address"),
     ("external.hosts={a,b}", "external.hosts has 2 entries"),
     ("external.sourceRanges={192.0.2.0/24}", "needs external.type=LoadBalancer"),
+    ("ldap.urls={ldaps://dc1}", "a directory needs ldap.urls, ldap.bindDn"),
+    ("audit.logins=true", "set audit.file"),
+    ("audit.file=/var/log/aquifer/audit.log", "audit.file must be directly in /var/lib/aquifer"),
+    ("erasure.maxDelayMs=1000", "at least 60000"),
     (r"config.node\.id=7", "the chart sets the option node.id itself"),
     (r"config.wal\.dir=/a", "the chart sets the option wal.dir itself"),
     (r"config.http\.password=a", "use secretConfig"),
@@ -49,6 +58,11 @@ const VALID: &[(&str, &str)] = &[
     ),
     (r"sasl.existingSecret=,config.listener\.name\.external\.ssl\.client\.auth=required", "EXTERNAL:SSL"),
     (r"config.listener\.name\.client\.ssl\.client\.auth=required", "keystore.pem\n    sasl.mechanism="),
+    (DIRECTORY, "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN"),
+    (DIRECTORY, "AQUIFER_CONFIG_LDAP_BIND_PASSWORD"),
+    (AUDIT, "audit.access.topics=a,b.*\n    audit.log=/var/lib/aquifer/a\n    audit.logins=true\n"),
+    ("crl.existingSecret=lists", "ssl.crl.location=/etc/aquifer-secrets/crl/crl.pem"),
+    ("erasure.maxDelayMs=2592000000", "log.erase.max.delay.ms=2592000000"),
 ];
 
 #[test]
@@ -104,6 +118,9 @@ fn an_api_server_accepts_the_examples_under_restricted_pod_security() {
         "image.pullSecrets={registry},serviceAccountName=store,priorityClassName=high,nodeSelector.disk=nvme",
         "tolerations[0].operator=Exists,podLabels.team=data,podAnnotations.owner=data",
         "extraEnv[0].name=RUST_LOG,extraEnv[0].value=debug,store.s3.caSecret=ca,tls.caKey=,external.hosts={a,b,c}",
+        "crl.existingSecret=lists",
+        DIRECTORY,
+        AUDIT,
     ];
     run(apply().arg(render("secured", &remaining_values)));
     run(apply().arg(helm_path("examples/local-volumes.yaml")));

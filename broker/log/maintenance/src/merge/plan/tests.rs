@@ -113,7 +113,8 @@ fn streams_that_are_in_few_uploads_each_are_merged_in_the_spool() {
 fn lanes(uploads: u64, upload_ms: i64, second_class: u64) -> Vec<Vec<u64>> {
     let history = |stream| {
         let retention_ms = (stream >= second_class).then_some(1);
-        let class = Class::Records { retention_ms, has_size_limit: false, is_compacted: false };
+        let class =
+            Class::Records { retention_ms, has_size_limit: false, erase_delay_ms: None, is_compacted: false };
         let mut history = History { class, ..History::new(stream, 1 << 30) }.with(0..uploads, 256 * KIB);
         (0..).zip(&mut history.candidates.ranges).for_each(|(at, range)| range.committed_ms = at * upload_ms);
         history

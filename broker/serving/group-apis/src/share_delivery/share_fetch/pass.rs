@@ -183,7 +183,8 @@ impl Fetch<'_> {
         let (image, max_bytes) = (self.call.image(), pass.claims[0].bytes().max(1));
         for (position, slot) in slots.iter_mut().enumerate().filter(|(_, slot)| slot.error.is_none()) {
             // Each pass authorizes again, because the request may have waited for long.
-            if let Err(error) = self.call.topic_by_id(&image, slot.key.0, Operation::Read) {
+            let topic = self.call.topic_by_id(&image, slot.key.0, Operation::Read);
+            if let Err(error) = topic.and_then(|topic| self.call.require_audit(&topic.name)) {
                 slot.error = Some(error);
                 continue;
             }
@@ -301,6 +302,12 @@ impl Fetch<'_> {
             let fits = bytes == 0 || bytes + offer.read().bytes <= self.limits.max_bytes;
             if let Some(share) = slot.share.as_ref().filter(|_| fits && limits.max_records > 0) {
                 slot.delivered = share.acquire(&self.member.id, offer, &limits, &self.rules);
+                let id = share.partition().id();
+                // Other members may hold the batches between these.
+                slot.delivered
+                    .batches
+                    .chunks(1)
+                    .for_each(|one| self.call.audit_batches(&id.topic, id.index, one));
                 limits.max_records -= slot.delivered.records();
                 bytes += slot.delivered.bytes();
                 limits.follows_records = bytes > 0;

@@ -399,6 +399,9 @@ fn find(call: &Call, wanted: &RequestedPartition) -> Result<Arc<Partition>, Part
             partitions.get(TopicId(*id), wanted.index)
         }
     };
+    if let Ok(partition) = &found {
+        call.require_audit(&partition.id().topic)?;
+    }
     found.map_err(|error| {
         let leader = match &error {
             LookupError::NotLeader { leader: Some(leader), leader_epoch } => Some((*leader, leader_epoch.0)),

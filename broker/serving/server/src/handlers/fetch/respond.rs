@@ -46,10 +46,24 @@ fn empty(call: &Call, code: i16, session: i32) -> Result<Reply, FatalRequestErro
     writer.finish(&BTreeSet::new())
 }
 
+fn audit(call: &Call, pass: &ReadPass) {
+    for (outcome, partition) in pass.outcomes.iter().zip(&pass.partitions) {
+        let (Ok(ReadResult { records, .. }), Some(partition)) = (outcome, partition) else { continue };
+        let (topic, index) = (&partition.id().topic, partition.id().index);
+        match call.version < BATCHES_FROM {
+            true => records.iter().for_each(|messages| call.audit_messages(topic, index, messages)),
+            false => call.audit_batches(topic, index, records),
+        }
+    }
+}
+
 /// The answer with the outcomes of a pass, in the order of `fetching`.
 pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, FatalRequestError> {
     pass.count_sent();
     pass.record_turns(call);
+    if call.context.services.audit.has_topics() {
+        audit(call, &pass);
+    }
     let ReadPass { outcomes, bytes, claims, hold, partitions, .. } = pass;
     let updates = fetching.wanted.iter().zip(&outcomes).zip(&partitions);
     let news = fetching.record_response(updates.map(|((wanted, outcome), partition)| PartitionUpdate {

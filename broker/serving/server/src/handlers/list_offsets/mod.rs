@@ -26,6 +26,9 @@ const LOOKS_AT_ONCE: usize = 8;
 /// From this version on, the response has each partition's leader epoch.
 const EPOCHS_FROM: i16 = 4;
 
+/// With this replica id, the latest offset includes the records that are not durable yet.
+const DEBUGGING_REPLICA: i32 = -2;
+
 pub(super) fn handle(mut call: Call) -> Answer {
     if call.version == 0 {
         return legacy::handle(call);
@@ -47,6 +50,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
         arrival::hold(&call.context, early).await;
         let read_committed = request.isolation_level == 1;
         let version = call.version;
+        let wants_log_end = request.replica_id.0 == DEBUGGING_REPLICA;
         let (mut topics, mut looks) = (Vec::with_capacity(request.topics.len()), Vec::new());
         for topic in request.topics {
             let mut occurrences: Occurrences<_> =
@@ -64,6 +68,10 @@ pub(super) fn handle(mut call: Call) -> Answer {
         // A lookup of old records reads from the store.
         let looks = looks.into_iter().map(|(topic, index, look)| async move {
             let found = match look {
+                Ok(look) if wants_log_end && look.spec == OffsetSpec::Latest => {
+                    let offset = look.partition.log_end_offset();
+                    look.find(false).await.map(|found| FoundOffset { offset, ..found })
+                }
                 Ok(look) => look.find(read_committed).await,
                 Err(failure) => Err(failure),
             };

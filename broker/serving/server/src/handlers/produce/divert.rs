@@ -28,6 +28,8 @@ pub(super) struct Diverted {
     queued: Vec<DivertedBatch>,
     /// The results that are known without an append, each with the position of its topic in the request.
     settled: Vec<(usize, PartitionOutcome)>,
+    /// All batches of the request that are for audited topics, as they were before any was removed.
+    pub(super) audited: Option<Box<super::Audited>>,
 }
 
 struct DivertedBatch {

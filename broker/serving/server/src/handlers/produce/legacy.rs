@@ -12,7 +12,7 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::ProduceResponse;
 
 use super::divert::Diverted;
-use super::{PartitionOutcome, Target, WritableTopic, admit};
+use super::{PartitionOutcome, Target, WritableTopic, route};
 use crate::budget::Claim;
 use crate::call::{Answer, Call};
 use crate::conversions::INLINE_BYTES;
@@ -59,7 +59,7 @@ pub(super) fn handle(call: Call, mut request: ProduceRequest, targets: Vec<Targe
                 }
             }
         }
-        let mut answer = admit(call, request, targets, diverted);
+        let mut answer = route(call, request, targets, diverted);
         // The claims last until the WAL or the forwarding queue accounts for the batches.
         while let Answer::Held(held) = answer {
             answer = held.await;

@@ -1,8 +1,10 @@
 //! Produce: assigns offsets before the next request is read, and responds when the records are durable.
 
+mod audited;
 mod divert;
 pub(crate) mod forwarded;
 mod legacy;
+mod linked;
 mod respond;
 mod sender;
 mod transaction;
@@ -27,6 +29,7 @@ use crate::errors::{ApiError, BatchFailure, FatalRequestError};
 use crate::moves::codec::Position;
 use crate::reply::Reply;
 use crate::view;
+use audited::Audited;
 use divert::Diverted;
 use transaction::Verified;
 
@@ -59,6 +62,7 @@ const ADMIN_CLIENT: &str = "__admin_client";
 struct WritableTopic {
     id: TopicId,
     name: Arc<str>,
+    is_linked: bool,
 }
 
 /// One topic of a request, or the error of all its batches. It is decided once, when the request arrives.
@@ -109,7 +113,17 @@ fn parse(mut call: Call) -> Answer {
     if call.version < legacy::BATCHES_FROM {
         return legacy::handle(call, request, targets);
     }
-    admit(call, request, targets, Diverted::default())
+    route(call, request, targets, Diverted::default())
+}
+
+fn route(call: Call, request: ProduceRequest, targets: Vec<Target>, mut diverted: Diverted) -> Answer {
+    if call.context.services.audit.has_topics() {
+        diverted.audited = Audited::of(&call, &request, &targets);
+    }
+    match linked::applies(&call, &request, &targets) {
+        true => linked::handle(call, request, targets, diverted),
+        false => admit(call, request, targets, diverted),
+    }
 }
 
 /// Appends or forwards the batches of a request, immediately if nothing holds them back.
@@ -249,7 +263,7 @@ fn append(
     call: Call,
     request: ProduceRequest,
     targets: Vec<Target>,
-    diverted: Diverted,
+    mut diverted: Diverted,
     verified: Option<&Verified>,
     is_reserved: bool,
 ) -> Answer {
@@ -263,6 +277,8 @@ fn append(
     };
     let Outcomes { mut topics, ticket } =
         append_all(&call, request, targets, buffer_bytes, verified, is_reserved);
+    let mut audited = diverted.audited.take();
+    audited.iter_mut().for_each(|audited| audited.record(&topics));
     call.charge(Quota::Produced, call.frame_bytes as f64);
     let pause = pause(&call, &topics).max(call.pause());
     if diverted.is_empty() && acks == 0 {
@@ -276,6 +292,7 @@ fn append(
     }
     let reply = Box::pin(async move {
         let ticket = ticket.into_iter().chain(diverted.collect(&mut topics).await).reduce(CommitTicket::join);
+        audited.iter_mut().for_each(|audited| audited.record(&topics));
         let late = match ticket.filter(|_| acks != 0) {
             Some(ticket) => durable(ticket, durability_limit(acks, timeout_ms)).await,
             None => None,
@@ -383,7 +400,10 @@ fn append_all(
                         }
                     }
                 }
-                Err(failure) => Err(failure.clone().into()),
+                Err(failure) => {
+                    audited::note_refusal(call, failure, (&topic.key, index), &records);
+                    Err(failure.clone().into())
+                }
             };
             if let Ok(appended) = &result {
                 let more = appended.ticket.clone();
@@ -423,7 +443,8 @@ fn resolve_topic(call: &Call, image: &Image, key: &TopicKey) -> Target {
         let message = format!("Cannot append to internal topic {}", topic.name);
         return Err(ApiError::new(Code::InvalidTopicException, message));
     }
-    Ok(WritableTopic { id: topic.id, name: topic.name.clone() })
+    call.require_audit(&topic.name)?;
+    Ok(WritableTopic { id: topic.id, name: topic.name.clone(), is_linked: topic.link.is_some() })
 }
 
 fn append_one(

@@ -12,6 +12,10 @@ aquifer_keystore: ""
 aquifer_certificate_names: "{{ [inventory_hostname, aquifer_address] | unique }}"
 aquifer_users: []
 aquifer_acls: []
+aquifer_ldap: {}
+aquifer_audit: {}
+aquifer_crl_files: []
+aquifer_erase_delay_ms: 0
 aquifer_options: {}
 aquifer_host_options: {}
 aquifer_secret_options: {}

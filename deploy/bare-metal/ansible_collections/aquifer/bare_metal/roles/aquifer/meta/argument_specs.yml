@@ -80,6 +80,62 @@ argument_specs:
         type: list
         elements: dict
         default: []
+      aquifer_ldap:
+        description: >-
+          The directory with the users and their groups. Put C(ldap.bind.password) in C(aquifer_secret_options). Unless a listener
+          uses C(SASL_PLAINTEXT), clients can then also authenticate with PLAIN and their directory password.
+        type: dict
+        options:
+          urls:
+            description: The servers (C(ldap.url)).
+            type: list
+            elements: str
+          schema:
+            description: The kind of directory (C(ldap.schema)). The default is C(openldap).
+            type: str
+            choices: [openldap, active-directory]
+          bind_dn:
+            description: The service account (C(ldap.bind.dn)).
+            type: str
+          user_base_dn:
+            description: The subtree of the users (C(ldap.user.base.dn)).
+            type: str
+          group_base_dn:
+            description: The subtree of the groups (C(ldap.group.base.dn)). The default is the subtree of the users.
+            type: str
+          ca_file:
+            description: The path on the control host of a PEM file with the servers' CA. By default the system's CAs are trusted.
+            type: path
+      aquifer_audit:
+        description: >-
+          The audit log, which any of these keys enables. To make it tamper-evident, put C(audit.secret) in C(aquifer_secret_options).
+        type: dict
+        options:
+          log:
+            description: A file, or C(journal) (C(audit.log)). The default is C(/var/log/aquifer/audit.log).
+            type: str
+          logins:
+            description: Whether successful logins are recorded (C(audit.logins)).
+            type: bool
+          topics:
+            description: The topics whose reads and writes are recorded (C(audit.access.topics)).
+            type: list
+            elements: str
+          on_failure:
+            description: Whether those topics are served while the log is unwritable (C(audit.on.failure)).
+            type: str
+            choices: [continue, reject]
+      aquifer_crl_files:
+        description: >-
+          The paths on the control host of certificate revocation lists in PEM format, for all TLS ports (C(ssl.crl.location)).
+          C(site) installs changed lists without a restart.
+        type: list
+        elements: path
+        default: []
+      aquifer_erase_delay_ms:
+        description: The erasure deadline of all topics that do not set their own (C(log.erase.max.delay.ms)); 0 sets none.
+        type: int
+        default: 0
       aquifer_options:
         description: >-
           Node options for all hosts, such as C(store.url). They override the options that the collection derives,

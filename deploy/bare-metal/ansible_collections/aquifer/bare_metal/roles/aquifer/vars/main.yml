@@ -27,7 +27,8 @@ aquifer_controllers: >-
   {%- endfor -%}
 aquifer_protocols: "{{ aquifer_listeners | map(attribute='protocol') | list }}"
 aquifer_derived_options: >-
-  {{ aquifer_plain_options | combine(aquifer_weight_options, aquifer_tls_options, aquifer_trust_options, aquifer_sasl_options) }}
+  {{ aquifer_plain_options | combine(aquifer_weight_options, aquifer_tls_options, aquifer_trust_options, aquifer_sasl_options)
+     | combine(aquifer_compliance_options | dict2items | selectattr('value') | items2dict) }}
 # The default is not written, because releases before 0.3.0 refuse to start with this option.
 aquifer_weight_options: "{{ {'broker.weight': aquifer_broker_weight | int} if aquifer_broker_weight | int != 100 else {} }}"
 aquifer_plain_options:
@@ -58,7 +59,22 @@ aquifer_trust_options: >-
      and aquifer_options | combine(aquifer_host_options, aquifer_secret_options) | select('search', 'ssl[.]truststore[.]') | length == 0
      else {} }}
 aquifer_sasl_options: >-
-  {{ {'sasl.enabled.mechanisms': 'SCRAM-SHA-256,SCRAM-SHA-512'} if aquifer_protocols | select('search', 'SASL') | length > 0 else {} }}
+  {{ {'sasl.enabled.mechanisms': 'SCRAM-SHA-256,SCRAM-SHA-512' ~ (',PLAIN' if aquifer_ldap and 'SASL_PLAINTEXT' not in aquifer_protocols else '')}
+     if aquifer_protocols | select('search', 'SASL') | length > 0 else {} }}
+# Empty values are not written. The name of the file with revocation lists tells the role `roll` that the node reloads it.
+aquifer_compliance_options:
+  ldap.url: "{{ aquifer_ldap.urls | default([]) }}"
+  ldap.schema: "{{ aquifer_ldap.schema | default('') }}"
+  ldap.bind.dn: "{{ aquifer_ldap.bind_dn | default('') }}"
+  ldap.user.base.dn: "{{ aquifer_ldap.user_base_dn | default('') }}"
+  ldap.group.base.dn: "{{ aquifer_ldap.group_base_dn | default('') }}"
+  ldap.ssl.truststore.location: "{{ '/etc/aquifer/ldap-ca.pem' if 'ca_file' in aquifer_ldap else '' }}"
+  audit.log: "{{ aquifer_audit.log | default('/var/log/aquifer/audit.log') if aquifer_audit else '' }}"
+  audit.logins: "{{ 'true' if aquifer_audit.logins | default(false) | bool else '' }}"
+  audit.access.topics: "{{ aquifer_audit.topics | default([]) }}"
+  audit.on.failure: "{{ aquifer_audit.on_failure | default('') }}"
+  ssl.crl.location: "{{ '/etc/aquifer/listener-crl.pem' if aquifer_crl_files else '' }}"
+  log.erase.max.delay.ms: "{{ aquifer_erase_delay_ms | int or '' }}"
 aquifer_http_scheme: >-
   {{ 'https' if (aquifer_options | combine(aquifer_host_options))['http.security.protocol'] | default('PLAINTEXT') == 'SSL' else 'http' }}
 aquifer_effective_options: "{{ aquifer_derived_options | combine(aquifer_options, aquifer_host_options) }}"
@@ -86,6 +102,8 @@ aquifer_inventory_faults:
     say: "aquifer_listeners must name at least one listener for clients"
   - when: "{{ aquifer_keystore | length > 0 and aquifer_keystore is not ansible.builtin.file }}"
     say: "aquifer_keystore must be the path of a keystore on the control host; it is '{{ aquifer_keystore }}'"
+  - when: "{{ aquifer_crl_files | reject('ansible.builtin.file') | length > 0 }}"
+    say: "aquifer_crl_files must be paths on the control host; not found: {{ aquifer_crl_files | reject('ansible.builtin.file') | join(', ') }}"
   - when: "{{ aquifer_binary is not ansible.builtin.file }}"
     say: >-
       aquifer_binary must be the path of the binary on the control host; it is '{{ aquifer_binary }}'{{ '. With aquifer_package, install the package

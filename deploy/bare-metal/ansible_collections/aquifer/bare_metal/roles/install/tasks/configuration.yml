@@ -28,6 +28,24 @@
   no_log: true
   when: aquifer_effective_options['ssl.keystore.location'] | default('') == aquifer_listener_keystore
 
+- name: Install the directory's CA certificate
+  ansible.builtin.copy:
+    src: "{{ aquifer_ldap.ca_file }}"
+    dest: /etc/aquifer/ldap-ca.pem
+    owner: root
+    group: aquifer
+    mode: "0640"
+  when: "'ca_file' in aquifer_ldap"
+
+- name: Install the revocation lists
+  ansible.builtin.copy:
+    content: "{{ query('ansible.builtin.file', *aquifer_crl_files) | join('\n') }}\n"
+    dest: /etc/aquifer/listener-crl.pem
+    owner: root
+    group: aquifer
+    mode: "0640"
+  when: aquifer_crl_files | length > 0
+
 - name: Write the secrets file
   ansible.builtin.template:
     src: secrets.env.j2

@@ -1,0 +1,76 @@
+//! The interface through which the Kafka server passes requests to the source of a link. Neither depends on the other.
+
+use std::time::Duration;
+
+use aquifer_types::TopicId;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+/// A produced batch for a topic that follows its source.
+#[derive(Clone, Debug)]
+pub struct ForwardedBatch {
+    /// The topic.
+    pub topic: TopicId,
+    /// The index of the partition.
+    pub index: i32,
+    /// The batch as the producer sent it.
+    pub records: Bytes,
+}
+
+/// The source's response to a forwarded batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Forwarded {
+    /// The source has stored the batch.
+    Stored {
+        /// The offset of its first record.
+        base_offset: i64,
+        /// The append time, or -1.
+        log_append_time_ms: i64,
+        /// The first offset of the source's log.
+        log_start_offset: i64,
+    },
+    /// Kafka's error code, and a message.
+    Failed(i16, String),
+}
+
+/// The end of a transaction, as a client requests it.
+#[derive(Clone, Copy, Debug)]
+pub struct SourceTransaction<'a> {
+    /// The transactional id.
+    pub id: &'a str,
+    /// The producer id.
+    pub producer_id: i64,
+    /// The producer epoch.
+    pub producer_epoch: i16,
+    /// Whether to commit or to abort.
+    pub commit: bool,
+    /// The version of the client's EndTxn request, which selects the transaction protocol.
+    pub version: i16,
+}
+
+/// The requests that concern the sources of links.
+pub trait LinkGateway: Send + Sync {
+    /// Sends batches to the source. Returns one result for each batch, in order, within about `limit`.
+    fn forward(
+        &self,
+        batches: Vec<ForwardedBatch>,
+        acks: i16,
+        limit: Duration,
+    ) -> BoxFuture<'_, Vec<Forwarded>>;
+
+    /// Decides whether a group may have members and commit offsets here. Before the first admission, its positions are copied once more.
+    ///
+    /// # Errors
+    /// Why the group must wait, for example because it has members on the source.
+    fn admit_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Copies the positions of a group that has not moved, if the source responds soon.
+    fn refresh_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, ()>;
+
+    /// Ends a transaction on the source that began it. Returns the error code, and the next producer id and epoch. `None` if no source
+    /// knows the producer.
+    fn end_transaction<'a>(
+        &'a self,
+        transaction: SourceTransaction<'a>,
+    ) -> BoxFuture<'a, Option<(i16, i64, i16)>>;
+}

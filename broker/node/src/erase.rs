@@ -1,0 +1,141 @@
+//! `aquifer erase status`, which uses the admin API of a running broker.
+
+use std::error::Error;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use aquifer_admin::{EraseStatus, PendingErasure, TopicStatus};
+use aquifer_types::Counted;
+use clap::Subcommand;
+use hyper::Method;
+
+use crate::balance::topic_name;
+use crate::broker_admin::{BrokerArgs, timestamp};
+
+/// The exit code if a deadline has passed.
+const OVERDUE: u8 = 3;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum EraseCommand {
+    /// List the remaining copies of removed records, with their deadlines.
+    ///
+    /// Exits with 3 if copies remain after their deadline.
+    Status {
+        /// Show only this topic, which may have been purged.
+        #[arg(value_parser = topic_name)]
+        topic: Option<String>,
+        #[command(flatten)]
+        broker: BrokerArgs,
+    },
+}
+
+pub(crate) async fn run(
+    EraseCommand::Status { topic, broker }: &EraseCommand,
+) -> Result<ExitCode, Box<dyn Error>> {
+    let mut status: EraseStatus = broker.client()?.ask(Method::GET, "/v1/erasure").await?;
+    if let Some(name) = topic {
+        status.topics.retain(|found| found.topic == *name);
+        if status.topics.is_empty() {
+            return Err(format!(
+                "topic '{name}' does not exist, or has no erasure deadline; removed records may stay in the store until you set one with \
+                 `aquifer config alter topic {name} --set erase.max.delay.ms=MS`"
+            )
+            .into());
+        }
+    }
+    broker.print(&status, &text(&status));
+    let is_overdue =
+        status.topics.iter().flat_map(|topic| &topic.pending).any(|it| it.deadline_ms < status.now_ms);
+    Ok(if is_overdue { ExitCode::from(OVERDUE) } else { ExitCode::SUCCESS })
+}
+
+fn text(status: &EraseStatus) -> String {
+    if status.topics.is_empty() {
+        return "no topic has an erasure deadline (erase.max.delay.ms)".to_owned();
+    }
+    let mut sections: Vec<_> = status.topics.iter().map(|topic| topic_text(topic, status.now_ms)).collect();
+    for (title, lines) in [("Obstacles", &status.obstacles), ("Not verified", &status.not_verified)] {
+        sections.extend((!lines.is_empty()).then(|| format!("{title}:\n  - {}", lines.join("\n  - "))));
+    }
+    sections.join("\n\n")
+}
+
+fn topic_text(topic: &TopicStatus, now_ms: i64) -> String {
+    let mut text = match topic.delay_ms {
+        Some(delay_ms) => {
+            format!("{}: records are erased within {} of their removal", topic.topic, span(delay_ms))
+        }
+        None => format!("{}: purged, or no longer has a deadline (id {})", topic.topic, topic.id),
+    };
+    let mut line = |line: String| _ = write!(text, "\n  {line}");
+    match topic.max_compaction_lag_ms.zip(topic.delay_ms) {
+        Some((i64::MAX, _)) => {
+            line(
+                "warning: without max.compaction.lag.ms, compaction may never remove a replaced value"
+                    .to_owned(),
+            );
+        }
+        Some((lag_ms, delay_ms)) => line(format!(
+            "a replaced value is erased within about {}, including max.compaction.lag.ms",
+            span(lag_ms.saturating_add(delay_ms))
+        )),
+        None => {}
+    }
+    if let Some(purge_ms) = topic.purge_ms {
+        line(format!(
+            "the topic is deleted, and keeps its records until its purge at {}",
+            timestamp(purge_ms)
+        ));
+    }
+    if let Some((until_ms, at_ms)) = topic.erased_until_ms.zip(topic.erased_at_ms) {
+        let late = if topic.was_late { ", after the deadline" } else { "" };
+        line(format!(
+            "records that were removed until {}: no copy remains since {}{late}",
+            timestamp(until_ms),
+            timestamp(at_ms)
+        ));
+    }
+    for erasure in &topic.pending {
+        let left = match erasure.deadline_ms - now_ms {
+            left_ms @ 0.. => format!("in {}", span(left_ms)),
+            left_ms => format!("OVERDUE by {}", span(-left_ms)),
+        };
+        let (removed, deadline) = (timestamp(erasure.removed_ms), timestamp(erasure.deadline_ms));
+        line(format!(
+            "records that were removed from {removed} on: in the stage '{}', deadline {deadline} ({left})",
+            erasure.stage
+        ));
+        line(format!("  copies may remain in {}", copies(erasure)));
+    }
+    if topic.pending.is_empty() {
+        line("no erasure is pending".to_owned());
+    }
+    text
+}
+
+fn copies(erasure: &PendingErasure) -> String {
+    let brokers: Vec<_> = erasure.brokers.iter().map(ToString::to_string).collect();
+    let places = [
+        (erasure.objects, Counted(erasure.objects, "object").to_string()),
+        (erasure.objects_to_search, Counted(erasure.objects_to_search, "unexamined object").to_string()),
+        (
+            erasure.partitions_to_cut,
+            format!("the oldest range of {}", Counted(erasure.partitions_to_cut, "partition")),
+        ),
+        (
+            brokers.len(),
+            format!(
+                "the disks of broker{} {}",
+                if brokers.len() == 1 { "" } else { "s" },
+                brokers.join(", ")
+            ),
+        ),
+    ];
+    let places: Vec<_> = places.into_iter().filter(|(count, _)| *count > 0).map(|(_, place)| place).collect();
+    if places.is_empty() { "no known place".to_owned() } else { places.join("; ") }
+}
+
+fn span(ms: i64) -> humantime::FormattedDuration {
+    humantime::format_duration(Duration::from_secs(ms.unsigned_abs() / 1_000))
+}

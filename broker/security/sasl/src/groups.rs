@@ -1,0 +1,82 @@
+//! The groups of a user, from a directory or from the claim of a token.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+
+/// What the directory last said about a user. It is shared by all connections of that user, so that a change applies to them at once.
+#[derive(Debug, Default)]
+pub struct Membership(RwLock<Arc<AccountState>>);
+
+/// The state of a user in the directory.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub enum AccountState {
+    /// The directory has not answered recently. This differs from having no groups, because a Deny ACL might apply.
+    #[default]
+    Unknown,
+    /// The directory has no such user.
+    Absent,
+    /// The account is disabled or has expired.
+    Disabled,
+    /// The account can be used.
+    Enabled(Account),
+}
+
+/// An enabled account. The names of its groups are [folded](fold_case).
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Account {
+    /// The user name as the directory spells it.
+    pub name: String,
+    /// The distinguished names of its groups, and those of their short names that no other group has.
+    pub groups: BTreeSet<String>,
+    /// The short names that other groups have too. They match only Deny ACLs.
+    pub ambiguous: BTreeSet<String>,
+}
+
+/// Why an authenticated user has no access.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// See [`AccountState::Disabled`].
+    #[error("the user's account in the directory is disabled or has expired")]
+    Disabled,
+    /// The account existed at the login.
+    #[error("the user's account was deleted from the directory")]
+    Deleted,
+    /// See [`AccountState::Unknown`].
+    #[error(
+        "the user's groups are unknown, because the directory has been unavailable for ldap.cache.max.age.ms"
+    )]
+    Unknown,
+}
+
+/// The name in a `Group:` principal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupName {
+    pub(crate) exact: String,
+    pub(crate) folded: String,
+}
+
+impl GroupName {
+    /// `None` for a principal of another type.
+    pub fn of(principal: &str) -> Option<Self> {
+        principal.strip_prefix("Group:").map(|name| Self { exact: name.to_owned(), folded: fold_case(name) })
+    }
+}
+
+impl Membership {
+    /// The current state.
+    pub fn get(&self) -> Arc<AccountState> {
+        Arc::clone(&self.0.read())
+    }
+
+    /// Replaces the state.
+    pub fn set(&self, state: AccountState) {
+        *self.0.write() = Arc::new(state);
+    }
+}
+
+/// The form in which the names of a directory are compared. Directories ignore their case.
+pub fn fold_case(name: &str) -> String {
+    name.to_lowercase()
+}

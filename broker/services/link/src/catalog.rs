@@ -1,0 +1,263 @@
+//! Follows the source's topics, partitions and topic configs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aquifer_controller::{place, place_more};
+use aquifer_groups::OFFSETS_TOPIC;
+use aquifer_image::{
+    ChangeLink, CreateTopic, FollowedTopic, Image, Link, LinkChange, LinkState, LinkStop, Topic, is_internal,
+};
+use aquifer_kafka_client::ResourceKind;
+use aquifer_partition::config::{ConfigSources, TopicConfig};
+use aquifer_types::{LeaderEpoch, TopicId};
+use kafka_protocol::ResponseError as Code;
+use tokio::time::Instant;
+
+use crate::source::{SourceTopic, View};
+use crate::topic_configs::{self, Described, translate};
+use crate::worker::Worker;
+use crate::{Result, text};
+
+/// The distance between a new topic's leader epoch and the source's. The source would need this many elections to reach it.
+const EPOCH_DISTANCE: i32 = 1_000_000;
+/// The limits of one metadata command.
+const TOPICS_PER_COMMAND: usize = 200;
+const PARTITIONS_PER_COMMAND: usize = 10_000;
+/// A topic counts as deleted after this many rounds without it, because a broker that has just started may know no topics.
+const MISSING_ROUNDS: u32 = 2;
+/// A shorter `delete.retention.ms` would stop every copy that takes more than a few fetches.
+const MIN_TOMBSTONE_LIFETIME_MS: i64 = 60_000;
+/// The failures that one message lists.
+const MAX_LISTED_FAILURES: usize = 5;
+const TASK: &str = "topics";
+
+/// Whether the link copies a topic of the source that it does not have yet.
+pub(crate) fn is_selected(link: &Link, name: &str, topic: &SourceTopic) -> bool {
+    !topic.is_internal
+        && !is_internal(name)
+        && link.settings.topics.contains(name)
+        && !link.skipped.contains(name)
+}
+
+/// How long the copy of a compacted topic may be behind before the source may have removed tombstones that it lacks.
+pub(crate) fn tombstone_lifetime_ms(config: &TopicConfig) -> Option<i64> {
+    config.compact.then_some(config.compaction.delete_retention_ms.max(MIN_TOMBSTONE_LIFETIME_MS))
+}
+
+pub(crate) async fn run(worker: Arc<Worker>) {
+    let mut missing = BTreeMap::new();
+    worker.connected().await;
+    loop {
+        let began = Instant::now();
+        let result = if worker.broker.supervises(&worker.broker.image()) {
+            round(&worker, &mut missing).await
+        } else {
+            Ok(())
+        };
+        worker.report(TASK, result);
+        worker.pause_after(began).await;
+    }
+}
+
+/// `missing` counts the rounds in which the source has lacked each topic.
+async fn round(worker: &Worker, missing: &mut BTreeMap<TopicId, u32>) -> Result<()> {
+    let view = worker.view()?;
+    create_offsets_topic(worker).await?;
+    let mut failures = follow(worker, &view).await?;
+    failures.extend(stop_replaced(worker, &view, missing).await.err());
+    failures.extend(grow_source(worker, &view).await.err());
+    failures.extend(record_current(worker).await.err());
+    if failures.len() > MAX_LISTED_FAILURES {
+        let more = failures.split_off(MAX_LISTED_FAILURES).len();
+        failures.push(format!("and {more} more"));
+    }
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
+}
+
+/// Groups need their coordinators before a client has asked for one.
+async fn create_offsets_topic(worker: &Worker) -> Result<()> {
+    let (broker, image) = (&worker.broker, worker.broker.image());
+    if image.topic_by_name(OFFSETS_TOPIC).is_some() {
+        return Ok(());
+    }
+    let (partitions, replication_factor) = broker.config.offsets_topic;
+    let command = CreateTopic {
+        name: OFFSETS_TOPIC.to_owned(),
+        id: TopicId(broker.parts.random.uuid()),
+        replication_factor,
+        configs: vec![("cleanup.policy".to_owned(), "compact".to_owned())],
+        leaders: place(&image, partitions.unsigned_abs() as usize).map_err(text)?,
+    };
+    broker.parts.metadata.propose(command).await.map(drop).map_err(text)
+}
+
+/// Creates and updates the copies of topics. Returns why some of them cannot be.
+pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<String>> {
+    let image = worker.broker.image();
+    let link = worker.link(&image)?;
+    let (mut names, mut failures) = (Vec::new(), Vec::new());
+    for (name, topic) in &view.topics {
+        match image.topic_by_name(name).map(|local| local.link.as_ref().filter(|it| it.link == worker.name)) {
+            Some(Some(local)) if local.state.follows() && !topic.replaces(local.source_id) => {
+                names.push(&**name);
+            }
+            Some(None) if is_selected(link, name, topic) => failures.push(format!(
+                "topic '{name}' is not copied, because this cluster has another topic of that name"
+            )),
+            None if is_selected(link, name, topic) => names.push(&**name),
+            Some(_) | None => {}
+        }
+    }
+    let described = topic_configs::describe(&view.client, ResourceKind::Topic, &names).await?;
+    // Each topic is placed with the earlier ones in mind, and one that the quorum would reject is left out.
+    let (mut planned, mut topics) = (Image::clone(&worker.broker.image()), Vec::new());
+    let command = |topics| LinkChange::Follow { topics, now_ms: worker.broker.now_ms() };
+    for (name, configs) in described {
+        let Some(source) = view.topics.get(&name) else { continue };
+        let checked =
+            configs.and_then(|configs| plan(worker, &planned, &name, source, &configs)).and_then(|topic| {
+                let Some(topic) = topic else { return Ok(()) };
+                let change =
+                    ChangeLink { name: worker.name.to_string(), change: command(vec![topic.clone()]) };
+                planned.apply(planned.applied().next(), &change.into()).map_err(text)?;
+                topics.push(topic);
+                Ok(())
+            });
+        failures
+            .extend(checked.err().map(|reason| format!("topic '{name}' is not copied or updated: {reason}")));
+        if topics.len() >= TOPICS_PER_COMMAND
+            || topics.iter().map(|it| it.leaders.len()).sum::<usize>() >= PARTITIONS_PER_COMMAND
+        {
+            worker.change(command(std::mem::take(&mut topics))).await?;
+        }
+    }
+    if !topics.is_empty() {
+        worker.change(command(topics)).await?;
+    }
+    Ok(failures)
+}
+
+/// The change that makes a topic equal to the source's, if it is not.
+fn plan(
+    worker: &Worker,
+    image: &Image,
+    name: &str,
+    source: &SourceTopic,
+    configs: &Described,
+) -> Result<Option<FollowedTopic>> {
+    let broker = &worker.broker;
+    let defaults = ConfigSources::new(image, broker.parts.node, &broker.config.options, None);
+    let configs = translate(configs, |definition| defaults.value(definition)).configs;
+    let (id, leaders) = match image.topic_by_name(name) {
+        Some(local) => {
+            let added = source.leaders.len().saturating_sub(local.partition_count.unsigned_abs() as usize);
+            if added == 0 && local.configs.iter().eq(configs.iter().map(|(name, value)| (name, value))) {
+                return Ok(None);
+            }
+            (local.id, place_more(image, local.id, added).map_err(text)?)
+        }
+        None => {
+            // An earlier copy may still have the id during its grace period.
+            let is_free = |id: &TopicId| {
+                *id != TopicId::ZERO && image.topic(*id).is_none() && image.deleted_topic(*id).is_none()
+            };
+            let id = Some(source.id).filter(is_free).unwrap_or_else(|| TopicId(broker.parts.random.uuid()));
+            (id, place(image, source.leaders.len()).map_err(text)?)
+        }
+    };
+    let epoch = source.leaders.iter().map(|(_, epoch)| *epoch).fold(0, i32::max);
+    Ok(Some(FollowedTopic {
+        name: name.to_owned(),
+        id,
+        source_id: source.id,
+        replication_factor: i16::try_from(source.replicas.min(image.brokers().count()).max(1)).unwrap_or(1),
+        first_epoch: LeaderEpoch(epoch.saturating_add(EPOCH_DISTANCE)),
+        configs,
+        total: i32::try_from(source.leaders.len()).map_err(text)?,
+        leaders,
+    }))
+}
+
+/// Stops the topics that the source has deleted or created again. Their copies are never deleted automatically.
+async fn stop_replaced(worker: &Worker, view: &View, missing: &mut BTreeMap<TopicId, u32>) -> Result<()> {
+    let (image, earlier) = (worker.broker.image(), std::mem::take(missing));
+    let mut stops = Vec::new();
+    for (topic, link) in image.linked_topics(&worker.name) {
+        if link.state == LinkState::Promoted
+            || link.stopped.len() >= topic.partition_count.unsigned_abs() as usize
+        {
+            continue;
+        }
+        let stop = match view.topics.get(&*topic.name) {
+            Some(found) if found.replaces(link.source_id) => LinkStop::Recreated,
+            Some(_) => continue,
+            None => {
+                // A topic is also missing from the list if the link's user may not describe it.
+                let found = view.client.metadata(Some(&[&topic.name])).await;
+                if found.err().and_then(|error| error.code()) != Some(Code::UnknownTopicOrPartition) {
+                    continue;
+                }
+                let rounds = earlier.get(&topic.id).unwrap_or(&0) + 1;
+                missing.insert(topic.id, rounds);
+                if rounds < MISSING_ROUNDS {
+                    continue;
+                }
+                LinkStop::Deleted
+            }
+        };
+        tracing::error!(
+            link = &*worker.name,
+            topic = &*topic.name,
+            ?stop,
+            "the source no longer has a linked topic"
+        );
+        stops.extend((0..topic.partition_count).map(|index| ((topic.id, link.since), index, stop)));
+    }
+    for stops in stops.chunks(PARTITIONS_PER_COMMAND) {
+        worker.change(LinkChange::Stop(stops.to_vec())).await?;
+    }
+    Ok(())
+}
+
+/// Adds the partitions that a promoted topic has gained to the source that is kept current.
+async fn grow_source(worker: &Worker, view: &View) -> Result<()> {
+    let image = worker.broker.image();
+    for (topic, _) in image.linked_topics(&worker.name).filter(|(_, link)| link.state.returns()) {
+        let count = topic.partition_count;
+        if view
+            .topics
+            .get(&*topic.name)
+            .is_some_and(|found| found.leaders.len() < count.unsigned_abs() as usize)
+        {
+            let grown = view.client.grow_topic(&topic.name, count).await;
+            worker.source.refresh();
+            grown.or_else(|error| {
+                if error.code() == Some(Code::InvalidPartitions) { Ok(()) } else { Err(text(error)) }
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Records that compacted topics are current, so that a later leader knows how long they have been behind.
+async fn record_current(worker: &Worker) -> Result<()> {
+    let (broker, image, now_ms) = (&worker.broker, worker.broker.image(), worker.broker.now_ms());
+    let is_due = |topic: &Topic, synced_ms: i64| {
+        let sources =
+            ConfigSources::new(&image, broker.parts.node, &broker.config.options, Some(&topic.configs));
+        tombstone_lifetime_ms(&TopicConfig::new(&sources)).is_some_and(|limit| now_ms - synced_ms > limit / 4)
+    };
+    let following = image.linked_topics(&worker.name).filter(|(_, link)| link.state.follows());
+    let mut due: Vec<_> =
+        following.filter(|(topic, link)| is_due(topic, link.synced_ms)).map(|it| it.0).collect();
+    if due.is_empty() {
+        return Ok(());
+    }
+    let progress = worker.gather(Some(due.iter().map(|topic| topic.id).collect()), &image).await;
+    due.retain(|topic| progress.of(topic).all(|(_, it)| it.is_some_and(|it| it.is_current)));
+    match due.is_empty() {
+        true => Ok(()),
+        false => worker.change(LinkChange::Synced(due.iter().map(|topic| topic.id).collect(), now_ms)).await,
+    }
+}

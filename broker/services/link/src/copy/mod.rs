@@ -1,0 +1,120 @@
+//! The lanes that copy records. A lane fetches as a `read_uncommitted` consumer, from the end of each local log.
+
+mod append;
+mod session;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use aquifer_kafka_client::accepted;
+use aquifer_runtime::Backoff;
+use kafka_protocol::ResponseError as Code;
+use tokio::time::sleep;
+
+use self::session::Session;
+use crate::assignment::Assigned;
+use crate::worker::Worker;
+use crate::{Result, text};
+
+/// The size of a fetch while the lane is current. It doubles while the responses are full.
+const SMALL_FETCH_BYTES: usize = 1 << 20;
+const LARGE_FETCH_BYTES: usize = 16 << 20;
+/// The memory of a link's fetches on one broker, beyond the small size.
+pub(crate) const MEMORY_BYTES: usize = 128 << 20;
+/// How much unused time the rate limit saves. One fetch takes at most this much of the rate.
+pub(crate) const BURST: Duration = Duration::from_millis(250);
+/// How long the source waits for records, and how long a lane without partitions waits.
+const WAIT: Duration = Duration::from_millis(500);
+const IDLE_PAUSE: Duration = Duration::from_millis(50);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often the starts of the local logs are raised to the source's.
+const LOG_START_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(crate) async fn run(worker: Arc<Worker>, address: Arc<str>, mut assigned: Assigned) {
+    let mut lane = Lane { worker, address, session: Session::default(), wanted_bytes: SMALL_FETCH_BYTES };
+    let mut backoff = Backoff::new(IDLE_PAUSE, MAX_RETRY_PAUSE);
+    assigned.mark_changed();
+    while let Ok(has_changed) = assigned.has_changed() {
+        if has_changed {
+            lane.session.assign(&assigned.borrow_and_update());
+        }
+        match lane.fetch().await {
+            Ok(()) => backoff.reset(),
+            Err(reason) => {
+                lane.session.fail(&reason);
+                lane.worker.source.refresh();
+                sleep(backoff.next_delay()).await;
+            }
+        }
+    }
+}
+
+struct Lane {
+    worker: Arc<Worker>,
+    address: Arc<str>,
+    session: Session,
+    wanted_bytes: usize,
+}
+
+impl Lane {
+    async fn fetch(&mut self) -> Result<()> {
+        let (worker, view) = (self.worker.clone(), self.worker.view()?);
+        let (max_bytes, _memory) = {
+            let per_burst =
+                BURST.as_secs_f64() / worker.limiter.cost(1 << 20).as_secs_f64() * f64::from(1 << 20);
+            let bytes = self.wanted_bytes.min(per_burst as usize).max(1);
+            let extra =
+                u32::try_from(bytes.saturating_sub(SMALL_FETCH_BYTES)).expect("at most the large size");
+            worker
+                .fetch_memory
+                .try_acquire_many(extra)
+                .map_or((SMALL_FETCH_BYTES, None), |memory| (bytes, Some(memory)))
+        };
+        let Some((request, versions)) = self.session.request(&worker, max_bytes) else {
+            sleep(IDLE_PAUSE).await;
+            return Ok(());
+        };
+        let response = view.client.to_in_versions(&self.address, &request, versions).await.map_err(text)?;
+        if [Code::FetchSessionIdNotFound, Code::InvalidFetchSessionEpoch]
+            .map(|code| code.code())
+            .contains(&response.error_code)
+        {
+            self.session.reset();
+            return Ok(());
+        }
+        accepted(&*self.address, response.error_code, None).map_err(text)?;
+        let fetched = self.session.accept(response);
+        let bytes: usize =
+            fetched.iter().filter_map(|it| it.data.records.as_ref()).map(bytes::Bytes::len).sum();
+        append::all(&worker, &view, fetched, bytes).await;
+        worker.copied_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        let next = if bytes > max_bytes / 2 { 2 * max_bytes } else { max_bytes / 2 };
+        self.wanted_bytes = next.clamp(SMALL_FETCH_BYTES, LARGE_FETCH_BYTES);
+        if bytes > 0 {
+            worker.limiter.acquire(bytes as u64).await;
+            let pause = worker.broker.parts.partitions.produce_pause();
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Deletes the records that the source has deleted.
+pub(crate) async fn follow_log_starts(worker: Arc<Worker>) {
+    loop {
+        sleep(LOG_START_INTERVAL).await;
+        let mut behind = Vec::new();
+        for tracked in worker.tracked.lock().values() {
+            let (state, partition) = (tracked.state.lock(), &tracked.partition);
+            if state.link.state.follows() && state.source_start > partition.log_start_offset() {
+                behind.push(partition.clone());
+            }
+        }
+        if !behind.is_empty() {
+            worker.broker.parts.partitions.apply_retention_to(behind).await;
+        }
+    }
+}

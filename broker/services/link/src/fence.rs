@@ -1,0 +1,100 @@
+//! The ACL that keeps producers from writing to a promoted topic on the source. It does not apply to super users.
+
+use std::collections::BTreeSet;
+
+use aquifer_kafka_client::{
+    Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource, Client, accepted,
+};
+use futures::future::try_join_all;
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{DescribeAclsRequest, MetadataRequest};
+
+use crate::source::{View, topic_name};
+use crate::{Result, text};
+
+const ACLS_PER_REQUEST: usize = 1_000;
+
+pub(crate) fn acl(topic: &str) -> Acl {
+    Acl {
+        resource: AclResource::Topic,
+        name: topic.to_owned(),
+        pattern: AclPattern::Literal,
+        principal: "User:*".to_owned(),
+        host: "*".to_owned(),
+        operation: AclOperation::Write,
+        permission: AclPermission::Deny,
+    }
+}
+
+/// Fences the topics, and returns those whose fence every broker of the source has applied. `None` if it has no authorizer.
+pub(crate) async fn raise(view: &View, topics: &[&str]) -> Result<Option<BTreeSet<String>>> {
+    let Some(present) = applied(view).await? else { return Ok(None) };
+    let missing: Vec<_> =
+        topics.iter().filter(|topic| !present.contains(**topic)).map(|topic| acl(topic)).collect();
+    for acls in missing.chunks(ACLS_PER_REQUEST) {
+        view.client.create_acls(acls).await.map_err(text)?;
+    }
+    if missing.is_empty() { Ok(Some(present)) } else { applied(view).await }
+}
+
+pub(crate) async fn lift(client: &Client, topics: &[&str]) -> Result<()> {
+    let filters: Vec<_> = topics.iter().map(|topic| AclFilter::from(&acl(topic))).collect();
+    for filters in filters.chunks(ACLS_PER_REQUEST) {
+        match client.delete_acls(filters).await {
+            Err(error) if error.code() != Some(Code::SecurityDisabled) => return Err(text(error)),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// The topics that are fenced on every broker of the source. `None` if it has no authorizer.
+pub(crate) async fn applied(view: &View) -> Result<Option<BTreeSet<String>>> {
+    let Acl { resource, pattern, principal, host, operation, permission, .. } = acl("");
+    let request = DescribeAclsRequest::default()
+        .with_resource_type_filter(resource.code())
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(pattern.code())
+        .with_principal_filter(Some(principal.into()))
+        .with_host_filter(Some(host.into()))
+        .with_operation(operation.code())
+        .with_permission_type(permission.code());
+    let responses = try_join_all(view.brokers.iter().map(|address| view.client.to(address, &request)))
+        .await
+        .map_err(text)?;
+    let mut everywhere: Option<BTreeSet<String>> = None;
+    for response in responses {
+        match accepted("the source's ACLs", response.error_code, response.error_message.as_deref()) {
+            Err(error) if error.code() == Some(Code::SecurityDisabled) => return Ok(None),
+            result => result.map_err(text)?,
+        }
+        let topics = response.resources.iter().map(|resource| resource.resource_name.to_string());
+        let known = everywhere.take();
+        everywhere =
+            Some(topics.filter(|topic| known.as_ref().is_none_or(|known| known.contains(topic))).collect());
+    }
+    everywhere.map(Some).ok_or_else(|| "the source lists no brokers".to_owned())
+}
+
+/// The topics on which the client's user lacks one of these permissions, with the permission.
+pub(crate) async fn denied(
+    client: &Client,
+    topics: &[&str],
+    needed: &[AclOperation],
+) -> Result<Vec<(String, AclOperation)>> {
+    let topics = topics.iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
+    let request =
+        MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(false);
+    let response = client.any(&request.with_include_topic_authorized_operations(true)).await.map_err(text)?;
+    let mut denied = Vec::new();
+    for topic in response.topics.iter().filter(|topic| topic.error_code == 0) {
+        let lacking = needed
+            .iter()
+            .filter(|operation| topic.topic_authorized_operations & (1 << operation.code()) == 0);
+        denied.extend(lacking.map(|operation| {
+            (topic.name.as_deref().map(ToString::to_string).unwrap_or_default(), *operation)
+        }));
+    }
+    Ok(denied)
+}

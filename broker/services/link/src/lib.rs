@@ -1,0 +1,52 @@
+//! Links: copies of another cluster's topics at the same offsets, the cut-over to this cluster, and the way back.
+//!
+//! ```text
+//!   every broker                                                    the source
+//!     copy        leaders fetch their partitions            <────── Fetch
+//!     forward     the batches of moved producers            ──────> Produce
+//!     groups      coordinators copy positions, both ways    <─────> OffsetFetch, OffsetCommit
+//!     give_back   leaders append the records of promoted topics ──> Produce, WriteTxnMarkers
+//!   the first broker
+//!     catalog     topics, partitions and configs            <────── Metadata, DescribeConfigs
+//!     access      ACLs, quotas and group configs            <────── DescribeAcls, DescribeClientQuotas
+//!     transitions promotions and reverts                    ──────> CreateAcls, ListOffsets
+//! ```
+//!
+//! All durable state is in the metadata image and in the two logs, so every task continues on any broker after a crash. The [`tools`]
+//! run in the command line, and need no broker.
+
+mod access;
+mod assignment;
+mod catalog;
+mod copy;
+mod fence;
+mod forward;
+mod give_back;
+mod groups;
+mod links;
+mod operations;
+mod producer_ids;
+mod progress;
+mod source;
+mod status;
+pub mod tools;
+mod topic_configs;
+mod transitions;
+mod worker;
+mod writers;
+
+pub use links::{LinkConfig, LinkMetrics, LinkParts, Links};
+pub use operations::{Operation, Reply, ScramUser};
+pub use source::{ConfigDirectory, SourceConfigs};
+pub use status::{GroupState, GroupStatus, LinkStatus, Problem, TopicStatus};
+pub use writers::Writer;
+
+/// The result of a step that involves the source or the quorum. The error is a message for the operator.
+type Result<T> = std::result::Result<T, String>;
+
+/// A partition of this cluster.
+type Key = (aquifer_types::TopicId, i32);
+
+fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}

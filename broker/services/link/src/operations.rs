@@ -1,0 +1,451 @@
+//! The operator's commands. Each one checks its preconditions and changes the image, and the workers do the rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::{
+    AlterScram, Image, LINK_PRODUCER_IDS, LinkChange, LinkSettings, LinkState, ScramChange, ScramKeys,
+    Selection, Topic, TopicLink, TopicStep, check_topic_name,
+};
+use aquifer_kafka_client::{AclFilter, AclOperation, AclPermission, AclResource, TransactionFilter};
+use aquifer_runtime::boxed;
+use kafka_protocol::messages::InitProducerIdRequest;
+use serde::{Deserialize, Serialize};
+
+use crate::links::Links;
+use crate::source::{QUERY_LIMIT, View, connect};
+use crate::status::{GroupState, LinkStatus, TopicStatus, listed};
+use crate::worker::{Worker, within};
+use crate::{Result, fence, text};
+
+/// The reasons that one refusal lists.
+const MAX_REASONS: usize = 20;
+const NOT_KEPT: &str = "was promoted without --keep-source-current, and cannot return to the source";
+const USERS_PER_COMMAND: usize = 1_000;
+/// The attempts to get a producer id from a source that is still starting.
+const PROBES: u32 = 10;
+/// The ranges of producer ids among which a new link chooses.
+const ID_RANGES: u64 = 1 << 18;
+
+/// A change of a link. `topics` are patterns.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Operation {
+    /// Creates the link.
+    Create(LinkSettings),
+    /// Replaces its settings.
+    Alter(LinkSettings),
+    /// Begins to promote topics.
+    Promote {
+        /// The topics.
+        topics: Vec<String>,
+        /// Whether to keep the source current afterwards.
+        keeps_current: bool,
+        /// For how long no other producer must have written to the source.
+        quiet_ms: i64,
+    },
+    /// Begins to return topics to the source.
+    Revert(Vec<String>),
+    /// Cancels the promotion of topics.
+    CancelPromotion(Vec<String>),
+    /// Cancels the revert of topics.
+    CancelRevert(Vec<String>),
+    /// Continues stopped partitions.
+    Resume(Vec<String>),
+    /// Turns linked topics into ordinary ones.
+    Detach {
+        /// The topics.
+        topics: Vec<String>,
+        /// Also detach topics that are not promoted.
+        force: bool,
+    },
+    /// Deletes the link.
+    Delete {
+        /// Also if topics are not promoted.
+        force: bool,
+    },
+}
+
+/// The result of an [`Operation`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reply {
+    /// The topics that the operation concerns.
+    pub topics: Vec<String>,
+    /// What the operator should know.
+    pub warnings: Vec<String>,
+}
+
+/// One SCRAM credential of a user of the source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScramUser {
+    /// The user's name.
+    pub user: String,
+    /// Kafka's number of the mechanism.
+    pub mechanism: i8,
+    /// The keys.
+    pub keys: ScramKeys,
+}
+
+type Linked<'a> = (&'a Topic, &'a TopicLink);
+
+impl Links {
+    /// The status of every link.
+    ///
+    /// # Errors
+    /// The quorum is unavailable, or a link was deleted meanwhile.
+    #[boxed]
+    pub async fn status(&self) -> Result<Vec<LinkStatus>> {
+        // Another broker may have changed a link a moment ago.
+        self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(text)?;
+        let mut all = Vec::new();
+        for worker in self.workers() {
+            all.push(worker.status().await?);
+        }
+        Ok(all)
+    }
+
+    /// Performs an operation.
+    ///
+    /// # Errors
+    /// A message that says why it was refused, and what to do.
+    #[boxed]
+    pub async fn operate(&self, name: &str, operation: Operation) -> Result<Reply> {
+        self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(text)?;
+        if let Operation::Create(settings) = operation {
+            return self.create(name, settings).await;
+        }
+        let (worker, image) = (self.worker(name)?, self.broker.image());
+        let select =
+            |patterns: &[String], filter: fn(&TopicLink) -> bool| select(&image, name, patterns, filter);
+        let ids = |topics: &[Linked<'_>]| topics.iter().map(|(topic, _)| topic.id).collect();
+        let advance =
+            |topics: &[Linked<'_>], to| LinkChange::Advance(topics.iter().map(|it| step(*it, to)).collect());
+        let (topics, change) = match operation {
+            Operation::Create(_) => unreachable!("handled above"),
+            Operation::Promote { topics, keeps_current, quiet_ms } => {
+                let mut selected = select(&topics, |it| {
+                    it.state != LinkState::Returning && it.state != LinkState::Reverting
+                })?;
+                if selected.iter().all(|(_, it)| it.state == LinkState::Promoted) && keeps_current {
+                    let names =
+                        selected.iter().map(|(topic, _)| format!("topic '{}' {NOT_KEPT}", topic.name));
+                    refuse("promoted", names.collect())?;
+                }
+                selected.retain(|(_, it)| it.state.follows());
+                return worker.promote(&selected, keeps_current, quiet_ms).await;
+            }
+            Operation::Revert(patterns) => {
+                return worker
+                    .revert(&select(&patterns, |it| it.state != LinkState::Following || it.fenced)?)
+                    .await;
+            }
+            Operation::Alter(settings) => (Vec::new(), LinkChange::Configure(checked(settings)?)),
+            Operation::Delete { force } => {
+                (image.linked_topics(name).collect(), LinkChange::Delete { force })
+            }
+            Operation::CancelPromotion(patterns) => {
+                let topics =
+                    select(&patterns, |it| matches!(it.state, LinkState::Fencing | LinkState::Draining))?;
+                let change = advance(&topics, LinkState::Following);
+                (topics, change)
+            }
+            Operation::CancelRevert(patterns) => {
+                let topics = select(&patterns, |it| it.state == LinkState::Reverting)?;
+                let change = advance(&topics, LinkState::Returning);
+                (topics, change)
+            }
+            Operation::Resume(patterns) => {
+                let topics = select(&patterns, |it| it.stopped.values().any(|stop| stop.is_resumable()))?;
+                let change = LinkChange::Resume(ids(&topics), self.broker.now_ms());
+                (topics, change)
+            }
+            Operation::Detach { topics, force } => {
+                let topics = select(&topics, |_| true)?;
+                let change = LinkChange::Detach { topics: ids(&topics), force };
+                (topics, change)
+            }
+        };
+        worker.change(change).await?;
+        Ok(reply(&topics, Vec::new()))
+    }
+
+    /// Stores the SCRAM credentials of the source's users. Returns the users who have other credentials here, which are kept unless
+    /// `replace` is set.
+    ///
+    /// # Errors
+    /// A credential is malformed, or the quorum is unavailable.
+    #[boxed]
+    pub async fn import_users(&self, users: Vec<ScramUser>, replace: bool) -> Result<Vec<String>> {
+        self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(text)?;
+        let (image, mut changes, mut kept) = (self.broker.image(), Vec::new(), BTreeSet::new());
+        for ScramUser { user, mechanism, keys } in users {
+            let key_bytes =
+                [(1, 32), (2, 64)].into_iter().find(|(number, _)| *number == mechanism).map(|it| it.1);
+            if [&keys.stored_key, &keys.server_key].iter().any(|key| Some(key.len()) != key_bytes)
+                || keys.iterations == 0
+            {
+                return Err(format!("the credential of user '{user}' is malformed"));
+            }
+            match image.security().scram.get(&(user.clone(), mechanism)) {
+                Some(known) if **known == keys => {}
+                Some(_) if !replace => drop(kept.insert(user)),
+                _ => changes.push(ScramChange { user, mechanism, keys: Some(keys) }),
+            }
+        }
+        for changes in changes.chunks(USERS_PER_COMMAND) {
+            self.broker
+                .parts
+                .metadata
+                .propose(AlterScram { changes: changes.to_vec() })
+                .await
+                .map_err(text)?;
+        }
+        Ok(Vec::from_iter(kept))
+    }
+
+    async fn create(&self, name: &str, settings: LinkSettings) -> Result<Reply> {
+        // The name becomes part of a path.
+        check_topic_name(name)
+            .map_err(|_| "the name of a link may contain only letters, digits, '.', '_' and '-'")?;
+        let (settings, broker) = (checked(settings)?, &self.broker);
+        let client = Arc::new(connect(broker.config.sources.read(name)?.0)?);
+        let view = within(QUERY_LIMIT, View::read(client))
+            .await
+            .map_err(|reason| format!("cannot read the source: {reason}"))?;
+        if broker.image().cluster_id().is_some_and(|own| own.to_string() == view.cluster) {
+            return Err(format!(
+                "the source has this cluster's id, {}; check its bootstrap.servers",
+                view.cluster
+            ));
+        }
+        // Another cluster may have forwarded batches to the source, for example in a rehearsal. Its ids are unknown, so ours are random.
+        let distance = broker.parts.random.below(ID_RANGES).cast_signed() * LINK_PRODUCER_IDS;
+        let source_producer = within(QUERY_LIMIT, newest_producer(&view)).await?.saturating_add(distance);
+        let mut warnings = Vec::new();
+        if !broker.config.enforces_acls && fence::applied(&view).await.map_or(true, |fences| fences.is_some())
+        {
+            warnings.push(
+                "the source has an authorizer and this cluster has none, so every client here can read and write the linked topics; \
+                 set authorizer.class.name"
+                    .to_owned(),
+            );
+        }
+        broker.change(name, LinkChange::Create { source: view.cluster, source_producer, settings }).await?;
+        Ok(Reply { topics: Vec::new(), warnings })
+    }
+}
+
+/// A producer id that the source has just assigned, or 0 if the link's user may not have one.
+async fn newest_producer(view: &View) -> Result<i64> {
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    for _ in 0..PROBES {
+        let response = view.client.any(&request).await.map_err(text)?;
+        if !aquifer_kafka_client::accepted("", response.error_code, None)
+            .is_err_and(|error| error.is_retriable())
+        {
+            return Ok(response.producer_id.0.max(0));
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    Err("the source assigns no producer ids at the moment; try again".to_owned())
+}
+
+fn checked(settings: LinkSettings) -> Result<LinkSettings> {
+    if settings.bytes_per_second == 0 { Err("the rate must be positive".to_owned()) } else { Ok(settings) }
+}
+
+/// The link's topics that match the patterns and pass the filter. Each pattern must match a topic of the link.
+fn select<'a>(
+    image: &'a Image,
+    link: &'a str,
+    patterns: &[String],
+    filter: fn(&TopicLink) -> bool,
+) -> Result<Vec<Linked<'a>>> {
+    let matches = |pattern: &&String| {
+        image.linked_topics(link).any(|it| aquifer_types::matches_pattern(pattern, &it.0.name))
+    };
+    if let Some(pattern) = patterns.iter().find(|pattern| !matches(pattern)) {
+        return Err(format!(
+            "no topic of link '{link}' matches '{pattern}'; `*` matches any text, and other characters match themselves"
+        ));
+    }
+    let selection = Selection { include: patterns.to_vec(), exclude: Vec::new() };
+    Ok(image
+        .linked_topics(link)
+        .filter(|(topic, link)| selection.contains(&topic.name) && filter(link))
+        .collect())
+}
+
+fn step((topic, link): Linked<'_>, to: LinkState) -> TopicStep {
+    TopicStep::new((topic.id, link.since), to)
+}
+
+fn reply(topics: &[Linked<'_>], warnings: Vec<String>) -> Reply {
+    Reply { topics: topics.iter().map(|(topic, _)| topic.name.to_string()).collect(), warnings }
+}
+
+fn refuse(action: &str, mut reasons: Vec<String>) -> Result<()> {
+    if reasons.len() > MAX_REASONS {
+        let more = reasons.split_off(MAX_REASONS).len();
+        reasons.push(format!("and {more} more"));
+    }
+    match reasons.is_empty() {
+        true => Ok(()),
+        false => Err(format!("no topic was {action}:\n  {}", reasons.join("\n  "))),
+    }
+}
+
+fn statuses<'a>(status: &'a LinkStatus, topics: &[Linked<'_>]) -> Vec<&'a TopicStatus> {
+    let names: BTreeSet<&str> = topics.iter().map(|(topic, _)| &*topic.name).collect();
+    status.topics.iter().filter(|topic| names.contains(&*topic.topic)).collect()
+}
+
+impl Worker {
+    /// Topics that are already being promoted are only listed in the reply, so that the command can be repeated.
+    async fn promote(&self, selected: &[Linked<'_>], keeps_current: bool, quiet_ms: i64) -> Result<Reply> {
+        if let Some((topic, _)) = selected
+            .iter()
+            .find(|(_, it)| it.state != LinkState::Following && it.keeps_current != keeps_current)
+        {
+            return Err(format!(
+                "topic '{}' is already being promoted, with another choice of --keep-source-current; cancel that promotion first",
+                topic.name
+            ));
+        }
+        let topics: Vec<_> =
+            selected.iter().copied().filter(|(_, link)| link.state == LinkState::Following).collect();
+        if topics.is_empty() {
+            return Ok(reply(selected, Vec::new()));
+        }
+        let (view, status) = (self.view()?, self.status().await?);
+        let (mut reasons, mut written) = (Vec::new(), Vec::new());
+        for topic in statuses(&status, &topics) {
+            if topic.stopped > 0 {
+                reasons.push(format!(
+                    "topic '{}' has stopped partitions; see `aquifer link status {}`",
+                    topic.topic, self.name
+                ));
+            } else if topic.writers_since(status.now_ms - quiet_ms).next().is_some() {
+                written.push(topic);
+            } else if !topic.is_current {
+                reasons.push(format!(
+                    "the copy of topic '{}' is not current; see `aquifer link status {}`",
+                    topic.topic, self.name
+                ));
+            }
+        }
+        reasons.extend(name_writers(&view, &written, status.now_ms, quiet_ms).await);
+        refuse("promoted", reasons)?;
+        let fences = within(QUERY_LIMIT, fence::applied(&view)).await?;
+        if fences.is_some()
+            && !view.client.cluster_rights().await.map_err(text)?.contains(&AclOperation::Alter)
+        {
+            return Err("the link's user needs the Alter permission on the source cluster, to deny writes to promoted topics".to_owned());
+        }
+        let steps = topics.iter().map(|it| {
+            let fences = fences.as_ref().is_some_and(|present| !present.contains(&*it.0.name));
+            TopicStep { keeps_current, fences, ..step(*it, LinkState::Fencing) }
+        });
+        self.change(LinkChange::Advance(steps.collect())).await?;
+        let mut warnings = Vec::new();
+        if fences.is_none() {
+            warnings.push(
+                "the source has no authorizer, so it still accepts writes to these topics; such records are reported, but not copied"
+                    .to_owned(),
+            );
+        }
+        let consuming: Vec<_> =
+            status.groups.iter().filter(|it| it.state == GroupState::OnSource).map(|it| &it.group).collect();
+        if !keeps_current && !consuming.is_empty() {
+            warnings.push(format!(
+                "consumers on the source receive no new records of these topics; it has members of {}",
+                listed(consuming)
+            ));
+        }
+        Ok(reply(selected, warnings))
+    }
+
+    async fn revert(&self, selected: &[Linked<'_>]) -> Result<Reply> {
+        let topics: Vec<_> = selected.iter().copied().filter(|(_, link)| link.state.is_writable()).collect();
+        let (status, mut reasons) = (self.status().await?, Vec::new());
+        for topic in statuses(&status, selected) {
+            let name = &topic.topic;
+            reasons.extend(match topic.state {
+                LinkState::Promoted => Some(format!("topic '{name}' {NOT_KEPT}; select the others with --topics")),
+                LinkState::Fencing | LinkState::Draining => Some(format!("topic '{name}' is being promoted; cancel the promotion instead")),
+                LinkState::Following | LinkState::Reverting => None,
+                _ if topic.stopped > 0 => Some(format!("topic '{name}' has stopped partitions; see `aquifer link status {}`", self.name)),
+                _ if !topic.open_transactions.is_empty() => Some(format!(
+                    "topic '{name}' has open transactions of producer id {}; stop the transactional applications first",
+                    listed(&topic.open_transactions)
+                )),
+                LinkState::Returning => topic.failure.as_ref().map(|cause| format!("topic '{name}' is not kept current: {cause}")),
+            });
+        }
+        refuse("reverted", reasons)?;
+        if !topics.is_empty() {
+            // Producers are held from now on, so the source must be able to take the remaining records.
+            within(QUERY_LIMIT, View::read(self.view()?.client.clone()))
+                .await
+                .map_err(|reason| format!("cannot read the source: {reason}"))?;
+            self.change(LinkChange::Advance(
+                topics.iter().map(|it| step(*it, LinkState::Reverting)).collect(),
+            ))
+            .await?;
+        }
+        let warning = "the topics get the source's configs again, so changes since the promotion are undone";
+        Ok(reply(selected, Vec::from_iter((!topics.is_empty()).then(|| warning.to_owned()))))
+    }
+}
+
+/// Describes the producers that still write to these topics on the source. Kafka reports neither their hosts nor their client ids, so
+/// the principals that may write are listed too.
+async fn name_writers(view: &View, topics: &[&TopicStatus], now_ms: i64, quiet_ms: i64) -> Vec<String> {
+    if topics.is_empty() {
+        return Vec::new();
+    }
+    let writers = |topic: &'_ TopicStatus| Vec::from_iter(topic.writers_since(now_ms - quiet_ms).copied());
+    let producer_ids: BTreeSet<i64> =
+        topics.iter().flat_map(|topic| writers(topic)).map(|it| it.producer_id).collect();
+    let filter =
+        TransactionFilter { producer_ids: Vec::from_iter(producer_ids), ..TransactionFilter::default() };
+    // Both queries only add detail. Kafka 2.8 cannot list transactions.
+    let transactions =
+        within(QUERY_LIMIT / 2, async { view.client.transactions(&filter).await.map_err(text) }).await;
+    let transactions: BTreeMap<_, _> =
+        transactions.unwrap_or_default().into_iter().map(|it| (it.producer_id, it.id)).collect();
+    let filter = AclFilter {
+        resource: Some(AclResource::Topic),
+        permission: Some(AclPermission::Allow),
+        ..AclFilter::default()
+    };
+    let acls = within(QUERY_LIMIT / 2, async { view.client.acls(&filter).await.map_err(text) })
+        .await
+        .unwrap_or_default();
+    let describe = |topic: &&TopicStatus| {
+        let names = writers(topic).into_iter().map(|writer| {
+            let name = match (writer.producer_id, transactions.get(&writer.producer_id)) {
+                (_, Some(id)) => format!("transactional id '{id}'"),
+                (id @ 0.., None) => format!("producer id {id}"),
+                _ => "a producer without idempotence".to_owned(),
+            };
+            format!("{name} ({} s ago)", (now_ms - writer.last_write_ms).max(0) / 1000)
+        });
+        let allowed = acls
+            .iter()
+            .filter(|acl| acl.covers_name(&topic.topic) && acl.covers_operation(AclOperation::Write));
+        let principals: BTreeSet<_> = allowed.map(|acl| &acl.principal).collect();
+        let principals = if principals.is_empty() {
+            String::new()
+        } else {
+            format!("; ACLs allow {} to write", listed(principals))
+        };
+        format!("topic '{}' is still written on the source by {}{principals}", topic.topic, listed(names))
+    };
+    let advice = format!(
+        "move or stop these producers, and promote when they have been quiet for {} s",
+        quiet_ms / 1000
+    );
+    topics.iter().map(describe).chain([advice]).collect()
+}

@@ -1,0 +1,214 @@
+//! What each broker knows about a link, and how one broker collects it from all.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use aquifer_image::{Image, LinkState, Topic};
+use aquifer_peer::codec::PackedMap;
+use aquifer_peer::{Declined, Listener, Rpc, channels};
+use aquifer_types::{LogIndex, NodeId, TopicId};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::assignment::Tracked;
+use crate::links::{LinkMetrics, Links};
+use crate::status::{GroupState, GroupStatus};
+use crate::worker::Worker;
+use crate::writers::Writer;
+use crate::{Key, Result, text};
+
+const PROGRESS: Rpc<PackedMap<Query>, PackedMap<BrokerProgress>> = Rpc::on(&channels::LINK_PROGRESS);
+
+const QUERY_LIMIT: Duration = Duration::from_secs(5);
+/// How long producers that wrote to the source directly are reported.
+pub(crate) const WRITER_MEMORY_MS: i64 = 3_600_000;
+/// A copy that reached the source's end this recently is current, although it may lack the newest records.
+const CURRENT_MS: i64 = 2_000;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Query {
+    link: String,
+    /// `None` also asks for the groups.
+    topics: Option<BTreeSet<TopicId>>,
+    /// The broker responds when it has applied this entry.
+    after: LogIndex,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct BrokerProgress {
+    partitions: Vec<(Key, PartitionProgress)>,
+    /// The topics with forwarded batches that the source has not answered.
+    forwarding: Vec<TopicId>,
+    groups: Vec<GroupStatus>,
+    failures: Vec<(String, String)>,
+}
+
+/// A partition as its leader reports it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PartitionProgress {
+    /// The state that the partition has applied.
+    pub(crate) state: Option<LinkState>,
+    pub(crate) start: i64,
+    pub(crate) end: i64,
+    pub(crate) is_durable: bool,
+    pub(crate) source_start: i64,
+    pub(crate) source_end: Option<i64>,
+    pub(crate) is_current: bool,
+    /// The producer of an open transaction.
+    pub(crate) open_producer: Option<i64>,
+    pub(crate) failure: Option<String>,
+    pub(crate) writers: Vec<Writer>,
+}
+
+impl PartitionProgress {
+    /// The offsets that one cluster has and the other one lacks.
+    pub(crate) fn lag(&self) -> Option<u64> {
+        let lag = match self.state? {
+            LinkState::Promoted => 0,
+            state if state.follows() => self.source_end? - self.end.max(self.source_start),
+            _ => self.end - self.source_end?,
+        };
+        Some(lag.max(0).unsigned_abs())
+    }
+}
+
+/// The reports of all live brokers.
+#[derive(Default)]
+pub(crate) struct Progress {
+    partitions: HashMap<Key, PartitionProgress>,
+    pub(crate) forwarding: BTreeSet<TopicId>,
+    pub(crate) groups: Vec<GroupStatus>,
+    /// The brokers that report each failure, by task and reason.
+    pub(crate) failures: BTreeMap<(String, String), Vec<NodeId>>,
+    /// The brokers that have not responded.
+    pub(crate) silent: Vec<(NodeId, String)>,
+}
+
+impl Progress {
+    /// The report for each partition of a topic. A partition has none while it moves.
+    pub(crate) fn of<'a>(
+        &'a self,
+        topic: &'a Topic,
+    ) -> impl Iterator<Item = (i32, Option<&'a PartitionProgress>)> {
+        (0..topic.partition_count).map(|index| (index, self.partitions.get(&(topic.id, index))))
+    }
+}
+
+impl Links {
+    pub(crate) fn serve_progress(&self, listener: &Listener) {
+        PROGRESS.serve(listener, self.clone(), |links, _, query: Query| async move {
+            let mut images = links.broker.parts.metadata.changes();
+            let applied = timeout(QUERY_LIMIT, images.wait_for(|image| image.applied() >= query.after)).await;
+            if !applied.is_ok_and(|applied| applied.is_ok()) {
+                return Err(Declined("the broker's metadata is behind".to_owned()));
+            }
+            Ok(links.worker(&query.link).map_err(Declined)?.progress(query.topics.as_ref()))
+        });
+    }
+}
+
+impl Worker {
+    /// Collects the progress of these topics, or of the whole link, from brokers that have at least `image`.
+    pub(crate) async fn gather(&self, topics: Option<BTreeSet<TopicId>>, image: &Image) -> Progress {
+        let query = Query { link: self.name.to_string(), topics, after: image.applied() };
+        // A broker that is starting has forwarded nothing yet.
+        let nodes = image.brokers().filter(|broker| broker.serves()).map(|broker| broker.node);
+        let mut all = Progress::default();
+        for (node, report) in join_all(nodes.map(|node| self.query(node, &query))).await {
+            let report = match report {
+                Ok(report) => report,
+                Err(reason) => {
+                    all.silent.push((node, reason));
+                    continue;
+                }
+            };
+            let leads = |key: &Key| image.partition(key.0, key.1).is_some_and(|it| it.leader == Some(node));
+            all.partitions.extend(report.partitions.into_iter().filter(|(key, _)| leads(key)));
+            all.forwarding.extend(report.forwarding);
+            all.groups.extend(report.groups);
+            report
+                .failures
+                .into_iter()
+                .for_each(|failure| all.failures.entry(failure).or_default().push(node));
+        }
+        all
+    }
+
+    async fn query(&self, node: NodeId, query: &Query) -> (NodeId, Result<BrokerProgress>) {
+        let report = match self.broker.peers.as_ref().filter(|_| node != self.broker.parts.node) {
+            Some(peers) => PROGRESS.call(peers, node, query, QUERY_LIMIT).await.map_err(text),
+            None => Ok(self.progress(query.topics.as_ref())),
+        };
+        (node, report)
+    }
+
+    fn progress(&self, topics: Option<&BTreeSet<TopicId>>) -> BrokerProgress {
+        let forwarding = self.forwarding.lock().keys().copied().collect();
+        let is_wanted = |it: &&std::sync::Arc<Tracked>| {
+            topics.is_none_or(|ids| ids.contains(&it.key.0)) && !it.partition.is_closed()
+        };
+        let tracked: Vec<_> = self.tracked.lock().values().filter(is_wanted).cloned().collect();
+        let now_ms = self.broker.now_ms();
+        let failures =
+            self.failures.lock().iter().map(|(task, reason)| ((*task).to_owned(), reason.clone())).collect();
+        BrokerProgress {
+            partitions: tracked.iter().map(|tracked| (tracked.key, tracked.progress(now_ms))).collect(),
+            forwarding,
+            groups: if topics.is_none() { self.groups.status() } else { Vec::new() },
+            failures,
+        }
+    }
+
+    pub(crate) fn metrics(&self) -> LinkMetrics {
+        let (image, progress) = (self.broker.image(), self.progress(None));
+        let mut metrics = LinkMetrics {
+            link: self.name.to_string(),
+            groups_on_both: progress.groups.iter().filter(|it| it.state == GroupState::OnBoth).count() as u64,
+            copied_bytes: self.copied_bytes.load(Ordering::Relaxed),
+            forwarded_bytes: self.forwarded_bytes.load(Ordering::Relaxed),
+            returned_bytes: self.returned_bytes.load(Ordering::Relaxed),
+            ..LinkMetrics::default()
+        };
+        if crate::status::needs_source(&image, &self.name) {
+            metrics.failures = (progress.failures.len()
+                + progress.groups.iter().filter(|it| it.failure.is_some()).count())
+                as u64;
+        }
+        for (key, partition) in &progress.partitions {
+            let Some(link) = image.topic(key.0).and_then(|topic| topic.link.as_ref()) else { continue };
+            let is_stopped = link.stopped.contains_key(&key.1);
+            metrics.stopped_partitions += u64::from(is_stopped);
+            metrics.failures +=
+                u64::from(partition.failure.is_some() && !is_stopped && link.state != LinkState::Promoted);
+            *(if link.state.follows() { &mut metrics.copy_lag } else { &mut metrics.return_lag }) +=
+                partition.lag().unwrap_or(0);
+        }
+        metrics
+    }
+}
+
+impl Tracked {
+    fn progress(&self, now_ms: i64) -> PartitionProgress {
+        let (mut track, log) = (self.state.lock(), self.partition.linked_log());
+        // The partition may already have a state for which nothing has been tracked yet.
+        let source_end = track
+            .source_end
+            .filter(|_| log.state.map(LinkState::follows) == Some(track.link.state.follows()));
+        let is_current = source_end.is_some_and(|end| end <= log.end)
+            || track.current_ms.is_some_and(|at_ms| now_ms - at_ms < CURRENT_MS);
+        PartitionProgress {
+            state: log.state,
+            start: self.partition.log_start_offset(),
+            end: log.end,
+            is_durable: self.partition.high_watermark() >= log.end,
+            source_start: track.source_start,
+            source_end,
+            is_current: is_current && track.failure.is_none() && !track.is_stopped,
+            open_producer: log.open_producer,
+            failure: track.failure.clone(),
+            writers: track.writers.since(now_ms - WRITER_MEMORY_MS, now_ms),
+        }
+    }
+}

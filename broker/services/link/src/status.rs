@@ -1,0 +1,466 @@
+//! The status of a link: its topics, groups and problems, and the operator's next step.
+
+use std::collections::BTreeMap;
+
+use aquifer_image::{Image, Link, LinkSettings, LinkState, LinkStop, Topic, TopicLink};
+use serde::{Deserialize, Serialize};
+
+use crate::Result;
+use crate::catalog::is_selected;
+use crate::progress::Progress;
+use crate::worker::Worker;
+use crate::writers::Writer;
+
+/// A producer that has written to the source within this time still counts as using it.
+pub(crate) const QUIET_MS: i64 = 30_000;
+/// The names that one sentence lists.
+const MAX_NAMES: usize = 5;
+
+/// The status of a link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkStatus {
+    /// Its name.
+    pub name: String,
+    /// The cluster id of its source.
+    pub source: String,
+    /// What it copies.
+    pub settings: LinkSettings,
+    /// Its topics, by name.
+    pub topics: Vec<TopicStatus>,
+    /// The number of selected topics that the link has not created yet. `None` while the source's topics are unknown.
+    pub pending_topics: Option<usize>,
+    /// The selected groups of the source, and the groups that have moved, by id.
+    pub groups: Vec<GroupStatus>,
+    /// What needs the operator's attention.
+    pub problems: Vec<Problem>,
+    /// What the operator should do next.
+    pub next_step: String,
+    /// The broker's time.
+    pub now_ms: i64,
+}
+
+/// A linked topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicStatus {
+    /// Its name.
+    pub topic: String,
+    /// Its state.
+    pub state: LinkState,
+    /// Its number of partitions.
+    pub partitions: i32,
+    /// The offsets between the start and the end of its partitions, on the cluster that is ahead.
+    pub offsets: u64,
+    /// The offsets that the other cluster lacks. `None` while a partition has not reported.
+    pub lag: Option<u64>,
+    /// Whether the copy of every partition has reached the source's end within the last seconds.
+    pub is_current: bool,
+    /// The number of partitions that the link has stopped working on.
+    pub stopped: usize,
+    /// Why the last attempt of one of its partitions has failed.
+    pub failure: Option<String>,
+    /// Whether the link denies other producers to write to the source, if the source has an authorizer.
+    pub fenced: bool,
+    /// The producers that have written to the source directly within the last hour.
+    pub writers: Vec<Writer>,
+    /// The producers that have open transactions.
+    pub open_transactions: Vec<i64>,
+    /// The end of each partition at the first promotion, if there was one. Later batches differ between the clusters.
+    pub identical_ends: Vec<i64>,
+}
+
+/// On which cluster a group consumes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupState {
+    /// It has members on the source, and its positions are copied from there.
+    OnSource,
+    /// It has no members, and its positions are copied from the source.
+    #[default]
+    Idle,
+    /// It has members here.
+    Moved,
+    /// It has moved here and has no members. The source has its positions.
+    MovedIdle,
+    /// It has members on both clusters.
+    OnBoth,
+}
+
+/// A group of a link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupStatus {
+    /// Its id.
+    pub group: String,
+    /// Where it consumes.
+    pub state: GroupState,
+    /// Why the members that try to join here must wait.
+    pub waits_for: Option<String>,
+    /// Why its positions could not be copied.
+    pub failure: Option<String>,
+}
+
+impl GroupStatus {
+    /// The state in words.
+    pub fn describe(&self) -> String {
+        let state = match self.state {
+            GroupState::Idle | GroupState::MovedIdle if self.failure.is_some() => "unknown",
+            GroupState::OnSource => "members on the source",
+            GroupState::Idle => "no members; follows the source",
+            GroupState::Moved => "members here",
+            GroupState::MovedIdle => "moved; no members, and the source has its positions",
+            GroupState::OnBoth => "members on both clusters",
+        };
+        self.waits_for.as_ref().map_or(state.to_owned(), |reason| format!("waiting to move here: {reason}"))
+    }
+}
+
+/// Something that keeps a link from working.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// The partitions, the group or the task that it concerns.
+    pub subject: String,
+    /// What has happened.
+    pub cause: String,
+    /// What the operator can do.
+    pub remedy: String,
+}
+
+/// The remedy of a failure that the link retries.
+fn remedy(cause: &str) -> &'static str {
+    let mentions = |words: &[&str]| words.iter().any(|word| cause.to_lowercase().contains(word));
+    if mentions(&["authorization", "permission", "may not"]) {
+        "grant the link's user the permissions that `aquifer link check` lists"
+    } else if mentions(&["authentication", ".properties", "bootstrap.servers"]) {
+        "check the source, and the link's file in link.config.dir; the brokers read it again within seconds"
+    } else if mentions(&["another topic of that name"]) {
+        "delete this cluster's topic, or exclude it with `aquifer link alter --exclude-topics`"
+    } else if mentions(&["timestamp", "larger than", "too large"]) {
+        "raise the topic's max.message.bytes or message.timestamp.before.max.ms on the source"
+    } else {
+        "the link retries by itself; if the failure persists, correct its cause"
+    }
+}
+
+/// The cause and the remedy of a stop.
+pub(crate) fn explain(link: &str, topic: &str, stop: LinkStop) -> (String, String) {
+    let again =
+        format!("delete the topic here with `aquifer topic delete {topic}`, and the link copies it again");
+    let keep = format!("keep the copy with `aquifer link detach {link} --topics {topic} --force`");
+    let resume = format!("`aquifer link resume {link} --topics {topic}`");
+    match stop {
+        LinkStop::Deleted => {
+            ("the topic was deleted on the source".to_owned(), format!("delete it here too, or {keep}"))
+        }
+        LinkStop::Recreated => (
+            "the topic was deleted and created again on the source".to_owned(),
+            format!("{again}, or {keep}"),
+        ),
+        LinkStop::Truncated(end) => (
+            format!(
+                "the source has lost or replaced records before offset {end}, for example in an unclean leader election"
+            ),
+            format!("{again}, or {keep}"),
+        ),
+        LinkStop::Outrun(first, end) => (
+            format!("the source deleted the offsets {first} to {} before they were copied", end - 1),
+            format!("continue after them with {resume}, and raise the link's rate or the source's retention"),
+        ),
+        LinkStop::Overdue => (
+            "the copy was behind for longer than delete.retention.ms, so it may lack tombstones".to_owned(),
+            format!(
+                "{again}; or continue with {resume}, and then compare the clusters with `aquifer link verify`"
+            ),
+        ),
+        LinkStop::Undecided(end) => (
+            format!(
+                "the copy was behind for longer than delete.retention.ms, so the marker of a transaction before offset {end} may be gone"
+            ),
+            format!("{again}, or {keep}"),
+        ),
+        LinkStop::Unreadable(offset) => (
+            format!("the source's batch at offset {offset} is damaged"),
+            format!(
+                "repair the partition on the source, for example by moving its leader, and then run {resume}"
+            ),
+        ),
+        LinkStop::Diverged(offset) => (
+            format!(
+                "the source's log differs from offset {offset} or later: another client has written to it since the promotion, or it \
+                 has lost records"
+            ),
+            format!(
+                "stop any producer that still uses the source, and save its records; then run `aquifer link detach {link} --topics \
+                 {topic}`. This cluster's log is complete, but the topic can return to the source only with MirrorMaker"
+            ),
+        ),
+    }
+}
+
+/// Whether a failure to reach the source matters. It may be switched off once all topics are promoted.
+pub(crate) fn needs_source(image: &Image, link: &str) -> bool {
+    let mut topics = image.linked_topics(link).peekable();
+    topics.peek().is_none() || topics.any(|(_, link)| link.state != LinkState::Promoted)
+}
+
+/// Joins the first few names.
+pub(crate) fn listed<T: ToString>(names: impl IntoIterator<Item = T>) -> String {
+    let mut names: Vec<String> = names.into_iter().map(|name| name.to_string()).collect();
+    let more = names.len().saturating_sub(MAX_NAMES);
+    names.truncate(MAX_NAMES);
+    if more == 0 { names.join(", ") } else { format!("{} and {more} more", names.join(", ")) }
+}
+
+impl Worker {
+    pub(crate) async fn status(&self) -> Result<LinkStatus> {
+        let image = self.broker.image();
+        let (link, mut progress) = (self.link(&image)?, self.gather(None, &image).await);
+        let mut problems = task_problems(&progress, needs_source(&image, &self.name));
+        let mut failures = BTreeMap::<String, Vec<String>>::new();
+        let mut topics = Vec::new();
+        for (topic, linked) in image.linked_topics(&self.name) {
+            topics.push(topic_status(topic, linked, &progress));
+            problems.extend(stop_problems(link, topic, linked));
+            for (index, report) in progress
+                .of(topic)
+                .filter(|it| linked.state != LinkState::Promoted && !linked.stopped.contains_key(&it.0))
+            {
+                if let Some(reason) = report.and_then(|it| it.failure.clone()) {
+                    failures.entry(reason).or_default().push(format!("{}-{index}", topic.name));
+                }
+            }
+        }
+        problems.extend(failures.into_iter().map(|(cause, places)| Problem {
+            subject: listed(places),
+            remedy: remedy(&cause).to_owned(),
+            cause,
+        }));
+        progress.groups.sort_by(|one, other| one.group.cmp(&other.group));
+        progress.groups.dedup_by(|one, other| one.group == other.group);
+        if needs_source(&image, &self.name) {
+            problems.extend(group_problems(&progress.groups));
+        }
+        let pending = |view: std::sync::Arc<crate::source::View>| {
+            view.topics
+                .iter()
+                .filter(|(name, it)| is_selected(link, name, it) && image.topic_by_name(name).is_none())
+                .count()
+        };
+        let mut status = LinkStatus {
+            name: link.name.to_string(),
+            source: link.source.clone(),
+            settings: link.settings.clone(),
+            topics,
+            pending_topics: self.view().ok().map(pending),
+            groups: progress.groups,
+            problems,
+            next_step: String::new(),
+            now_ms: self.broker.now_ms(),
+        };
+        status.next_step = status.next_step();
+        Ok(status)
+    }
+}
+
+fn task_problems(progress: &Progress, needs_source: bool) -> Vec<Problem> {
+    let silent = progress.silent.iter().map(|(node, reason)| Problem {
+        subject: format!("broker {node}"),
+        cause: format!("the broker does not report its progress: {reason}"),
+        remedy: "check the broker with `aquifer cluster status`".to_owned(),
+    });
+    let failed = progress.failures.iter().filter(|_| needs_source).map(|((task, reason), nodes)| Problem {
+        subject: format!("{task} (broker {})", listed(nodes)),
+        cause: reason.clone(),
+        remedy: if task == crate::transitions::CANCELLED {
+            "correct the cause, and repeat the command"
+        } else {
+            remedy(reason)
+        }
+        .to_owned(),
+    });
+    silent.chain(failed).collect()
+}
+
+/// One problem for each kind of stop in the topic.
+fn stop_problems(link: &Link, topic: &Topic, linked: &TopicLink) -> Vec<Problem> {
+    let mut kinds: Vec<(LinkStop, Vec<String>)> = Vec::new();
+    for (index, stop) in &linked.stopped {
+        let place = format!("{}-{index}", topic.name);
+        match kinds
+            .iter_mut()
+            .find(|(first, _)| std::mem::discriminant(first) == std::mem::discriminant(stop))
+        {
+            Some((_, places)) => places.push(place),
+            None => kinds.push((*stop, vec![place])),
+        }
+    }
+    let problem = |(stop, places): (LinkStop, Vec<String>)| {
+        let (mut cause, remedy) = explain(&link.name, &topic.name, stop);
+        if places.len() > 1
+            && matches!(stop, LinkStop::Truncated(_) | LinkStop::Outrun(..) | LinkStop::Diverged(_))
+        {
+            cause += &format!(" (the offsets are those of {})", places[0]);
+        }
+        Problem { subject: listed(places), cause, remedy }
+    };
+    kinds.into_iter().map(problem).collect()
+}
+
+fn group_problems(groups: &[GroupStatus]) -> Vec<Problem> {
+    let mut by_cause = BTreeMap::<(&str, &str), Vec<&str>>::new();
+    for group in groups {
+        let on_both =
+            ("members on both clusters process the same records", "stop the members on one of the clusters");
+        let problem = (group.state == GroupState::OnBoth).then_some(on_both);
+        if let Some(problem) = problem.or(group.failure.as_deref().map(|reason| (reason, remedy(reason)))) {
+            by_cause.entry(problem).or_default().push(&group.group);
+        }
+    }
+    let problem = |((cause, remedy), groups): ((&str, &str), Vec<&str>)| Problem {
+        subject: format!("group {}", listed(groups)),
+        cause: cause.to_owned(),
+        remedy: remedy.to_owned(),
+    };
+    by_cause.into_iter().map(problem).collect()
+}
+
+fn topic_status(topic: &Topic, link: &TopicLink, progress: &Progress) -> TopicStatus {
+    let reports = || progress.of(topic).filter_map(|(_, report)| report);
+    let mut writers = BTreeMap::new();
+    for writer in reports().flat_map(|it| &it.writers) {
+        let last_write_ms = writers.entry(writer.producer_id).or_insert(writer.last_write_ms);
+        *last_write_ms = writer.last_write_ms.max(*last_write_ms);
+    }
+    let mut open_transactions: Vec<_> = reports().filter_map(|it| it.open_producer).collect();
+    open_transactions.sort_unstable();
+    open_transactions.dedup();
+    let offsets = reports().map(|it| it.end.max(it.source_end.unwrap_or(0)) - it.start.max(it.source_start));
+    TopicStatus {
+        topic: topic.name.to_string(),
+        state: link.state,
+        partitions: topic.partition_count,
+        offsets: offsets.map(|offsets| offsets.max(0).unsigned_abs()).sum(),
+        lag: progress.of(topic).map(|(_, report)| report?.lag()).sum(),
+        is_current: progress.of(topic).all(|(_, report)| report.is_some_and(|it| it.is_current)),
+        stopped: link.stopped.len(),
+        failure: reports().find_map(|it| it.failure.clone()),
+        fenced: link.fenced,
+        writers: writers
+            .into_iter()
+            .map(|(producer_id, last_write_ms)| Writer { producer_id, last_write_ms })
+            .collect(),
+        open_transactions,
+        identical_ends: link.identical_ends.clone(),
+    }
+}
+
+impl TopicStatus {
+    /// The state in words.
+    pub fn describe(&self) -> &'static str {
+        match self.state {
+            _ if self.stopped > 0 => "stopped",
+            LinkState::Following if self.is_current => "following",
+            LinkState::Following => "copying",
+            LinkState::Fencing | LinkState::Draining => "promoting",
+            LinkState::Promoted => "promoted",
+            LinkState::Returning => "promoted, source kept current",
+            LinkState::Reverting => "reverting",
+        }
+    }
+
+    /// The producers that have written to the source directly since this time.
+    pub fn writers_since(&self, since_ms: i64) -> impl Iterator<Item = &Writer> {
+        self.writers.iter().filter(move |writer| writer.last_write_ms >= since_ms)
+    }
+
+    /// What a promotion or a revert of the topic is waiting for. `None` if none is in progress.
+    pub fn waits_for(&self) -> Option<String> {
+        Some(match self.state {
+            LinkState::Following if self.fenced => "the source to accept writes again".to_owned(),
+            LinkState::Following | LinkState::Promoted | LinkState::Returning => return None,
+            _ if self.stopped > 0 => "its stopped partitions".to_owned(),
+            _ if !self.open_transactions.is_empty() => {
+                format!("the open transactions of producer id {}", listed(&self.open_transactions))
+            }
+            _ => match self.lag {
+                Some(0) => "both clusters to confirm the ends of their logs".to_owned(),
+                Some(lag) => format!("the copy of {lag} offsets"),
+                None => "the leaders of its partitions".to_owned(),
+            },
+        })
+    }
+}
+
+impl LinkStatus {
+    /// The producers that count as still using the source.
+    pub fn active_writers<'a>(&self, topic: &'a TopicStatus) -> impl Iterator<Item = &'a Writer> + use<'a> {
+        topic.writers_since(self.now_ms - QUIET_MS)
+    }
+
+    fn next_step(&self) -> String {
+        let name = &self.name;
+        let topics = |filter: &dyn Fn(&TopicStatus) -> bool| {
+            Some(listed(self.topics.iter().filter(|it| filter(it)).map(|it| &it.topic)))
+                .filter(|names| !names.is_empty())
+        };
+        let follows = |topic: &TopicStatus| topic.state == LinkState::Following;
+        let consuming: Vec<_> =
+            self.groups.iter().filter(|it| it.state == GroupState::OnSource).map(|it| &it.group).collect();
+        let change = match self
+            .groups
+            .iter()
+            .any(|it| !matches!(it.state, GroupState::OnSource | GroupState::Idle))
+        {
+            true => "Change bootstrap.servers to this cluster",
+            false => {
+                "Import any SCRAM users with `aquifer link import-users`. Then change bootstrap.servers to this cluster"
+            }
+        };
+        if let Some((topic, awaited)) = self.topics.iter().find_map(|topic| Some((topic, topic.waits_for()?)))
+        {
+            let command = if topic.state == LinkState::Reverting { "revert" } else { "promote" };
+            let cancel = if follows(topic) {
+                String::new()
+            } else {
+                format!(" `aquifer link {command} {name} --cancel` cancels the change.")
+            };
+            format!("Wait: topic '{}' is waiting for {awaited}.{cancel}", topic.topic)
+        } else if !self.problems.is_empty() {
+            "Resolve the problems above.".to_owned()
+        } else if (self.pending_topics != Some(0) && self.topics.is_empty())
+            || self.pending_topics > Some(0)
+            || topics(&|topic| follows(topic) && !topic.is_current).is_some()
+        {
+            format!("Wait for the copy. `aquifer link status {name} --wait` shows its progress.")
+        } else if self.topics.is_empty() {
+            format!(
+                "No topic of the source is selected. Change the selection with `aquifer link alter {name} --topics PATTERN`."
+            )
+        } else if topics(&|topic| follows(topic) && topic.identical_ends.is_empty()).is_none()
+            && let Some(topics) = topics(&follows)
+        {
+            format!("Move the clients of {topics} back to the source, or promote the topics again.")
+        } else if let Some(topics) =
+            topics(&|topic| follows(topic) && self.active_writers(topic).next().is_some())
+        {
+            let groups = if consuming.is_empty() {
+                String::new()
+            } else {
+                format!(", and the consumers of {}", listed(consuming))
+            };
+            format!("{change} for the producers of {topics}{groups}.")
+        } else if !consuming.is_empty() && self.topics.iter().all(follows) {
+            format!("{change} for the consumers of {}. Then promote the topics.", listed(consuming))
+        } else if topics(&follows).is_some() {
+            format!(
+                "Run `aquifer link verify {name} --source-config FILE --command-config FILE`, and then `aquifer link promote {name} --keep-source-current`."
+            )
+        } else if !consuming.is_empty() {
+            format!("Change bootstrap.servers to this cluster for the consumers of {}.", listed(consuming))
+        } else if topics(&|topic| topic.state == LinkState::Returning).is_some() {
+            format!(
+                "Finish with `aquifer link delete {name}`, or return to the source with `aquifer link revert {name}`."
+            )
+        } else {
+            format!("Finish with `aquifer link delete {name}`.")
+        }
+    }
+}

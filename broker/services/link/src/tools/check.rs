@@ -1,0 +1,386 @@
+//! `aquifer link check`: what a link would copy from a cluster, and what is in its way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::{LinkSettings, is_internal};
+use aquifer_kafka_client::{
+    AclFilter, AclOperation, Client, ClientError, Resource, ResourceKind, TopicPartition,
+};
+use aquifer_runtime::boxed;
+use futures::{StreamExt as _, stream};
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::{ApiKey, DescribeGroupsRequest, GroupId};
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use crate::access::has_group_configs;
+use crate::assignment::COPY_LANES;
+use crate::source::{Bound, View, newest_version};
+use crate::status::listed;
+use crate::topic_configs::{self, Described, translate};
+use crate::{Result, fence, text};
+
+/// How long the source's write rate is observed.
+const SAMPLE_TIME: Duration = Duration::from_secs(2);
+const CONCURRENT_GROUPS: usize = 8;
+
+/// The result of a check.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct CheckReport {
+    /// The source's cluster id.
+    pub cluster: String,
+    /// The number of its live brokers.
+    pub brokers: usize,
+    /// The topics that would be copied.
+    pub topics: Vec<CheckedTopic>,
+    /// The number of groups whose positions would be copied, by kind.
+    pub groups: BTreeMap<String, usize>,
+    /// The number of ACLs that would be copied.
+    pub acls: usize,
+    /// The number of entities whose quotas would be copied.
+    pub quotas: usize,
+    /// The SCRAM users, which must be imported separately.
+    pub users: Vec<String>,
+    /// What would not be copied.
+    pub not_copied: Vec<String>,
+    /// The permissions that the user lacks, each with its purpose.
+    pub missing_permissions: Vec<String>,
+    /// What the operator should know.
+    pub warnings: Vec<String>,
+    /// The size of one replica of the topics.
+    pub bytes: u64,
+    /// How fast the topics grew during the check.
+    pub written_bytes_per_second: u64,
+    /// The link's rate, or the lower one that the source's socket buffers allow.
+    pub copy_bytes_per_second: u64,
+    /// How long the copy would take. `None` if the size is unknown, or the copy would never catch up.
+    pub copy_seconds: Option<u64>,
+}
+
+/// A topic that would be copied.
+#[derive(Clone, Debug, Serialize)]
+pub struct CheckedTopic {
+    /// Its name.
+    pub topic: String,
+    /// Its number of partitions.
+    pub partitions: usize,
+    /// The size of one replica, if the user may know it.
+    pub bytes: Option<u64>,
+}
+
+/// Examines the cluster that `client` connects to.
+///
+/// # Errors
+/// The cluster does not respond, or is older than Kafka 2.8.
+#[boxed]
+pub async fn check(client: Client, settings: &LinkSettings) -> Result<CheckReport> {
+    let view = View::read(Arc::new(client)).await?;
+    let began = Instant::now();
+    let is_supported = newest_version(&view.client, ApiKey::DescribeProducers).await?.is_some();
+    let round_trip = began.elapsed();
+    if !is_supported {
+        return Err(
+            "the source is older than Kafka 2.8; upgrade it, or migrate with MirrorMaker 2".to_owned()
+        );
+    }
+    let (mut names, mut excluded) = (Vec::new(), Vec::new());
+    for (name, _) in view.topics.iter().filter(|(name, topic)| !topic.is_internal && !is_internal(name)) {
+        (if settings.topics.contains(name) { &mut names } else { &mut excluded }).push(&**name);
+    }
+    let report =
+        CheckReport { cluster: view.cluster.clone(), brokers: view.brokers.len(), ..CheckReport::default() };
+    let mut check = Check { view: &view, settings, report };
+    check.note(|report| &mut report.not_copied, "topics that are not selected", excluded);
+    if names.is_empty() {
+        let reason = "Describe on the topics, or --topics matches none; in a pattern, only `*` is special";
+        check.report.missing_permissions.push(reason.to_owned());
+    }
+    check.permissions(&names).await?;
+    check.configs(&names).await?;
+    check.groups().await?;
+    check.access(&names).await?;
+    check.sizes(&names).await?;
+    check.estimate(round_trip).await;
+    Ok(check.report)
+}
+
+struct Check<'a> {
+    view: &'a View,
+    settings: &'a LinkSettings,
+    report: CheckReport,
+}
+
+/// `None` if the user lacks a permission, which is reported separately, or the source lacks the feature.
+fn permitted<T>(result: std::result::Result<T, ClientError>) -> Result<Option<T>> {
+    use Code::{
+        ClusterAuthorizationFailed, DelegationTokenAuthDisabled, DelegationTokenRequestNotAllowed,
+        SecurityDisabled, UnsupportedVersion,
+    };
+    match result.as_ref().err().and_then(ClientError::code) {
+        Some(
+            ClusterAuthorizationFailed
+            | SecurityDisabled
+            | UnsupportedVersion
+            | DelegationTokenAuthDisabled
+            | DelegationTokenRequestNotAllowed,
+        ) => Ok(None),
+        _ if matches!(result, Err(ClientError::Unsupported { .. })) => Ok(None),
+        _ => result.map(Some).map_err(text),
+    }
+}
+
+impl Check<'_> {
+    /// Adds a line about some names to a list of the report, unless there are none.
+    fn note<T: ToString>(
+        &mut self,
+        list: fn(&mut CheckReport) -> &mut Vec<String>,
+        what: &str,
+        names: Vec<T>,
+    ) {
+        if !names.is_empty() {
+            list(&mut self.report).push(format!("{what}: {}", listed(names)));
+        }
+    }
+
+    async fn permissions(&mut self, names: &[&str]) -> Result<()> {
+        use AclOperation::{Alter, Describe, DescribeConfigs, Read, Write};
+        let on_cluster = self.view.client.cluster_rights().await.map_err(text)?;
+        let purposes = [
+            (Describe, "Describe on the cluster, to list all groups, ACLs and sizes"),
+            (DescribeConfigs, "DescribeConfigs on the cluster, to copy quotas"),
+            (Alter, "Alter on the cluster, to promote topics and to keep the source current"),
+        ];
+        let missing = purposes.iter().filter(|(operation, _)| !on_cluster.contains(operation));
+        self.report.missing_permissions.extend(missing.map(|(_, purpose)| (*purpose).to_owned()));
+        let purposes = [
+            (Read, "Read, to copy the records of these topics"),
+            (DescribeConfigs, "DescribeConfigs, to create these topics"),
+            (Write, "Write, to forward the producers of these topics"),
+        ];
+        let denied =
+            fence::denied(&self.view.client, names, &purposes.map(|(operation, _)| operation)).await?;
+        for (operation, purpose) in purposes {
+            let topics =
+                denied.iter().filter(|(_, denied)| *denied == operation).map(|(topic, _)| topic).collect();
+            self.note(|report| &mut report.missing_permissions, purpose, topics);
+        }
+        Ok(())
+    }
+
+    async fn configs(&mut self, names: &[&str]) -> Result<()> {
+        let described = topic_configs::describe(&self.view.client, ResourceKind::Topic, names).await?;
+        let described: Vec<(String, Described)> =
+            described.into_iter().filter_map(|(name, it)| Some((name, it.ok()?))).collect();
+        let mut omitted = BTreeMap::<String, Vec<&String>>::new();
+        for (topic, configs) in &described {
+            for config in translate(configs, |definition| definition.default().to_owned()).omitted {
+                omitted.entry(config).or_default().push(topic);
+            }
+        }
+        for (config, topics) in omitted {
+            self.note(
+                |report| &mut report.not_copied,
+                &format!("the config {config}, which has no effect in Aquifer, of"),
+                topics,
+            );
+        }
+        type Applies = fn(&str) -> bool;
+        let warnings: [(&str, Applies, &str); 4] = [
+            (
+                "message.format.version",
+                |value| value.starts_with("0.") && !value.starts_with("0.11"),
+                "an old message format rejects idempotent producers and the way back; raise message.format.version of",
+            ),
+            (
+                "message.timestamp.type",
+                |value| value == "LogAppendTime",
+                "records that return to the source get new timestamps in these topics with LogAppendTime",
+            ),
+            (
+                "unclean.leader.election.enable",
+                |value| value == "true",
+                "an unclean leader election would stop the copy of",
+            ),
+            (
+                "remote.storage.enable",
+                |value| value == "true",
+                "tiered records are copied, but are missing from the size of",
+            ),
+        ];
+        for (name, applies, warning) in warnings {
+            let topics = described
+                .iter()
+                .filter(|(_, configs)| configs.get(name).is_some_and(|(value, _)| applies(value)));
+            self.note(|report| &mut report.warnings, warning, topics.map(|(topic, _)| topic).collect());
+        }
+        Ok(())
+    }
+
+    async fn groups(&mut self) -> Result<()> {
+        let client = &self.view.client;
+        let (selected, excluded): (Vec<_>, Vec<_>) = client
+            .groups()
+            .await
+            .map_err(text)?
+            .into_iter()
+            .partition(|group| self.settings.groups.contains(&group.id));
+        self.note(
+            |report| &mut report.not_copied,
+            "groups that are not selected",
+            excluded.iter().map(|it| &it.id).collect(),
+        );
+        for group in &selected {
+            *self
+                .report
+                .groups
+                .entry(group.kind.map_or("unknown", |kind| kind.name()).to_owned())
+                .or_default() += 1;
+        }
+        let lacks_read = selected.iter().map(|group| async move {
+            let request =
+                DescribeGroupsRequest::default().with_groups(vec![GroupId(group.id.clone().into())]);
+            let coordinator = match client.coordinator(&group.id).await {
+                Err(error) if error.code() == Some(Code::GroupAuthorizationFailed) => return Some(&group.id),
+                found => found.ok()?,
+            };
+            let found = client
+                .to(&coordinator, &request.with_include_authorized_operations(true))
+                .await
+                .ok()?
+                .groups
+                .pop()?;
+            let is_known = found.error_code == 0 && found.authorized_operations >= 0;
+            (is_known && found.authorized_operations & (1 << AclOperation::Read.code()) == 0)
+                .then_some(&group.id)
+        });
+        let lacking: Vec<_> =
+            stream::iter(lacks_read.collect::<Vec<_>>()).buffered(CONCURRENT_GROUPS).collect().await;
+        let purpose = "Read, to copy the positions of these groups";
+        self.note(|report| &mut report.missing_permissions, purpose, lacking.into_iter().flatten().collect());
+        if has_group_configs(client).await? {
+            let ids: Vec<&str> =
+                selected.iter().map(|group| &*group.id).filter(|id| !id.is_empty()).collect();
+            let described = topic_configs::describe(client, ResourceKind::Group, &ids).await?;
+            let denied = described.into_iter().filter_map(|(id, configs)| configs.is_err().then_some(id));
+            let purpose = "DescribeConfigs, to copy the configs of these groups";
+            self.note(|report| &mut report.missing_permissions, purpose, denied.collect());
+        }
+        Ok(())
+    }
+
+    async fn access(&mut self, names: &[&str]) -> Result<()> {
+        let client = &self.view.client;
+        match client.acls(&AclFilter::default()).await {
+            Err(error) if error.code() == Some(Code::SecurityDisabled) => {
+                let warning =
+                    "the source has no authorizer, so a promotion cannot keep producers from writing to it";
+                self.report.warnings.push(warning.to_owned());
+            }
+            listed => {
+                let acls = permitted(listed)?.unwrap_or_default();
+                let on_topics: Vec<_> = acls
+                    .iter()
+                    .filter(|acl| acl.resource == aquifer_kafka_client::AclResource::Topic)
+                    .collect();
+                let open = names.iter().filter(|name| !on_topics.iter().any(|acl| acl.covers_name(name)));
+                let warning = "if the source has allow.everyone.if.no.acl.found=true, a promotion also locks consumers out of these topics without ACLs";
+                self.note(|report| &mut report.warnings, warning, open.collect());
+                let warning = "--keep-source-current requires that this user is in the source's super.users, which no client can query";
+                self.report.warnings.push(warning.to_owned());
+                self.report.acls = if self.settings.copies_access { acls.len() } else { 0 };
+            }
+        }
+        match self.settings.copies_access {
+            true => self.report.quotas = permitted(client.quotas().await)?.map_or(0, |quotas| quotas.len()),
+            false => self.report.not_copied.push("ACLs and quotas, because of --no-access".to_owned()),
+        }
+        self.report.users =
+            permitted(client.users().await)?.unwrap_or_default().into_iter().map(|user| user.name).collect();
+        self.report
+            .not_copied
+            .push("broker options, delegation tokens and subscriptions to client metrics".to_owned());
+        self.report.not_copied.push(
+            "topics and groups that this user may not describe, which the source does not list".to_owned(),
+        );
+        Ok(())
+    }
+
+    async fn sizes(&mut self, names: &[&str]) -> Result<()> {
+        let mut sizes = BTreeMap::<TopicPartition, u64>::new();
+        for (place, bytes) in
+            permitted(self.view.client.replica_sizes(None).await)?.unwrap_or_default().into_values().flatten()
+        {
+            let largest = sizes.entry(place).or_default();
+            *largest = bytes.max(0).unsigned_abs().max(*largest);
+        }
+        let places = |name: &str| {
+            Vec::from_iter(
+                (0..self.view.topics[name].leaders.len() as i32)
+                    .map(|index| TopicPartition::new(name, index)),
+            )
+        };
+        for name in names {
+            let (places, topic) = (places(name), (*name).to_owned());
+            let bytes = places.iter().map(|place| sizes.get(place).copied()).sum();
+            self.report.topics.push(CheckedTopic { topic, partitions: places.len(), bytes });
+        }
+        self.report.bytes = self.report.topics.iter().filter_map(|topic| topic.bytes).sum();
+        let places: Vec<_> = names.iter().flat_map(|name| places(name)).collect();
+        let starts = self.view.offsets(&places, Bound::Start).await;
+        let (before, began) = (self.view.offsets(&places, Bound::HighWatermark).await, Instant::now());
+        sleep(SAMPLE_TIME).await;
+        let (after, mut written, mut unavailable) =
+            (self.view.offsets(&places, Bound::HighWatermark).await, 0.0, BTreeSet::new());
+        for place in &places {
+            match (&starts[place], &before[place], &after[place]) {
+                (Ok(start), Ok(before), Ok(after)) => {
+                    let record_bytes =
+                        *sizes.get(place).unwrap_or(&0) as f64 / (before - start).max(1) as f64;
+                    written += (after - before) as f64 * record_bytes;
+                }
+                _ => drop(unavailable.insert(place)),
+            }
+        }
+        self.report.written_bytes_per_second = (written / began.elapsed().as_secs_f64()) as u64;
+        self.note(
+            |report| &mut report.warnings,
+            "these partitions are unavailable",
+            Vec::from_iter(unavailable),
+        );
+        Ok(())
+    }
+
+    /// A connection carries at most one socket buffer for each round trip.
+    async fn estimate(&mut self, round_trip: Duration) {
+        let client = &self.view.client;
+        let first = client
+            .metadata(Some(&[]))
+            .await
+            .ok()
+            .and_then(|metadata| metadata.nodes.first().map(|node| node.id));
+        let configs = client
+            .configs(&Resource { kind: ResourceKind::Broker, name: first.unwrap_or(0).to_string() })
+            .await;
+        let buffer =
+            configs.unwrap_or_default().into_iter().find(|entry| entry.name == "socket.send.buffer.bytes");
+        let buffer = buffer.and_then(|entry| entry.value?.parse::<u64>().ok());
+        let partitions: usize = self.report.topics.iter().map(|topic| topic.partitions).sum();
+        let connections = (self.report.brokers as u64 * COPY_LANES).min(partitions.max(1) as u64);
+        // Below this round trip, the measurement is mostly the time that the broker takes.
+        let limit = buffer.filter(|_| round_trip > Duration::from_millis(10));
+        let limit = limit.map(|bytes| ((bytes * connections) as f64 / round_trip.as_secs_f64()) as u64);
+        let report = &mut self.report;
+        report.copy_bytes_per_second = self.settings.bytes_per_second.min(limit.unwrap_or(u64::MAX));
+        if report.copy_bytes_per_second < self.settings.bytes_per_second {
+            report.warnings.push(format!(
+                "with a round trip of {} ms from this host, the source's socket.send.buffer.bytes limits the copy; set it to -1",
+                round_trip.as_millis()
+            ));
+        }
+        let net = report.copy_bytes_per_second.saturating_sub(report.written_bytes_per_second);
+        let is_known = net > 0 && report.topics.iter().all(|topic| topic.bytes.is_some());
+        report.copy_seconds = is_known.then(|| report.bytes.div_ceil(net));
+    }
+}

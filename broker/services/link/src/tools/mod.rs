@@ -1,0 +1,9 @@
+//! The parts of `aquifer link` that run in the command line: they read the source themselves, and change nothing.
+
+mod check;
+mod scram;
+mod verify;
+
+pub use check::{CheckReport, CheckedTopic, check};
+pub use scram::ScramExport;
+pub use verify::{Difference, Verification, verify};

@@ -1,0 +1,153 @@
+//! Reads SCRAM credentials from Kafka's files, because no API returns them. Pure.
+
+use std::collections::BTreeMap;
+
+use aquifer_image::ScramKeys;
+use aquifer_record::{FetchedBatches, Records};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::{Buf as _, Bytes};
+
+use crate::operations::ScramUser;
+use crate::{Result, text};
+
+/// The types of Kafka's metadata records that set and remove a credential.
+const CREDENTIAL_RECORD: u32 = 11;
+const REMOVAL_RECORD: u32 = 22;
+const MECHANISMS: [(&str, i8); 2] = [("SCRAM-SHA-256=", 1), ("SCRAM-SHA-512=", 2)];
+
+/// The credentials in the files that have been read so far.
+#[derive(Debug, Default)]
+pub struct ScramExport(BTreeMap<(String, i8), ScramKeys>);
+
+impl ScramExport {
+    /// Applies a snapshot or a segment of a KRaft metadata log, from offset `from` on.
+    ///
+    /// # Errors
+    /// The file is damaged.
+    pub fn read_metadata(&mut self, file: Bytes, from: i64) -> Result<()> {
+        for batch in FetchedBatches::new(file, from) {
+            let (header, batch) = batch.map_err(text)?;
+            header.verify(&batch).map_err(text)?;
+            for record in Records::new(&batch).map_err(text)?.filter(|_| !header.is_control()) {
+                let record = record.map_err(text)?;
+                if let Some(value) = record.value.filter(|_| record.offset >= from) {
+                    self.apply(value).ok_or_else(|| {
+                        format!("the metadata record at offset {} is malformed", record.offset)
+                    })?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A record has a frame version, its type and its version, and then its fields in the flexible encoding.
+    fn apply(&mut self, mut record: Bytes) -> Option<()> {
+        let [_, kind, _] = [varint(&mut record)?, varint(&mut record)?, varint(&mut record)?];
+        if kind != CREDENTIAL_RECORD && kind != REMOVAL_RECORD {
+            return Some(());
+        }
+        let key = (String::from_utf8(field(&mut record)?).ok()?, record.try_get_i8().ok()?);
+        if kind == REMOVAL_RECORD {
+            self.0.remove(&key);
+            return Some(());
+        }
+        let [salt, stored_key, server_key] = [field(&mut record)?, field(&mut record)?, field(&mut record)?];
+        self.0
+            .insert(key, ScramKeys { salt, stored_key, server_key, iterations: record.try_get_u32().ok()? });
+        Some(())
+    }
+
+    /// Applies the output of `kafka-configs.sh --zookeeper … --describe --entity-type users`.
+    ///
+    /// # Errors
+    /// A credential lacks its keys.
+    pub fn read_description(&mut self, description: &str) -> Result<()> {
+        for line in description.lines() {
+            let found = line.split_once("user-principal '").and_then(|(_, rest)| rest.rsplit_once("' are "));
+            let Some((user, configs)) = found else { continue };
+            for (prefix, mechanism) in MECHANISMS {
+                let Some((_, credential)) = configs.split_once(prefix) else { continue };
+                let keys = described_keys(credential).ok_or_else(|| {
+                    format!("the credential of user '{user}' has no keys; kafka-configs.sh prints them only with --zookeeper")
+                })?;
+                self.0.insert((user.to_owned(), mechanism), keys);
+            }
+        }
+        Ok(())
+    }
+
+    /// The credentials, by user and mechanism.
+    pub fn into_users(self) -> Vec<ScramUser> {
+        self.0.into_iter().map(|((user, mechanism), keys)| ScramUser { user, mechanism, keys }).collect()
+    }
+}
+
+/// Parses `salt=…,stored_key=…,server_key=…,iterations=…`, which other configs may follow.
+fn described_keys(credential: &str) -> Option<ScramKeys> {
+    let value = |name: &str| {
+        credential.split(',').take(4).find_map(|part| part.trim().strip_prefix(name)?.strip_prefix('='))
+    };
+    let bytes = |name| STANDARD.decode(value(name)?).ok();
+    let iterations = value("iterations")?.parse().ok()?;
+    Some(ScramKeys {
+        salt: bytes("salt")?,
+        stored_key: bytes("stored_key")?,
+        server_key: bytes("server_key")?,
+        iterations,
+    })
+}
+
+fn varint(bytes: &mut Bytes) -> Option<u32> {
+    let mut value = 0;
+    for shift in (0..32).step_by(7) {
+        let byte = bytes.try_get_u8().ok()?;
+        value |= u32::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+/// A string or a byte array, whose length is stored plus one.
+fn field(bytes: &mut Bytes) -> Option<Vec<u8>> {
+    let length = varint(bytes)?.checked_sub(1)? as usize;
+    (length <= bytes.len()).then(|| bytes.split_to(length).to_vec())
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_record::{BatchBuilder, Compression, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn later_metadata_records_replace_and_remove_credentials() {
+        let set = |user: u8, salt: u8| [1, 11, 0, 2, user, 1, 2, salt, 2, 8, 2, 9, 0, 0, 16, 0, 0];
+        let mut builder = BatchBuilder::new(Compression::None);
+        for value in
+            [&set(b'a', 1)[..], &set(b'b', 1), &[1, 2, 0, 0], &set(b'a', 2), &[1, 22, 0, 2, b'b', 1, 0]]
+        {
+            builder.push(NewRecord { value: Some(value), ..NewRecord::default() });
+        }
+        let mut export = ScramExport::default();
+        export.read_metadata(builder.build().freeze(), 0).unwrap();
+        let keys = ScramKeys { salt: vec![2], stored_key: vec![8], server_key: vec![9], iterations: 4096 };
+        assert_eq!(export.into_users(), [ScramUser { user: "a".to_owned(), mechanism: 1, keys }]);
+    }
+
+    #[test]
+    fn a_description_without_keys_is_rejected() {
+        let mut export = ScramExport::default();
+        let keys = "salt=AQ==,stored_key=Ag==,server_key=Aw==,iterations=4096";
+        let line = format!(
+            "Configs for user-principal 'a b' are SCRAM-SHA-512={keys},producer_byte_rate=1,SCRAM-SHA-256={keys}"
+        );
+        export.read_description(&format!("Warning: --zookeeper is deprecated\n{line}\n")).unwrap();
+        let hidden = "SCRAM credential configs for user-principal 'c' are SCRAM-SHA-256=iterations=4096";
+        assert!(export.read_description(hidden).unwrap_err().contains("--zookeeper"));
+        let users: Vec<_> = export.into_users().into_iter().map(|it| (it.user, it.mechanism)).collect();
+        assert_eq!(users, [("a b".to_owned(), 1), ("a b".to_owned(), 2)]);
+    }
+}

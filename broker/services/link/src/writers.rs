@@ -1,0 +1,91 @@
+//! Finds the producers that write to the source directly, from the batches that a partition copies. Pure.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+/// A batch can be copied before the response to its forwarding arrives. It counts as foreign after this time.
+const CLAIM_MS: i64 = 500;
+/// The producers that a partition remembers.
+const MAX_WRITERS: usize = 16;
+/// The forwarded batches that a partition remembers until they are copied.
+const MAX_CLAIMS: usize = 10_000;
+
+/// A producer that has written to the source directly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Writer {
+    /// Its producer id, or -1 for all producers without idempotence.
+    pub producer_id: i64,
+    /// The time of its last write.
+    pub last_write_ms: i64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Writers {
+    /// The first offsets of forwarded batches that are not copied yet.
+    claims: BTreeSet<i64>,
+    /// The first offset and the writer of each batch that has just been copied, and that may have been forwarded.
+    unclaimed: VecDeque<(i64, Writer)>,
+    last_writes: BTreeMap<i64, i64>,
+}
+
+impl Writers {
+    /// A forwarded batch was stored at `offset`.
+    pub(crate) fn forwarded(&mut self, offset: i64) {
+        match self.unclaimed.binary_search_by_key(&offset, |(at, _)| *at) {
+            Ok(position) => drop(self.unclaimed.remove(position)),
+            Err(_) => drop(self.claims.insert(offset)),
+        }
+        if self.claims.len() > MAX_CLAIMS {
+            self.claims.pop_first();
+        }
+    }
+
+    /// A batch was copied whose producer id is not one of this cluster's.
+    pub(crate) fn copied(&mut self, offset: i64, writer: Writer, now_ms: i64) {
+        if !self.claims.remove(&offset) {
+            self.unclaimed.push_back((offset, writer));
+        }
+        self.settle(now_ms);
+    }
+
+    fn settle(&mut self, now_ms: i64) {
+        while let Some((_, writer)) =
+            self.unclaimed.pop_front_if(|(_, it)| it.last_write_ms <= now_ms - CLAIM_MS)
+        {
+            let last = self.last_writes.entry(writer.producer_id).or_insert(writer.last_write_ms);
+            *last = writer.last_write_ms.max(*last);
+            if self.last_writes.len() > MAX_WRITERS {
+                let oldest = self.last_writes.iter().min_by_key(|(_, at_ms)| **at_ms).map(|(id, _)| *id);
+                oldest.and_then(|id| self.last_writes.remove(&id));
+            }
+        }
+    }
+
+    /// The producers that have written since `since_ms`.
+    pub(crate) fn since(&mut self, since_ms: i64, now_ms: i64) -> Vec<Writer> {
+        self.settle(now_ms);
+        let recent = self.last_writes.iter().filter(|(_, at_ms)| **at_ms >= since_ms);
+        recent.map(|(&producer_id, &last_write_ms)| Writer { producer_id, last_write_ms }).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forwarded_batch_is_recognized_before_and_after_its_copy() {
+        let (mut writers, anonymous) =
+            (Writers::default(), |at_ms| Writer { producer_id: -1, last_write_ms: at_ms });
+        writers.forwarded(0);
+        writers.copied(0, anonymous(1_000), 1_000);
+        writers.copied(5, anonymous(1_000), 1_000);
+        assert_eq!(writers.since(0, 1_100), []);
+        writers.forwarded(5);
+        assert_eq!(writers.since(0, 9_000), []);
+        writers.copied(9, anonymous(9_000), 9_000);
+        assert_eq!(writers.since(0, 9_500), [anonymous(9_000)]);
+        assert_eq!(writers.since(9_001, 9_500), []);
+    }
+}

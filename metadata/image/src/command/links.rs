@@ -1,0 +1,128 @@
+//! The commands of links.
+
+use aquifer_types::{LeaderEpoch, LogIndex, NodeId, TopicId};
+use serde::{Deserialize, Serialize};
+
+use crate::{Acl, Configs, LinkSettings, LinkState, LinkStop, QuotaEntity};
+
+/// See [`Command::ChangeLink`](crate::Command::ChangeLink). The command is atomic.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeLink {
+    /// The name of the link.
+    pub name: String,
+    /// The change.
+    pub change: LinkChange,
+}
+
+/// A topic, and the [`since`](crate::TopicLink::since) that the proposer has seen.
+pub type SeenTopic = (TopicId, LogIndex);
+
+/// A change of a link.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkChange {
+    /// Creates the link.
+    Create {
+        /// The cluster id of the source.
+        source: String,
+        /// A producer id that is at least as high as those that the source has assigned.
+        source_producer: i64,
+        /// The operator's choices.
+        settings: LinkSettings,
+    },
+    /// Replaces the settings. Topics that are already linked remain so.
+    Configure(LinkSettings),
+    /// Deletes the link, and detaches its topics.
+    Delete {
+        /// Also detach topics that are not promoted.
+        force: bool,
+    },
+    /// Turns linked topics into ordinary ones.
+    Detach {
+        /// The topics.
+        topics: Vec<TopicId>,
+        /// Also detach topics that are not promoted.
+        force: bool,
+    },
+    /// Creates the copies of topics, or updates their partitions and configs.
+    Follow {
+        /// The topics as the source has them.
+        topics: Vec<FollowedTopic>,
+        /// The proposer's wall clock.
+        now_ms: i64,
+    },
+    /// Changes the states of topics.
+    Advance(Vec<TopicStep>),
+    /// Records that the source accepts writes to these topics again.
+    Unfenced(Vec<SeenTopic>),
+    /// Stops the work on partitions.
+    Stop(Vec<(SeenTopic, i32, LinkStop)>),
+    /// Continues the [resumable](LinkStop::is_resumable) partitions of these topics, at this time.
+    Resume(Vec<TopicId>, i64),
+    /// Records that the copies of these topics were current at this time.
+    Synced(Vec<TopicId>, i64),
+    /// Records on which cluster groups consume.
+    Groups {
+        /// The groups that consume from this cluster from now on.
+        moved: Vec<String>,
+        /// The groups that follow the source again.
+        returned: Vec<String>,
+    },
+    /// Applies changes of the source's ACLs, quotas and group configs.
+    Access(AccessChanges),
+}
+
+/// One topic of [`LinkChange::Follow`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FollowedTopic {
+    /// Its name.
+    pub name: String,
+    /// Its id here.
+    pub id: TopicId,
+    /// Its id on the source.
+    pub source_id: TopicId,
+    /// The nominal replication factor of a new topic.
+    pub replication_factor: i16,
+    /// The first leader epoch of a new topic.
+    pub first_epoch: LeaderEpoch,
+    /// All its configs.
+    pub configs: Vec<(String, String)>,
+    /// The number of its partitions afterwards.
+    pub total: i32,
+    /// The leaders of the new partitions.
+    pub leaders: Vec<NodeId>,
+}
+
+/// One topic of [`LinkChange::Advance`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicStep {
+    /// The topic.
+    pub topic: SeenTopic,
+    /// Its next state.
+    pub to: LinkState,
+    /// For [`LinkState::Fencing`]: whether the source is kept current after the promotion.
+    pub keeps_current: bool,
+    /// For [`LinkState::Fencing`]: whether the link adds the ACL that denies writes, because the source lacks it.
+    pub fences: bool,
+    /// For the step that completes a promotion: the end of each partition on the source.
+    pub ends: Vec<i64>,
+}
+
+impl TopicStep {
+    /// A step that needs no further data.
+    pub fn new(topic: SeenTopic, to: LinkState) -> Self {
+        Self { topic, to, keeps_current: false, fences: false, ends: Vec::new() }
+    }
+}
+
+/// See [`LinkChange::Access`]. Empty configs mean that the source no longer has any.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccessChanges {
+    /// ACLs that the source has gained.
+    pub added: Vec<Acl>,
+    /// ACLs that the source has lost.
+    pub removed: Vec<Acl>,
+    /// The source's quotas of the entities whose quotas have changed.
+    pub quotas: Vec<(QuotaEntity, Configs)>,
+    /// The source's configs of the groups whose configs have changed.
+    pub group_configs: Vec<(String, Configs)>,
+}

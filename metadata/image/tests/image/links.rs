@@ -1,0 +1,93 @@
+//! The states of linked topics.
+
+use aquifer_image::*;
+use aquifer_types::{LeaderEpoch, TopicId};
+
+use crate::fixture::*;
+
+const ID: TopicId = TopicId(uuid::Uuid::from_u128(57));
+
+fn change(change: LinkChange) -> ChangeLink {
+    ChangeLink { name: "old".to_owned(), change }
+}
+
+fn follow(name: &str) -> ChangeLink {
+    let topic = FollowedTopic {
+        name: name.to_owned(),
+        id: ID,
+        source_id: ID,
+        replication_factor: 1,
+        first_epoch: LeaderEpoch(1_000),
+        configs: Vec::new(),
+        total: 1,
+        leaders: vec![NODE],
+    };
+    change(LinkChange::Follow { topics: vec![topic], now_ms: 1 })
+}
+
+/// A cluster with the following topic `events`.
+fn linked() -> Cluster {
+    let (mut cluster, all) =
+        (Cluster::new(), Selection { include: vec!["*".to_owned()], exclude: Vec::new() });
+    let settings =
+        LinkSettings { topics: all.clone(), groups: all, copies_access: true, bytes_per_second: 1 };
+    cluster.ok(change(LinkChange::Create { source: "kafka".to_owned(), source_producer: 7, settings }));
+    cluster.ok(follow("events"));
+    cluster
+}
+
+fn link(cluster: &Cluster) -> &TopicLink {
+    cluster.image.topic(ID).and_then(|topic| topic.link.as_deref()).expect("the topic is linked")
+}
+
+fn step(cluster: &Cluster, to: LinkState) -> ChangeLink {
+    let step = TopicStep::new((ID, link(cluster).since), to);
+    change(LinkChange::Advance(vec![TopicStep { fences: true, ends: vec![10], ..step }]))
+}
+
+fn advance(cluster: &mut Cluster, states: &[LinkState]) {
+    for state in states {
+        cluster.ok(step(cluster, *state));
+    }
+}
+
+#[test]
+fn a_following_topic_has_high_epochs_and_rejects_new_partitions() {
+    let mut cluster = linked();
+    assert_eq!(cluster.partition("events", 0).leader_epoch, LeaderEpoch(1_000));
+    assert_eq!(cluster.image.lowest_usable_producer(), 2 * LINK_PRODUCER_IDS);
+    cluster.refused(CreatePartitions { id: ID, total: 2, leaders: vec![NODE] });
+    cluster.refused(change(LinkChange::Delete { force: false }));
+    assert_eq!(decode_snapshot(&encode_snapshot(&cluster.image)).unwrap(), cluster.image);
+}
+
+#[test]
+fn a_late_step_does_not_promote_a_topic_whose_promotion_was_repeated() {
+    let mut cluster = linked();
+    advance(&mut cluster, &[LinkState::Fencing, LinkState::Draining]);
+    let late = step(&cluster, LinkState::Promoted);
+    advance(&mut cluster, &[LinkState::Following, LinkState::Fencing, LinkState::Draining]);
+    cluster.refused(late);
+    assert_eq!(link(&cluster).state, LinkState::Draining);
+}
+
+#[test]
+fn a_topic_with_a_stopped_partition_is_promoted_only_after_it_is_resumed() {
+    let mut cluster = linked();
+    advance(&mut cluster, &[LinkState::Fencing, LinkState::Draining]);
+    cluster.ok(change(LinkChange::Stop(vec![((ID, link(&cluster).since), 0, LinkStop::Outrun(1, 2))])));
+    cluster.refused(step(&cluster, LinkState::Promoted));
+    cluster.ok(change(LinkChange::Resume(vec![ID], 2)));
+    advance(&mut cluster, &[LinkState::Promoted]);
+}
+
+#[test]
+fn a_fenced_topic_is_deleted_only_after_its_promotion_and_is_not_copied_again() {
+    let (mut cluster, delete) = (linked(), SoftDeleteTopic { id: ID, now_ms: 100, grace_ms: 50 });
+    advance(&mut cluster, &[LinkState::Fencing]);
+    cluster.refused(delete.clone());
+    advance(&mut cluster, &[LinkState::Draining, LinkState::Promoted]);
+    cluster.ok(delete);
+    assert!(cluster.image.link("old").unwrap().skipped.contains("events"));
+    cluster.refused(follow("events"));
+}

@@ -1,0 +1,180 @@
+"""Unique markers are removed in every way, and must then leave every file of the nodes and of the store.
+
+The argument is the store: `file` or `minio`. Meanwhile a partition moves, a broker dies and the store fails.
+"""
+
+import json
+import os
+import signal
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
+
+from common import QUIET, ROOT, Aquifer, check, clusters, finish, free_port, metric, say, spawn, until
+
+DEADLINE = ["erase.max.delay.ms=120000"]
+STORE = ROOT / "aquifer-store"
+# Ranges are merged and sealed within seconds. The timers of deletion keep their defaults.
+options: dict[str, object] = {
+    "store.offload.interval.ms": 200,
+    "store.merge.interval.ms": 500,
+    "store.merge.min.uploads": 4,
+    "store.merge.age.ms": 1000,
+    "store.merge.object.bytes": "2MiB",
+    "store.seal.min.ranges": 2,
+    "log.cleaner.backoff.ms": 500,
+    "log.retention.check.interval.ms": 500,
+    "wal.size": "64MiB",
+    "wal.mirror.size": "128MiB",
+    "audit.log": ROOT / "audit.log",
+}
+minio = None
+if sys.argv[1] == "minio":
+    (STORE / "records").mkdir(parents=True)
+    address = f"127.0.0.1:{free_port()}"
+    server = [str(clusters.CACHE / "minio/minio"), "server", str(STORE), "--address", address]
+    minio = spawn("minio", ["env", "MINIO_BROWSER=off", *server])
+    options |= {"store.url": "s3://records/aquifer", "store.s3.endpoint": f"http://{address}"}
+    options |= {"store.s3.access.key": "minioadmin", "store.s3.secret.key": "minioadmin"}
+cluster = Aquifer(size=3, more=options)
+cluster.wait()
+producer = Producer(
+    {"bootstrap.servers": cluster.bootstrap, "linger.ms": 50, "enable.idempotence": True, **QUIET}
+)
+admin = AdminClient({"bootstrap.servers": cluster.bootstrap, **QUIET})
+
+
+def holders(marker: bytes) -> list[str]:
+    """The files with a marker, except in MinIO's trash, which keeps deleted objects for five minutes."""
+
+    def holds(path: Path) -> bool:
+        try:
+            return ".trash" not in path.parts and path.is_file() and marker in path.read_bytes()
+        except FileNotFoundError:
+            return False
+
+    return [str(path.relative_to(ROOT)) for path in ROOT.glob("aquifer-*/**/*") if holds(path)]
+
+
+def status() -> dict[str, Any]:
+    output = cluster.run("erase", "status", "--format", "json", expect=None)
+    return json.loads(output.splitlines()[0]) if output.startswith("{") else {"topics": [], "obstacles": []}
+
+
+def records(topic: str) -> list[tuple[int, bytes]]:
+    consumer = Consumer(
+        {"bootstrap.servers": cluster.bootstrap, "group.id": "g", "enable.partition.eof": True, **QUIET}
+    )
+    consumer.assign([TopicPartition(topic, 0, -2)])
+    found = []
+    while (record := consumer.poll(60)) is not None and not record.error():
+        found.append((record.offset() or 0, record.value() or b""))
+    consumer.close()
+    return found
+
+
+def delete_records(topic: str, offset: int) -> None:
+    for future in admin.delete_records([TopicPartition(topic, 0, offset)]).values():
+        future.result(60)
+
+
+def write(*batch: tuple[str, str, bytes | None]) -> None:
+    for topic, key, value in batch:
+        producer.produce(topic, value, key)
+    check(producer.flush(60) == 0, "records were not delivered")
+
+
+for topic, configs in {
+    "cut": DEADLINE,
+    "expiring": DEADLINE,
+    "people": [*DEADLINE, "cleanup.policy=compact", "max.compaction.lag.ms=2000"],
+    "purged": DEADLINE,
+    "spooled": DEADLINE,
+    "late": [],
+    "other": [],
+}.items():
+    cluster.run("topic", "create", topic, "--partitions", 1, *(f"--config={config}" for config in configs))
+
+markers = {
+    name: f"{name}-{os.urandom(6).hex()}".encode()
+    for name in ["early", "cut", "expiring", "people", "purged", "spooled", "late"]
+}
+kept = []
+for step in range(30):
+    kept.append(os.urandom(100_000))
+    write(
+        ("other", "", kept[-1]), ("cut", "", markers["early"] * 3_000), ("people", f"user-{step}", b"someone")
+    )
+    time.sleep(0.1)
+# One batch has records on both sides of the new start offset.
+write(*((topic, "", value) for topic in ["cut", "late"] for value in [markers[topic], b"first", b"second"]))
+write(
+    *((topic, "user-17", markers[topic]) for topic in ["expiring", "people", "purged"]),
+    ("other", "", b"last"),
+)
+for name in ["cut", "late", "expiring", "people", "purged"]:
+
+    def is_everywhere(marker: bytes = markers[name]) -> bool:
+        return all(
+            any(place in path for path in holders(marker)) for place in ["store/", "wal/ring", "wal/mirror/"]
+        )
+
+    until(is_everywhere, f"'{name}' in the store, a WAL and a mirror log")
+
+say("the store fails")
+if minio:
+    minio.send_signal(signal.SIGSTOP)
+else:
+    STORE.rename(ROOT / "away")
+write(("spooled", "", markers["spooled"]), ("spooled", "", b"first"))
+until(lambda: any("spool" in path for path in holders(markers["spooled"])), "a spooled object")
+delete_records("spooled", 1)
+if minio:
+    minio.send_signal(signal.SIGCONT)
+else:
+    (ROOT / "away").rename(STORE)
+
+say("removing the markers")
+delete_records("cut", 31)
+delete_records("late", 1)
+cluster.run("config", "alter", "topic", "late", "--set", DEADLINE[0])
+cluster.run("config", "alter", "topic", "expiring", "--set", "retention.ms=1")
+write(("people", "user-17", None))
+write(("people", "user-99", b"someone"))
+cluster.run("topic", "delete", "purged", "--yes")
+cluster.run("topic", "purge", "purged", "--yes")
+until(
+    lambda: sum(bool(topic["pending"] or topic["erased_at_ms"]) for topic in status()["topics"]) == 6, status
+)
+check(metric(cluster, 0, "aquifer_erasures_pending") >= 5, "the metric lacks pending erasures")
+check("erase.max.delay.ms" in cluster.run("erase", "status", "other", expect=1), "'other' has no deadline")
+
+cluster.run("partition", "move", "cut:0", "--to", 2, "--execute")
+cluster.kill(1)
+until(lambda: any("broker 2 is down" in obstacle for obstacle in status()["obstacles"]), status)
+say(cluster.run("erase", "status", "cut"))
+cluster.start(1)
+
+until(lambda: (topics := status()["topics"]) and not any(topic["pending"] for topic in topics), status, 180)
+say(cluster.run("erase", "status"))
+check(not any(topic["was_late"] for topic in status()["topics"]), "a deadline was missed")
+for name, marker in markers.items():
+    check(not holders(marker), f"'{name}' remains in", holders(marker))
+audited = {json.loads(line)["resource"] for line in (ROOT / "audit.log").open() if '"action":"Erase"' in line}
+check(len(audited) == 6, "the audit log has erasures of", audited)
+
+say("all nodes restart, so that the remaining records come from the store")
+cluster.stop()
+for index in range(3):
+    cluster.start(index)
+cluster.wait()
+check(records("other") == list(enumerate([*kept, b"last"])), "'other' has changed")
+check(records("cut") == [(31, b"first"), (32, b"second")], records("cut"))
+check(records("late") == [(1, b"first"), (2, b"second")], records("late"))
+check(records("spooled") == [(1, b"first")], records("spooled"))
+check([value for _, value in records("people")].count(b"someone") == 30, records("people"))
+finish()
