@@ -15,7 +15,7 @@
 //! that is added to one of these structs must therefore come last. Snapshots have [compact tables](crate::packed) from the same level on.
 
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::command::Command;
 use crate::delta;
@@ -178,8 +178,8 @@ impl Kind {
     }
 
     fn read<T: DeserializeOwned>(&self, bytes: &[u8], body: &[u8]) -> Result<T, DecodeError> {
-        let mut decoder = rmp_serde::Deserializer::from_read_ref(body);
-        T::deserialize(&mut decoder).map_err(|error| self.malformed(bytes, error.to_string()))
+        let value = check_lengths(body).and_then(|()| rmp_serde::from_slice(body));
+        value.map_err(|error| self.malformed(bytes, error.to_string()))
     }
 
     fn not_this(&self, bytes: &[u8]) -> DecodeError {
@@ -189,6 +189,13 @@ impl Kind {
     fn malformed(&self, bytes: &[u8], reason: String) -> DecodeError {
         DecodeError::Malformed { kind: self.name, length: bytes.len(), reason }
     }
+}
+
+/// Checks that the MessagePack value at the start of `bytes` has all the items that its lists and maps declare.
+///
+/// `imbl` reserves memory for the declared number before it reads an item, and a failed allocation aborts the process.
+pub(crate) fn check_lengths(bytes: &[u8]) -> Result<(), rmp_serde::decode::Error> {
+    rmp_serde::from_slice(bytes).map(|IgnoredAny| ())
 }
 
 fn write_named<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {

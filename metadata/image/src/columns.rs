@@ -13,6 +13,7 @@ use aquifer_types::{ObjectId, StreamId};
 use serde::Deserialize as _;
 
 use self::table::{Reader, Row, Writer};
+use crate::codec::check_lengths;
 use crate::{
     Command, CommitObject, CommitRecovered, CommittedRange, Head, KeptRecords, ManifestSplit, MergeRanges,
     MergedRange, NewManifest, RecoveredObject, SealRanges, StreamRange, Summary, TakeOver, TrimStreams,
@@ -48,7 +49,8 @@ pub(crate) fn pack(command: &Command, mut bytes: Vec<u8>) -> Option<Vec<u8>> {
 
 /// The inverse of [`pack`].
 pub(crate) fn unpack(mut bytes: &[u8]) -> Result<Command, String> {
-    let head = Command::deserialize(&mut rmp_serde::Deserializer::new(&mut bytes));
+    let head = check_lengths(bytes)
+        .and_then(|()| Command::deserialize(&mut rmp_serde::Deserializer::new(&mut bytes)));
     let mut command = head.map_err(|error| error.to_string())?;
     match fill(&mut command, &mut Reader::new(bytes)) {
         Some(()) => Ok(command),

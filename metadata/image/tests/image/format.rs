@@ -413,6 +413,24 @@ fn every_damaged_byte_of_a_snapshot_is_noticed() {
 }
 
 #[test]
+fn a_map_that_declares_more_entries_than_it_has_is_malformed() {
+    const LONGEST_MAP: &[u8] = b"\xdf\xff\xff\xff\xff";
+    let is_malformed = |error| matches!(error, Some(DecodeError::Malformed { .. }));
+
+    let body = [b"\x81\xa8features", LONGEST_MAP].concat();
+    let snapshot = [b"S\x01", &crc32c::crc32c(&body).to_be_bytes()[..], &body].concat();
+    assert!(is_malformed(decode_snapshot(&snapshot).err()));
+
+    // The command ends with the empty map of the group's configs.
+    let group_configs = vec![("g".to_owned(), Configs::new())];
+    let change = LinkChange::Access(AccessChanges { group_configs, ..AccessChanges::default() });
+    let command = encode_command(&ChangeLink { name: "old".to_owned(), change }.into());
+    let (header, body) = command.strip_suffix(b"\x80").unwrap().split_at(2);
+    assert!(is_malformed(decode_command(&[header, body, LONGEST_MAP].concat()).err()));
+    assert!(is_malformed(decode_command(&[header, b"\xc1", body, LONGEST_MAP].concat()).err()));
+}
+
+#[test]
 fn a_snapshot_that_contradicts_itself_is_refused() {
     let mut bytes = encode_snapshot(&one_of_everything());
     // Reset the stream id counter to zero, with a valid checksum.
