@@ -91,6 +91,27 @@ async fn a_replay_spans_the_excerpts_of_both_levels_even_after_they_were_rebuilt
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_rebuilt_excerpt_keeps_a_header_block_whose_last_stream_has_a_checkpoint() {
+    let (mut world, store) = world(414, 64 << 20).await;
+    let (node, topic, owner) = begun(&world).await;
+    let last = node.open(node.create_topic("b", 1).await, 0).await;
+    *last.defers.lock() = true;
+    last.write(1, 100).await;
+    upload(&node, &owner, 1).await;
+    *last.defers.lock() = false;
+    last.write(1, 100).await;
+    node.streams.flush().await.expect("flushed");
+
+    world.kill(node).await;
+    world.replace_spool_disk();
+    let node = world.start().await;
+    let owner = node.open(topic, 0).await;
+    sleep(Duration::from_secs(3)).await;
+    check_without_store(&store, &node, &owner).await;
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_records_replace_a_damaged_header_block() {
     let world = World::new(413).await;
     let (node, _, owner) = begun(&world).await;

@@ -122,7 +122,8 @@ pub async fn read_excerpt(
     let mut excerpt = Excerpt::default();
     let range_of = |entry: &IndexEntry| image.range_at(StreamId(entry.stream), entry.end - 1);
     // The excerpt of an object that was spooled has no header blocks, so they are requested only while a replay needs them.
-    let mut ranges = index.headers.iter().filter_map(range_of);
+    // The index names only the last stream of a header block, so the data blocks are examined instead.
+    let mut ranges = index.entries.iter().filter(|entry| entry.kind == StreamKind::Data).filter_map(range_of);
     let has_headers = ranges.any(|range| range.object == place.object && state::is_replayed(image, &range));
     let is_kept = |entry: &&IndexEntry| match entry.kind {
         // Include outdated checkpoints, because adjacent checkpoints are read together.
