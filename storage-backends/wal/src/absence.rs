@@ -6,7 +6,6 @@ use crate::frame::Header;
 use crate::reader::Reader;
 use crate::recovery::Scanner;
 use crate::ring::RingFile;
-use crate::survey::WINDOW;
 use crate::verdict::FrameLocation;
 use crate::{LossPoint, OpenError};
 
@@ -70,7 +69,8 @@ impl Scanner<'_> {
 
 /// Finds the frames of the newest segment in a file that begins with a damaged one, if that segment is newer than `newest`.
 async fn damaged_start(file: &RingFile, newest: u64) -> Result<Option<DamagedStart>, OpenError> {
-    let mut reader = Reader::new(file, 0, WINDOW);
+    // The whole file is read, because its first records may be trimmed while later ones are not.
+    let mut reader = Reader::new(file, 0, u64::MAX);
     let mut found: Option<DamagedStart> = None;
     let mut position = 0;
     while reader.has(position, BLOCK) {

@@ -78,6 +78,32 @@ async fn a_segment_whose_beginning_is_damaged_is_not_taken_for_one_that_never_wa
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_trim_early_in_a_segment_whose_beginning_is_damaged_does_not_hide_its_later_records() {
+    // The search for frames after a damaged one covers this many blocks.
+    const SEARCHED: u64 = (10 << 20) / FRAME;
+    let mut machine = Machine::new(1);
+    (machine.config.capacity_bytes, machine.config.file_bytes) = (48 << 20, Some(12 << 20));
+    // The first segment is in a smaller file, because those of the full size are still being prepared.
+    for tag in 0..2 {
+        let (_, node) = machine.start().await;
+        node.write(tag, 1_000).await;
+        sleep(Duration::from_secs(5)).await;
+        node.close().await;
+    }
+    let (_, node) = machine.start().await;
+    for tag in 2..SEARCHED {
+        node.write(tag, 1_000).await;
+    }
+    node.wal.trim(Lsn(SEARCHED));
+    node.wal.announce_trim().await.expect("open");
+    sleep(Duration::from_secs(1)).await;
+    node.write(SEARCHED, 1_000).await;
+    node.close().await;
+    machine.disk.rot("ring-00000003.wal", 60, 1);
+    assert_eq!(corruption(&machine).await.at, LossPoint { segment: 30, sequence: 0 });
+}
+
+#[tokio::test(start_paused = true)]
 async fn of_a_segment_that_only_began_there_is_doubt_when_its_beginning_is_damaged() {
     let mut machine = Machine::new(1);
     assert_eq!(machine.open().await.expect("blank").recovered.absence, Absence::Unknown);
