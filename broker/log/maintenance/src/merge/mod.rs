@@ -162,7 +162,7 @@ impl Merger {
     /// Runs the most urgent pass.
     async fn merge(&mut self) -> Result<Merged, String> {
         // Erasures alternate with merges of small ranges, so that neither starves.
-        self.has_erased = !self.has_erased && self.erase().await?;
+        self.has_erased = !self.has_erased && self.erase().await;
         if self.has_erased {
             return Ok(Merged::Pass);
         }
@@ -175,7 +175,7 @@ impl Merger {
             self.limit_backlog(&plan);
             return self.execute(plan, Destination::Store).await;
         }
-        if self.erase().await? {
+        if self.erase().await {
             return Ok(Merged::Pass);
         }
         if self.busy_since.is_some_and(|since| since.elapsed() < LONGEST_WAIT) {
@@ -215,9 +215,17 @@ impl Merger {
         Ok(!selection.objects.is_empty())
     }
 
-    /// Rewrites some objects that an erasure waits for. Returns whether a pass has run.
-    async fn erase(&mut self) -> Result<bool, String> {
-        let selection = vacuum::select_for_erasure(&self.tier, &mut self.unreadable.objects).await;
+    /// Rewrites some objects that an erasure waits for. Returns whether a pass has run. A failure must not hold up the other merges.
+    async fn erase(&mut self) -> bool {
+        self.try_erase().await.unwrap_or_else(|reason| {
+            self.tier.counters.merge_failures.fetch_add(1, Ordering::Relaxed);
+            warn!(reason, "could not rewrite the objects that an erasure waits for; retrying later");
+            false
+        })
+    }
+
+    async fn try_erase(&mut self) -> Result<bool, String> {
+        let selection = self.vacuum.select_for_erasure(&self.tier, &mut self.unreadable.objects).await;
         let selection = selection.map_err(|error| error.to_string())?;
         let streams: Vec<_> = selection.streams.into_iter().collect();
         let Some(plan) = self.plan(&streams, Reason::Erasure(&selection.objects)) else { return Ok(false) };

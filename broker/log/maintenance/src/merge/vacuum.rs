@@ -31,6 +31,8 @@ pub(super) struct Vacuum {
     due_at: BTreeMap<ObjectId, Instant>,
     /// The objects that are not rewritten early, because an attempt found nothing to copy.
     postponed: BTreeSet<ObjectId>,
+    /// The first object of the last selection for an erasure that failed. It is tried again after all later objects.
+    failed_erasure: Option<ObjectId>,
 }
 
 /// Objects to rewrite together, and the streams that have listed ranges in them.
@@ -53,6 +55,29 @@ impl Vacuum {
         // If it cannot be unsealed, the other objects must still get their turn.
         self.postpone(tier, &first.into_iter().collect());
         select_among(tier, due, unreadable).await
+    }
+
+    /// Like [`Self::select`], for the objects of this broker that an erasure waits for.
+    pub(super) async fn select_for_erasure(
+        &mut self,
+        tier: &Tier,
+        unreadable: &mut BTreeSet<ObjectId>,
+    ) -> Result<Selection, UnsealError> {
+        let image = tier.context.metadata.image();
+        let is_due = |object: &ObjectId| {
+            Some(*object) > self.failed_erasure
+                && is_responsible(&image, tier.context.node, object.get() >> IDS_PER_BROKER)
+                && image.parked(*object).is_none()
+                && !unreadable.contains(object)
+        };
+        let due: BTreeSet<_> = image.objects_to_rewrite().filter(is_due).take(TRACKED_OBJECTS).collect();
+        drop(image);
+        let first = due.first().copied();
+        let selection = select_among(tier, due, unreadable).await;
+        if first.is_none() || selection.is_err() {
+            self.failed_erasure = first;
+        }
+        selection
     }
 
     pub(super) fn postpone(&mut self, tier: &Tier, objects: &BTreeSet<ObjectId>) {
@@ -87,22 +112,6 @@ impl Vacuum {
         self.postponed.retain(|object| self.due_at.contains_key(object));
         self.due_at.iter().filter(|(_, at)| **at <= now).map(|(object, _)| *object).collect()
     }
-}
-
-/// Selects the next objects of this broker that an erasure waits for, and unseals their live ranges.
-pub(super) async fn select_for_erasure(
-    tier: &Tier,
-    unreadable: &mut BTreeSet<ObjectId>,
-) -> Result<Selection, UnsealError> {
-    let image = tier.context.metadata.image();
-    let is_ours = |object: &ObjectId| {
-        is_responsible(&image, tier.context.node, object.get() >> IDS_PER_BROKER)
-            && image.parked(*object).is_none()
-            && !unreadable.contains(object)
-    };
-    let due = image.objects_to_rewrite().filter(is_ours).take(TRACKED_OBJECTS).collect();
-    drop(image);
-    select_among(tier, due, unreadable).await
 }
 
 /// Selects the objects of one pass, and unseals their live ranges.

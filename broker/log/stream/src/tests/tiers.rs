@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::retention::{Retention, expiry};
-use aquifer_image::{Image, Level, ObjectState};
+use aquifer_image::{Erase, EraseStep, Image, Level, ObjectState};
 use aquifer_objects::{SimulatedStore, StoreFaults};
 use aquifer_runtime::Random;
 use aquifer_tier::object_key;
-use aquifer_types::TopicId;
+use aquifer_types::{ObjectId, TopicId};
 use tokio::time::sleep;
 
 use super::outages::{self, SILENT};
-use super::world::{NOON_MS, Node, Owner, World, check};
+use super::world::{NODE, NOON_MS, Node, Owner, World, check};
 use crate::{MergePolicy, ReadError, ReadRequest, TimeQuery};
 
 const UPLOADS_PER_PASS: usize = 4;
@@ -265,6 +265,39 @@ async fn a_lost_manifest_is_reported_and_stops_neither_sealing_nor_deletions() {
     site.owners[7].stream.trim(4).await.expect("trimmed");
     site.settle().await;
     assert_eq!(site.owners[7].read_from(4, 30_000).await.expect("the manifest was rebuilt").len(), 28);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_object_that_an_erasure_waits_for_stops_neither_merges_nor_other_erasures() {
+    let mut site = Site::new(321, Level::NEWEST).await;
+    site.passes(6).await;
+    let (image, topic) = (site.image(), site.topics[0]);
+    let is_sealed =
+        |state: &ObjectState| matches!(state, ObjectState::Committed { sealed, .. } if sealed.ranges > 0);
+    let sealed: Vec<_> = image.objects().filter(|(_, state)| is_sealed(state)).map(|(id, _)| id).collect();
+    let [lost, .., intact] = sealed[..] else { panic!("{sealed:?}") };
+    site.store.remove(&object_key(lost));
+    site.node.empty_caches();
+
+    let (topics, stale) = (vec![topic], vec![(lost, topic), (intact, topic)]);
+    let steps = [
+        EraseStep::SetDelays(vec![(topic, Some(1_000))]),
+        EraseStep::Searched { topics, first: ObjectId(0), end: ObjectId(u64::MAX), stale },
+        EraseStep::Advance,
+        EraseStep::Advance,
+    ];
+    let broker_epoch = image.broker_epoch(NODE).expect("registered");
+    for step in steps {
+        site.world.hand.advance(1_000);
+        let now_ms = site.world.clock.wall_ms();
+        site.node.metadata.propose(Erase { node: NODE, broker_epoch, now_ms, step }).await.expect("valid");
+    }
+    assert!(site.image().objects_to_rewrite().eq([lost, intact]));
+
+    site.passes(6).await;
+    let listed = site.owners[7].stream.ranges().len();
+    assert!(listed < 2 * UPLOADS_PER_PASS, "{listed} ranges");
+    assert!(site.image().objects_to_rewrite().eq([lost]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -24,7 +24,7 @@ use crate::{
     OpenError, ReadError, ReadRequest, Stream, StreamOwner, Streams, StreamsConfig, StreamsParts,
 };
 
-const NODE: NodeId = NodeId(1);
+pub(super) const NODE: NodeId = NodeId(1);
 /// Brokers that offer to mirror the WAL, where it is mirrored.
 pub(super) const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(600);
