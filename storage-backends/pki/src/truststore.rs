@@ -11,7 +11,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 use crate::algorithms::{ALGORITHMS, Algorithm};
 use crate::names::rfc2253;
 use crate::rejection::{Reason, RejectedCertificate};
-use crate::revocation::{CrlError, Revocations};
+use crate::revocation::{CrlError, Revocations, serial_from};
 use crate::version1::Relabelled;
 
 /// Trusted certificates. Each entry is trusted itself, byte for byte. Only entries that are CAs also vouch for what they sign.
@@ -74,14 +74,23 @@ impl Truststore {
         store
     }
 
-    /// The same truststore with the revocation lists in a file. Revoked entries are no longer trusted. Blocks.
+    /// The same truststore with the revocation lists in a file. Revoked entries are no longer trusted, and neither are the entries
+    /// that only they have signed. Blocks.
     ///
     /// # Errors
     /// The file is unusable.
     pub fn with_revocations(&self, path: &Path, requires_list: bool) -> Result<Self, CrlError> {
         let mut entries: Vec<&[u8]> = self.entries.iter().map(Vec::as_slice).collect();
         let revocations = Revocations::read(path, &entries)?;
-        entries.retain(|entry| !revocations.has(entry));
+        let mut revoked: Vec<_> = entries.extract_if(.., |entry| revocations.has(entry)).collect();
+        while let Some(issuer) = revoked.pop() {
+            // A CA can have a second certificate with the same key.
+            let others = entries.clone();
+            let has_signer = |entry: &[u8]| others.iter().any(|other| serial_from(other, entry).is_some());
+            revoked.extend(
+                entries.extract_if(.., |entry| serial_from(issuer, entry).is_some() && !has_signer(entry)),
+            );
+        }
         Ok(Self { revocations: Some(revocations), requires_list, ..Self::of_parsable(&entries) })
     }
 
@@ -243,4 +252,49 @@ fn verify_entry(der: &[u8], role: Role, now: UnixTime) -> Result<(), Reason> {
         Role::Server => usage.value.any || usage.value.server_auth,
     });
     if is_allowed { Ok(()) } else { Err(role.wrong_purpose()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{
+        BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
+        KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
+    };
+
+    use super::*;
+
+    #[test]
+    fn the_entries_below_a_revoked_entry_are_not_trusted() {
+        let (mut chain, mut issuers) = (Vec::new(), Vec::<Issuer<'_, KeyPair>>::new());
+        for level in 1..=4 {
+            let (mut params, key) = (CertificateParams::default(), KeyPair::generate().expect("a key"));
+            params.distinguished_name.push(DnType::CommonName, format!("level {level}"));
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            params.serial_number = Some(level.into());
+            let signed =
+                issuers.last().map_or_else(|| params.self_signed(&key), |by| params.signed_by(&key, by));
+            chain.push(signed.expect("signed").der().to_vec());
+            issuers.push(Issuer::new(params, key));
+        }
+        let today = date_time_ymd(2026, 1, 1);
+        let second = RevokedCertParams {
+            serial_number: 2.into(),
+            revocation_time: today,
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let list = CertificateRevocationListParams {
+            this_update: today,
+            next_update: date_time_ymd(2027, 1, 1),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: vec![second],
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, list.signed_by(&issuers[0]).expect("signed").der()).expect("written");
+
+        let store = Truststore::new(&chain).expect("valid").with_revocations(file.path(), false);
+        assert_eq!(Vec::from_iter(store.expect("usable").entries), chain[..1]);
+    }
 }
