@@ -263,9 +263,8 @@ impl Writer {
         let (counts, syncs) = (&self.inner.counts, self.inner.options.rejects() && !lines.is_empty());
         let mut writing = Box::pin(blocking(move || {
             let written = write_chained(&mut target, chain.as_mut(), &mut lines);
-            let written =
-                written.and_then(|()| if syncs { target.sync().map_err(|error| (0, error)) } else { Ok(()) });
-            (target, chain, written)
+            let synced = if syncs && written.is_ok() { target.sync() } else { Ok(()) };
+            (target, chain, written, synced)
         }));
         let finished = timeout(WRITE_LIMIT, &mut writing).await;
         counts.is_failing.fetch_or(finished.is_err(), Ordering::Relaxed);
@@ -274,12 +273,18 @@ impl Writer {
             Err(_) => writing.await,
         };
         // This fails only when the runtime shuts down.
-        let Ok((target, chain, written)) = finished else { return entries };
+        let Ok((target, chain, written, synced)) = finished else { return entries };
+        // The lines may be lost. Until a sync succeeds, every write begins with the line about them, and is therefore synced too.
+        let is_lost = synced.is_err();
+        if is_lost {
+            entries.iter().for_each(|entry| self.inner.divert(entry));
+        }
+        let written = written.and(synced.map_err(|error| (0, error)));
         counts.is_failing.store(written.is_err(), Ordering::Relaxed);
         counts.sequence.store(chain.as_ref().map_or(0, |chain| chain.last.sequence), Ordering::Relaxed);
         self.output = Some((target, chain));
         let unwritten = written.as_ref().map_or_else(|(unwritten, _)| *unwritten, |()| 0);
-        if missing > 0 && unwritten <= entries.len() {
+        if missing > 0 && unwritten <= entries.len() && !is_lost {
             warn!(missing, "events are missing from the audit log because they could not be written in time");
             self.told_dropped = dropped;
         }
@@ -449,6 +454,27 @@ mod tests {
         assert_eq!(audit.counts(), (kept + 5, 5));
         tasks.shutdown(Duration::from_secs(5)).await.expect("it ends");
         assert_eq!(audit.counts(), (kept + 5, kept + 5));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn accesses_are_rejected_from_a_failed_sync_until_one_succeeds() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("audit.log").display().to_string();
+        // This file accepts writes, but cannot be synced.
+        std::os::unix::fs::symlink("/proc/self/comm", &path).expect("linked");
+        let (topics, on_failure) = (vec!["a".to_owned()], "reject".to_owned());
+        let options = AuditOptions { log: Some(path.clone()), topics, on_failure, ..Default::default() };
+        let tasks = TaskGroup::new();
+        let audit = Audit::start(&options, 7, Clock::system(), &tasks).expect("it can be opened");
+        sleep(3 * LOOK_EVERY).await;
+        assert!(audit.rejects("a"));
+        assert_eq!(audit.counts(), (1, 1));
+
+        fs::remove_file(&path).expect("removed");
+        sleep(2 * LOOK_EVERY).await;
+        assert!(!audit.rejects("a"));
+        let lines = read(&path);
+        assert_eq!((lines.len(), &lines[0]["event"], &lines[0]["times"]), (1, &"dropped".into(), &1.into()));
     }
 
     #[tokio::test]
