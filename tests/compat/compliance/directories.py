@@ -13,7 +13,7 @@ from common import CA, KEYSTORE, ROOT, free_port, run, spawn, until
 BASE = "dc=example,dc=org"
 PASSWORD = "Pä55 word*(\\"
 ODD_USER = "o'brien (ext)"
-USERS = ["alice", "bob", "carol", "dave", ODD_USER, "admin"]
+USERS = ["alice", "bob", "carol", "dave", "erin", "frank", ODD_USER, "admin"]
 MEMBERS = {
     "team (a)": ["alice", "carol", ODD_USER],
     "billing": ["dave"],

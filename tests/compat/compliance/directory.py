@@ -40,7 +40,11 @@ options = directory.options | {
     "ldap.ssl.truststore.location": CA,
     "ldap.cache.max.age.ms": 30_000,
     "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
-    "super.users": "User:ANONYMOUS;User:admin;Group:operators",
+    "super.users": "User:ANONYMOUS;User:admin;User:erin;User:frank;Group:operators",
+    "delegation.token.secret.key": "the secret of the tokens",
+    "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,LOCAL:SASL_PLAINTEXT",
+    "listener.name.local.sasl.enabled.mechanisms": "PLAIN",
+    "listener.name.local.plain.sasl.jaas.config": "PlainLoginModule required user_erin=local;",
 }
 KERBEROS = (
     "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true "
@@ -54,7 +58,14 @@ if isinstance(directory, ActiveDirectory):
             directory.keytab("kafka/localhost"), "kafka/localhost@EXAMPLE.ORG"
         ),
     }
-cluster = TlsCluster("SASL_SSL", 1, options)
+
+
+class Cluster(TlsCluster):
+    def listeners(self, index: int) -> str:
+        return super().listeners(index) + ",LOCAL://127.0.0.1:0"
+
+
+cluster = Cluster("SASL_SSL", 1, options)
 cluster.wait()
 
 
@@ -91,6 +102,15 @@ def java(user: str) -> Reader:
     return cluster.java_reader(user, "payments", {"sasl.mechanism": "PLAIN", "sasl.jaas.config": module})
 
 
+def run_with_scram(login: str, *command: str, expect: int = 0) -> str:
+    config = ROOT / "scram.properties"
+    config.write_text(
+        f"security.protocol=SASL_SSL\nssl.truststore.location={CA}\nssl.truststore.type=PEM\n"
+        f"sasl.mechanism=SCRAM-SHA-256\nsasl.jaas.config=ScramLoginModule required {login};\n"
+    )
+    return aquifer(*command, "--bootstrap-server", cluster.secured, "--command-config", config, expect=expect)
+
+
 def explain(user: str, topic: str = "payments") -> tuple[list[str], bool, str]:
     found = json.loads(cluster.run("acl", "explain", "--user", user, "--topic", topic, "--format", "json"))
     read = next(decision for decision in found["decisions"] if decision["operation"] == "Read")
@@ -123,13 +143,20 @@ for user in ["admin", "service", "dave", "Carol"]:
 ticker = Ticker(cluster.bootstrap, "payments")
 removed = [rdkafka("ALICE"), java("alice")]
 disabled = [rdkafka("dave", "SCRAM-SHA-256", "local"), java("dave")]
-others = [rdkafka(ODD_USER), rdkafka("bob"), rdkafka("service", "SCRAM-SHA-256", "local")]
+others = [rdkafka(ODD_USER), rdkafka("bob"), rdkafka("frank"), rdkafka("service", "SCRAM-SHA-256", "local")]
 administrator = rdkafka("admin", "SCRAM-SHA-256", "local")
 denied = [rdkafka("carol"), rdkafka("Carol", "SCRAM-SHA-256", "local")]
 
-wrong = [("alice", ""), ("alice", "wrong"), ("", PASSWORD), ("admin", PASSWORD), ("nobody", PASSWORD)]
+wrong = [("alice", ""), ("alice", "wrong"), ("", PASSWORD), ("nobody", PASSWORD)]
+wrong += [(local_super_user, PASSWORD) for local_super_user in ["admin", "erin"]]
 for user, password in wrong + [(pattern, PASSWORD) for pattern in ["ali*", "*", "alice)(cn=*", "\\61lice"]]:
     check(plain_login(user, password) == "refused", repr(user), "has logged in with", repr(password))
+
+for owner, status in [("User:bob", 0), ("User:Bob", 1)]:
+    create = ["token", "create", "--owner", owner, "--format", "json"]
+    token = json.loads(run_with_scram("username=admin password=local", *create))
+    login = f'username="{token["id"]}" password="{token["hmac"]}" tokenauth=true'
+    run_with_scram(login, "topic", "list", expect=status)
 
 groups, allowed, reason = explain("ALICE")
 check(allowed and "Group:Billing" in reason and {"billing", "team (a)"} <= set(groups), groups, reason)

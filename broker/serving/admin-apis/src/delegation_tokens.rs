@@ -68,6 +68,11 @@ async fn issue(
     requester: String,
 ) -> Result<(String, DelegationToken, Bytes), ApiError> {
     allow_requests(call)?;
+    // A delegation token does not carry claimed groups, so it would evade their Deny ACLs.
+    if call.principal().has_claimed_groups() {
+        let message = "A login with groups from an OAuth claim cannot create delegation tokens.";
+        return Err(ApiError::new(Code::DelegationTokenRequestNotAllowed, message));
+    }
     if owner != requester {
         call.allow(Operation::CreateTokens, Resource::User(&format!("{USER}:{owner}")))?;
     }

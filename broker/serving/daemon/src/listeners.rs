@@ -73,7 +73,7 @@ impl Bound {
             let tls =
                 listener.tls.as_ref().map(|options| certificates(&listener.name, options)).transpose()?;
             let logins = match &listener.sasl {
-                Some(settings) => Some(Logins::open(&listener.name, settings).await?),
+                Some(settings) => Some(Logins::open(&listener.name, settings, listeners).await?),
                 None => None,
             };
             bound.push(BoundListener { address, reserved, endpoint, tls: tls.map(Arc::new), logins });

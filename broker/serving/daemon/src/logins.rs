@@ -6,7 +6,7 @@ use aquifer_kerberos::Gssapi;
 use aquifer_oauth::OAuthBearer;
 use aquifer_runtime::{Clock, OnEnd, TaskGroup, blocking};
 use aquifer_server::Sasl;
-use aquifer_settings::{GSSAPI, OAUTHBEARER, SaslSettings};
+use aquifer_settings::{GSSAPI, Listener, OAUTHBEARER, SaslSettings};
 
 /// A mechanism that cannot be offered.
 #[derive(Debug, thiserror::Error)]
@@ -49,10 +49,15 @@ impl Logins {
     ///
     /// # Errors
     /// A configuration problem that the operator must fix. Transient failures are only logged.
-    pub(crate) async fn open(listener: &str, settings: &SaslSettings) -> aquifer_lifecycle::Result<Self> {
+    pub(crate) async fn open(
+        listener: &str,
+        settings: &SaslSettings,
+        all: &[Listener],
+    ) -> aquifer_lifecycle::Result<Self> {
         let mut sasl = Sasl {
             mechanisms: settings.mechanisms.clone(),
             plain: settings.plain.clone(),
+            plain_of_node: all.iter().filter_map(|it| Some(it.sasl.as_ref()?.plain.clone())).collect(),
             has_directory_logins: settings.has_directory_logins,
             max_sessions: settings.max_sessions.clone(),
             limits: settings.limits,

@@ -135,10 +135,7 @@ impl Peer {
         match &self.authentication {
             Authentication::WithoutSasl => self.principal != Principal::anonymous(),
             Authentication::Pending => false,
-            // A delegation token does not carry claimed groups, so it would evade their Deny ACLs.
-            Authentication::Sasl(proof) => {
-                !matches!(proof, Proof::Token(_)) && !self.principal.has_claimed_groups()
-            }
+            Authentication::Sasl(proof) => !matches!(proof, Proof::Token(_)),
         }
     }
 

@@ -2,8 +2,9 @@
 
 use aquifer_access::Requester;
 use aquifer_ldap::Directory;
-use aquifer_sasl::{Identity, PlainUsers, Principal, Proof, SaslError};
+use aquifer_sasl::{Identity, Principal, Proof, SaslError};
 
+use super::Sasl;
 use crate::context::Context;
 
 /// Where a user's credential is kept.
@@ -13,6 +14,8 @@ pub(super) enum Origin {
     Local,
     /// In the directory.
     Directory,
+    /// In a delegation token, which has its owner's exact name.
+    Token,
     /// At a KDC, at an identity provider or in a certificate.
     External,
 }
@@ -28,14 +31,19 @@ fn is_super_user(context: &Context, name: &str) -> bool {
 pub(super) async fn log_in(
     context: &Context,
     directory: &Directory,
-    local: &PlainUsers,
+    sasl: &Sasl,
     (name, password): (&str, &str),
 ) -> Result<Identity, SaslError> {
     let principal = directory.log_in(name, password).await?;
     let name = principal.name();
     // Whoever can create accounts in the directory must not become the local administrator by choosing that name.
-    let has_scram = || context.image().security().scram.keys().any(|(user, _)| user == name);
-    if local.has(name) || principal == Principal::anonymous() || (is_super_user(context, name) && has_scram())
+    let is_local = || {
+        sasl.plain_of_node.iter().any(|users| users.has(name))
+            || context.image().security().scram.keys().any(|(user, _)| user == name)
+    };
+    if sasl.plain.has(name)
+        || principal == Principal::anonymous()
+        || (is_super_user(context, name) && is_local())
     {
         let reason = format!("the directory's account '{name}' has the name of a local user");
         return Err(SaslError::Denied { message: SaslError::InvalidCredentials.to_string(), reason });
@@ -46,7 +54,8 @@ pub(super) async fn log_in(
 /// The principal with its groups.
 ///
 /// # Errors
-/// The account is disabled, or the groups are unknown. A super user needs no groups, and a local one is never looked up.
+/// The account is disabled, or the groups are unknown. A super user needs no groups unless its password is in the directory,
+/// and a local one is never looked up.
 pub(super) async fn with_groups(
     context: &Context,
     principal: Principal,
@@ -56,7 +65,7 @@ pub(super) async fn with_groups(
     else {
         return Ok(principal);
     };
-    let needs_no_groups = is_super_user(context, principal.name());
+    let needs_no_groups = origin != Origin::Directory && is_super_user(context, principal.name());
     if needs_no_groups && origin == Origin::Local {
         return Ok(principal);
     }
@@ -74,7 +83,9 @@ pub(super) async fn with_groups(
         message: "Authentication failed: the account cannot be used".to_owned(),
         reason,
     };
-    if member != principal && (origin == Origin::Local || is_super_user(context, member.name())) {
+    if member != principal
+        && (matches!(origin, Origin::Local | Origin::Token) || is_super_user(context, member.name()))
+    {
         return Err(denied(format!(
             "{principal} differs only in its spelling from {member} in the directory"
         )));

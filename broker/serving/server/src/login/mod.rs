@@ -52,6 +52,8 @@ pub struct Sasl {
     pub mechanisms: Vec<String>,
     /// The PLAIN mechanism with its users.
     pub plain: Arc<PlainUsers>,
+    /// The PLAIN users of all listeners of the node.
+    pub plain_of_node: Vec<Arc<PlainUsers>>,
     /// Whether PLAIN also accepts the directory's users.
     pub has_directory_logins: bool,
     /// Mechanisms other than PLAIN and SCRAM, by name.
@@ -213,7 +215,7 @@ impl Login {
         };
         let Some(credentials) = sasl.plain.foreign_credentials(token) else { return false };
         self.claimed_user = state.claimed_user(token).unwrap_or_default();
-        state.settle(directory::log_in(&self.context, directory, &sasl.plain, credentials).await);
+        state.settle(directory::log_in(&self.context, directory, sasl, credentials).await);
         true
     }
 
@@ -227,6 +229,7 @@ impl Login {
         let origin = match identity.proof {
             _ if is_from_directory => Origin::Directory,
             Proof::Scram(..) => Origin::Local,
+            Proof::Token(_) => Origin::Token,
             _ if mechanism == "PLAIN" => Origin::Local,
             _ => Origin::External,
         };

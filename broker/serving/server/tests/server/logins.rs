@@ -23,6 +23,7 @@ use crate::node::{NODE, NOW_MS, Node, Setup};
 use crate::rights::Rights;
 
 /// Authenticates every client as ann: for a minute or, if the client sends a delegation token's id, while that token exists.
+/// A client that sends `Group:` and a name has that group.
 #[derive(Debug)]
 struct Anyone;
 
@@ -34,11 +35,15 @@ impl Mechanism for Anyone {
 
 impl Negotiation for Anyone {
     fn step(&mut self, shown: &[u8]) -> Result<Step, SaslError> {
-        let proof = match std::str::from_utf8(shown) {
-            Ok(id) if !id.is_empty() => Proof::Token(id.to_owned()),
-            _ => Proof::External,
+        let shown = std::str::from_utf8(shown).unwrap_or_default();
+        let group = shown.strip_prefix("Group:").map(str::to_owned);
+        let proof = if shown.is_empty() || group.is_some() {
+            Proof::External
+        } else {
+            Proof::Token(shown.to_owned())
         };
-        let (principal, until_ms) = (Principal::user("ann"), Some(NOW_MS + 60_000));
+        let (principal, until_ms) =
+            (Principal::user("ann").claiming(group.into_iter().collect()), Some(NOW_MS + 60_000));
         Ok(Step::Done { reply: Vec::new(), identity: Identity { principal, until_ms, proof } })
     }
 }
@@ -62,10 +67,10 @@ pub(crate) async fn secured_as(setup: Setup) -> (Node, std::net::SocketAddr) {
     let sasl = Sasl {
         mechanisms: ["PLAIN", "SCRAM-SHA-256", "ANYONE"].map(str::to_owned).into(),
         plain: Arc::new(PlainUsers::of(&users)),
-        has_directory_logins: false,
         others: BTreeMap::from([("ANYONE".to_owned(), Arc::new(Anyone) as Arc<dyn Mechanism>)]),
         max_sessions: BTreeMap::from([("PLAIN".to_owned(), Duration::from_secs(50))]),
         limits: LoginLimits { max_request_bytes: 4096, ..LoginLimits::default() },
+        ..Sasl::default()
     };
     let socket = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = socket.local_addr().expect("it is bound");
@@ -204,6 +209,18 @@ async fn who_is_deleted_while_a_fetch_waits_gets_no_records() {
     assert_eq!(ann.call(2, &expire).await.error_code, 0);
     assert_eq!(admin.produce("t", batch(&["a"])).await.error_code, 0);
     assert_eq!(job.reply().await, None, "the connection ends");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_login_with_claimed_groups_lists_tokens_but_creates_none() {
+    let (node, address) = secured().await;
+    let mut ann = connected(&node, address).await;
+    assert_eq!(log_in(&mut ann, "ANYONE", b"Group:ops").await.error_code, 0);
+    let refused = ann.call(3, &CreateDelegationTokenRequest::default()).await;
+    assert_eq!(refused.error_code, Code::DelegationTokenRequestNotAllowed.code());
+    let all = DescribeDelegationTokenRequest::default().with_owners(None);
+    assert_eq!(ann.call(3, &all).await.error_code, 0);
     node.stop().await;
 }
 

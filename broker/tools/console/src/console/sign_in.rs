@@ -46,7 +46,8 @@ impl Console {
             "oauth" => (form.text("access_token").to_owned(), INVALID_TOKEN),
             // The realm is optional, and Active Directory ignores case.
             "kerberos" => (name.split('@').next().unwrap_or_default().to_lowercase(), INVALID_PASSWORD),
-            _ => (name.to_owned(), INVALID_PASSWORD),
+            // A directory ignores case too.
+            _ => (name.to_lowercase(), INVALID_PASSWORD),
         };
         if !self.attempts.begin(peer.address, &identity, Instant::now()) {
             let text = "Too many sign-in attempts for this user from this address. Try again in a second.";
