@@ -47,11 +47,13 @@ impl Quickstart {
         let nodes = nodes.map_or(0, |count| count.parse().expect("a number of nodes"));
         let mut quickstart = Self { process, address, _evidence: follow_quickstart(dir, nodes) };
         let deadline = tokio::time::Instant::now() + LIMIT;
-        while !quickstart.said().contains("Aquifer is ready.") {
+        // The greeting is written in several parts, and ends with this line.
+        while !quickstart.said().contains("Ctrl-C stops ") {
             assert!(quickstart.process.ended().is_none(), "{}", quickstart.said());
             assert!(tokio::time::Instant::now() < deadline, "{}", quickstart.said());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+        assert!(quickstart.said().contains("Aquifer is ready."), "{}", quickstart.said());
         quickstart
     }
 
@@ -161,7 +163,6 @@ async fn aquifers_own_commands_work_as_told_and_find_the_node_by_themselves() {
         let place = dir.path().join(format!("of-{}", secure.len()));
         fs::create_dir(&place).expect("made");
         let node = Quickstart::start(&place.join("aquifer-quickstart"), secure).await;
-        node.until_said("Ctrl-C stops the node").await;
         assert_eq!(node.try_the_command_with(" topic create ").await, "created topic 'greetings'\n");
         node.try_the_command_with(" produce ").await;
         assert_eq!(node.try_the_command_with(" consume ").await, "hello\n");
@@ -187,7 +188,6 @@ async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path().join("it's here");
     let first = Quickstart::start(&dir, &["--secure"]).await;
-    first.until_said("Ctrl-C stops the node").await;
     let address = first.address.clone();
     first.try_the_command_with("kcat -F").await;
     assert_eq!(first.try_the_command_with("-C -t greetings").await, "hello\n");
