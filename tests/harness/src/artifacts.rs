@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use aquifer_services::{Artifact, QUICK_JVM, or_skip, target_directory};
+use aquifer_services::{Artifact, QUICK_JVM, target_directory};
 
 /// The path of a script in the crate under test, or else of the shared script with that name.
 ///
@@ -41,31 +41,29 @@ pub fn aquifer() -> PathBuf {
     let path = target_directory().join("debug/aquifer");
     assert!(
         path.is_file(),
-        "no binary to test: run `cargo build -p aquifer-node` or set AQUIFER_BIN ({} does not exist)",
+        "no binary to test: run `tests/run build` or set AQUIFER_BIN ({} does not exist)",
         path.display()
     );
     path
 }
 
-/// The class path of Kafka's broker and tools; `None` if the test is to be skipped because they are missing.
+/// The class path of Kafka's broker and tools.
 #[must_use]
-pub fn kafka_classes() -> Option<String> {
-    or_skip(Artifact::Kafka.find()).map(|lib| format!("{}/*", lib.display()))
+pub fn kafka_classes() -> String {
+    format!("{}/*", Artifact::Kafka.path().display())
 }
 
-/// The words of a command that runs a [`script`] in Java with Kafka's jars; `None` if the test is to be
-/// skipped because they are missing.
+/// The words of a command that runs a [`script`] in Java with Kafka's jars.
 #[must_use]
-pub fn java_program(name: &str) -> Option<Vec<String>> {
-    Some(java(&kafka_classes()?, name))
+pub fn java_program(name: &str) -> Vec<String> {
+    java(&kafka_classes(), name)
 }
 
 /// The same for Kafka's own applications: a script that uses Kafka Streams, or a main class of Connect or MirrorMaker.
 #[must_use]
-pub fn java_application(program: &str) -> Option<Vec<String>> {
+pub fn java_application(program: &str) -> Vec<String> {
     let jars = if program.ends_with(".java") { Artifact::Streams } else { Artifact::Applications };
-    let classes = or_skip(jars.find()).map(|lib| format!("{}/*", lib.display()))?;
-    Some(java(&classes, program))
+    java(&format!("{}/*", jars.path().display()), program)
 }
 
 /// `program` is a main class, or the name of a [`script`].
@@ -104,8 +102,8 @@ fn compile(jars: &str, source: &Path) -> PathBuf {
     classes
 }
 
-/// The `aquifer` binary of a released commit. Returns `None` and reports a skip if it is not installed.
+/// The `aquifer` binary of a released commit.
 #[must_use]
-pub fn released(commit: &'static str) -> Option<PathBuf> {
-    or_skip(Artifact::Released(commit).find())
+pub fn released(commit: &'static str) -> PathBuf {
+    Artifact::Released(commit).path()
 }

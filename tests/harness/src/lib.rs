@@ -4,7 +4,7 @@
 //! This crate depends on no product crate.
 //!
 //! ```text
-//!  tests/*.rs ──> Node ──────> aquifer serve --config … (or, AQUIFER_COMPAT_TARGET=kafka, Apache Kafka)
+//!  tests/*.rs ──> Node ──────> aquifer serve --config … (or Apache Kafka, with Target::Kafka)
 //!      ├───────> ClusterBuilder ──> Cluster ──> several Nodes
 //!      ├───────> QuickstartCluster ──> aquifer quickstart --nodes …
 //!      │                            ▲ Kafka protocol, /readyz, /metrics, signals

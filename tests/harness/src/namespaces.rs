@@ -3,7 +3,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aquifer_services::{skip, test_name};
+use aquifer_services::test_name;
 
 /// Set, to the test's directory, inside the namespaces.
 const INSIDE: &str = "AQUIFER_TEST_INSIDE";
@@ -15,10 +15,10 @@ const NAMESPACES: &[&str] = &["--net", "--mount", "--pid", "--fork", "--kill-chi
 /// network.
 ///
 /// Inside, returns a directory below `parent` for the test's files. Outside, waits for the inner test and
-/// returns `None`. If namespaces are not permitted, skips the test and returns `None`.
+/// returns `None`.
 ///
 /// # Panics
-/// If the test fails inside.
+/// If namespaces are not permitted, or the test fails inside.
 pub fn in_own_namespaces(parent: &Path) -> Option<PathBuf> {
     if let Some(dir) = env::var_os(INSIDE) {
         let dir = PathBuf::from(dir);
@@ -27,15 +27,9 @@ pub fn in_own_namespaces(parent: &Path) -> Option<PathBuf> {
     }
     let probe =
         Command::new("unshare").args(NAMESPACES).args(["mount", "-t", "tmpfs", "none", "/mnt"]).output();
-    let refusal = match &probe {
-        Ok(output) if output.status.success() => None,
-        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).into_owned()),
-        Err(error) => Some(error.to_string()),
-    };
-    if let Some(refusal) = refusal {
-        skip(&format!("hosts need root and namespaces: {}", refusal.trim()));
-        return None;
-    }
+    let probe = probe.expect("unshare, from util-linux, starts");
+    let refusal = String::from_utf8_lossy(&probe.stderr);
+    assert!(probe.status.success(), "this test needs root and namespaces: {refusal}");
     let name = test_name().expect("this is the thread of a test");
     // Without the module, because a colon separates the paths in the options of an overlay mount.
     let dir = Directory::fresh(parent, name.rsplit(':').next().unwrap_or(&name));
@@ -44,7 +38,7 @@ pub fn in_own_namespaces(parent: &Path) -> Option<PathBuf> {
         .args(["--pdeathsig", "KILL", "--", "unshare"])
         .args(NAMESPACES)
         .arg(env::current_exe().expect("a test knows its program"))
-        .args(["--exact", &name, "--nocapture"])
+        .args(["--exact", &name, "--include-ignored", "--nocapture"])
         .env(INSIDE, &dir.0)
         .status()
         .expect("setpriv starts");

@@ -54,12 +54,12 @@ pub struct NodeFailed {
 }
 
 impl Node {
-    /// Starts a node whose files lie under `dir`, and waits until it answers.
+    /// Starts an Aquifer node whose files are below `dir`, and waits until it answers.
     ///
     /// # Panics
     /// If it does not come up; the text has the end of its log.
     pub async fn start(dir: &Path, settings: &[(&str, &str)]) -> Self {
-        Self::start_as(Target::chosen(), dir, settings).await
+        Self::start_as(Target::Aquifer, dir, settings).await
     }
 
     /// As [`Node::start`], of the given kind.
@@ -67,7 +67,7 @@ impl Node {
     /// # Panics
     /// If it does not come up.
     pub async fn start_as(target: Target, dir: &Path, settings: &[(&str, &str)]) -> Self {
-        let mut node = Self::prepared(target, dir, settings);
+        let mut node = Self::prepare_as(target, dir, settings);
         node.start_again().await;
         node
     }
@@ -87,7 +87,7 @@ impl Node {
     /// If its directory cannot be made.
     #[must_use]
     pub fn prepare(dir: &Path, settings: &[(&str, &str)]) -> Self {
-        Self::prepared(Target::chosen(), dir, settings)
+        Self::prepare_as(Target::Aquifer, dir, settings)
     }
 
     /// Sets a variable of its environment, from its next start on.
@@ -101,7 +101,12 @@ impl Node {
         self.wrapper = wrapper.iter().map(|&word| word.to_owned()).collect();
     }
 
-    fn prepared(target: Target, dir: &Path, settings: &[(&str, &str)]) -> Self {
+    /// As [`Node::prepare`], of the given kind.
+    ///
+    /// # Panics
+    /// If its directory cannot be made.
+    #[must_use]
+    pub fn prepare_as(target: Target, dir: &Path, settings: &[(&str, &str)]) -> Self {
         fs::create_dir_all(dir).expect("the node's directory can be made");
         let [port, http_port] = free_ports();
         let node = Self::new(target, dir, Ipv4Addr::LOCALHOST, port, http_port);
@@ -393,7 +398,7 @@ impl Node {
     }
 
     fn java(&self) -> Command {
-        let classes = artifacts::kafka_classes().expect("Kafka's jars are installed");
+        let classes = artifacts::kafka_classes();
         let mut command = Command::new("java");
         command.args(QUICK_JVM).args(["-Xmx768m", "-cp", &classes]).current_dir(&self.dir);
         command.arg(artifacts::log_configuration());

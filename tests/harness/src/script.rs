@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use aquifer_services::{Artifact, evidence, or_skip};
+use aquifer_services::{Artifact, evidence};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
@@ -25,11 +25,11 @@ pub struct Script {
 }
 
 impl Script {
-    /// Starts `scripts/NAME`, or skips the test if the clients are not installed.
+    /// Starts `scripts/NAME`.
     ///
     /// # Panics
     /// If it cannot be started.
-    pub async fn start(name: &str, arguments: &[&str]) -> Option<Self> {
+    pub async fn start(name: &str, arguments: &[&str]) -> Self {
         Self::start_with(Artifact::Python, name, arguments).await
     }
 
@@ -37,22 +37,22 @@ impl Script {
     ///
     /// # Panics
     /// If it cannot be started.
-    pub async fn start_with(python: Artifact, name: &str, arguments: &[&str]) -> Option<Self> {
-        let mut command = interpreter(python)?;
+    pub async fn start_with(python: Artifact, name: &str, arguments: &[&str]) -> Self {
+        let mut command = interpreter(python);
         command.arg("-u").arg(artifacts::script(name));
-        Some(Self::spawn(command, name, arguments))
+        Self::spawn(command, name, arguments)
     }
 
-    /// Starts a Java program with the same line protocol, or skips the test if the jars of Kafka Streams are not installed.
+    /// Starts a Java program with the same line protocol, and the jars of Kafka Streams.
     ///
     /// # Panics
     /// If it cannot be started.
     #[must_use]
-    pub fn start_java(name: &str, arguments: &[&str]) -> Option<Self> {
-        let words = artifacts::java_application(name)?;
+    pub fn start_java(name: &str, arguments: &[&str]) -> Self {
+        let words = artifacts::java_application(name);
         let mut command = owned(Path::new(&words[0]));
         command.args(&words[1..]);
-        Some(Self::spawn(command, name, arguments))
+        Self::spawn(command, name, arguments)
     }
 
     fn spawn(mut command: Command, name: &str, arguments: &[&str]) -> Self {
@@ -151,24 +151,24 @@ impl Script {
     }
 }
 
-/// Python with confluent-kafka; `None` (and a note that the test was skipped) if it is not installed.
+/// Python with confluent-kafka.
 #[must_use]
-pub fn python() -> Option<Command> {
+pub fn python() -> Command {
     interpreter(Artifact::Python)
 }
 
 /// A Python interpreter with the shared script modules on its path.
-fn interpreter(python: Artifact) -> Option<Command> {
-    let mut command = or_skip(python.find()).map(|path| owned(&path))?;
+fn interpreter(python: Artifact) -> Command {
+    let mut command = owned(&python.path());
     command.env("PYTHONPATH", artifacts::shared_scripts()).env("PYTHONDONTWRITEBYTECODE", "1");
     command.env("AQUIFER_BIN", crate::aquifer());
-    Some(command)
+    command
 }
 
-/// Debian's kcat; `None` (and a note that the test was skipped) if it is not installed.
+/// The `kcat` program.
 #[must_use]
-pub fn kcat() -> Option<Command> {
-    or_skip(aquifer_services::kcat()).map(|path| owned(&path))
+pub fn kcat() -> Command {
+    owned(&aquifer_services::kcat())
 }
 
 fn owned(program: &Path) -> Command {
@@ -181,7 +181,7 @@ fn owned(program: &Path) -> Command {
 ///
 /// # Panics
 /// If it fails or takes longer than `limit`.
-pub async fn run_script(name: &str, arguments: &[&str], word: &str, limit: Duration) -> Option<Vec<String>> {
-    let lines = Script::start(name, arguments).await?.finish(limit).await;
-    Some(lines.into_iter().filter(|line| line.starts_with(word)).collect())
+pub async fn run_script(name: &str, arguments: &[&str], word: &str, limit: Duration) -> Vec<String> {
+    let lines = Script::start(name, arguments).await.finish(limit).await;
+    lines.into_iter().filter(|line| line.starts_with(word)).collect()
 }

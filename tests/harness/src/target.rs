@@ -28,13 +28,4 @@ impl Target {
     pub fn is_kafka(self) -> bool {
         self == Self::Kafka
     }
-
-    /// For tests that apply only to Aquifer: reports a skip and returns true if the target is Apache Kafka.
-    #[must_use]
-    pub fn skip_if_kafka(self) -> bool {
-        if self.is_kafka() {
-            aquifer_services::skip("the test does not apply to Apache Kafka");
-        }
-        self.is_kafka()
-    }
 }
