@@ -55,7 +55,7 @@ impl Hosts {
     /// # Panics
     /// If one does not come up; the text has its console.
     pub async fn boot(dir: &Path, count: usize) -> Self {
-        Self::boot_from(&Artifact::Hosts.find().expect("found before"), dir, count).await
+        Self::boot_from(&Artifact::Hosts.path(), dir, count).await
     }
 
     /// Like [`Self::boot`], with `system` as the root file system of the hosts.

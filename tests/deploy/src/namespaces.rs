@@ -1,15 +1,14 @@
 use std::path::PathBuf;
 
-use aquifer_services::{Artifact, or_skip};
+use aquifer_services::Artifact;
 
-/// Reruns the current test in its own namespaces, if the prerequisites for hosts and Ansible are installed.
+/// Reruns the current test in its own namespaces. Outside of them, returns `None` after the test has passed.
 ///
 /// Inside, returns a directory beside the Debian root, because /tmp may not support overlays.
 ///
 /// # Panics
 /// If the test fails inside.
 pub fn in_own_namespaces() -> Option<PathBuf> {
-    let root = or_skip(Artifact::Hosts.find())?;
-    or_skip(Artifact::Ansible.find())?;
+    let root = Artifact::Hosts.path();
     aquifer_harness::in_own_namespaces(root.parent().expect("the root has a parent"))
 }

@@ -98,7 +98,7 @@ pub(crate) fn connections(scratch: &Path) -> PathBuf {
 
 /// One of Ansible's programs, with its own files under `scratch`.
 fn ansible(program: &str, scratch: &Path) -> Command {
-    let python = Artifact::Ansible.find().expect("found before");
+    let python = Artifact::Ansible.path();
     let programs = python.parent().expect("a program is in a directory");
     let mut command = Command::new(programs.join(program));
     let path = std::env::var("PATH").unwrap_or_default();

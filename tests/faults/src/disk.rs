@@ -321,8 +321,6 @@ fn run(command: &mut Command) -> Result<String, String> {
 mod tests {
     use std::os::unix::fs::FileExt;
 
-    use aquifer_services::skip;
-
     use super::*;
 
     /// Several pages, but below the driver's request limit. A piece is one request unless requests are
@@ -332,10 +330,8 @@ mod tests {
 
     /// A test disk that loses acknowledged writes would invalidate the tests that use it.
     async fn what_it_acknowledges_is_there(failing: Failing) {
-        let mut disk = match FailingDisk::mount(failing, 64 * MIB) {
-            Ok(disk) => disk,
-            Err(error) => return skip(&format!("a failing disk needs root and loop devices: {error}")),
-        };
+        let mut disk =
+            FailingDisk::mount(failing, 64 * MIB).expect("a failing disk needs root and loop devices");
         let path = disk.path().join("file");
         fs::write(&path, vec![0; PIECE * PIECES as usize]).expect("it is healthy");
         disk.break_down(9 * MIB + 123_000);
@@ -352,11 +348,13 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs root and loop devices"]
     async fn a_disk_whose_writes_fail_does_not_lie() {
         what_it_acknowledges_is_there(Failing::Writes).await;
     }
 
     #[tokio::test]
+    #[ignore = "needs root and loop devices"]
     async fn a_disk_whose_syncs_fail_does_not_lie() {
         what_it_acknowledges_is_there(Failing::Syncs).await;
     }

@@ -3,7 +3,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use aquifer_harness::{Node, until_metric};
-use aquifer_services::{Artifact, Fault, Proxy, or_skip};
+use aquifer_services::{Artifact, Fault, Proxy};
 use tokio::time::{Instant, sleep};
 
 /// Settings for frequent offloads of small objects, after which only the store has the records.
@@ -54,9 +54,9 @@ pub async fn settled(node: &Node, limit: Duration) -> Duration {
 pub struct FalseClock(PathBuf);
 
 impl FalseClock {
-    /// Gives a node a fake clock from its next start. Skips the test and returns `None` without libfaketime.
-    pub fn under(node: &mut Node) -> Option<Self> {
-        let library = or_skip(Artifact::Faketime.find())?;
+    /// Gives a node a fake clock from its next start.
+    pub fn under(node: &mut Node) -> Self {
+        let library = Artifact::Faketime.path();
         let clock = Self(node.dir().join("clock"));
         clock.set(0);
         node.set_environment("LD_PRELOAD", &library.display().to_string());
@@ -64,7 +64,7 @@ impl FalseClock {
         // Read the offset on every call, so that a jump takes effect immediately.
         node.set_environment("FAKETIME_NO_CACHE", "1");
         node.set_environment("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-        Some(clock)
+        clock
     }
 
     /// Sets the clock `hours` ahead of the real one.

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use aquifer_harness::{Cluster, ClusterBuilder, Role, aquifer};
-use aquifer_services::{Minio, or_skip, skip};
+use aquifer_services::Minio;
 use tokio::time::{Instant, sleep};
 
 use crate::disk::SmallDisk;
@@ -65,23 +65,20 @@ const SETTINGS: &[(&str, &str)] = &[
 ];
 
 impl HostCluster {
-    /// Starts a node for each role, and waits until all are ready; `None` if the test was skipped. Only inside
+    /// Starts a node for each role, and waits until all are ready. Only inside
     /// [`aquifer_harness::in_own_namespaces`].
     ///
     /// # Panics
     /// If they do not come up.
-    pub async fn start(dir: &Path, roles: &[Role]) -> Option<Self> {
+    pub async fn start(dir: &Path, roles: &[Role]) -> Self {
         let network = Network::build(u16::try_from(roles.len()).expect("some nodes"));
-        let minio = or_skip(Minio::start_at(Place::Outside.address()).await)?;
+        let minio = Minio::start_at(Place::Outside.address()).await.expect("MinIO starts");
         minio.create_bucket(BUCKET);
         let builder = ClusterBuilder::with_product_defaults(dir).settings(SETTINGS);
         let mut builder = builder.settings(&[("store.s3.endpoint", &minio.endpoint())]);
         let mut hosts = Vec::new();
         for (id, &role) in network.hosts().zip(roles) {
-            let disk = SmallDisk::mount(DISK_BYTES);
-            let disk = disk
-                .inspect_err(|error| skip(&format!("hosts' disks need root and loop devices: {error}")))
-                .ok()?;
+            let disk = SmallDisk::mount(DISK_BYTES).expect("the disk of a host needs root and loop devices");
             let node = builder.add(id, role);
             node.ip = Place::Host(id).address();
             (node.port, node.internal_port, node.http_port) = (KAFKA, INTERNAL, HTTP);
@@ -98,7 +95,7 @@ impl HostCluster {
             started.launch(id);
         }
         started.until_ready().await;
-        Some(started)
+        started
     }
 
     fn host(&self, node: u16) -> &Host {

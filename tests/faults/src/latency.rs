@@ -18,15 +18,15 @@ const MARGINS: [(&str, f64); 4] = [
 pub struct Latency([f64; 4]);
 
 impl Latency {
-    /// Creates the topic, and writes and reads 200 records per second. Returns `None` if the client is not installed.
+    /// Creates the topic, and writes and reads 200 records per second.
     ///
     /// # Panics
     /// If a record is not acknowledged or not read.
-    pub async fn measure(bootstrap: &str, topic: &str, seconds: u64) -> Option<Self> {
+    pub async fn measure(bootstrap: &str, topic: &str, seconds: u64) -> Self {
         let arguments = [bootstrap, topic, &seconds.to_string(), "200"];
-        let lines = run_script("latency.py", &arguments, "latency", LIMIT).await?;
+        let lines = run_script("latency.py", &arguments, "latency", LIMIT).await;
         let numbers: Vec<f64> = lines[0].split(' ').filter_map(|word| word.parse().ok()).collect();
-        Some(Self(*numbers.first_chunk().expect("the script prints four latencies")))
+        Self(*numbers.first_chunk().expect("the script prints four latencies"))
     }
 
     /// Compares these latencies with `control`, which was measured on the same node without the fault.

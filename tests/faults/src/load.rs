@@ -22,22 +22,21 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts `scripts/produce.py` with these `name=value`, and waits until its topic is there; `None` if the clients are not
-    /// installed.
+    /// Starts `scripts/produce.py` with these `name=value`, and waits until its topic is there.
     ///
     /// # Panics
     /// If it cannot be started, or the topic not be made.
-    pub async fn start(dir: &Path, bootstrap: &str, topic: &str, options: &[&str]) -> Option<Self> {
+    pub async fn start(dir: &Path, bootstrap: &str, topic: &str, options: &[&str]) -> Self {
         let given =
-            |name: &str| options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='));
+            |name: &str| options.iter().find_map(|option| option.strip_prefix(name).strip_prefix('='));
         let number =
             |name: &str, default| given(name).map_or(default, |text| text.parse().expect("a number"));
         let history = dir.join(format!("{topic}.history"));
         let path = history.display().to_string();
         let arguments = [&[bootstrap, topic, &path], options].concat();
-        let mut script = Script::start("produce.py", &arguments).await?;
+        let mut script = Script::start("produce.py", &arguments).await;
         script.expect("begins", LIMIT).await;
-        Some(Self {
+        Self {
             script,
             bootstrap: bootstrap.to_owned(),
             topic: topic.to_owned(),
@@ -45,7 +44,7 @@ impl Load {
             size: number("size", 1_500),
             idempotent: given("kind") != Some("plain"),
             history,
-        })
+        }
     }
 
     /// Waits until `records` more records are acknowledged.
@@ -133,7 +132,7 @@ pub async fn read(
     let arguments = [&[bootstrap, topic, &partitions, &size, &out], settings].concat();
     // The full form reads up to 90 GB. The script fails by itself if it stops receiving records.
     let limit = Scale::chosen().of(LIMIT, LIMIT * 12);
-    let said = run_script("read.py", &arguments, "read", limit).await.expect("the clients are installed");
+    let said = run_script("read.py", &arguments, "read", limit).await;
     let count = said[0].strip_prefix("read ").and_then(|count| count.parse().ok());
     count.unwrap_or_else(|| panic!("read.py said {said:?}"))
 }

@@ -24,15 +24,15 @@ pub struct Flow {
 }
 
 impl Steady {
-    /// Makes a topic and begins to write to it; `None` if the clients are not installed.
-    pub async fn start(bootstrap: &str, topic: &str, flow: Flow) -> Option<Self> {
+    /// Makes a topic and begins to write to it.
+    pub async fn start(bootstrap: &str, topic: &str, flow: Flow) -> Self {
         let Flow { partitions, written, per_second, fill_mib } = flow;
         let numbers = [partitions, written, per_second, fill_mib].map(|number| number.to_string());
         let [partitions, written, per_second, fill_mib] = numbers.each_ref().map(String::as_str);
         let arguments = [bootstrap, topic, partitions, written, per_second, fill_mib];
-        let mut script = Script::start("steady.py", &arguments).await?;
+        let mut script = Script::start("steady.py", &arguments).await;
         script.expect("going", FILLED).await;
-        Some(Self(script))
+        Self(script)
     }
 
     /// Waits for `records` more acknowledgements in each written partition.

@@ -2,8 +2,6 @@ use std::env;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::ServiceError;
-
 /// Keep these in step with `install.sh`.
 const MINIO: &str = "minio/minio-2025.01.20.14.49.07";
 const HDFS: &str = "hdfs/3.4.3";
@@ -131,7 +129,7 @@ impl fmt::Display for Artifact {
 
 impl Artifact {
     /// Its name for `install.sh`.
-    pub fn part(self) -> &'static str {
+    fn part(self) -> &'static str {
         match self {
             Artifact::Minio => "minio",
             Artifact::Hdfs => "hdfs",
@@ -166,9 +164,9 @@ impl Artifact {
 
     /// The program, or the directory of its jars.
     ///
-    /// # Errors
-    /// [`ServiceError::Missing`].
-    pub fn find(self) -> Result<PathBuf, ServiceError> {
+    /// # Panics
+    /// If it is not installed.
+    pub fn path(self) -> PathBuf {
         let cache = cache();
         let found = match self {
             Artifact::Minio => file(cache.join(MINIO)),
@@ -212,24 +210,26 @@ impl Artifact {
             Artifact::RpmHosts => file(cache.join("rpmhosts/complete")).map(|_| cache.join("rpmhosts/root")),
             Artifact::Released(commit) => file(cache.join(format!("released/{commit}/aquifer"))),
         };
-        found.ok_or(ServiceError::Missing(self))
+        found.unwrap_or_else(|| {
+            panic!("{self} is not installed: run tests/services/install.sh {}", self.part())
+        })
     }
 }
 
 /// The interpreter that has confluent-kafka.
 ///
-/// # Errors
-/// [`ServiceError::Missing`].
-pub fn python() -> Result<PathBuf, ServiceError> {
-    Artifact::Python.find()
+/// # Panics
+/// If it is not installed.
+pub fn python() -> PathBuf {
+    Artifact::Python.path()
 }
 
 /// The `kcat` program.
 ///
-/// # Errors
-/// [`ServiceError::Missing`].
-pub fn kcat() -> Result<PathBuf, ServiceError> {
-    Artifact::Kcat.find()
+/// # Panics
+/// If it is not installed.
+pub fn kcat() -> PathBuf {
+    Artifact::Kcat.path()
 }
 
 /// Cargo's build directory.

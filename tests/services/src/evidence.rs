@@ -110,6 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs setpriv and tail"]
     fn redirected_and_followed_logs_outlive_their_directory() {
         let directory = tempfile::tempdir().expect("a directory");
         let logs = ["redirected", "followed"].map(|name| directory.path().join(name));

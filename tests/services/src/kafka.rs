@@ -21,8 +21,6 @@ const READY: Duration = Duration::from_secs(120);
 const STARTS: usize = 3;
 /// Any 16 bytes in Kafka's base64; the cluster lives as long as the test.
 const CLUSTER_ID: &str = "AquiferPeerKafka43100A";
-/// `process.roles` of a node that is a cluster by itself.
-const ALONE: &str = "broker,controller";
 
 /// How an Apache Kafka is started.
 #[derive(Clone, Debug)]
@@ -59,19 +57,10 @@ impl Kafka {
     /// The version that `install.sh` installs.
     pub const VERSION: &str = "4.4.0";
 
-    /// Starts one that is broker and controller, and waits until it answers.
-    ///
-    /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
-    pub async fn start(config: &KafkaConfig) -> Result<Self, ServiceError> {
-        let mut nodes = Self::start_cluster(config, &[ALONE]).await?;
-        Ok(nodes.pop().expect("one node was asked for"))
-    }
-
     /// Starts a node for each `process.roles`, numbered from 1, and waits until all answer and know each other.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start_cluster(config: &KafkaConfig, roles: &[&str]) -> Result<Vec<Self>, ServiceError> {
         let mut starts = 1;
         loop {
@@ -84,7 +73,7 @@ impl Kafka {
     }
 
     async fn start_once(config: &KafkaConfig, roles: &[&str]) -> Result<Vec<Self>, ServiceError> {
-        let lib = Artifact::Kafka.find()?;
+        let lib = Artifact::Kafka.path();
         let temporary = match config.directory {
             Some(_) => None,
             None => {
@@ -141,30 +130,13 @@ impl Kafka {
         self.process.id()
     }
 
-    /// A command that runs a main class of Kafka's jars, such as
+    /// A command that runs a JVM with these options and a main class of Kafka's jars, such as
     /// `org.apache.kafka.tools.ProducerPerformance`.
     ///
-    /// # Errors
-    /// [`ServiceError::Missing`] if Kafka is not installed.
-    pub fn tool(class: &str) -> Result<Command, ServiceError> {
-        Self::tool_with(&["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"], class)
-    }
-
-    /// As [`Kafka::tool`], with JVM options of the caller's.
-    ///
-    /// # Errors
-    /// [`ServiceError::Missing`] if Kafka is not installed.
-    pub fn tool_with(options: &[&str], class: &str) -> Result<Command, ServiceError> {
-        Ok(java(&Artifact::Kafka.find()?, options, class))
-    }
-
-    /// Stops it in an orderly way and starts it again, on the same port with the same data.
-    ///
-    /// # Errors
-    /// If it does not become ready.
-    pub async fn restart(&mut self) -> Result<(), ServiceError> {
-        self.stop().await;
-        self.start_again().await
+    /// # Panics
+    /// If Kafka is not installed.
+    pub fn tool(options: &[&str], class: &str) -> Command {
+        java(&Artifact::Kafka.path(), options, class)
     }
 
     /// Stops Kafka gracefully. Returns whether it exited without being killed.

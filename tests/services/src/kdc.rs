@@ -55,9 +55,9 @@ impl Kdc {
     /// Starts one and waits until it answers.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start() -> Result<Self, ServiceError> {
-        Artifact::Kerberos.find()?;
+        Artifact::Kerberos.path();
         let directory = tempfile::tempdir().map_err(ServiceError::io("create a directory for the KDC"))?;
         let port = free_port();
         let config = directory.path().join("krb5.conf");

@@ -4,20 +4,13 @@
 //! ```text
 //!   install.sh ──> cache ($AQUIFER_TEST_CACHE)      once per machine
 //!                    │
-//!   Minio::start  Hdfs::start  HaHdfs::start  Kdc::start  Kafka::start  Kafka::start_cluster  python  kcat   Proxy: an HTTP proxy with faults on demand
+//!   Minio::start  Hdfs::start  HaHdfs::start  Kdc::start  Kafka::start_cluster  python  kcat   Proxy: an HTTP proxy with faults on demand
 //!                    │
 //!                 Process     killed on drop, and by the kernel should the test die
 //! ```
 //!
-//! Starting something that is not installed is [`ServiceError::Missing`]; [`or_skip`] turns that into a
-//! skipped test that is printed and counted:
-//!
-//! ```no_run
-//! # async fn test() {
-//! let Some(minio) = aquifer_services::or_skip(aquifer_services::Minio::start().await) else { return };
-//! println!("{}", minio.endpoint());
-//! # }
-//! ```
+//! Starting something that is not installed panics with the command that installs it. A test that starts a service
+//! therefore has an attribute such as `#[ignore = "needs MinIO"]`.
 
 mod artifact;
 pub mod evidence;
@@ -43,7 +36,7 @@ pub use private_ca::PrivateCa;
 pub use process::Process;
 pub use proxy::{Fault, Proxy};
 pub use ready::known_brokers;
-pub use skip::{or_skip, skip, test_name};
+pub use skip::{skip, test_name};
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -51,9 +44,6 @@ use std::time::Duration;
 /// Why a service did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ServiceError {
-    /// It is not installed.
-    #[error("{0} is not installed: run tests/services/install.sh {part}", part = .0.part())]
-    Missing(Artifact),
     /// Its process could not be started, or a file could not be written.
     #[error("{what}: {source}")]
     Io {

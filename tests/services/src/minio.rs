@@ -43,7 +43,7 @@ impl Minio {
     /// Starts one and waits until it is ready.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start() -> Result<Self, ServiceError> {
         Self::start_with(Ipv4Addr::LOCALHOST, None, None).await
     }
@@ -51,7 +51,7 @@ impl Minio {
     /// Starts one whose built-in KMS has one key with this name.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start_with_kms(key: &str) -> Result<Self, ServiceError> {
         Self::start_with(Ipv4Addr::LOCALHOST, None, Some(key)).await
     }
@@ -59,7 +59,7 @@ impl Minio {
     /// Starts one that hosts in the test's own network reach at this address.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start_at(address: Ipv4Addr) -> Result<Self, ServiceError> {
         Self::start_with(address, None, None).await
     }
@@ -67,7 +67,7 @@ impl Minio {
     /// Starts one that speaks https only, with the certificate of `ca`.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start_with_tls(ca: &PrivateCa) -> Result<Self, ServiceError> {
         Self::start_with(Ipv4Addr::LOCALHOST, Some(ca), None).await
     }
@@ -77,7 +77,7 @@ impl Minio {
         ca: Option<&PrivateCa>,
         kms_key: Option<&str>,
     ) -> Result<Self, ServiceError> {
-        let program = Artifact::Minio.find()?;
+        let program = Artifact::Minio.path();
         let directory = tempfile::tempdir().map_err(ServiceError::io("create a directory for MinIO"))?;
         let certificates = directory.path().join(CERTIFICATES);
         fs::create_dir(&certificates).map_err(ServiceError::io("create MinIO's certificates"))?;

@@ -144,6 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs setpriv"]
     fn a_dropped_process_is_gone() {
         let directory = tempfile::tempdir().expect("a directory");
         let mut command = Command::new("sleep");
@@ -155,6 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs setpriv"]
     async fn a_process_that_ends_shows_its_last_words() {
         let directory = tempfile::tempdir().expect("a directory");
         let mut command = Command::new("sh");

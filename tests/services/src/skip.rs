@@ -3,24 +3,7 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::thread;
 
-use crate::ServiceError;
-
-/// Returns the service. If it is not installed, reports a skip and returns `None`.
-///
-/// # Panics
-/// If the service is installed but did not start.
-pub fn or_skip<T>(started: Result<T, ServiceError>) -> Option<T> {
-    match started {
-        Ok(service) => Some(service),
-        Err(missing @ ServiceError::Missing(_)) => {
-            skip(&missing.to_string());
-            None
-        }
-        Err(error) => panic!("{error}"),
-    }
-}
-
-/// Reports the running test as skipped, on standard error and in the file `$AQUIFER_SKIP_LOG`.
+/// Reports that the running test runs in a reduced form, on standard error and in the file `$AQUIFER_SKIP_LOG`.
 /// `tests/run` counts the lines of that file, and fails unless `tests/allowed-skips.txt` lists each of them.
 #[expect(clippy::print_stderr, reason = "the output of a test")]
 pub fn skip(reason: &str) {

@@ -3,7 +3,7 @@
 use crate::suite::{Orphans, Subject, open_store, options, run};
 use aquifer_objects::{ErrorKind, HdfsOptions, S3Options, Secret, SimulatedStore, StoreFaults, StoreOptions};
 use aquifer_runtime::Clock;
-use aquifer_services::{Hdfs, Minio, PrivateCa, or_skip};
+use aquifer_services::{Hdfs, Minio, PrivateCa};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_conforms() {
@@ -28,8 +28,9 @@ async fn a_directory_conforms() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO"]
 async fn minio_conforms() {
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("bucket");
     for (unsigned_payload, url) in
         [(None, "s3://bucket"), (Some(true), "s3://bucket/some/prefix"), (Some(false), "s3://bucket/signed")]
@@ -53,9 +54,10 @@ async fn minio_conforms() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO"]
 async fn minio_with_a_private_ca_conforms() {
     let ca = PrivateCa::new();
-    let Some(minio) = or_skip(Minio::start_with_tls(&ca).await) else { return };
+    let minio = Minio::start_with_tls(&ca).await.expect("MinIO starts");
     minio.create_bucket("bucket");
     let directory = tempfile::tempdir().expect("a directory");
     let ca_file = directory.path().join("ca.pem");
@@ -86,8 +88,9 @@ async fn minio_with_a_private_ca_conforms() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn hdfs_conforms() {
-    let Some(hdfs) = or_skip(Hdfs::start(3).await) else { return };
+    let hdfs = Hdfs::start(3).await.expect("HDFS starts");
     let options =
         StoreOptions { hdfs: HdfsOptions { replication: Some(2), ..HdfsOptions::default() }, ..options() };
     let url = format!("hdfs://{}/aquifer/objects", hdfs.address());

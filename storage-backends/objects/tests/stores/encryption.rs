@@ -8,7 +8,7 @@ use aquifer_objects::{
     StoreError, StoreOptions, open, try_out,
 };
 use aquifer_runtime::{Clock, Random};
-use aquifer_services::{Hdfs, Minio, or_skip};
+use aquifer_services::{Hdfs, Minio};
 use bytes::Bytes;
 
 use crate::suite::{Orphans, Subject, open_store, options, run};
@@ -94,8 +94,9 @@ fn s3(endpoint: String, encryption: S3Encryption, key: Option<&str>) -> StoreOpt
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO"]
 async fn minio_encrypts_every_kind_of_upload_and_conforms() {
-    let Some(minio) = or_skip(Minio::start_with_kms(KEY).await) else { return };
+    let minio = Minio::start_with_kms(KEY).await.expect("MinIO starts");
     let mut with_bucket_key = s3(minio.endpoint(), S3Encryption::SseKms, Some(KEY));
     with_bucket_key.s3.kms_bucket_key = true;
     for (bucket, options, reported) in [
@@ -130,8 +131,9 @@ async fn minio_encrypts_every_kind_of_upload_and_conforms() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO"]
 async fn a_missing_encryption_key_is_not_reported_as_a_missing_object() {
-    let Some(mut minio) = or_skip(Minio::start_with_kms(KEY).await) else { return };
+    let mut minio = Minio::start_with_kms(KEY).await.expect("MinIO starts");
     minio.create_bucket("bucket");
     let remedy = "store.s3.encryption.kms.key.id";
     let unknown = open_store("s3://bucket", &s3(minio.endpoint(), S3Encryption::SseKms, Some("other"))).await;
@@ -149,8 +151,9 @@ async fn a_missing_encryption_key_is_not_reported_as_a_missing_object() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO"]
 async fn minio_without_a_kms_rejects_encryption() {
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("bucket");
     for encryption in [S3Encryption::SseS3, S3Encryption::SseKms] {
         let store = open_store("s3://bucket", &s3(minio.endpoint(), encryption, None)).await;
@@ -181,10 +184,9 @@ async fn contradictory_encryption_options_are_rejected() {
 
 /// One test, because starting the servers takes most of the time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS and Hadoop's KMS"]
 async fn an_hdfs_encryption_zone_conforms_and_kms_errors_name_a_remedy() {
-    let Some(mut hdfs) = or_skip(Hdfs::start_with_encryption_zone(1, "/outer/zone", &[]).await) else {
-        return;
-    };
+    let mut hdfs = Hdfs::start_with_encryption_zone(1, "/outer/zone", &[]).await.expect("HDFS starts");
     let address = hdfs.address();
     let url = |path: &str| format!("hdfs://{address}{path}");
     let with = |hdfs: HdfsOptions| StoreOptions { hdfs, ..options() };

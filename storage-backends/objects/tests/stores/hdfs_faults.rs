@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::suite::{open_store, options, pattern};
 use aquifer_objects::{ErrorKind, HdfsOptions, RetryLimits, Store, StoreOptions};
-use aquifer_services::{Hdfs, or_skip};
+use aquifer_services::Hdfs;
 
 const MIB: usize = 1 << 20;
 
@@ -19,8 +19,9 @@ async fn open_hdfs(hdfs: &Hdfs, options: &StoreOptions) -> Store {
 
 /// Three DataNodes, three copies, one dies in mid-write: the pipeline has no replacement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn a_stream_survives_a_datanode_or_fails_without_a_trace() {
-    let Some(mut hdfs) = or_skip(Hdfs::start(3).await) else { return };
+    let mut hdfs = Hdfs::start(3).await.expect("HDFS starts");
     let store = open_hdfs(&hdfs, &with_limits(Duration::from_secs(15), RetryLimits::default())).await;
     let whole = pattern(1, 40 * MIB);
     let mut upload = store.upload("stream", whole.len() as u64).await.expect("it begins");
@@ -43,8 +44,9 @@ async fn a_stream_survives_a_datanode_or_fails_without_a_trace() {
 
 /// A DataNode is dead and the NameNode does not know: with three copies on three nodes every new file fails.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn objects_are_written_and_read_while_a_datanode_is_dead() {
-    let Some(mut hdfs) = or_skip(Hdfs::start(3).await) else { return };
+    let mut hdfs = Hdfs::start(3).await.expect("HDFS starts");
     let store = open_hdfs(&hdfs, &with_limits(Duration::from_secs(15), RetryLimits::default())).await;
     store.put_new("before", vec![pattern(0, 4 * MIB)]).await.expect("all is well");
     hdfs.kill_datanode(0);
@@ -76,8 +78,9 @@ async fn objects_are_written_and_read_while_a_datanode_is_dead() {
 
 /// The cluster's default factor is 2 here, and `store.hdfs.replication` is not set.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn only_failing_datanodes_lower_the_replication_and_the_clusters_default_is_restored() {
-    let Some(mut hdfs) = or_skip(Hdfs::start(2).await) else { return };
+    let mut hdfs = Hdfs::start(2).await.expect("HDFS starts");
     let retry =
         RetryLimits { attempts: 1_000, longest_wait: Duration::from_millis(200), ..RetryLimits::default() };
     let store = open_hdfs(&hdfs, &StoreOptions { retry, ..options() }).await;
@@ -99,8 +102,9 @@ async fn only_failing_datanodes_lower_the_replication_and_the_clusters_default_i
 
 /// A DataNode loses power, or its disk hangs. Its connections stay open but silent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn a_silent_datanode_holds_up_neither_reads_nor_writes() {
-    let Some(hdfs) = or_skip(Hdfs::start(3).await) else { return };
+    let hdfs = Hdfs::start(3).await.expect("HDFS starts");
     let once = RetryLimits { attempts: 1, ..RetryLimits::default() };
     let impatient = open_hdfs(&hdfs, &with_limits(Duration::from_secs(8), once)).await;
     let patient = open_hdfs(&hdfs, &with_limits(Duration::from_secs(8), RetryLimits::default())).await;
@@ -119,8 +123,9 @@ async fn a_silent_datanode_holds_up_neither_reads_nor_writes() {
 
 /// A quota counts whole blocks while a file is written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn a_stream_asks_a_quota_for_no_more_than_it_needs() {
-    let Some(hdfs) = or_skip(Hdfs::start(1).await) else { return };
+    let hdfs = Hdfs::start(1).await.expect("HDFS starts");
     hdfs.limit_space("/aquifer", 32 * MIB as u64).expect("it is limited");
     let hdfs_options = HdfsOptions { replication: Some(1), ..HdfsOptions::default() };
     let store = open_hdfs(&hdfs, &StoreOptions { hdfs: hdfs_options, ..options() }).await;
@@ -140,8 +145,9 @@ async fn a_stream_asks_a_quota_for_no_more_than_it_needs() {
 
 /// The parent of all folders may have a million of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn a_folder_goes_once_it_is_empty() {
-    let Some(hdfs) = or_skip(Hdfs::start(1).await) else { return };
+    let hdfs = Hdfs::start(1).await.expect("HDFS starts");
     let store = open_hdfs(&hdfs, &options()).await;
     store.put_new("data/1/a", vec![pattern(1, 10)]).await.expect("it is new");
     store.remove_empty_folder("data/1").await.expect("there is nothing to do");
@@ -158,8 +164,9 @@ async fn a_folder_goes_once_it_is_empty() {
 /// A call blocks while the NameNode is down, and resumes when the NameNode returns. After a restart of the whole cluster, the
 /// DataNodes reject the earlier block tokens and data transfer keys, as they do after their expiry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn a_namenode_that_restarts_is_waited_for_within_limits() {
-    let Some(mut hdfs) = or_skip(Hdfs::start_with_encrypted_transfers(1).await) else { return };
+    let mut hdfs = Hdfs::start_with_encrypted_transfers(1).await.expect("HDFS starts");
     let brief = RetryLimits { attempts: 2, ..RetryLimits::default() };
     let impatient = open_hdfs(&hdfs, &with_limits(Duration::from_secs(2), brief)).await;
     // The default attempts can be used up in 10 s, and a JVM takes longer to start on a busy machine.
@@ -180,8 +187,9 @@ async fn a_namenode_that_restarts_is_waited_for_within_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn range_reads_of_an_open_file_need_no_namenode() {
-    let Some(mut hdfs) = or_skip(Hdfs::start(1).await) else { return };
+    let mut hdfs = Hdfs::start(1).await.expect("HDFS starts");
     let once = RetryLimits { attempts: 1, ..RetryLimits::default() };
     let store = open_hdfs(&hdfs, &with_limits(Duration::from_secs(15), once)).await;
     store.put_new("object", vec![pattern(1, MIB)]).await.expect("written");
@@ -200,8 +208,9 @@ async fn range_reads_of_an_open_file_need_no_namenode() {
 /// Permanent errors, such as permission and quota errors, are not retried. Their Java stack traces are
 /// removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn an_impossible_path_is_told_at_once() {
-    let Some(hdfs) = or_skip(Hdfs::start(1).await) else { return };
+    let hdfs = Hdfs::start(1).await.expect("HDFS starts");
     let store = open_hdfs(&hdfs, &with_limits(Duration::from_secs(15), RetryLimits::default())).await;
     store.put_new("file", vec![pattern(1, 10)]).await.expect("it is new");
     let error = store.put_new("file/below", vec![pattern(1, 10)]).await.expect_err("below a file");

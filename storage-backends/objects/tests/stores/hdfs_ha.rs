@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::suite::{Orphans, Subject, open_store, options, pattern, run};
 use aquifer_objects::{ErrorKind, HdfsOptions, RetryLimits, StoreOptions, try_out};
-use aquifer_services::{HaHdfs, or_skip};
+use aquifer_services::HaHdfs;
 
 const MIB: usize = 1 << 20;
 
@@ -17,8 +17,9 @@ fn both_ways(hdfs: &HaHdfs) -> [StoreOptions; 2] {
 
 /// The host of the active NameNode loses its power: no connection to it breaks, and the standby takes over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn a_silent_namenode_is_left_for_the_one_that_took_over() {
-    let Some(mut hdfs) = or_skip(HaHdfs::start(1).await) else { return };
+    let mut hdfs = HaHdfs::start(1).await.expect("HDFS starts");
     let url = format!("hdfs://{}/aquifer", HaHdfs::NAME_SERVICE);
     let [named, filed] =
         both_ways(&hdfs).map(|options| StoreOptions { time_limit: Duration::from_secs(4), ..options });
@@ -35,8 +36,9 @@ async fn a_silent_namenode_is_left_for_the_one_that_took_over() {
 
 /// Java programs may read from an Observer, but its state is too stale for Aquifer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn what_another_broker_has_just_written_is_there_though_there_is_an_observer() {
-    let Some(hdfs) = or_skip(HaHdfs::start(1).await) else { return };
+    let hdfs = HaHdfs::start(1).await.expect("HDFS starts");
     hdfs.make_observer(1).expect("a standby can be one");
     let url = format!("hdfs://{}/aquifer", HaHdfs::NAME_SERVICE);
     let [named, filed] = both_ways(&hdfs);
@@ -51,8 +53,9 @@ async fn what_another_broker_has_just_written_is_there_though_there_is_an_observ
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn an_hdfs_name_service_conforms_and_outlives_its_active_namenode() {
-    let Some(mut hdfs) = or_skip(HaHdfs::start(1).await) else { return };
+    let mut hdfs = HaHdfs::start(1).await.expect("HDFS starts");
     let url = format!("hdfs://{}/aquifer", HaHdfs::NAME_SERVICE);
     let [named, filed] = both_ways(&hdfs);
     run(&Subject::open(&url, &named, 10, Orphans::All).await).await;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use aquifer_objects::{HdfsOptions, RetryLimits, Store, StoreOptions, try_out};
-use aquifer_services::{Hdfs, KmsFront, or_skip};
+use aquifer_services::{Hdfs, KmsFront};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -100,8 +100,9 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS and Hadoop's KMS"]
 async fn hdfs_works_as_sites_configure_it() {
-    let Some(hdfs) = or_skip(Hdfs::start_with_encryption_zone(5, "/zone", &SETTINGS).await) else { return };
+    let hdfs = Hdfs::start_with_encryption_zone(5, "/zone", &SETTINGS).await.expect("HDFS starts");
     let site = Site { kms: hdfs.kms_front().await, hdfs, content: pattern(1, STRIPES * 3 * MIB - 999) };
     let (store, content) = (site.open_with_defaults("/idle").await, site.content.slice(..3 * MIB));
     store.put_new("object", vec![content.clone()]).await.expect("written");

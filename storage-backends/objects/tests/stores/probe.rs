@@ -2,7 +2,7 @@
 
 use crate::suite::{open_store, options};
 use aquifer_objects::{HdfsOptions, Outcome, ProbeReport, S3Options, Secret, StoreOptions, probe};
-use aquifer_services::{Hdfs, Minio, or_skip};
+use aquifer_services::{Hdfs, Minio};
 
 #[expect(clippy::print_stdout, reason = "the report is what a person wants to see of this test")]
 async fn report(url: &str, options: &StoreOptions) -> ProbeReport {
@@ -28,8 +28,9 @@ async fn a_directory_and_memory_can_do_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO"]
 async fn minio_is_usable_and_ignores_the_condition_of_a_delete() {
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("bucket");
     let s3 = S3Options {
         endpoint: Some(minio.endpoint()),
@@ -47,8 +48,9 @@ async fn minio_is_usable_and_ignores_the_condition_of_a_delete() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
 async fn hdfs_is_usable() {
-    let Some(hdfs) = or_skip(Hdfs::start(3).await) else { return };
+    let hdfs = Hdfs::start(3).await.expect("HDFS starts");
     let hdfs_options = HdfsOptions { replication: Some(3), ..HdfsOptions::default() };
     let options = StoreOptions { hdfs: hdfs_options, ..options() };
     let report = report(&format!("hdfs://{}/aquifer", hdfs.address()), &options).await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::suite::{open_store, options, pattern};
 use aquifer_objects::{Effect, ErrorKind, RetryLimits, S3Options, Secret, Store, StoreError, StoreOptions};
-use aquifer_services::{Fault, Minio, Proxy, or_skip};
+use aquifer_services::{Fault, Minio, Proxy};
 
 struct Site {
     minio: Minio,
@@ -14,13 +14,13 @@ struct Site {
     direct: Store,
 }
 
-async fn site() -> Option<Site> {
-    let minio = or_skip(Minio::start().await)?;
+async fn site() -> Site {
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("bucket");
     let proxy = Proxy::start(minio.port()).await;
     let store = open_store("s3://bucket", &quick(&proxy.endpoint(), Minio::ACCESS_KEY)).await;
     let direct = open_store("s3://bucket", &quick(&minio.endpoint(), Minio::ACCESS_KEY)).await;
-    Some(Site { minio, proxy, store, direct })
+    Site { minio, proxy, store, direct }
 }
 
 /// Limits that make a test of hanging calls short.
@@ -46,8 +46,9 @@ fn throttled(store: &Store) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_503_is_waited_out() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     site.proxy.inject(2, "PUT", "/slow", Fault::Answer(503, "SlowDown"));
     site.store.put_new("slow", vec![pattern(1, 1000)]).await.expect("the third attempt succeeds");
     assert_eq!(throttled(&site.store), 2);
@@ -56,8 +57,9 @@ async fn a_503_is_waited_out() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_lasting_503_is_an_error_without_effect() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     site.proxy.inject(4, "PUT", "/slow", Fault::Answer(503, "SlowDown"));
     let outcome = failed(site.store.put_new("slow", vec![pattern(1, 1000)]).await);
     assert_eq!(outcome, (ErrorKind::Throttled, Effect::None, 4));
@@ -66,8 +68,9 @@ async fn a_lasting_503_is_an_error_without_effect() {
 
 /// MinIO returns this error for an object with too few drives. It must not delay requests for other objects.
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn what_one_object_lacks_holds_up_no_other() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     site.store.put_new("other", vec![pattern(1, 1000)]).await.expect("it is new");
     for code in ["SlowDownRead", "SlowDownWrite", "RequestTimeout", "XMinioServerNotInitialized"] {
         site.proxy.inject(4, "GET", "/other", Fault::Answer(503, code));
@@ -78,8 +81,9 @@ async fn what_one_object_lacks_holds_up_no_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_request_that_was_cut_off_is_sent_again() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     for (key, code) in [("/timeout", "RequestTimeout"), ("/body", "IncompleteBody"), ("/digest", "BadDigest")]
     {
         site.proxy.inject(2, "PUT", key, Fault::Answer(400, code));
@@ -91,8 +95,9 @@ async fn a_request_that_was_cut_off_is_sent_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_call_that_hangs_is_given_up_and_tried_again() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     site.proxy.inject(1, "PUT", "/hang", Fault::Hang);
     site.store.put_new("hang", vec![pattern(1, 1000)]).await.expect("the second attempt succeeds");
     site.proxy.inject(1, "GET", "/hang", Fault::Hang);
@@ -102,8 +107,9 @@ async fn a_call_that_hangs_is_given_up_and_tried_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_store_that_hangs_for_good_gives_an_error_that_admits_not_to_know() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     site.proxy.inject(100, "PUT", "/hang", Fault::Hang);
     site.proxy.inject(100, "HEAD", "/hang", Fault::Hang);
     let outcome = failed(site.store.put_new("hang", vec![pattern(1, 1000)]).await);
@@ -113,8 +119,9 @@ async fn a_store_that_hangs_for_good_gives_an_error_that_admits_not_to_know() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn an_answer_that_is_cut_off_is_read_again() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     site.store.put_new("cut", vec![pattern(1, 1 << 20)]).await.expect("it is new");
     site.proxy.inject(2, "GET", "/cut", Fault::Truncate(70_000));
     let read = site.store.get_range("cut", 1000..1_000_000).await.expect("the third attempt succeeds");
@@ -123,8 +130,9 @@ async fn an_answer_that_is_cut_off_is_read_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_download_resumes_at_its_position() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     let whole = pattern(1, 3 << 20);
     site.store.put_new("resumed", vec![whole.clone()]).await.expect("it is new");
     // There are more interruptions than one read has attempts, because each read starts counting again.
@@ -146,8 +154,9 @@ async fn a_download_resumes_at_its_position() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_lost_answer_of_a_put_is_resolved_by_looking() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     site.proxy.inject(1, "PUT", "/lost", Fault::LoseReply);
     site.store.put_new("lost", vec![pattern(1, 3000)]).await.expect("it was a success");
     assert_eq!(site.store.get("lost").await.expect("it is there"), pattern(1, 3000));
@@ -158,8 +167,9 @@ async fn a_lost_answer_of_a_put_is_resolved_by_looking() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_lost_request_does_not_make_anothers_object_ours() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     site.direct.put_new("theirs", vec![pattern(1, 3000)]).await.expect("it is new");
     // Same length, other bytes.
     site.proxy.inject(1, "PUT", "/theirs", Fault::LoseRequest);
@@ -168,8 +178,9 @@ async fn a_lost_request_does_not_make_anothers_object_ours() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_streamed_object_survives_faults_at_every_step() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     let whole = pattern(5, 17 << 20);
     site.proxy.inject(1, "POST", "uploads", Fault::Answer(503, "SlowDown"));
     site.proxy.inject(1, "PUT", "partNumber=1", Fault::LoseReply);
@@ -186,8 +197,9 @@ async fn a_streamed_object_survives_faults_at_every_step() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_store_that_is_down_is_unavailable_and_then_is_back() {
-    let Some(mut site) = site().await else { return };
+    let mut site = site().await;
     site.minio.kill();
     let outcome = failed(site.direct.put_new("down", vec![pattern(1, 1000)]).await);
     assert_eq!(outcome, (ErrorKind::Unavailable, Effect::None, 4));
@@ -196,8 +208,9 @@ async fn a_store_that_is_down_is_unavailable_and_then_is_back() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn what_minio_acknowledged_is_there_after_a_kill() {
-    let Some(mut site) = site().await else { return };
+    let mut site = site().await;
     for seed in 0..8 {
         site.direct
             .put_new(&format!("acknowledged/{seed}"), vec![pattern(seed, 1 << 20)])
@@ -213,8 +226,9 @@ async fn what_minio_acknowledged_is_there_after_a_kill() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn wrong_credentials_and_missing_buckets_are_told_at_once() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     let wrong = open_store("s3://bucket", &quick(&site.minio.endpoint(), "wrong-secret")).await;
     let error = wrong.put_new("denied", Vec::new()).await.expect_err("denied");
     assert_eq!((error.kind, error.effect, error.attempts), (ErrorKind::Denied, Effect::None, 1));
@@ -228,8 +242,9 @@ async fn wrong_credentials_and_missing_buckets_are_told_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn an_upload_that_the_store_has_aborted_is_not_a_missing_object() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     // The store aborts the upload before its part, or before its completion.
     for bytes in [1, options().part_bytes] {
         let mut upload = site.store.background_upload("aborted", 0).await.expect("begun");
@@ -242,8 +257,9 @@ async fn an_upload_that_the_store_has_aborted_is_not_a_missing_object() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn the_store_rejects_damaged_uploads_by_their_crc_once_it_has_confirmed_one() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     let bytes = pattern(1, 1000);
     site.store.put_new("first", vec![bytes.clone()]).await.expect("the store confirms its CRC");
     site.proxy.inject_one_of(1, "PUT", "/second", Fault::DamageRequest);
@@ -267,8 +283,9 @@ async fn the_store_rejects_damaged_uploads_by_their_crc_once_it_has_confirmed_on
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_store_that_rejects_the_crc_receives_signed_payloads() {
-    let Some(site) = site().await else { return };
+    let site = site().await;
     site.proxy.inject(1, "PUT", "/first", Fault::Answer(400, "InvalidArgument"));
     site.store.put_new("first", vec![pattern(1, 1000)]).await.expect("it is sent again without the CRC");
     site.proxy.inject_one_of(1, "PUT", "", Fault::DamageRequest);

@@ -21,7 +21,7 @@ pub(crate) struct JavaLoad {
 
 impl JavaLoad {
     pub(crate) fn start(topic: &Topic, load: &str, numbers: &[f64]) -> Result<Self, BenchError> {
-        let mut command = Kafka::tool_with(&JVM, SOURCE)?;
+        let mut command = Kafka::tool(&JVM, SOURCE);
         command.args([&topic.address.bootstrap, &topic.name, load]).args(numbers.iter().map(f64::to_string));
         let mut jvm = command.stdout(Stdio::piped()).spawn().map_err(BenchError::io("start java"))?;
         let lines = BufReader::new(jvm.stdout.take().expect("the output is piped")).lines();

@@ -74,7 +74,7 @@ fn run_share_tool(
     consumers: usize,
     records: u64,
 ) -> Result<(u64, f64), BenchError> {
-    let mut command = Kafka::tool_with(&JVM, SHARE_TOOL)?;
+    let mut command = Kafka::tool(&JVM, SHARE_TOOL);
     command.args(["--bootstrap-server", &topic.address.bootstrap, "--topic", &topic.name, "--group", group]);
     command.args(["--threads", &consumers.to_string(), "--num-records", &records.to_string()]);
     command.args(["--timeout", SHARE_TOOL_LIMIT_MS]);

@@ -27,7 +27,7 @@ pub(super) fn measure(
     let topic = station.topic(name, 1)?;
     let records = (settings.seconds * RECORDS_PER_SECOND) as u64;
     let warm_up = (records as f64 * WARM_UP_PART) as u64;
-    let mut command = Kafka::tool_with(&JVM, CLASS)?;
+    let mut command = Kafka::tool(&JVM, CLASS);
     command.args(["--topic", &topic.name, "--throughput", "-1"]);
     command.args(["--num-records", &records.to_string(), "--warmup-records", &warm_up.to_string()]);
     command.args(["--record-size", &RECORD_BYTES.to_string()]);

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::process::Command;
 
 use aquifer_bench::{Figures, Metric, Outcome, System};
-use aquifer_services::{Artifact, or_skip};
 
 const PRODUCED: [Metric; 8] = [
     Metric::Throughput,
@@ -23,7 +22,7 @@ const FETCHED: [Metric; 4] = [Metric::Throughput, Metric::Records, Metric::PeakM
 /// Runs the program as a user does, and gives its results and its page.
 fn bench(directory: &Path, arguments: &[&str]) -> (Outcome, String) {
     let (json, page) = (directory.join("results.json"), directory.join("page.md"));
-    let output = Command::new(env!("CARGO_BIN_EXE_aquifer-bench"))
+    let output = Command::new(crate::program())
         .env("AQUIFER_BIN", aquifer_harness::aquifer())
         .arg("run")
         .args(arguments)
@@ -56,6 +55,7 @@ fn figure(figures: &Figures, metric: Metric) -> f64 {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn a_quick_run_measures_every_column() {
     let directory = tempfile::tempdir().expect("a directory");
     let scenarios =
@@ -96,6 +96,7 @@ fn a_quick_run_measures_every_column() {
 
 /// Record counts, bytes and rates must agree, which exposes errors in units.
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn figures_agree_with_what_was_counted() {
     let directory = tempfile::tempdir().expect("a directory");
     let (outcome, _) = bench(
@@ -127,6 +128,7 @@ fn figures_agree_with_what_was_counted() {
 
 /// A run fails unless the broker has every record that was acknowledged, and the marker of every transaction, and unless it compacts.
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn tls_transactions_and_compaction_are_measured() {
     let directory = tempfile::tempdir().expect("a directory");
     let (outcome, _) = bench(directory.path(), &["--quick", "--systems", "aquifer", "features"]);
@@ -142,10 +144,8 @@ fn tls_transactions_and_compaction_are_measured() {
 
 /// A run fails unless the share group receives each record once, and unless each partition has one owner at a time.
 #[test]
+#[ignore = "needs the aquifer binary, librdkafka and Kafka"]
 fn share_groups_and_consumer_groups_are_measured() {
-    if or_skip(Artifact::Kafka.find()).is_none() {
-        return;
-    }
     let directory = tempfile::tempdir().expect("a directory");
     let (outcome, _) =
         bench(directory.path(), &["--quick", "--systems", "aquifer", "share-4", "join-500-fast"]);
@@ -156,10 +156,8 @@ fn share_groups_and_consumer_groups_are_measured() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary, librdkafka, Kafka and MinIO"]
 fn java_clients_and_replays_are_measured_with_the_stores_cpu_time() {
-    if or_skip(Artifact::Kafka.find()).and(or_skip(Artifact::Minio.find())).is_none() {
-        return;
-    }
     let directory = tempfile::tempdir().expect("a directory");
     let scenarios = ["cluster-java-500", "cluster-commits", "cluster-recent-300"];
     let arguments = [&["--quick", "--systems", "aquifer-mirror-minio"][..], &scenarios].concat();
@@ -175,6 +173,7 @@ fn java_clients_and_replays_are_measured_with_the_stores_cpu_time() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn a_cluster_is_measured_and_interrupted() {
     let directory = tempfile::tempdir().expect("a directory");
     let scenarios = ["cluster-produce-16", "kill-leader", "move-1", "kill-controller"];
@@ -205,6 +204,7 @@ fn a_cluster_is_measured_and_interrupted() {
 
 /// A run fails unless every batch has the expected offset, and unless the broker has every acknowledged record.
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn prebuilt_batches_are_measured_with_a_separate_store() {
     let (directory, stores) =
         (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
@@ -235,9 +235,10 @@ fn prebuilt_batches_are_measured_with_a_separate_store() {
 }
 
 #[test]
+#[ignore = "needs librdkafka"]
 fn what_does_not_exist_is_named() {
     let run = |arguments: &[&str]| {
-        let output = Command::new(env!("CARGO_BIN_EXE_aquifer-bench")).arg("run").args(arguments).output();
+        let output = Command::new(crate::program()).arg("run").args(arguments).output();
         let output = output.expect("the benchmark starts");
         assert!(!output.status.success());
         String::from_utf8_lossy(&output.stderr).into_owned()
@@ -248,6 +249,7 @@ fn what_does_not_exist_is_named() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn the_model_acknowledges_what_it_counts() {
     let directory = tempfile::tempdir().expect("a directory");
     let scenarios = ["produce-16", "produce-idempotent", "latency-1000", "fetch-tail"];

@@ -9,7 +9,7 @@ use serde_json::Value;
 fn scale(title: &str, arguments: &str) -> Value {
     let directory = tempfile::tempdir().expect("a directory");
     let json = directory.path().join("results.json");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_aquifer-bench"));
+    let mut command = Command::new(crate::program());
     command.env("AQUIFER_BIN", aquifer_harness::aquifer());
     command.arg("scale").args(arguments.split_whitespace());
     let output = command.arg("--json").arg(&json).arg("--dir").arg(directory.path()).output();
@@ -25,6 +25,7 @@ fn figure(column: &Value, label: &str) -> f64 {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn nodes_start_from_a_history_and_join_it() {
     let table = scale("History", "history --terabytes 1 --brokers 2 --partitions 10");
     let column = &table["1 TB"];
@@ -39,6 +40,7 @@ fn nodes_start_from_a_history_and_join_it() {
 
 /// The benchmark itself fails unless all nodes, and a controller that was killed, have the metadata that its model expects.
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn the_quorum_carries_the_whole_life_of_ranges() {
     let table = scale("Roles", "cluster --brokers 4 --partitions 500 --rate 1000 --terabytes 4 --secs 4");
     assert!(figure(&table["broker"], "resident MiB") > 0.0, "{table}");
@@ -47,6 +49,7 @@ fn the_quorum_carries_the_whole_life_of_ranges() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn merging_keeps_up_and_sealed_records_take_few_round_trips() {
     let table =
         scale("Merging", "merging --runs steady,pause --steady-secs 50 --pause-secs 40 --seal-from 2");
@@ -63,6 +66,7 @@ fn merging_keeps_up_and_sealed_records_take_few_round_trips() {
 
 /// The benchmark itself fails unless exactly one of the two brokers merges.
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn latency_is_measured_with_and_without_merging() {
     let options = "--set store.offload.interval.ms=100 --set store.merge.min.uploads=2 \
                    --set store.merge.interval.ms=100 --set wal.size=64MiB";
@@ -72,6 +76,7 @@ fn latency_is_measured_with_and_without_merging() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary and librdkafka"]
 fn the_planner_balances_a_skew_a_scale_out_and_a_drain() {
     let table = scale("Planner", "planner --brokers 10 --partitions 1000");
     assert!(figure(&table["rest"], "moves") < 1.0, "{table}");

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use aquifer_deploy::{Host, Hosts, Recap, in_own_namespaces, lint, play};
 use aquifer_harness::{Script, aquifer, kcat};
-use aquifer_services::{Artifact, or_skip};
 
 /// The script that runs and verifies the clients. It is shared with the compatibility tests.
 const LOAD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../compat/scripts/moves.py");
@@ -59,11 +58,11 @@ fn changed(output: &str) -> Vec<u32> {
 }
 
 /// One record through each host, read from the next one.
-async fn each_host_writes_and_the_next_reads(hosts: &Hosts, topic: &str) -> Option<()> {
+async fn each_host_writes_and_the_next_reads(hosts: &Hosts, topic: &str) {
     let all: Vec<String> = hosts.iter().map(Host::kafka).collect();
     for (index, here) in all.iter().enumerate() {
         let text = format!("through {here}");
-        let mut produce = kcat()?;
+        let mut produce = kcat();
         produce.args(["-P", "-b", here, "-t", topic, "-X", "message.timeout.ms=30000"]);
         produce.stdin(Stdio::piped());
         let mut child = produce.spawn().expect("kcat starts");
@@ -75,11 +74,10 @@ async fn each_host_writes_and_the_next_reads(hosts: &Hosts, topic: &str) -> Opti
         assert!(child.wait().await.expect("it ends").success(), "kcat cannot write through {here}");
         let next = &all[(index + 1) % all.len()];
         let output =
-            kcat()?.args(["-C", "-e", "-q", "-b", next, "-t", topic]).output().await.expect("kcat ends");
+            kcat().args(["-C", "-e", "-q", "-b", next, "-t", topic]).output().await.expect("kcat ends");
         let read = String::from_utf8_lossy(&output.stdout);
         assert!(read.contains(&text), "'{text}' is not read from {next}: {read}");
     }
-    Some(())
 }
 
 /// When each host's node began, in microseconds of the one clock that all hosts share.
@@ -98,7 +96,7 @@ fn leader(hosts: &Hosts) -> usize {
 
 /// All records of the topic `first` with their partitions and offsets, sorted.
 async fn records(hosts: &Hosts) -> Vec<String> {
-    let mut consume = kcat().expect("kcat was found before");
+    let mut consume = kcat();
     consume.args(["-C", "-e", "-q", "-f", "%p %o %s\n", "-t", "first", "-b", &hosts.bootstrap()]);
     let output =
         tokio::time::timeout(LIMIT, consume.output()).await.expect("kcat ends").expect("kcat starts");
@@ -182,6 +180,7 @@ fn nobody_else_reads_the_secrets(hosts: &Hosts) {
 }
 
 #[tokio::test]
+#[ignore = "needs root, systemd-nspawn, Ansible, kcat and librdkafka"]
 async fn three_empty_hosts_become_a_cluster_that_outlives_its_operators() {
     let Some(dir) = in_own_namespaces() else {
         return;
@@ -191,9 +190,7 @@ async fn three_empty_hosts_become_a_cluster_that_outlives_its_operators() {
 
     played(&inventory, "site", &[]);
     nobody_else_reads_the_secrets(&hosts);
-    if each_host_writes_and_the_next_reads(&hosts, "first").await.is_none() {
-        return;
-    }
+    each_host_writes_and_the_next_reads(&hosts, "first").await;
 
     let began = starts(&hosts);
     let again = played(&inventory, "site", &[]);
@@ -201,7 +198,7 @@ async fn three_empty_hosts_become_a_cluster_that_outlives_its_operators() {
     assert_eq!(starts(&hosts), began, "and restarts nothing");
 
     let bootstrap = hosts.bootstrap();
-    let Some(mut load) = Script::start(LOAD, &[&bootstrap, "load", "6", "0.005"]).await else { return };
+    let mut load = Script::start(LOAD, &[&bootstrap, "load", "6", "0.005"]).await;
     load.expect("going", LIMIT).await;
     let led = leader(&hosts);
     played(&inventory, "rolling_restart", &[]);
@@ -261,7 +258,7 @@ fn secured(binary: &Path, listeners: &str, options: &[&str]) -> String {
 }
 
 /// What ann reads through the secured port of the first host, after she has written `text` there.
-async fn written_and_read_by_ann(dir: &Path, address: &str, text: &str) -> Option<String> {
+async fn written_and_read_by_ann(dir: &Path, address: &str, text: &str) -> String {
     let ca = format!("ssl.ca.location={}", dir.join("certs/ca.pem").display());
     let password = format!("sasl.password={PASSWORD}");
     let settings =
@@ -269,18 +266,19 @@ async fn written_and_read_by_ann(dir: &Path, address: &str, text: &str) -> Optio
     let common =
         ["-b", address, "-t", "first"].into_iter().chain(settings.iter().flat_map(|set| ["-X", set]));
     let common: Vec<&str> = common.collect();
-    let mut produce = kcat()?;
+    let mut produce = kcat();
     produce.args(["-P", "-X", "message.timeout.ms=30000"]).args(&common).stdin(Stdio::piped());
     let mut child = produce.spawn().expect("kcat starts");
     let mut input = child.stdin.take().expect("its input is piped");
     tokio::io::AsyncWriteExt::write_all(&mut input, format!("{text}\n").as_bytes()).await.expect("written");
     drop(input);
     assert!(child.wait().await.expect("it ends").success(), "ann cannot write through {address}");
-    let output = kcat()?.args(["-C", "-e", "-q"]).args(&common).output().await.expect("kcat ends");
-    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+    let output = kcat().args(["-C", "-e", "-q"]).args(&common).output().await.expect("kcat ends");
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[tokio::test]
+#[ignore = "needs root, systemd-nspawn, Ansible, kcat and librdkafka"]
 async fn a_running_cluster_is_secured_listener_by_listener() {
     let Some(dir) = in_own_namespaces() else { return };
     let hosts = Hosts::boot(&dir, 3).await;
@@ -288,7 +286,7 @@ async fn a_running_cluster_is_secured_listener_by_listener() {
     let inventory = hosts.inventory(&variables(&binary));
     played(&inventory, "site", &[]);
     let bootstrap = hosts.bootstrap();
-    let Some(mut load) = Script::start(LOAD, &[&bootstrap, "load", "6", "0.005"]).await else { return };
+    let mut load = Script::start(LOAD, &[&bootstrap, "load", "6", "0.005"]).await;
     load.expect("going", LIMIT).await;
 
     // The new listener beside the old one, and a protected HTTP port, which the collection itself queries.
@@ -301,7 +299,7 @@ async fn a_running_cluster_is_secured_listener_by_listener() {
     let again = played(&inventory, "site", &[]);
     assert_eq!(changed(&again), [0, 0, 0], "a second run changes nothing:\n{again}");
     let address = format!("{}:9094", hosts.iter().next().expect("there are three").address());
-    let Some(read) = written_and_read_by_ann(&dir, &address, "beside").await else { return };
+    let read = written_and_read_by_ann(&dir, &address, "beside").await;
     assert!(read.contains("beside"), "{read}");
 
     // Clients of the old listener keep working until they switch, and none of their records is lost.
@@ -316,7 +314,7 @@ async fn a_running_cluster_is_secured_listener_by_listener() {
                      aquifer_erase_delay_ms: 86400000\n";
     let _ = hosts.inventory(&(secured(&binary, alone, &[http, rules]) + regulated));
     played(&inventory, "site", &[]);
-    let read = written_and_read_by_ann(&dir, &address, "alone").await.expect("kcat was there");
+    let read = written_and_read_by_ann(&dir, &address, "alone").await;
     assert!(read.contains("beside") && read.contains("alone"), "{read}");
     for host in hosts.iter() {
         assert!(std::net::TcpStream::connect(host.kafka()).is_err(), "{} is still open", host.kafka());
@@ -324,8 +322,8 @@ async fn a_running_cluster_is_secured_listener_by_listener() {
 }
 
 #[test]
+#[ignore = "needs ansible-lint"]
 fn the_collection_passes_ansible_lint() {
-    let Some(_) = or_skip(Artifact::Ansible.find()) else { return };
     let scratch = tempfile::tempdir().expect("a temporary directory");
     if let Err(findings) = lint(scratch.path()) {
         panic!("{findings}");
@@ -333,6 +331,7 @@ fn the_collection_passes_ansible_lint() {
 }
 
 #[test]
+#[ignore = "needs systemd-analyze"]
 fn the_unit_is_clean_and_keeps_the_node_in() {
     let unit = aquifer_deploy::collection().join("roles/install/files/aquifer.service");
     let scratch = tempfile::tempdir().expect("a temporary directory");
@@ -341,9 +340,7 @@ fn the_unit_is_clean_and_keeps_the_node_in() {
     let copy = scratch.path().join("aquifer.service");
     fs::write(&copy, text).expect("written");
     let analyze = |arguments: &[&str]| Command::new("systemd-analyze").args(arguments).arg(&copy).output();
-    let Ok(verified) = analyze(&["verify"]) else {
-        return aquifer_services::skip("systemd-analyze is not there");
-    };
+    let verified = analyze(&["verify"]).expect("systemd-analyze is installed");
     // Unknown keys are only warnings, so any output is a failure.
     let said = String::from_utf8_lossy(&verified.stderr);
     assert!(verified.status.success() && said.is_empty(), "{said}");

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use aquifer_harness::{Node, aquifer, in_own_namespaces, script};
-use aquifer_services::{Artifact, or_skip};
+use aquifer_services::Artifact;
 
 const AS_LINUX_4_18: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/as_linux_4_18.py");
 const FALLBACK: &str = "falling back to the threads I/O engine";
@@ -33,8 +33,9 @@ fn create_root(root: &Path, sysroot: &Path) {
 }
 
 #[test]
+#[ignore = "needs root, Python and glibc 2.28"]
 fn the_demo_passes_with_the_glibc_and_the_system_calls_of_rhel_8() {
-    let Some(sysroot) = or_skip(Artifact::Glibc.find()) else { return };
+    let sysroot = Artifact::Glibc.path();
     let Some(dir) = in_own_namespaces(&sysroot.join("../..")) else { return };
     let root = dir.join("root");
     create_root(&root, &sysroot);
@@ -51,6 +52,7 @@ fn the_demo_passes_with_the_glibc_and_the_system_calls_of_rhel_8() {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary, io_uring and Python"]
 async fn the_log_the_metrics_and_the_doctor_report_a_fallback_from_io_uring() {
     let filter = script("without_io_uring.py");
     let doctor = |mut command: Command, node: &Node| {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use aquifer_deploy::{Host, Hosts, Recap, in_own_namespaces, play};
 use aquifer_harness::aquifer;
-use aquifer_services::{Artifact, free_port, or_skip};
+use aquifer_services::{Artifact, free_port};
 
 const PACKAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/bare-metal/packages");
 
@@ -53,8 +53,9 @@ fn serves(host: &Host) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs root, systemd-nspawn and nfpm"]
 async fn a_debian_host_installs_upgrades_and_removes_the_package() {
-    let Some(nfpm) = or_skip(Artifact::Nfpm.find()) else { return };
+    let nfpm = Artifact::Nfpm.path();
     let Some(dir) = in_own_namespaces() else {
         return;
     };
@@ -108,8 +109,9 @@ async fn a_debian_host_installs_upgrades_and_removes_the_package() {
 
 /// The hosts have no way to a repository.
 #[tokio::test]
+#[ignore = "needs root, systemd-nspawn, Ansible and nfpm"]
 async fn the_ansible_collection_installs_and_upgrades_the_package() {
-    let Some(nfpm) = or_skip(Artifact::Nfpm.find()) else { return };
+    let nfpm = Artifact::Nfpm.path();
     let Some(dir) = in_own_namespaces() else {
         return;
     };
@@ -159,9 +161,10 @@ async fn the_ansible_collection_installs_and_upgrades_the_package() {
 
 /// The host is Debian with rpm, dnf and firewalld, and identifies itself as RHEL 8. Its RPM database offers only glibc 2.28.
 #[tokio::test]
+#[ignore = "needs root, systemd-nspawn, Ansible and nfpm"]
 async fn the_ansible_collection_manages_the_rpm_and_firewalld() {
-    let Some(nfpm) = or_skip(Artifact::Nfpm.find()) else { return };
-    let Some(system) = or_skip(Artifact::RpmHosts.find()) else { return };
+    let nfpm = Artifact::Nfpm.path();
+    let system = Artifact::RpmHosts.path();
     let Some(dir) = in_own_namespaces() else { return };
     let hosts = Hosts::boot_from(&system, &dir, 1).await;
     let host = hosts.iter().next().expect("one was booted");
@@ -219,8 +222,9 @@ async fn the_ansible_collection_manages_the_rpm_and_firewalld() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary and nfpm"]
 fn a_binary_that_needs_a_newer_glibc_than_declared_is_not_packed() {
-    let Some(nfpm) = or_skip(Artifact::Nfpm.find()) else { return };
+    let nfpm = Artifact::Nfpm.path();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let built =
         build_command("0.1.0", dir.path(), &nfpm).args(["--glibc", "2.9"]).output().expect("it starts");
@@ -230,8 +234,9 @@ fn a_binary_that_needs_a_newer_glibc_than_declared_is_not_packed() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary and nfpm"]
 fn the_rpm_and_the_archive_hold_the_same_program() {
-    let Some(nfpm) = or_skip(Artifact::Nfpm.find()) else { return };
+    let nfpm = Artifact::Nfpm.path();
     let dir = tempfile::tempdir().expect("a temporary directory");
     build("0.1.0", dir.path(), &nfpm);
     let sums = Command::new("sha256sum").args(["--check", "SHA256SUMS"]).current_dir(dir.path()).output();
@@ -266,8 +271,9 @@ fn the_rpm_and_the_archive_hold_the_same_program() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary and nfpm"]
 fn the_unpacked_binary_runs_the_demo_and_its_symbols_are_in_another_package() {
-    let Some(nfpm) = or_skip(Artifact::Nfpm.find()) else { return };
+    let nfpm = Artifact::Nfpm.path();
     let dir = tempfile::tempdir().expect("a temporary directory");
     build("0.1.0", dir.path(), &nfpm);
     let shell = |script: &str| {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use aquifer_faults::{Cgroup, Hostile, Kept, Latency, Load, Scale, fetch, framed, measured, read};
 use aquifer_harness::{LIMIT, Node, memory_mib};
-use aquifer_services::skip;
 use tokio::time::sleep;
 
 /// The documented memory limit: caches, requests in flight and process overhead.
@@ -15,7 +14,7 @@ const MAX_REQUEST: usize = 100 << 20;
 /// The bytes sent of a partial Produce request, enough for the node to reserve memory for the whole request.
 const BEGUN: usize = 70_000;
 
-async fn latency(node: &Node, topic: &str, seconds: u64) -> Option<Latency> {
+async fn latency(node: &Node, topic: &str, seconds: u64) -> Latency {
     Latency::measure(&node.bootstrap(), topic, seconds).await
 }
 
@@ -27,23 +26,24 @@ fn begun_produce(size: usize) -> Vec<u8> {
 }
 
 /// A node with a topic `data` that is larger than what sockets hold.
-async fn filled(dir: &Path, settings: &[(&str, &str)]) -> Option<Node> {
+async fn filled(dir: &Path, settings: &[(&str, &str)]) -> Node {
     let node = Node::start(dir, settings).await;
     let options = ["size=40000", "partitions=1", "pace_ms=0"];
-    let mut load = Load::start(dir, &node.bootstrap(), "data", &options).await?;
+    let mut load = Load::start(dir, &node.bootstrap(), "data", &options).await;
     load.run(1_500).await;
     load.stop().await;
     load.check(dir, Kept::All).await;
-    Some(node)
+    node
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn thousands_of_clients_that_misbehave_are_hardly_noticed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let scale = Scale::chosen();
-    let Some(mut node) = filled(dir.path(), &[]).await else { return };
+    let mut node = filled(dir.path(), &[]).await;
     let seconds = scale.of(4, 30);
-    let without = latency(&node, "without", seconds).await.expect("the clients are there");
+    let without = latency(&node, "without", seconds).await;
     let (rest, _) = memory_mib(node.id());
 
     let mut hostile = Hostile::against(node.port());
@@ -59,7 +59,7 @@ async fn thousands_of_clients_that_misbehave_are_hardly_noticed() {
     hostile.send_and_sleep(1_000, &waiting).await;
     // Each client pipelines hundreds of requests without reading a response.
     hostile.send_and_sleep(5, &much.repeat(500)).await;
-    let with = latency(&node, "with", seconds).await.expect("the clients are there");
+    let with = latency(&node, "with", seconds).await;
     let (now, most) = memory_mib(node.id());
     let count = hostile.count();
     drop(hostile);
@@ -74,10 +74,11 @@ async fn thousands_of_clients_that_misbehave_are_hardly_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn requests_that_stop_in_the_middle_hold_up_nobody() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let Some(mut node) = filled(dir.path(), &[]).await else { return };
-    let control = latency(&node, "control", 3).await.expect("the clients are there");
+    let mut node = filled(dir.path(), &[]).await;
+    let control = latency(&node, "control", 3).await;
     let mut hostile = Hostile::against(node.port());
     // Any two of these would take all memory that there is for requests, and each stays for a second.
     let count = Scale::chosen().of(300, 1_000);
@@ -86,7 +87,7 @@ async fn requests_that_stop_in_the_middle_hold_up_nobody() {
     let mut other = begun_produce(90 << 20);
     other[4..8].copy_from_slice(&[0, 11, 0, 5]);
     hostile.trickle(count, &other, true).await;
-    let said = latency(&node, "beside", 3).await.expect("the clients are there");
+    let said = latency(&node, "beside", 3).await;
     let (_, most) = memory_mib(node.id());
     drop(hostile);
     node.stop().await;
@@ -112,6 +113,7 @@ fn metadata(topic: Option<&str>) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn metadata_that_nobody_reads_stays_in_its_memory() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &[("num.partitions", "5000")]).await;
@@ -125,7 +127,6 @@ async fn metadata_that_nobody_reads_stays_in_its_memory() {
     let (_, most) = memory_mib(node.id());
     drop(hostile);
     node.stop().await;
-    let said = said.map(|latency| latency.to_string()).unwrap_or_default();
     measured(&format!(
         "clients: {said} beside {count} that ask for 13 MB of metadata and read nothing; memory {before} MiB before, {most} MiB at most"
     ));
@@ -133,15 +134,16 @@ async fn metadata_that_nobody_reads_stays_in_its_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn replies_that_nobody_takes_hold_up_nobody() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let Some(mut node) = filled(dir.path(), &[]).await else { return };
-    let control = latency(&node, "control", 3).await.expect("the clients are there");
+    let mut node = filled(dir.path(), &[]).await;
+    let control = latency(&node, "control", 3).await;
     let mut hostile = Hostile::against(node.port());
     let much = fetch("data", 0, 0, Duration::ZERO, [1, 50 << 20]);
     hostile.trickle(300, &much, false).await;
     sleep(Duration::from_secs(1)).await;
-    let said = latency(&node, "beside", 3).await.expect("the clients are there");
+    let said = latency(&node, "beside", 3).await;
     let (_, most) = memory_mib(node.id());
     drop(hostile);
     node.stop().await;
@@ -151,6 +153,7 @@ async fn replies_that_nobody_takes_hold_up_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the aquifer binary"]
 async fn a_request_of_every_size_limit_is_answered_or_closed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &[]).await;
@@ -193,13 +196,10 @@ async fn rate(loads: &mut [Load], time: Duration) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, cgroups and librdkafka"]
 async fn overload_in_512_mib_kills_nothing() {
-    let group = match Cgroup::with_memory_limit(512 << 20) {
-        Ok(group) => group,
-        Err(error) => {
-            return skip(&format!("a memory limit needs root and a cgroup memory controller: {error}"));
-        }
-    };
+    let group = Cgroup::with_memory_limit(512 << 20)
+        .expect("a memory limit needs root and a cgroup memory controller");
     let dir = tempfile::tempdir().expect("a temporary directory");
     // The node detects the limit, and sizes its budgets accordingly.
     let settings = [
@@ -216,7 +216,7 @@ async fn overload_in_512_mib_kills_nothing() {
         let mut options = vec!["size=40000", "partitions=16", "pace_ms=0", "burst=200"];
         // In ten minutes far more is written than the disk holds.
         options.extend(Scale::chosen().of(None, Some("config.retention.bytes=100000000")));
-        let Some(load) = Load::start(dir.path(), &bootstrap, topic, &options).await else { return };
+        let load = Load::start(dir.path(), &bootstrap, topic, &options).await;
         loads.push(load);
     }
     let kept = Scale::chosen().of(Kept::All, Kept::Tail);

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 const LIMIT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime and librdkafka"]
 async fn a_clock_that_jumps_deletes_nothing_early_and_ends_no_session() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = [
@@ -22,14 +23,13 @@ async fn a_clock_that_jumps_deletes_nothing_early_and_ends_no_session() {
         ("log.message.timestamp.type", "LogAppendTime"),
     ];
     let mut node = Node::prepare(dir.path(), &settings);
-    let Some(clock) = FalseClock::under(&mut node) else { return };
+    let clock = FalseClock::under(&mut node);
     node.start_again().await;
     let bootstrap = node.bootstrap();
     // Forty hours are kept, and no two records are stamped further apart.
     let kept = ["burst=20", "config.retention.ms=144000000"];
-    let Some(mut kept) = Load::start(dir.path(), &bootstrap, "kept", &kept).await else { return };
-    let mut member =
-        Script::start("member.py", &[&bootstrap, "kept", "steady"]).await.expect("the clients are there");
+    let mut kept = Load::start(dir.path(), &bootstrap, "kept", &kept).await;
+    let mut member = Script::start("member.py", &[&bootstrap, "kept", "steady"]).await;
     member.expect("assigned", LIMIT).await;
     kept.run(300).await;
     let lasts = Scale::chosen().seconds(2, 20);

@@ -34,7 +34,7 @@ async fn copied(lines: &mut Lines<BufReader<ChildStdout>>, records: u32) {
 async fn fill(bootstrap: &str, round: u32) {
     let (first, records) = ((round * ROUND).to_string(), ((round + 1) * ROUND).to_string());
     let arguments = ["more", bootstrap, "source", "copy", &records, &first];
-    run_script("copied.py", &arguments, "done", LIMIT).await.expect("it ran before");
+    run_script("copied.py", &arguments, "done", LIMIT).await;
 }
 
 async fn ask(cluster: &QuickstartCluster, words: &[&str]) {
@@ -43,17 +43,14 @@ async fn ask(cluster: &QuickstartCluster, words: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "needs the Java client and librdkafka"]
 async fn a_copy_has_each_record_once_though_nodes_are_killed_drained_and_frozen() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let Some(words) = java_program("Copy.java") else { return };
+    let words = java_program("Copy.java");
     let mut cluster = QuickstartCluster::start(dir.path(), NODES).await;
     cluster.until_copies(NODES).await;
     let (bootstrap, first, all) = (cluster.bootstrap(), ROUND.to_string(), (ROUNDS * ROUND).to_string());
-    let Some(_) =
-        run_script("copied.py", &["fill", &bootstrap, "source", "copy", &first], "done", LIMIT).await
-    else {
-        return;
-    };
+    run_script("copied.py", &["fill", &bootstrap, "source", "copy", &first], "done", LIMIT).await;
     let mut copy = Command::new(&words[0])
         .args(&words[1..])
         .args([&bootstrap, "source", "copy", &all])
@@ -64,8 +61,7 @@ async fn a_copy_has_each_record_once_though_nodes_are_killed_drained_and_frozen(
         .expect("java starts");
     let mut lines = BufReader::new(copy.stdout.take().expect("it is piped")).lines();
 
-    let readers =
-        Script::start("readers.py", &[&bootstrap, "copy", "3", &all]).await.expect("python ran before");
+    let readers = Script::start("readers.py", &[&bootstrap, "copy", "3", &all]).await;
 
     // Fail each node once while records are in flight, so that every coordinator and leader is affected.
     copied(&mut lines, ROUND / 3).await;
@@ -96,6 +92,6 @@ async fn a_copy_has_each_record_once_though_nodes_are_killed_drained_and_frozen(
     assert!(timeout(LIMIT, copy.wait()).await.expect("the copy ends").expect("it ended").success());
     readers.finish(LIMIT).await;
     let check = ["check", &bootstrap, "source", "copy", &all];
-    run_script("copied.py", &check, "done", LIMIT).await.expect("it ran before");
+    run_script("copied.py", &check, "done", LIMIT).await;
     cluster.stop().await;
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aquifer_faults::{Cgroup, Failing, FailingDisk, Kept, Load, NO_SPOOL, SmallDisk, measured, settled};
 use aquifer_harness::{LIMIT, Node, run_script};
-use aquifer_services::{http, skip};
+use aquifer_services::http;
 use tokio::time::{Instant, sleep};
 
 const MIB: u64 = 1 << 20;
@@ -44,18 +44,14 @@ fn take_for_zeroed(wal: &Path) {
 
 /// The disk of the WAL fails under load: the node ends, and what it acknowledged is there after a repair.
 async fn a_failing_disk_ends_acknowledgements(failing: Failing, engine: &str) {
-    let mut disk = match FailingDisk::mount(failing, 100 * MIB) {
-        Ok(disk) => disk,
-        Err(error) => return skip(&format!("a failing disk needs root and loop devices: {error}")),
-    };
+    let mut disk =
+        FailingDisk::mount(failing, 100 * MIB).expect("a failing disk needs root and loop devices");
     let dir = temporary();
     let wal = disk.path().join("wal").display().to_string();
     let settings = [("wal.dir", wal.as_str()), ("wal.size", "64MiB"), ("wal.io.engine", engine), NEVER];
     let mut node = Node::start(dir.path(), &settings).await;
     let options = ["burst=20"];
-    let Some(mut load) = Load::start(dir.path(), &node.bootstrap(), "failing", &options).await else {
-        return;
-    };
+    let mut load = Load::start(dir.path(), &node.bootstrap(), "failing", &options).await;
     load.run(500).await;
     node.stop().await;
     take_for_zeroed(Path::new(&wal));
@@ -86,26 +82,27 @@ async fn a_failing_disk_ends_acknowledgements(failing: Failing, engine: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, io_uring and librdkafka"]
 async fn failing_writes_end_acknowledgements_on_io_uring() {
     a_failing_disk_ends_acknowledgements(Failing::Writes, "io_uring").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, io_uring and librdkafka"]
 async fn failing_syncs_end_acknowledgements_on_io_uring() {
     a_failing_disk_ends_acknowledgements(Failing::Syncs, "io_uring").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root and librdkafka"]
 async fn failing_syncs_end_acknowledgements_on_threads() {
     a_failing_disk_ends_acknowledgements(Failing::Syncs, "threads").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root and librdkafka"]
 async fn a_full_store_and_then_a_full_wal_are_waited_for() {
-    let disk = match SmallDisk::mount(200 * MIB) {
-        Ok(disk) => disk,
-        Err(error) => return skip(&format!("a small disk needs root and loop devices: {error}")),
-    };
+    let disk = SmallDisk::mount(200 * MIB).expect("a small disk needs root and loop devices");
     let dir = temporary();
     let store = format!("file://{}", disk.path().join("store").display());
     let settings = [
@@ -118,7 +115,7 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
     let mut node = Node::start(dir.path(), &settings).await;
     // Slow enough that all of it fits the disk once there is free space again.
     let options = ["size=40000", "burst=5", "pace_ms=20"];
-    let Some(mut load) = Load::start(dir.path(), &node.bootstrap(), "full", &options).await else { return };
+    let mut load = Load::start(dir.path(), &node.bootstrap(), "full", &options).await;
     load.run(100).await;
     disk.fill();
     let limit = node.metric("aquifer_wal_unoffloaded_limit_bytes").await.expect("the node runs");
@@ -170,6 +167,7 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
 
 /// An unmounted volume leaves an empty directory. The node must not write there, or report objects as lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn a_store_whose_volume_went_is_waited_for() {
     let dir = temporary();
     let (mount, elsewhere) = (dir.path().join("mount"), dir.path().join("elsewhere"));
@@ -177,9 +175,7 @@ async fn a_store_whose_volume_went_is_waited_for() {
     let store = format!("file://{}", mount.join("store").display());
     let settings = [("store.url", store.as_str()), ("store.offload.interval.ms", "300")];
     let mut node = Node::start(dir.path(), &settings).await;
-    let Some(mut load) = Load::start(dir.path(), &node.bootstrap(), "gone", &["pace_ms=5"]).await else {
-        return;
-    };
+    let mut load = Load::start(dir.path(), &node.bootstrap(), "gone", &["pace_ms=5"]).await;
     load.run(200).await;
     load.rest().await;
     settled(&node, LIMIT).await;
@@ -205,27 +201,25 @@ async fn a_store_whose_volume_went_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root and librdkafka"]
 async fn a_full_metadata_disk_holds_changes_and_loses_nothing() {
-    let disk = match SmallDisk::mount(64 * MIB) {
-        Ok(disk) => disk,
-        Err(error) => return skip(&format!("a small disk needs root and loop devices: {error}")),
-    };
+    let disk = SmallDisk::mount(64 * MIB).expect("a small disk needs root and loop devices");
     let dir = temporary();
     let metadata = disk.path().join("metadata").display().to_string();
     let mut node = Node::start(dir.path(), &[("metadata.dir", &metadata)]).await;
     let bootstrap = node.bootstrap();
-    let Some(mut load) = Load::start(dir.path(), &bootstrap, "metadata", &["burst=20"]).await else { return };
+    let mut load = Load::start(dir.path(), &bootstrap, "metadata", &["burst=20"]).await;
     load.run(300).await;
     disk.fill();
     let create = ["create-topic", &bootstrap, "refused"];
-    let refused = run_script("topic.py", &create, "error", LIMIT).await.expect("the clients are there");
+    let refused = run_script("topic.py", &create, "error", LIMIT).await;
     assert_eq!(refused.len(), 1, "a topic that cannot be made durable is refused");
     load.run(1_000).await;
     assert!(node.ended().is_none(), "the node serves on:\n{}", node.log());
     disk.free();
     let start = Instant::now();
     let create = ["create-topic", &bootstrap, "made"];
-    let made = run_script("topic.py", &create, "created", LIMIT).await.expect("the clients are there");
+    let made = run_script("topic.py", &create, "created", LIMIT).await;
     assert_eq!(made, ["created made"]);
     load.run(300).await;
     load.stop().await;
@@ -243,14 +237,13 @@ async fn a_full_metadata_disk_holds_changes_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn a_frame_damaged_at_the_tail_is_told_and_given_up_only_when_asked() {
     let dir = temporary();
     let settings = [NEVER, ("wal.size", "64MiB")];
     let mut node = Node::start(dir.path(), &settings).await;
     let write = ["write-marked", &node.bootstrap(), "marked", "20"];
-    if run_script("topic.py", &write, "written", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("topic.py", &write, "written", LIMIT).await;
     // Long enough for the idle frame that confirms the last frame.
     sleep(Duration::from_millis(200)).await;
     node.kill();
@@ -268,7 +261,7 @@ async fn a_frame_damaged_at_the_tail_is_told_and_given_up_only_when_asked() {
     node.configure(&[NEVER, ("wal.size", "64MiB"), ("wal.accept.loss", &printed)]);
     node.start_again().await;
     let read = ["read", &node.bootstrap(), "marked", "0"];
-    let read = run_script("topic.py", &read, "read", LIMIT).await.expect("it ran before");
+    let read = run_script("topic.py", &read, "read", LIMIT).await;
     assert_eq!(read, ["read 19"], "what lies before the damage is there");
     node.stop().await;
 }
@@ -290,24 +283,19 @@ fn damage(dir: &Path, marker: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, cgroups and librdkafka"]
 async fn a_disk_a_hundred_times_slower_costs_time_only() {
     /// The throttled rate, on a device that can do thousands.
     const WRITES_PER_SECOND: u32 = 20;
-    let disk = match SmallDisk::mount(120 * MIB) {
-        Ok(disk) => disk,
-        Err(error) => return skip(&format!("a small disk needs root and loop devices: {error}")),
-    };
-    let group = match Cgroup::with_io_controller() {
-        Ok(group) => group,
-        Err(error) => return skip(&format!("a slow disk needs root and a cgroup I/O controller: {error}")),
-    };
+    let disk = SmallDisk::mount(120 * MIB).expect("a small disk needs root and loop devices");
+    let group = Cgroup::with_io_controller().expect("a slow disk needs root and a cgroup I/O controller");
     let dir = temporary();
     let wal = disk.path().join("wal").display().to_string();
     let mut node = Node::prepare(dir.path(), &[("wal.dir", &wal), ("wal.size", "64MiB")]);
     group.confine(&mut node);
     node.start_again().await;
     let options = ["burst=20"];
-    let Some(mut load) = Load::start(dir.path(), &node.bootstrap(), "slow", &options).await else { return };
+    let mut load = Load::start(dir.path(), &node.bootstrap(), "slow", &options).await;
     load.run(500).await;
     group.limit_writes(&disk.device(), Some(WRITES_PER_SECOND));
     let start = Instant::now();

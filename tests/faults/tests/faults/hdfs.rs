@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aquifer_faults::{Kept, Load, NO_SPOOL, OFFLOADING, Scale, Times, measured, rounds, settled};
 use aquifer_harness::{Node, run_script};
-use aquifer_services::{HaHdfs, Hdfs, Kdc, Protection, or_skip};
+use aquifer_services::{HaHdfs, Hdfs, Kdc, Protection};
 use tokio::time::{Instant, sleep, timeout};
 
 const LIMIT: Duration = Duration::from_secs(300);
@@ -15,7 +15,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 const SIZE: u64 = 20_000;
 
 /// A producer that sends `burst` records every 20 ms.
-async fn producer(node: &Node, topic: &str, burst: u32) -> Option<Load> {
+async fn producer(node: &Node, topic: &str, burst: u32) -> Load {
     let (size, burst) = (format!("size={SIZE}"), format!("burst={burst}"));
     Load::start(node.dir(), &node.bootstrap(), topic, &[&size, &burst, "pace_ms=20"]).await
 }
@@ -67,8 +67,9 @@ async fn all_is_in_the_store(node: &mut Node, mut load: Load) -> (usize, Duratio
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS and librdkafka"]
 async fn hdfs_loses_a_datanode_for_good_and_its_namenode_for_a_while() {
-    let Some(mut hdfs) = or_skip(Hdfs::start(3).await) else { return };
+    let mut hdfs = Hdfs::start(3).await.expect("HDFS starts");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let url = format!("hdfs://{}/aquifer/fire", hdfs.address());
     let settings = [
@@ -79,7 +80,7 @@ async fn hdfs_loses_a_datanode_for_good_and_its_namenode_for_a_while() {
     ];
     let mut node = Node::start(dir.path(), &settings).await;
     let options = ["burst=100"];
-    let Some(mut load) = Load::start(dir.path(), &node.bootstrap(), "hdfs", &options).await else { return };
+    let mut load = Load::start(dir.path(), &node.bootstrap(), "hdfs", &options).await;
     load.run(5_000).await;
     hdfs.kill_datanode(1);
     let scale = Scale::chosen();
@@ -118,7 +119,7 @@ async fn uploading(node: &Node) {
 /// After its topic is deleted the store holds nothing but uploads whose outcome was unknown, `unknown` at most.
 async fn leaves_nothing(node: &Node, hdfs: &HaHdfs, topic: &str, unknown: u64) {
     let arguments = ["delete-topic", &node.bootstrap(), topic];
-    let said = run_script("topic.py", &arguments, "deleted", LIMIT).await.expect("the clients are there");
+    let said = run_script("topic.py", &arguments, "deleted", LIMIT).await;
     assert_eq!(said.len(), 1, "the topic is deleted");
     let start = Instant::now();
     loop {
@@ -132,14 +133,15 @@ async fn leaves_nothing(node: &Node, hdfs: &HaHdfs, topic: &str, unknown: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS and librdkafka"]
 async fn hdfs_fails_over_from_one_namenode_to_the_other_and_back() {
-    let Some(mut hdfs) = or_skip(HaHdfs::start(1).await) else { return };
+    let mut hdfs = HaHdfs::start(1).await.expect("HDFS starts");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let url = format!("hdfs://{}/aquifer/fire", HaHdfs::NAME_SERVICE);
     let namenodes = hdfs.namenodes().join(",");
     let own = [("store.url", url.as_str()), ("store.hdfs.namenodes", &namenodes), NO_SPOOL];
     let mut node = Node::start(dir.path(), &[&own[..], &OFFLOADING].concat()).await;
-    let Some(mut load) = producer(&node, "pair", 2).await else { return };
+    let mut load = producer(&node, "pair", 2).await;
     load.run(500).await;
     let failovers = rounds(2, 10);
     let (mut inactive, mut behind) = (Times::default(), Times::default());
@@ -179,10 +181,10 @@ struct Secured {
 }
 
 impl Secured {
-    async fn start(dir: &Path, protection: Protection) -> Option<Self> {
-        let kdc = or_skip(Kdc::start().await)?;
+    async fn start(dir: &Path, protection: Protection) -> Self {
+        let kdc = Kdc::start().await.expect("the KDC starts");
         kdc.limit_tickets(TICKET_S).expect("the KDC's database can be changed");
-        let hdfs = or_skip(Hdfs::start_with_kerberos(1, &kdc, protection).await)?;
+        let hdfs = Hdfs::start_with_kerberos(1, &kdc, protection).await.expect("HDFS starts");
         let (url, config) = (format!("hdfs://{}/aquifer/fire", hdfs.address()), hdfs.config_dir());
         let (config, keytab) = (config.display().to_string(), kdc.keytab().display().to_string());
         let own = [
@@ -195,7 +197,7 @@ impl Secured {
         let mut node = Node::prepare(dir, &[&own[..], &OFFLOADING].concat());
         node.set_environment("KRB5_CONFIG", &kdc.config().display().to_string());
         node.start_again().await;
-        Some(Self { kdc, hdfs, node })
+        Self { kdc, hdfs, node }
     }
 
     /// Offloads everything and restarts the NameNode, so that the next call needs a new connection and a ticket. The node stays frozen
@@ -220,8 +222,8 @@ impl Secured {
 
 async fn tickets_end(protection: Protection) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let Some(mut site) = Secured::start(dir.path(), protection).await else { return };
-    let Some(mut load) = producer(&site.node, "tickets", 2).await else { return };
+    let mut site = Secured::start(dir.path(), protection).await;
+    let mut load = producer(&site.node, "tickets", 2).await;
     let lifetimes = rounds(2, 20);
     for _ in 0..lifetimes {
         // A connection in use outlives its ticket.
@@ -245,20 +247,23 @@ async fn tickets_end(protection: Protection) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS, Kerberos and librdkafka"]
 async fn kerberos_tickets_end_under_uploads_with_integrity() {
     tickets_end(Protection::Integrity).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS, Kerberos and librdkafka"]
 async fn kerberos_tickets_end_under_uploads_with_privacy() {
     tickets_end(Protection::Privacy).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS, Kerberos and librdkafka"]
 async fn a_kdc_that_is_away_when_tickets_end_is_waited_for_with_a_full_wal() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let Some(mut site) = Secured::start(dir.path(), Protection::Integrity).await else { return };
-    let Some(mut load) = producer(&site.node, "away", 10).await else { return };
+    let mut site = Secured::start(dir.path(), Protection::Integrity).await;
+    let mut load = producer(&site.node, "away", 10).await;
     let bootstrap = site.node.bootstrap();
     let limit = site.node.metric("aquifer_wal_unoffloaded_limit_bytes").await.expect("the node runs");
     for hangs in [false, true] {
@@ -277,7 +282,6 @@ async fn a_kdc_that_is_away_when_tickets_end_is_waited_for_with_a_full_wal() {
         // Uploads that wait for the KDC must not block other work.
         let tail = if hangs { "hangs" } else { "refuses" };
         let said = run_script("latency.py", &[&bootstrap, tail, "3", "50"], "latency", LIMIT).await;
-        let said = said.expect("the clients are there");
         let before = load.counts().await[0];
         load.go().await;
         let start = Instant::now();

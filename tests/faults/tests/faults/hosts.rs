@@ -32,20 +32,19 @@ struct Clients {
 }
 
 impl Clients {
-    /// `None` if the clients are not installed.
-    async fn start(dir: &Path, bootstrap: &str, number: u32) -> Option<Self> {
+    async fn start(dir: &Path, bootstrap: &str, number: u32) -> Self {
         let load = async |kind: &str| {
             let (topic, kind) = (format!("{kind}-{number}"), format!("kind={kind}"));
             let partitions = format!("partitions={PARTITIONS}");
             Load::start(dir, bootstrap, &topic, &[&kind, &partitions, "burst=6", "pace_ms=20"]).await
         };
-        let (mut idempotent, mut plain) = (load("idempotent").await?, load("plain").await?);
+        let (mut idempotent, mut plain) = (load("idempotent").await, load("plain").await);
         for load in [&mut idempotent, &mut plain] {
             load.run_everywhere(RECORDS_AFTER).await;
         }
         let (topic, group) = (format!("plain-{number}"), format!("group-{number}"));
         let arguments = [bootstrap, &topic, PARTITIONS, &group];
-        Some(Self { idempotent, plain, group: Script::start("commit.py", &arguments).await? })
+        Self { idempotent, plain, group: Script::start("commit.py", &arguments).await }
     }
 
     /// Waits until all nodes are ready and both producers progress in every partition. Returns the elapsed
@@ -97,13 +96,13 @@ impl Clients {
 async fn survives(nodes: u16) {
     let Some(dir) = in_own_namespaces(&env::temp_dir()) else { return };
     let roles = vec![Role::Both; usize::from(nodes)];
-    let Some(mut cluster) = HostCluster::start(&dir, &roles).await else { return };
+    let mut cluster = HostCluster::start(&dir, &roles).await;
     let bootstrap = cluster.bootstrap();
     let (seed, mut number, mut counted) = (seed(), 0, [0; 3]);
     let mut faults = Faults::seeded(seed, nodes);
     let mut times = Times::default();
     while number < rounds() {
-        let Some(mut clients) = Clients::start(&dir, &bootstrap, number).await else { return };
+        let mut clients = Clients::start(&dir, &bootstrap, number).await;
         for (fault, lasts) in faults.by_ref().take((rounds() - number).min(ROUNDS_A_TOPIC) as usize) {
             number += 1;
             tell(&format!(
@@ -140,17 +139,20 @@ fn tell(what: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, MinIO and librdkafka"]
 async fn three_hosts_lose_nothing_by_faults_at_random() {
     survives(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, MinIO and librdkafka"]
 async fn five_hosts_lose_nothing_by_faults_at_random() {
     survives(5).await;
 }
 
 /// Checks the fault injection itself: ineffective network faults would make the other tests meaningless.
 #[test]
+#[ignore = "needs root and iproute2"]
 fn the_faults_of_the_network_cut_the_ways_that_they_say_and_no_other() {
     if in_own_namespaces(&env::temp_dir()).is_none() {
         return;

@@ -83,11 +83,12 @@ async fn gaps(steady: &mut Steady) -> Vec<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, MinIO and librdkafka"]
 async fn how_long_producers_wait_when_nodes_die() {
     let Some(dir) = in_own_namespaces(&env::temp_dir()) else { return };
-    let Some(mut cluster) = HostCluster::start(&dir, &[Role::Both; 5]).await else { return };
+    let mut cluster = HostCluster::start(&dir, &[Role::Both; 5]).await;
     let bootstrap = cluster.bootstrap();
-    let Some(mut steady) = Steady::start(&bootstrap, "steady", STEADY).await else { return };
+    let mut steady = Steady::start(&bootstrap, "steady", STEADY).await;
     let events = [
         ("a process", End::PROCESS),
         ("two processes at once", End { nodes: 2, ..End::PROCESS }),
@@ -130,42 +131,41 @@ async fn move_all(reassign: &mut Script, steady: &mut Steady, topic: &str) -> Ve
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, MinIO, kafka-python and librdkafka"]
 async fn how_long_producers_wait_for_moves_and_without_the_quorums_leader() {
     let Some(dir) = in_own_namespaces(&env::temp_dir()) else { return };
     let [controller, broker] = [Role::Controller, Role::Broker];
     let roles = [controller, controller, controller, broker, broker, broker];
-    let Some(mut cluster) = HostCluster::start(&dir, &roles).await else { return };
+    let mut cluster = HostCluster::start(&dir, &roles).await;
     cluster.until_copies(3).await;
     let bootstrap = cluster.bootstrap();
 
-    let reassign = Script::start_with(Artifact::Clients, "reassign.py", &[&bootstrap]).await;
-    if let Some(mut reassign) = reassign {
-        for (topic, mib) in [("small", 1), ("large", large_mib())] {
-            let one = Flow { partitions: 1, written: 1, fill_mib: mib, ..STEADY };
-            let Some(mut steady) = Steady::start(&bootstrap, topic, one).await else { return };
-            let mut times = Times::default();
-            for _ in 0..rounds() {
-                times.extend(move_all(&mut reassign, &mut steady, topic).await);
-            }
-            steady.end().await;
-            measured(&format!("produce during the move of a partition of {mib} MiB: {times}"));
-        }
-        let Some(mut steady) = Steady::start(&bootstrap, "many", many()).await else { return };
-        // Gather the partitions on one broker, so that all of them move in later rounds.
-        move_all(&mut reassign, &mut steady, "many").await;
+    let mut reassign = Script::start_with(Artifact::Clients, "reassign.py", &[&bootstrap]).await;
+    for (topic, mib) in [("small", 1), ("large", large_mib())] {
+        let one = Flow { partitions: 1, written: 1, fill_mib: mib, ..STEADY };
+        let mut steady = Steady::start(&bootstrap, topic, one).await;
         let mut times = Times::default();
         for _ in 0..rounds() {
-            times.extend(move_all(&mut reassign, &mut steady, "many").await);
+            times.extend(move_all(&mut reassign, &mut steady, topic).await);
         }
         steady.end().await;
-        let Flow { partitions, written, per_second, .. } = many();
-        measured(&format!(
-            "produce during the move of {partitions} partitions at once, with {per_second} records a second to {written} of them: {times}"
-        ));
-        reassign.tell("enough").await;
+        measured(&format!("produce during the move of a partition of {mib} MiB: {times}"));
     }
+    let mut steady = Steady::start(&bootstrap, "many", many()).await;
+    // Gather the partitions on one broker, so that all of them move in later rounds.
+    move_all(&mut reassign, &mut steady, "many").await;
+    let mut times = Times::default();
+    for _ in 0..rounds() {
+        times.extend(move_all(&mut reassign, &mut steady, "many").await);
+    }
+    steady.end().await;
+    let Flow { partitions, written, per_second, .. } = many();
+    measured(&format!(
+        "produce during the move of {partitions} partitions at once, with {per_second} records a second to {written} of them: {times}"
+    ));
+    reassign.tell("enough").await;
 
-    let Some(mut steady) = Steady::start(&bootstrap, "steady", STEADY).await else { return };
+    let mut steady = Steady::start(&bootstrap, "steady", STEADY).await;
     let (mut undisturbed, mut times) = (Times::default(), Times::default());
     for _ in 0..rounds() {
         cluster.until_ready().await;

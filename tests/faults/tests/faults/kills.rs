@@ -5,7 +5,7 @@ use std::time::Duration;
 use aquifer_faults::{Kept, Load, NO_SPOOL, Scale, away, measured, seed};
 use aquifer_harness::{Node, Script, memory_mib};
 use aquifer_runtime::Random;
-use aquifer_services::{Minio, Proxy, or_skip};
+use aquifer_services::{Minio, Proxy};
 use tokio::time::{Instant, sleep};
 
 const LIMIT: Duration = Duration::from_secs(300);
@@ -28,21 +28,20 @@ fn rounds() -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn nothing_acknowledged_is_lost_by_kills_at_random_moments() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path();
     let mut node = Node::start(path, SETTINGS).await;
     let bootstrap = node.bootstrap();
     let idempotent = ["kind=idempotent"];
-    let Some(mut idempotent) = Load::start(path, &bootstrap, "idempotent", &idempotent).await else { return };
+    let mut idempotent = Load::start(path, &bootstrap, "idempotent", &idempotent).await;
     let plain = ["kind=plain", "codec=lz4", "burst=20"];
-    let mut plain = Load::start(path, &bootstrap, "plain", &plain).await.expect("the clients are there");
+    let mut plain = Load::start(path, &bootstrap, "plain", &plain).await;
     let short_lived = ["burst=20", "config.retention.bytes=1000000"];
-    let mut short_lived =
-        Load::start(path, &bootstrap, "short", &short_lived).await.expect("the clients are there");
-    let mut group =
-        Script::start("commit.py", &[&bootstrap, "plain", "3", "under-fire"]).await.expect("as above");
-    let mut topics = Script::start("churn.py", &[&bootstrap]).await.expect("as above");
+    let mut short_lived = Load::start(path, &bootstrap, "short", &short_lived).await;
+    let mut group = Script::start("commit.py", &[&bootstrap, "plain", "3", "under-fire"]).await;
+    let mut topics = Script::start("churn.py", &[&bootstrap]).await;
     idempotent.run(100).await;
 
     let seed = seed();
@@ -92,8 +91,9 @@ async fn nothing_acknowledged_is_lost_by_kills_at_random_moments() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO and librdkafka"]
 async fn a_node_with_a_full_wal_is_back_soon_after_a_kill() {
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("aquifer");
     let proxy = Proxy::start(minio.port()).await;
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -110,7 +110,7 @@ async fn a_node_with_a_full_wal_is_back_soon_after_a_kill() {
     let mut node = Node::start(dir.path(), &settings).await;
     away(&proxy);
     let options = ["kind=idempotent", "size=40000", "pace_ms=0", "partitions=16"];
-    let Some(mut load) = Load::start(dir.path(), &node.bootstrap(), "full", &options).await else { return };
+    let mut load = Load::start(dir.path(), &node.bootstrap(), "full", &options).await;
     let limit = node.metric("aquifer_wal_unoffloaded_limit_bytes").await.expect("the node runs");
     let start = Instant::now();
     let filled = loop {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use aquifer_faults::{Flow, Kept, Load, Scale, Steady, asked, measured, settled};
 use aquifer_harness::{Cluster, ClusterBuilder, LIMIT, Node, Script, run_script, until_metric};
-use aquifer_services::{Hdfs, Minio, or_skip, skip};
+use aquifer_services::{Hdfs, Minio, skip};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -56,10 +56,10 @@ enum Store {
     Hdfs(Box<Hdfs>),
 }
 
-async fn minio() -> Option<Minio> {
-    let minio = or_skip(Minio::start().await)?;
+async fn minio() -> Minio {
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("aquifer");
-    Some(minio)
+    minio
 }
 
 impl Store {
@@ -138,9 +138,8 @@ impl Plan {
         LIMIT + self.lasts * 2
     }
 
-    /// Lowers the rate of the full form if the disk of `dir` is too small for it, and reports that as a skip. Returns `None`
-    /// if the test cannot run at all.
-    fn fitted_to_disk(self, dir: &Path) -> Option<Self> {
+    /// Lowers the rate of the full form if the disk of `dir` is too small for it, and reports that as a skip.
+    fn fitted_to_disk(self, dir: &Path) -> Self {
         let is_full = self.sizes == DEFAULTS;
         let logs_mb = if is_full { 14_000 } else { 3_000 };
         // Three spool replicas and a margin of a tenth, because a restarted node uses only half of the free space. The
@@ -152,22 +151,19 @@ impl Plan {
             output.split_whitespace().map(|word| word.parse::<u64>().expect("a number")).product();
         let (free_mb, needed_mb) = (free / MB, self.mb_per_s * seconds + logs_mb);
         if free_mb >= needed_mb {
-            return Some(self);
+            return self;
         }
         let shortage =
             format!("needs {needed_mb} MB in {} (TMPDIR), which has {free_mb} MB free", dir.display());
         let mb_per_s = (free_mb * 4 / 5).saturating_sub(logs_mb) / seconds;
-        if !is_full || mb_per_s == 0 {
-            skip(&format!("the outage {shortage}"));
-            return None;
-        }
+        assert!(is_full && mb_per_s > 0, "the outage {shortage}");
         skip(&format!("the full rate of {} MB/s {shortage}; ran at {mb_per_s} MB/s", self.mb_per_s));
-        Some(Self { mb_per_s, ..self })
+        Self { mb_per_s, ..self }
     }
 }
 
 /// An idempotent producer at a steady rate.
-async fn producer(dir: &Path, bootstrap: &str, topic: &str, mb_per_s: u64) -> Option<Load> {
+async fn producer(dir: &Path, bootstrap: &str, topic: &str, mb_per_s: u64) -> Load {
     let options = [
         format!("partitions={PARTITIONS}"),
         format!("size={SIZE}"),
@@ -181,7 +177,7 @@ async fn reader(action: &str, bootstrap: &str, topic: &str, offsets: &[u64]) -> 
     let numbers: Vec<String> = [PARTITIONS, SIZE].iter().chain(offsets).map(u64::to_string).collect();
     let words: Vec<&str> =
         [action, bootstrap, topic].into_iter().chain(numbers.iter().map(String::as_str)).collect();
-    Script::start("stretch.py", &words).await.expect("the clients are there")
+    Script::start("stretch.py", &words).await
 }
 
 /// The offset that no partition has reached with the records that were sent so far.
@@ -212,19 +208,19 @@ struct Site {
 }
 
 impl Site {
-    async fn start(dir: &Path, store: &Store, plan: Plan) -> Option<Self> {
+    async fn start(dir: &Path, store: &Store, plan: Plan) -> Self {
         let cluster = ClusterBuilder::new(dir)
             .nodes(&[1, 2, 3])
             .settings(&joined(&store.settings(), plan.sizes))
             .start()
             .await;
         let bootstrap = cluster.bootstrap();
-        let load = producer(dir, &bootstrap, "events", plan.mb_per_s).await?;
-        let steady = Steady::start(&bootstrap, "steady", STEADY).await?;
+        let load = producer(dir, &bootstrap, "events", plan.mb_per_s).await;
+        let steady = Steady::start(&bootstrap, "steady", STEADY).await;
         let words = [&bootstrap, "events", &PARTITIONS.to_string(), &SIZE.to_string()];
-        let mut group = Script::start("tail.py", &words).await?;
+        let mut group = Script::start("tail.py", &words).await;
         group.expect("following", LIMIT).await;
-        Some(Self { cluster, plan, load, steady, group })
+        Self { cluster, plan, load, steady, group }
     }
 
     /// Waits until the producers and the group progress in every partition. Returns the longest gap since the
@@ -284,8 +280,7 @@ impl Site {
     /// Creates a topic with a paused producer, whose records are only in the store. Returns the offset that
     /// each partition has reached.
     async fn idle_topic(&self, dir: &Path) -> (Load, u64) {
-        let mut idle =
-            producer(dir, &self.cluster.bootstrap(), "idle", 4).await.expect("the clients are there");
+        let mut idle = producer(dir, &self.cluster.bootstrap(), "idle", 4).await;
         idle.run_everywhere(10).await;
         let end = idle.rest_acknowledged().await / PARTITIONS;
         // Uploads go in order, and a few at a time.
@@ -370,8 +365,8 @@ async fn spool_empties(node: &Node) {
 async fn three_nodes_go_on(mut store: Store, plan: Plan) {
     let temporary = temporary();
     let (dir, name) = (temporary.path(), store.name());
-    let Some(plan) = plan.fitted_to_disk(dir) else { return };
-    let Some(mut site) = Site::start(dir, &store, plan).await else { return };
+    let plan = plan.fitted_to_disk(dir);
+    let mut site = Site::start(dir, &store, plan).await;
     let bootstrap = site.cluster.bootstrap();
     if plan.compares {
         measured(&format!(
@@ -417,27 +412,29 @@ async fn three_nodes_go_on(mut store: Store, plan: Plan) {
     let (there, peaks) = site.all_is_in_the_store(dir, idle).await;
     measured(&format!(
         "outage, {name}: {there} records acknowledged and in the store; memory of the nodes {peaks:?} MiB at most; fetches of what only \
-         the store had (error, ms): {:?}",
-        refused.expect("the clients are there")
+         the store had (error, ms): {refused:?}"
     ));
     assert!(peaks.iter().all(|mib| mib << 20 <= MEMORY_BYTES), "the nodes took {peaks:?} MiB");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO and librdkafka"]
 async fn a_silent_store_is_bridged_while_nodes_restart_drain_and_die() {
-    let Some(minio) = minio().await else { return };
+    let minio = minio().await;
     Box::pin(three_nodes_go_on(Store::Silent(minio), Plan::asked())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO and librdkafka"]
 async fn a_store_that_refuses_connections_is_bridged_while_nodes_restart_drain_and_die() {
-    let Some(minio) = minio().await else { return };
+    let minio = minio().await;
     Box::pin(three_nodes_go_on(Store::Refusing(minio), Plan::SHORT)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS and librdkafka"]
 async fn hdfs_without_a_namenode_is_bridged_while_nodes_restart_drain_and_die() {
-    let Some(hdfs) = or_skip(Hdfs::start(1).await) else { return };
+    let hdfs = Hdfs::start(1).await.expect("HDFS starts");
     Box::pin(three_nodes_go_on(Store::Hdfs(Box::new(hdfs)), Plan::SHORT)).await;
 }
 
@@ -451,14 +448,15 @@ const ALONE: [(&str, &str); 4] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO and librdkafka"]
 async fn one_node_restarts_without_its_store_and_holds_producers_once_its_spool_is_full() {
     const SPOOL_BYTES: u64 = 128 << 20;
-    let Some(mut store) = minio().await.map(Store::Refusing) else { return };
+    let mut store = Store::Refusing(minio().await);
     let (dir, reach, size) = (temporary(), store.settings(), SPOOL_BYTES.to_string());
     let settings = joined(&reach, &[&ALONE[..], &[("wal.spool.size", &size)]].concat());
     let mut node = Node::start(dir.path(), &settings).await;
     let bootstrap = node.bootstrap();
-    let Some(mut load) = producer(dir.path(), &bootstrap, "alone", 10).await else { return };
+    let mut load = producer(dir.path(), &bootstrap, "alone", 10).await;
     load.run(100).await;
 
     store.goes();
@@ -511,13 +509,14 @@ async fn one_node_restarts_without_its_store_and_holds_producers_once_its_spool_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO and librdkafka"]
 async fn one_node_that_lost_its_spool_starts_only_when_told_and_is_read_past_the_gap() {
-    let Some(mut store) = minio().await.map(Store::Refusing) else { return };
+    let mut store = Store::Refusing(minio().await);
     let (dir, reach) = (temporary(), store.settings());
     let settings = joined(&reach, &ALONE);
     let mut node = Node::start(dir.path(), &settings).await;
     let bootstrap = node.bootstrap();
-    let Some(mut load) = producer(dir.path(), &bootstrap, "gap", 4).await else { return };
+    let mut load = producer(dir.path(), &bootstrap, "gap", 4).await;
     load.run_everywhere(20).await;
     let stored = load.rest_acknowledged().await;
     settled(&node, LIMIT).await;
@@ -544,8 +543,7 @@ async fn one_node_that_lost_its_spool_starts_only_when_told_and_is_read_past_the
     node.start_again().await;
     assert!(node.log().contains("accepted data loss: discarded records"), "{}", node.log());
     let options = [format!("partitions={PARTITIONS}"), format!("size={SIZE}"), "create=0".to_owned()];
-    let later = Load::start(dir.path(), &bootstrap, "gap", &options.each_ref().map(String::as_str)).await;
-    let mut later = later.expect("the clients are there");
+    let mut later = Load::start(dir.path(), &bootstrap, "gap", &options.each_ref().map(String::as_str)).await;
     later.run_everywhere(10).await;
     later.stop().await;
     // The number of these records that went to one partition.

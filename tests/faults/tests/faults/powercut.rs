@@ -12,7 +12,7 @@ use aquifer_faults::{Expected, History, Kept, Scale, SmallDisk, WriteLog, measur
 use aquifer_harness::{Node, aquifer, script};
 use aquifer_runtime::Random;
 use aquifer_services::evidence::Follower;
-use aquifer_services::{Artifact, Process, or_skip, skip};
+use aquifer_services::{Artifact, Process};
 use tokio::time::{Instant, sleep};
 
 const DISK_BYTES: u64 = 200 << 20;
@@ -89,14 +89,13 @@ fn history_until(dir: &Path, count: usize) -> std::path::PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, User Mode Linux and librdkafka"]
 async fn nothing_acknowledged_is_lost_by_power_cuts() {
-    let Some(kernel) = or_skip(Artifact::UserModeLinux.find()) else { return };
-    let Some(python) = or_skip(Artifact::Python.find()) else { return };
+    let kernel = Artifact::UserModeLinux.path();
+    let python = Artifact::Python.path();
     let temporary = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
     let dir = temporary.path();
-    if let Err(error) = SmallDisk::mount(8 << 20) {
-        return skip(&format!("an image is mounted as root by a loop device: {error}"));
-    }
+    drop(SmallDisk::mount(8 << 20).expect("mounting an image needs root and loop devices"));
     let image = File::create(dir.join("disk.image")).expect("a file can be made");
     image.set_len(DISK_BYTES).expect("it can be sparse");
     SmallDisk::format(&dir.join("disk.image")).expect("mkfs.ext4");

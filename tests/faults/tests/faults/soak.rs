@@ -81,14 +81,15 @@ async fn interruption(probe: &mut Steady) -> Vec<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Kafka Streams and librdkafka"]
 async fn twelve_nodes_keep_a_ledger_and_their_size_through_kills_and_moves() {
     let minutes = asked("AQUIFER_SOAK_MINUTES").unwrap_or_else(|| Scale::chosen().of(1, 30));
     assert!(minutes > 0, "AQUIFER_SOAK_MINUTES must be at least 1");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = start_cluster(dir.path(), &Vec::from_iter(1..=12), &settings(&SETTINGS)).await;
-    let Some(mut bank) = Bank::open(&cluster).await else { return };
-    let Some(mut wide) = Steady::start(&cluster.bootstrap(), "wide", WIDE).await else { return };
-    let Some(mut probe) = Steady::start(&cluster.bootstrap(), "probe", PROBE).await else { return };
+    let mut bank = Bank::open(&cluster).await;
+    let mut wide = Steady::start(&cluster.bootstrap(), "wide", WIDE).await;
+    let mut probe = Steady::start(&cluster.bootstrap(), "probe", PROBE).await;
     cluster.client("config alter topic wide --set retention.ms=120000").await;
     bank.run().await;
 

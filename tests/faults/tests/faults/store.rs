@@ -10,7 +10,7 @@ use aquifer_faults::{
     settled,
 };
 use aquifer_harness::{Node, run_script};
-use aquifer_services::{Fault, Minio, Proxy, or_skip};
+use aquifer_services::{Fault, Minio, Proxy};
 use tokio::time::{Instant, sleep};
 
 const LIMIT: Duration = Duration::from_secs(300);
@@ -25,8 +25,8 @@ struct Site {
 }
 
 impl Site {
-    async fn start(dir: &Path, settings: &[(&str, &str)]) -> Option<Self> {
-        let minio = or_skip(Minio::start().await)?;
+    async fn start(dir: &Path, settings: &[(&str, &str)]) -> Self {
+        let minio = Minio::start().await.expect("MinIO starts");
         minio.create_bucket(BUCKET);
         let proxy = Proxy::start(minio.port()).await;
         let endpoint = proxy.endpoint();
@@ -38,7 +38,7 @@ impl Site {
             ("log.retention.check.interval.ms", "500"),
         ];
         let node = Node::start(dir, &[&own, &OFFLOADING[..], settings].concat()).await;
-        Some(Self { minio, proxy, node })
+        Self { minio, proxy, node }
     }
 
     /// After the store has recovered, pauses the load until all records are offloaded. Returns the elapsed
@@ -80,11 +80,12 @@ impl Site {
 
 async fn delete(node: &Node, topic: &str) {
     let arguments = ["delete-topic", &node.bootstrap(), topic];
-    let said = run_script("topic.py", &arguments, "deleted", LIMIT).await.expect("the clients are there");
+    let said = run_script("topic.py", &arguments, "deleted", LIMIT).await;
     assert_eq!(said.len(), 1, "the topic is deleted");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime and librdkafka"]
 async fn uploads_that_a_kill_ended_leave_no_orphan() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = [
@@ -93,10 +94,10 @@ async fn uploads_that_a_kill_ended_leave_no_orphan() {
         ("auto.create.topics.enable", "false"),
     ];
     let mut node = Node::prepare(dir.path(), &settings);
-    let Some(clock) = FalseClock::under(&mut node) else { return };
+    let clock = FalseClock::under(&mut node);
     node.start_again().await;
     let options = ["size=20000", "burst=20"];
-    let Some(mut load) = Load::start(dir.path(), &node.bootstrap(), "killed", &options).await else { return };
+    let mut load = Load::start(dir.path(), &node.bootstrap(), "killed", &options).await;
     for _ in 0..Scale::chosen().of(5, 50) {
         load.run(200).await;
         node.kill();
@@ -155,19 +156,19 @@ async fn reading(node: &Node, dir: &Path, topic: &str, load: impl Future<Output 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO and librdkafka"]
 async fn a_store_that_misbehaves_costs_time_and_nothing_else() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let scale = Scale::chosen();
     let late = scale.seconds(4, 30);
     let limit = scale.of("2000", "15000");
-    let Some(site) = Site::start(dir.path(), &[("store.time.limit.ms", limit)]).await else { return };
+    let site = Site::start(dir.path(), &[("store.time.limit.ms", limit)]).await;
     let cold = ["size=20000", "partitions=3", "pace_ms=0"];
-    let Some(mut cold) = Load::start(dir.path(), &site.node.bootstrap(), "cold", &cold).await else { return };
+    let mut cold = Load::start(dir.path(), &site.node.bootstrap(), "cold", &cold).await;
     cold.run(1_500).await;
     cold.stop().await;
     let hot = ["burst=20", "pace_ms=10"];
-    let mut load =
-        Load::start(dir.path(), &site.node.bootstrap(), "hot", &hot).await.expect("the clients are there");
+    let mut load = Load::start(dir.path(), &site.node.bootstrap(), "hot", &hot).await;
     load.run(100).await;
 
     type Phase = (&'static str, &'static str, usize, Fault);
@@ -217,18 +218,17 @@ async fn a_store_that_misbehaves_costs_time_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO and librdkafka"]
 async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = [("store.time.limit.ms", "2000"), NO_SPOOL];
-    let Some(mut site) = Site::start(dir.path(), &settings).await else { return };
+    let mut site = Site::start(dir.path(), &settings).await;
     let options = ["size=20000", "burst=20", "pace_ms=20"];
-    let Some(mut load) = Load::start(dir.path(), &site.node.bootstrap(), "away", &options).await else {
-        return;
-    };
+    let mut load = Load::start(dir.path(), &site.node.bootstrap(), "away", &options).await;
     load.run(100).await;
     // A client with a short timeout gets only retriable errors.
     let brief = ["kind=plain", "size=20000", "burst=2", "timeout_ms=3000"];
-    let mut brief = Load::start(dir.path(), &site.node.bootstrap(), "brief", &brief).await.expect("as above");
+    let mut brief = Load::start(dir.path(), &site.node.bootstrap(), "brief", &brief).await;
     brief.run(20).await;
 
     let said = site.node.node_command(&["safe-to-stop", "1"]).await;
@@ -282,18 +282,16 @@ async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO and librdkafka"]
 async fn readers_of_a_store_that_is_away_hold_up_nobody_at_the_tail() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let Some(mut site) = Site::start(dir.path(), &[("store.time.limit.ms", "2000")]).await else { return };
+    let mut site = Site::start(dir.path(), &[("store.time.limit.ms", "2000")]).await;
     let bootstrap = site.node.bootstrap();
-    let Some(mut cold) = Load::start(dir.path(), &bootstrap, "cold", &["size=20000", "pace_ms=0"]).await
-    else {
-        return;
-    };
+    let mut cold = Load::start(dir.path(), &bootstrap, "cold", &["size=20000", "pace_ms=0"]).await;
     cold.run(1_500).await;
     cold.stop().await;
     settled(&site.node, LIMIT).await;
-    let control = Latency::measure(&bootstrap, "control", 3).await.expect("the clients are there");
+    let control = Latency::measure(&bootstrap, "control", 3).await;
     away(&site.proxy);
     let mut readers = Hostile::against(site.node.port());
     for partition in 0..3 {
@@ -301,7 +299,7 @@ async fn readers_of_a_store_that_is_away_hold_up_nobody_at_the_tail() {
         let much = fetch("cold", partition, 0, Duration::ZERO, [1, 50 << 20]).repeat(30);
         readers.send_and_sleep(10, &much).await;
     }
-    let tail = Latency::measure(&bootstrap, "tail", 3).await.expect("the clients are there");
+    let tail = Latency::measure(&bootstrap, "tail", 3).await;
     site.proxy.heal();
     drop(readers);
     cold.check(dir.path(), Kept::All).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use aquifer_faults::{Scale, measured, rounds, settled, stored_metadata};
 use aquifer_harness::{Cluster, ClusterBuilder, Script, until_metric};
 use aquifer_image::{Image, ObjectState};
-use aquifer_services::{Artifact, Hdfs, Minio, or_skip};
+use aquifer_services::{Artifact, Hdfs, Minio};
 use aquifer_types::ObjectId;
 use tokio::time::{Instant, sleep};
 
@@ -107,9 +107,8 @@ impl Run {
 
     /// Moves one partition of each topic to a node. The choice varies, so the partitions of one object get different leaders.
     async fn move_partitions(&self, id: u16, round: usize) {
-        let reassign =
+        let mut reassign =
             Script::start_with(Artifact::Clients, "reassign.py", &[&self.cluster.bootstrap()]).await;
-        let Some(mut reassign) = reassign else { return };
         reassign
             .tell(&format!("kept,trimmed,timed,sized,compacted {id} {}", (round + round / 3 + 1) % 3))
             .await;
@@ -189,7 +188,7 @@ async fn records_pass_through_all_tiers(name: &str, store: Store, settings: &[(&
         .settings(&[settings, &SETTINGS].concat())
         .start()
         .await;
-    let Some(mut clients) = Script::start("tiers.py", &[&cluster.bootstrap()]).await else { return };
+    let mut clients = Script::start("tiers.py", &[&cluster.bootstrap()]).await;
     clients.expect("begins", LIMIT).await;
     let mut run = Run { cluster, store, clients, work: Work::default(), kills: 0 };
 
@@ -231,8 +230,9 @@ async fn records_pass_through_all_tiers(name: &str, store: Store, settings: &[(&
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO, kafka-python and librdkafka"]
 async fn records_pass_through_all_tiers_on_minio() {
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket(BUCKET);
     let endpoint = minio.endpoint();
     let settings = [
@@ -245,8 +245,9 @@ async fn records_pass_through_all_tiers_on_minio() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS, kafka-python and librdkafka"]
 async fn records_pass_through_all_tiers_on_hdfs() {
-    let Some(hdfs) = or_skip(Hdfs::start(1).await) else { return };
+    let hdfs = Hdfs::start(1).await.expect("HDFS starts");
     let url = format!("hdfs://{}/aquifer/tiers", hdfs.address());
     records_pass_through_all_tiers("HDFS", Store::Hdfs(hdfs), &[("store.url", &url)]).await;
 }

@@ -34,7 +34,7 @@ impl HaHdfs {
     /// Starts it and waits until the first NameNode is active and counts all DataNodes as live.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start(datanodes: usize) -> Result<Self, ServiceError> {
         let mut starts = 1;
         loop {

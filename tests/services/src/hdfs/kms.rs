@@ -34,7 +34,7 @@ impl Kms {
         fs::write(conf.join("kms-site.xml"), xml(&server))
             .and_then(|()| fs::write(conf.join("kms-acls.xml"), xml(&acls)))
             .map_err(ServiceError::io("configure the KMS"))?;
-        let mut command = site.jvm("-Xmx96m", Some(&Artifact::Kms.find()?));
+        let mut command = site.jvm("-Xmx96m", Some(&Artifact::Kms.path()));
         command
             .arg(setting("kms.config.dir", &conf))
             .arg("-Dlog4j.configuration=log4j.properties")

@@ -11,7 +11,7 @@ impl Hdfs {
     /// As [`Hdfs::start`], with JVMs that optimize their code, and metrics that lag by at most a second.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start_for_benchmark(datanodes: usize) -> Result<Self, ServiceError> {
         Self::start_with(datanodes, None, Purpose::Benchmark, &[]).await
     }

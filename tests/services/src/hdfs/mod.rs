@@ -8,7 +8,6 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::artifact::Artifact;
 use crate::kdc::{Kdc, Protection};
 use crate::process::Process;
 use crate::{ServiceError, free_ports, http, ready};
@@ -50,7 +49,7 @@ impl Hdfs {
     /// ten minutes, as on a site with default settings.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start(datanodes: usize) -> Result<Self, ServiceError> {
         Self::start_with(datanodes, None, Purpose::Test, &[]).await
     }
@@ -58,7 +57,7 @@ impl Hdfs {
     /// As [`Hdfs::start`], with DataNodes that require a block token and a data transfer key.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start_with_encrypted_transfers(datanodes: usize) -> Result<Self, ServiceError> {
         let settings = [
             ("dfs.block.access.token.enable", "true"),
@@ -72,14 +71,13 @@ impl Hdfs {
     /// `settings` are added to `hdfs-site.xml`.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start_with_encryption_zone(
         datanodes: usize,
         zone: &str,
         settings: &[(&str, &str)],
     ) -> Result<Self, ServiceError> {
         const KEY: &str = "zone-key";
-        Artifact::Kms.find()?;
         let hdfs = Self::start_with(datanodes, None, Purpose::TestWithKms, settings).await?;
         let steps: [(&str, &[&str]); 3] = [
             ("org.apache.hadoop.crypto.key.KeyShell", &["create", KEY, "-size", "256"]),
@@ -98,7 +96,7 @@ impl Hdfs {
     /// data.
     ///
     /// # Errors
-    /// [`ServiceError::Missing`] if it is not installed.
+    /// If it does not start.
     pub async fn start_with_kerberos(
         datanodes: usize,
         kdc: &Kdc,

@@ -30,7 +30,7 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn new(kdc: Option<&Kdc>) -> Result<Self, ServiceError> {
-        let lib = Artifact::Hdfs.find()?;
+        let lib = Artifact::Hdfs.path();
         let directory = tempfile::tempdir().map_err(ServiceError::io("create a directory for HDFS"))?;
         Ok(Self { lib, directory, kerberos: kdc.map(|kdc| kdc.config().to_owned()), is_measured: false })
     }

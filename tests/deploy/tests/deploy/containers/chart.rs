@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use aquifer_harness::aquifer;
-use aquifer_services::{Artifact, or_skip};
+use aquifer_services::Artifact;
 
 use super::api::{ApiServer, NAMESPACE, helm};
 use super::{Directories, assert_fails_with, helm_path, isolated, run};
@@ -66,8 +66,9 @@ const VALID: &[(&str, &str)] = &[
 ];
 
 #[test]
+#[ignore = "needs Helm"]
 fn only_invalid_values_fail_with_a_message() {
-    let Some(tools) = or_skip(Artifact::Containers.find()) else { return };
+    let tools = Artifact::Containers.path();
     let dir = tempfile::tempdir().expect("a directory");
     let directories = Directories { tools, test: dir.path().to_owned() };
     for (change, message) in INVALID {
@@ -84,6 +85,7 @@ fn only_invalid_values_fail_with_a_message() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary"]
 fn the_chart_deploys_this_version() {
     let version = run(Command::new(aquifer()).arg("--version"));
     let version = version.split_whitespace().nth(1).expect("a version");
@@ -95,6 +97,7 @@ fn the_chart_deploys_this_version() {
 }
 
 #[test]
+#[ignore = "needs root and the container tools"]
 fn an_api_server_accepts_the_examples_under_restricted_pod_security() {
     let Some(directories) = isolated() else { return };
     let mut api = ApiServer::start(&directories);

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use aquifer_harness::aquifer;
-use aquifer_services::{Minio, or_skip};
+use aquifer_services::Minio;
 use serde_json::json;
 
 use super::api::{ApiServer, NAMESPACE, helm};
@@ -30,13 +30,14 @@ struct Site {
 }
 
 #[tokio::test]
+#[ignore = "needs root, MinIO and the container tools"]
 async fn the_chart_forms_a_cluster_that_restarts_and_scales() {
     let Some(directories) = isolated() else {
         return;
     };
     let mut api = ApiServer::start(&directories);
     let kubelet = Kubelet::new(Image::build(&directories), &directories.test);
-    let Some(mut store) = or_skip(Minio::start_at(GATEWAY).await) else { return };
+    let mut store = Minio::start_at(GATEWAY).await.expect("MinIO starts");
     store.create_bucket("aquifer");
     api.prepare();
     let mut site = Site { directories, api, kubelet, pods: Vec::new(), produced: Vec::new() };

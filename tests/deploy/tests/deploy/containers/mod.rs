@@ -18,7 +18,7 @@ use std::process::{Command, Output};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use aquifer_services::{Artifact, or_skip};
+use aquifer_services::Artifact;
 
 const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy");
 const WAIT_LIMIT: Duration = Duration::from_secs(120);
@@ -33,7 +33,7 @@ struct Directories {
 
 /// Runs the current test again in its own namespaces. Returns `None` outside of them.
 fn isolated() -> Option<Directories> {
-    let tools = or_skip(Artifact::Containers.find())?;
+    let tools = Artifact::Containers.path();
     let directory = aquifer_harness::in_own_namespaces(&tools)?;
     network::prepare();
     // A short path without colons, at which skopeo and kubectl split paths.

@@ -16,6 +16,7 @@ const USER: u32 = 10001;
 const MAX_ARCHIVE_BYTES: u64 = 80_000_000;
 
 #[test]
+#[ignore = "needs root and the container tools"]
 fn the_image_runs_the_demo_and_the_quickstart_without_privileges() {
     let Some(directories) = isolated() else { return };
     let dir = &directories.test;

@@ -30,10 +30,11 @@ fn seconds(from: Instant, to: Instant) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn hot_partitions_are_spread_with_few_moves_and_then_stay() {
     /// Longer than two of the balancer's 10 s observation periods.
     const REST: Duration = Duration::from_secs(25);
-    let Some(mut site) = Site::start(3, 12).await else { return };
+    let mut site = Site::start(3, 12).await;
     let (initial, coordinators) = (site.leaders(TOPIC).await, site.leaders(OFFSETS_TOPIC).await);
     assert_eq!(initial.iter().filter(|leader| **leader == initial[0]).count(), 4, "{initial:?}");
     assert!(!coordinators.is_empty(), "the offsets topic exists");
@@ -68,10 +69,11 @@ async fn hot_partitions_are_spread_with_few_moves_and_then_stay() {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn new_brokers_take_their_share_of_traffic_and_mirroring_and_give_it_back() {
     const PARTITIONS: usize = 36;
     const ADDED: [u16; 3] = [4, 5, 6];
-    let Some(mut site) = Site::start(3, PARTITIONS).await else { return };
+    let mut site = Site::start(3, PARTITIONS).await;
     site.produce((0..PARTITIONS).map(|index| if index % 4 == 0 { 90_000 } else { 22_000 })).await;
     site.until_balanced().await;
 
@@ -120,11 +122,12 @@ async fn while_stuttering<T>(node: &Node, work: impl Future<Output = T>) -> T {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn a_stuttering_broker_is_reported_and_emptied_and_gets_load_again_after_it_recovers() {
     const PARTITIONS: usize = 16;
     /// This node is not a controller.
     const SICK: u16 = 4;
-    let Some(mut site) = Site::start(4, PARTITIONS).await else { return };
+    let mut site = Site::start(4, PARTITIONS).await;
     site.produce([40_000; PARTITIONS].into_iter()).await;
     site.until_balanced().await;
 

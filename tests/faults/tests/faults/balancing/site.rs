@@ -43,16 +43,16 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Starts brokers with the ids from 1, and creates the topic. Returns `None` if the clients are not installed.
-    pub(crate) async fn start(brokers: usize, partitions: usize) -> Option<Self> {
+    /// Starts brokers with the ids from 1, and creates the topic.
+    pub(crate) async fn start(brokers: usize, partitions: usize) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let ids: Vec<u16> = (1..).take(brokers).collect();
         let cluster = ClusterBuilder::new(dir.path()).nodes(&ids).settings(&SETTINGS).start().await;
         let bootstrap = [1, 2, 3].map(|id| cluster.node(id).bootstrap()).join(",");
-        let mut producer = Script::start("skewed.py", &[&bootstrap, TOPIC, &partitions.to_string()]).await?;
+        let mut producer = Script::start("skewed.py", &[&bootstrap, TOPIC, &partitions.to_string()]).await;
         producer.expect("created", LIMIT).await;
         let weights = ids.into_iter().map(|id| (id, DEFAULT_WEIGHT)).collect();
-        Some(Self { cluster, weights, producer, _dir: dir })
+        Self { cluster, weights, producer, _dir: dir }
     }
 
     /// Starts one more broker for each weight, concurrently.

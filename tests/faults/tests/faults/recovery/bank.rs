@@ -6,7 +6,7 @@ use std::path::Path;
 
 use aquifer_faults::{measured, rounds};
 use aquifer_harness::{Cluster, Output};
-use aquifer_services::{Hdfs, or_skip};
+use aquifer_services::Hdfs;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -73,8 +73,8 @@ async fn transfers_survive(name: &str, store: Settings, new_nodes: &[u16]) {
     ]);
     let mut cluster = prepare_cluster(dir.path(), new_nodes, &[store, own].concat());
     cluster.start_nodes(&OLD_NODES).await;
-    let Some(mut records) = Records::connect(&cluster).await else { return };
-    let Some(mut bank) = Bank::open(&cluster).await else { return };
+    let mut records = Records::connect(&cluster).await;
+    let mut bank = Bank::open(&cluster).await;
     create_metadata(&cluster, &mut records, dir.path()).await;
     bank.run().await;
     cluster.until_restore_point().await;
@@ -104,8 +104,9 @@ async fn transfers_survive(name: &str, store: Settings, new_nodes: &[u16]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO, Kafka Streams and librdkafka"]
 async fn transfers_survive_the_loss_of_all_nodes_on_minio() {
-    let Some(minio) = start_minio().await else { return };
+    let minio = start_minio().await;
     for round in 0..rounds(1, 20) {
         let store = on_minio("store", &minio, &format!("bank-{round}"));
         transfers_survive("MinIO", store, &OLD_NODES).await;
@@ -113,8 +114,9 @@ async fn transfers_survive_the_loss_of_all_nodes_on_minio() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS, Kafka Streams and librdkafka"]
 async fn transfers_survive_the_loss_of_all_nodes_on_hdfs() {
-    let Some(hdfs) = or_skip(Hdfs::start(1).await) else { return };
+    let hdfs = Hdfs::start(1).await.expect("HDFS starts");
     for round in 0..rounds(1, 20) {
         let store = on_hdfs("store", &hdfs, &format!("bank-{round}"));
         transfers_survive("HDFS", store, &[1, 2, 3, 4]).await;

@@ -27,18 +27,18 @@ pub(crate) struct Bank {
 }
 
 impl Bank {
-    /// Starts the clients. Returns `None` if they are not installed.
-    pub(crate) async fn open(cluster: &Cluster) -> Option<Self> {
+    /// Starts the clients.
+    pub(crate) async fn open(cluster: &Cluster) -> Self {
         for group in ["share-java", "share-librdkafka"] {
             cluster
                 .client(&format!("config alter group {group} --set share.auto.offset.reset=earliest"))
                 .await;
         }
         let bootstrap = cluster.bootstrap();
-        let mut orders = Script::start("bank.py", &[&bootstrap]).await?;
+        let mut orders = Script::start("bank.py", &[&bootstrap]).await;
         orders.expect("begins", LIMIT).await;
-        let java = Script::start_java("Transfers.java", &[&bootstrap])?;
-        Some(Self { orders, clients: [java, Script::start("transfers.py", &[&bootstrap]).await?] })
+        let java = Script::start_java("Transfers.java", &[&bootstrap]);
+        Self { orders, clients: [java, Script::start("transfers.py", &[&bootstrap]).await] }
     }
 
     /// Waits until every client has made progress.

@@ -18,12 +18,10 @@ async fn recover_with(survivor: u16) {
     let initial = [in_directory(&store), only_in_wals()].concat();
     let mut cluster = start_cluster(dir.path(), &NODES, &initial).await;
     cluster.until_voters(&NODES).await;
-    let Some(mut records) = Records::connect(&cluster).await else { return };
-    let Some(mut bank) = Bank::open(&cluster).await else { return };
+    let mut records = Records::connect(&cluster).await;
+    let mut bank = Bank::open(&cluster).await;
     let options = ["partitions=6", "burst=6", "pace_ms=20", "timeout_ms=600000"];
-    let Some(mut load) = Load::start(dir.path(), &cluster.bootstrap(), "load", &options).await else {
-        return;
-    };
+    let mut load = Load::start(dir.path(), &cluster.bootstrap(), "load", &options).await;
     records.run("create events 3").await;
     records.run("write events old 0 100").await;
     records.run("commit readers events 40").await;
@@ -72,6 +70,7 @@ async fn recover_with(survivor: u16) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Kafka Streams and librdkafka"]
 async fn a_lost_majority_loses_no_acknowledged_record() {
     for round in 0..rounds(1, 21) {
         recover_with(3 - (round % 3) as u16).await;

@@ -8,8 +8,7 @@ use super::cluster::LIMIT;
 pub(crate) struct Records(Script);
 
 impl Records {
-    /// Returns `None` if the clients are not installed.
-    pub(crate) async fn connect(cluster: &Cluster) -> Option<Self> {
+    pub(crate) async fn connect(cluster: &Cluster) -> Self {
         Script::start("records.py", &[&cluster.bootstrap()]).await.map(Self)
     }
 

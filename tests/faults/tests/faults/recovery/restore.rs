@@ -35,6 +35,7 @@ fn replicate_without(store: &Path, replica: &Path, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn restored_brokers_wait_for_each_other_for_a_limited_time() {
     const GAVE_UP: &str = "some brokers of the restored cluster have not started";
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -55,12 +56,13 @@ async fn restored_brokers_wait_for_each_other_for_a_limited_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn one_node_is_restored_from_a_lagging_replica() {
     const SECRET: &str = "the passphrase of the journal";
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (store, replica) = (dir.path().join("store"), dir.path().join("replica"));
     let mut old = start_cluster(dir.path(), &OLD_NODES, &encrypted(&store, SECRET)).await;
-    let Some(mut records) = Records::connect(&old).await else { return };
+    let mut records = Records::connect(&old).await;
     records.run("create events 3").await;
     records.run("write events early 0 100").await;
     records.run("commit readers events 40").await;
@@ -92,7 +94,7 @@ async fn one_node_is_restored_from_a_lagging_replica() {
 
     assert_eq!(new.json(NEW_NODE, "restore --offset-gap 1000 --yes").await["point"], report["point"]);
     new.start_nodes(&[NEW_NODE]).await;
-    let Some(mut records) = Records::connect(&new).await else { return };
+    let mut records = Records::connect(&new).await;
     assert_eq!(records.ends("events").await, [1_100; 3]);
     records.run("write events new 0 10").await;
     assert_eq!(records.run("read events").await, "0=early:0..100 1100=new:0..10");
@@ -101,11 +103,12 @@ async fn one_node_is_restored_from_a_lagging_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn missing_objects_with_checkpoints_and_transaction_markers_become_gaps() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = dir.path().join("store");
     let mut cluster = start_cluster(dir.path(), &[NEW_NODE], &journalled(&store)).await;
-    let Some(mut records) = Records::connect(&cluster).await else { return };
+    let mut records = Records::connect(&cluster).await;
     records.run("create events 1").await;
     records.run("create other 1").await;
     records.run("write events early 0 10").await;
@@ -162,11 +165,12 @@ async fn until_fenced(old: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn a_restore_fences_the_running_old_cluster() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = journalled(&dir.path().join("store"));
     let mut old = start_cluster(dir.path(), &OLD_NODES, &settings).await;
-    let Some(mut records) = Records::connect(&old).await else { return };
+    let mut records = Records::connect(&old).await;
     records.run("create events 3").await;
     records.run("write events old 0 100").await;
     old.until_restore_point().await;
@@ -179,7 +183,7 @@ async fn a_restore_fences_the_running_old_cluster() {
     let start = Instant::now();
     assert_eq!(reported_ends(&report, "events"), [100; 3]);
     new.start_nodes(&[NEW_NODE]).await;
-    let Some(mut records) = Records::connect(&new).await else { return };
+    let mut records = Records::connect(&new).await;
     records.run("write events new 0 10").await;
 
     until_fenced(&mut old).await;
@@ -195,11 +199,12 @@ async fn a_restore_fences_the_running_old_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn many_partitions_are_restored() {
     let partitions = Scale::chosen().of(300, 10_000);
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = start_cluster(dir.path(), &OLD_NODES, &journalled(&dir.path().join("store"))).await;
-    let Some(mut records) = Records::connect(&cluster).await else { return };
+    let mut records = Records::connect(&cluster).await;
     records.run(&format!("create wide {partitions}")).await;
     records.run("write wide old 0 2").await;
     cluster.until_restore_point().await;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use aquifer_faults::{Kept, Load, Scale, measured, rounds};
 use aquifer_harness::{Cluster, until};
-use aquifer_services::{Hdfs, or_skip};
+use aquifer_services::Hdfs;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -39,11 +39,10 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    async fn start_load(&mut self) -> Option<()> {
+    async fn start_load(&mut self) {
         let topic = format!("change-{}", self.loads.len());
         let options = ["partitions=6", "size=4000", "burst=3", "pace_ms=30"];
-        self.loads.push(Load::start(self.dir, &self.cluster.bootstrap(), &topic, &options).await?);
-        Some(())
+        self.loads.push(Load::start(self.dir, &self.cluster.bootstrap(), &topic, &options).await);
     }
 
     async fn produce(&mut self) {
@@ -124,9 +123,10 @@ impl Run<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO, HDFS, Kafka Streams and librdkafka"]
 async fn the_store_changes_from_s3_to_hdfs_and_back() {
-    let Some(mut minio) = start_minio().await else { return };
-    let Some(mut hdfs) = or_skip(Hdfs::start(1).await) else { return };
+    let mut minio = start_minio().await;
+    let mut hdfs = Hdfs::start(1).await.expect("HDFS starts");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let first = with_stores(&[on_minio("store", &minio, "change-0")]);
     let cluster = start_cluster(dir.path(), &NODES, &first).await;
@@ -135,11 +135,11 @@ async fn the_store_changes_from_s3_to_hdfs_and_back() {
     for round in 0..rounds(1, 3) {
         let (folder, next) = (format!("change-{round}"), format!("change-{}", round + 1));
         let victim = |offset: usize| NODES[(round as usize + offset) % 3];
-        let Some(()) = run.start_load().await else { return };
+        run.start_load().await;
         run.reconfigure(&[on_minio("store", &minio, &folder), on_hdfs("store.secondary", &hdfs, &folder)])
             .await;
         // A cluster has only one bank.
-        let mut bank = if round == 0 { Bank::open(&run.cluster).await } else { None };
+        let mut bank = if round == 0 { Some(Bank::open(&run.cluster).await) } else { None };
         if let Some(bank) = &mut bank {
             bank.run().await;
         }
@@ -151,7 +151,7 @@ async fn the_store_changes_from_s3_to_hdfs_and_back() {
         run.check_with_only(on_hdfs("store", &hdfs, &folder), victim(1)).await;
 
         minio.restart().await.expect("MinIO starts again");
-        let Some(()) = run.start_load().await else { return };
+        run.start_load().await;
         run.reconfigure(&[on_hdfs("store", &hdfs, &folder), on_minio("store.secondary", &minio, &next)])
             .await;
         run.change("hdfs", "s3", victim(2)).await;

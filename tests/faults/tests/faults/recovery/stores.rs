@@ -4,17 +4,16 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use aquifer_services::{Hdfs, Minio, or_skip};
+use aquifer_services::{Hdfs, Minio};
 
 use super::cluster::Settings;
 
 const BUCKET: &str = "aquifer";
 
-/// Returns `None` if MinIO is not installed.
-pub(crate) async fn start_minio() -> Option<Minio> {
-    let minio = or_skip(Minio::start().await)?;
+pub(crate) async fn start_minio() -> Minio {
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket(BUCKET);
-    Some(minio)
+    minio
 }
 
 /// The options for a folder in MinIO. `prefix` is `store` or `store.secondary`.

@@ -30,12 +30,13 @@ async fn until_topics(records: &mut Records, names: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Kafka Streams and librdkafka"]
 async fn undelete_brings_back_records_from_the_wal_and_offsets() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = dir.path().join("store");
     let settings = [in_directory(&store), only_in_wals()].concat();
     let mut cluster = start_cluster(dir.path(), &NODES, &settings).await;
-    let Some(mut records) = Records::connect(&cluster).await else { return };
+    let mut records = Records::connect(&cluster).await;
     for topic in ["events", "reused"] {
         records.run(&format!("create {topic} 3")).await;
         records.run(&format!("write {topic} old 0 100")).await;
@@ -70,7 +71,7 @@ async fn undelete_brings_back_records_from_the_wal_and_offsets() {
     assert_eq!(records.run("read reused").await, "0=new:0..10");
     assert_eq!(records.run("committed readers reused").await, "5");
 
-    let Some(mut bank) = Bank::open(&cluster).await else { return };
+    let mut bank = Bank::open(&cluster).await;
     bank.run().await;
     bank.expect_deletion().await;
     records.run("delete orders").await;
@@ -80,6 +81,7 @@ async fn undelete_brings_back_records_from_the_wal_and_offsets() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn a_purge_frees_the_objects_of_a_deleted_topic() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = dir.path().join("store");
@@ -89,7 +91,7 @@ async fn a_purge_frees_the_objects_of_a_deleted_topic() {
         ("delete.topic.grace.ms", "3600000"),
     ]);
     let cluster = start_cluster(dir.path(), &[1], &[in_directory(&store), own].concat()).await;
-    let Some(mut records) = Records::connect(&cluster).await else { return };
+    let mut records = Records::connect(&cluster).await;
     records.run("create secrets 3").await;
     records.run("write secrets secret 0 100").await;
     cluster.until_restore_point().await;

@@ -24,6 +24,7 @@ async fn expect_damage(cluster: &Cluster, command: &str, object: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs librdkafka"]
 async fn verify_names_the_offsets_of_missing_and_damaged_objects() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = dir.path().join("store");
@@ -32,7 +33,7 @@ async fn verify_names_the_offsets_of_missing_and_damaged_objects() {
     let own = settings(&[("store.journal.interval.ms", "1000"), ("store.secondary.url", &url)]);
     let settings = [in_directory(&store), own].concat();
     let mut cluster = start_cluster(dir.path(), &[1], &settings).await;
-    let Some(mut records) = Records::connect(&cluster).await else { return };
+    let mut records = Records::connect(&cluster).await;
     records.run("create events 1").await;
     for write in ["before 0 100", "victim 0 1", "after 0 100"] {
         records.run(&format!("write events {write}")).await;
