@@ -68,6 +68,12 @@ impl Identity {
     }
 }
 
+impl Drop for Directory {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
 impl Directory {
     /// Creates the directory if necessary, and locks it. Performs blocking I/O, but does not wait for the
     /// lock.
@@ -97,7 +103,10 @@ impl Directory {
 
     /// Releases the lock, even if handles of this member still exist.
     pub(crate) fn release(&self) {
-        self.lock.lock().take();
+        if let Some(lock) = self.lock.lock().take() {
+            // Closing is not enough: a child process shares the descriptor until it executes its program.
+            let _ = lock.unlock();
+        }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -210,6 +219,15 @@ mod tests {
     use aquifer_runtime::Random;
 
     use super::*;
+
+    #[test]
+    fn an_inherited_descriptor_does_not_keep_the_lock() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let directory = Directory::open(dir.path()).expect("it is not in use");
+        let _inherited = directory.lock.lock().as_ref().expect("locked").try_clone().expect("duplicated");
+        drop(directory);
+        assert!(!is_in_use(dir.path()));
+    }
 
     #[test]
     fn concurrent_changes_of_the_identity_are_both_kept() {

@@ -179,8 +179,13 @@ fn released(file: &File) {
     for _ in 0..RELEASE_LOOKS {
         match file.try_lock() {
             Err(TryLockError::WouldBlock) => std::thread::sleep(RELEASE_PAUSE),
-            // Either we got the lock, which closing the descriptor releases, or the file system has no locks.
-            Ok(()) | Err(TryLockError::Error(_)) => return,
+            // Closing is not enough: a child process shares the descriptor until it executes its program.
+            Ok(()) => {
+                let _ = file.unlock();
+                return;
+            }
+            // The file system has no locks.
+            Err(TryLockError::Error(_)) => return,
         }
     }
 }
