@@ -58,7 +58,7 @@ impl Lab {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn what_was_proposed_is_in_the_image_when_the_proposal_returns() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
@@ -72,7 +72,7 @@ async fn what_was_proposed_is_in_the_image_when_the_proposal_returns() {
     quorum.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn who_catches_up_has_what_others_have_proposed() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
@@ -87,7 +87,7 @@ async fn who_catches_up_has_what_others_have_proposed() {
     assert!(reader.catch_up(PROPOSE_LIMIT).await.is_err());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_rejection_is_told_as_such_and_the_image_covers_it() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
@@ -100,7 +100,7 @@ async fn a_rejection_is_told_as_such_and_the_image_covers_it() {
     quorum.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn changes_wake_readers_and_skip_to_the_latest_state() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
@@ -117,7 +117,7 @@ async fn changes_wake_readers_and_skip_to_the_latest_state() {
     quorum.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_clients_image_is_the_quorums_byte_for_byte() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
@@ -139,7 +139,7 @@ async fn the_clients_image_is_the_quorums_byte_for_byte() {
     quorum.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn after_the_member_stopped_the_image_stays_and_proposals_are_unavailable() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
@@ -155,7 +155,7 @@ async fn after_the_member_stopped_the_image_stays_and_proposals_are_unavailable(
     while changes.changed().await.is_ok() {}
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_change_of_leader_is_waited_out() {
     let lab = Lab::new();
     let mut members = Vec::new();
@@ -187,7 +187,7 @@ async fn a_change_of_leader_is_waited_out() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_command_that_exceeds_an_entry_is_rejected_and_not_retried() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;

@@ -190,6 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs a file system with sparse files and without compression"]
     fn a_file_is_reserved_once_it_has_its_place() {
         const LENGTH: u64 = 1 << 20;
         let place = tempfile::tempdir().expect("a directory");

@@ -313,6 +313,7 @@ mod tests {
     use crate::{BLOCK, BufferPool};
 
     #[test]
+    #[ignore = "needs io_uring"]
     fn whoever_waits_for_a_ring_that_is_gone_is_told() {
         let file = File::open("/dev/zero").expect("it is there");
         let file = Arc::new(RawFile { file, path: "/dev/zero".into(), length: BLOCK as u64 });
@@ -327,6 +328,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs io_uring"]
     fn a_write_whose_sync_did_not_wait_for_it_is_synced_again() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("file");

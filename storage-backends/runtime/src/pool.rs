@@ -193,6 +193,8 @@ mod tests {
             yield_now().await;
             let before = on_pool();
             tell.store(true, Ordering::Relaxed);
+            // The future moves only while it is pending, and the timer may have expired already.
+            yield_now().await;
             later.await;
             let moved = on_pool();
             tell.store(false, Ordering::Relaxed);

@@ -165,7 +165,8 @@ mod tests {
 
     #[test]
     fn the_journal_gets_an_entry_for_each_line() {
-        let dir = tempfile::tempdir().expect("a directory");
+        // `TMPDIR` may be too long for the address of a socket.
+        let dir = tempfile::tempdir_in("/tmp").expect("a directory");
         let path = dir.path().join("socket");
         assert!(Target::journal_at(&path).is_err(), "nobody listens");
         let journal = UnixDatagram::bind(&path).expect("bound");

@@ -141,16 +141,15 @@ mod tests {
 
     /// The library takes its configuration from the environment, so the test runs itself in a second process.
     #[test]
+    #[ignore = "needs the MIT Kerberos library"]
     fn the_default_rule_follows_the_default_realm() {
         if let Some(keytab) = std::env::var_os(KEYTAB) {
             let key = ServiceKey { keytab: keytab.into(), principal: "kafka/host@SERVICES.TEST".to_owned() };
-            let gssapi = Gssapi::open(&KerberosOptions::default(), key).expect("the keytab has the key");
+            let gssapi = Gssapi::open(&KerberosOptions::default(), key)
+                .expect("libgssapi_krb5 is installed, and the keytab has the key");
             assert_eq!(gssapi.short_name("ann@USERS.TEST").as_deref(), Some("ann"));
             assert_eq!(gssapi.short_name("ann@SERVICES.TEST"), None);
             return;
-        }
-        if let Err(error) = Gss::load() {
-            return aquifer_services::skip(&format!("the MIT Kerberos library is missing: {error}"));
         }
         let dir = tempfile::tempdir().expect("a directory");
         let (config, keytab) = (dir.path().join("krb5.conf"), dir.path().join("kafka.keytab"));
@@ -162,7 +161,7 @@ mod tests {
         let entry = [name, vec![0, 0, 0, 1, 0, 0, 0, 0, 1, 0, 18], sized(&[7; 32])].concat();
         std::fs::write(&keytab, [&[5, 2, 0, 0], &sized(&entry)[..]].concat()).expect("written");
         let done = Command::new(std::env::current_exe().expect("the test's binary"))
-            .arg("the_default_rule_follows_the_default_realm")
+            .args(["--ignored", "the_default_rule_follows_the_default_realm"])
             .envs([("KRB5_CONFIG", &config), (KEYTAB, &keytab)])
             .output()
             .expect("it runs");

@@ -193,7 +193,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_socket_is_the_owners_alone_and_replaces_what_was_left_there() {
-        let dir = tempfile::tempdir().expect("a directory");
+        // `TMPDIR` may be too long for the address of a socket.
+        let dir = tempfile::tempdir_in("/tmp").expect("a directory");
         let path = dir.path().join(SOCKET);
         // A process that was killed leaves its socket.
         drop(std::os::unix::net::UnixListener::bind(&path).expect("bound"));

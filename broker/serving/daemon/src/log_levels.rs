@@ -137,6 +137,10 @@ impl Loggers for LogLevels {
     }
 }
 
+/// Held by each test that has a subscriber or a [`Filter`], because `tracing` caches the enabled levels for the whole process.
+#[cfg(test)]
+pub(crate) static SUBSCRIBER_IN_USE: Mutex<()> = Mutex::new(());
+
 #[cfg(test)]
 mod tests {
     use tracing::{Level, enabled};
@@ -146,6 +150,7 @@ mod tests {
 
     #[test]
     fn the_stream_logger_covers_the_object_tier_unless_that_has_its_own_level() {
+        let _exclusive = SUBSCRIBER_IN_USE.lock();
         let (filter, levels) = LogLevels::of(EnvFilter::new("warn,aquifer_stream=info"));
         let _subscriber = tracing::subscriber::set_default(tracing_subscriber::registry().with(filter));
         let state = || (enabled!(target: "aquifer_tier::put", Level::INFO), levels.levels()["aquifer_tier"]);
@@ -158,6 +163,7 @@ mod tests {
 
     #[test]
     fn a_changed_level_takes_effect_and_is_listed_until_it_is_removed() {
+        let _exclusive = SUBSCRIBER_IN_USE.lock();
         let (filter, levels) = LogLevels::of(EnvFilter::new("info,openraft=error"));
         let _subscriber = tracing::subscriber::set_default(tracing_subscriber::registry().with(filter));
         let state = || {

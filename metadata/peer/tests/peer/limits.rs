@@ -64,6 +64,8 @@ async fn calls_beyond_the_number_wait_for_room_and_other_classes_do_not() {
 #[tokio::test]
 async fn an_answer_that_takes_too_long_is_no_answer() {
     let (one, two) = Net::Plain.pair().await;
+    // A call whose limit expires while it connects would be reported as not delivered.
+    one.peers.call(NodeId(2), &CONTROL, Bytes::new(), LONG).await.expect("answered");
     two.listener.serve(&CONTROL, |_: Caller, _: Bytes| std::future::pending());
     let answer = one.peers.call(NodeId(2), &CONTROL, Bytes::new(), Duration::from_millis(50)).await;
     assert!(matches!(answer, Err(CallError::NoAnswer(_))), "{answer:?}");

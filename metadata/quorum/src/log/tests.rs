@@ -58,12 +58,12 @@ fn blank(index: u64) -> Entry {
     blank_ent::<TypeConfig>(1, 7, index)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn sled_passes_openrafts_storage_suite() {
     Suite::test_all(OnSled).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn memory_passes_openrafts_storage_suite() {
     Suite::test_all(InMemory).await.unwrap();
 }

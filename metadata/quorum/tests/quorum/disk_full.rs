@@ -1,4 +1,4 @@
-//! A full disk, on a small file system of its own. Needs the right to mount one.
+//! A full disk, on a small file system of its own.
 
 use std::fs;
 use std::path::Path;
@@ -12,17 +12,16 @@ use crate::support::{Lab, commit, get, hand_lead_to, leader_of, set, single, unt
 struct Small(tempfile::TempDir);
 
 impl Small {
-    /// Reports a skip and returns `None` if mounting is not allowed.
-    fn mount(megabytes: u64) -> Option<Self> {
+    fn mount(megabytes: u64) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let size = format!("size={megabytes}m");
         let mount =
             Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(dir.path()).output();
-        if mount.is_ok_and(|output| output.status.success()) {
-            return Some(Self(dir));
-        }
-        aquifer_services::skip("mounting a tmpfs needs root");
-        None
+        assert!(
+            mount.as_ref().is_ok_and(|output| output.status.success()),
+            "mounting a tmpfs needs root: {mount:?}"
+        );
+        Self(dir)
     }
 
     fn path(&self) -> &Path {
@@ -37,15 +36,17 @@ impl Drop for Small {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and mount"]
 async fn a_disk_without_room_is_refused_at_the_start() {
-    let Some(small) = Small::mount(4) else { return };
+    let small = Small::mount(4);
     let error = Lab::new().start(single(&small.path().join("metadata"))).await.unwrap_err();
     assert!(matches!(error, StartError::DiskFull { needed: DISK_RESERVE_BYTES, .. }), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and mount"]
 async fn a_disk_that_fills_up_refuses_changes_until_there_is_room_again() {
-    let Some(small) = Small::mount(64) else { return };
+    let small = Small::mount(64);
     let lab = Lab::new();
     let quorum = lab.start(single(&small.path().join("metadata"))).await.unwrap();
     quorum.propose(set("a", "1")).await.unwrap().1.unwrap();
@@ -65,8 +66,9 @@ async fn a_disk_that_fills_up_refuses_changes_until_there_is_room_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and mount"]
 async fn a_disk_filled_to_the_last_byte_costs_nothing_that_was_acknowledged() {
-    let Some(small) = Small::mount(64) else { return };
+    let small = Small::mount(64);
     let lab = Lab::new();
     let dir = small.path().join("metadata");
     let quorum = lab.start(single(&dir)).await.unwrap();
@@ -88,8 +90,9 @@ async fn a_disk_filled_to_the_last_byte_costs_nothing_that_was_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and mount"]
 async fn a_leader_whose_disk_is_full_gives_the_lead_away() {
-    let Some(small) = Small::mount(64) else { return };
+    let small = Small::mount(64);
     let (lab, others) = (Lab::new(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
     let dirs = [small.path().join("metadata"), others[0].path().to_owned(), others[1].path().to_owned()];
     let mut members = Vec::new();

@@ -22,14 +22,12 @@ fn config(dir: &Path) -> QuorumConfig {
     config
 }
 
-/// Not a test by itself: the process that is killed.
-#[test]
-fn child() {
-    let Some(dir) = std::env::var_os(CHILD) else { return };
+/// The process that is killed. It never returns.
+fn propose_until_killed(dir: &Path) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let lab = Lab::new();
-        let quorum = lab.start(config(dir.as_ref())).await.unwrap();
+        let quorum = lab.start(config(dir)).await.unwrap();
         join_all((0..PROPOSERS).map(|proposer| count_up(&quorum, proposer))).await;
     });
 }
@@ -54,12 +52,19 @@ async fn count_up(quorum: &Quorum, proposer: usize) {
 
 #[test]
 fn a_member_killed_at_any_moment_has_what_it_acknowledged() {
+    if let Some(dir) = std::env::var_os(CHILD) {
+        return propose_until_killed(dir.as_ref());
+    }
     let dir = tempfile::tempdir().unwrap();
-    let random = aquifer_runtime::Random::from_os();
+    let random = aquifer_runtime::Random::seeded(1);
     let mut acked = [0u64; PROPOSERS];
     for round in 0..ROUNDS {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["killed::child", "--exact", "--nocapture", "--test-threads=1"])
+            .args([
+                "a_member_killed_at_any_moment_has_what_it_acknowledged",
+                "--nocapture",
+                "--test-threads=1",
+            ])
             .env(CHILD, dir.path())
             .stdout(Stdio::piped())
             .spawn()

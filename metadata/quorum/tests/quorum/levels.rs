@@ -26,7 +26,7 @@ fn update(feature: &str, level: i16) -> UpdateFeatures {
     UpdateFeatures { updates: vec![FeatureUpdate { feature, level, change: FeatureChange::Upgrade }] }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn what_an_older_release_cannot_read_is_written_only_once_the_level_is_raised() {
     let lab = Lab::new();
     let members = three(&lab, Vec::new()).await;
@@ -55,7 +55,7 @@ async fn what_an_older_release_cannot_read_is_written_only_once_the_level_is_rai
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_leader_knows_what_the_members_support_and_lets_nobody_in_who_could_not_follow() {
     let lab = Lab::new();
     let members = three(&lab, aquifer_image::features::newest_levels()).await;

@@ -25,6 +25,8 @@ struct Port {
     listener: Listener,
     tasks: TaskGroup,
     address: String,
+    /// Differs for each instance, because a new directory draws its id from it.
+    random: Random,
 }
 
 impl Port {
@@ -48,7 +50,7 @@ impl Port {
         let tasks = TaskGroup::new();
         let peers = Peers::new(node, instance, aquifer_peer::channels::ALL, Arc::new(transport), &tasks);
         let listener = Listener::start(&peers);
-        Self { node, peers, listener, tasks, address }
+        Self { node, peers, listener, tasks, address, random: Random::seeded(instance) }
     }
 
     /// Starts a member in the same way as a controller does.
@@ -59,7 +61,7 @@ impl Port {
         };
         let config = QuorumConfig::new(self.node, Storage::Directory(dir.to_owned()), formation);
         let network = PeerNetwork::new(self.peers.clone());
-        let quorum = Quorum::start(config, network, &Random::from_os(), &self.tasks).await.unwrap();
+        let quorum = Quorum::start(config, network, &self.random, &self.tasks).await.unwrap();
         serve(&quorum, &self.listener);
         let joined = stay_joined(
             quorum.clone(),

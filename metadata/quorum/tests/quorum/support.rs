@@ -60,7 +60,10 @@ impl Lab {
     pub(crate) fn one_of_three(node: u32, storage: Storage) -> QuorumConfig {
         let voters = (1..=3).map(|node| (NodeId(node), format!("node-{node}"))).collect::<BTreeMap<_, _>>();
         let mut config = QuorumConfig::new(NodeId(node), storage, Formation::Bootstrap(voters));
-        config.propose_limit = Duration::from_secs(2);
+        // A real disk may be busy for longer.
+        if matches!(config.storage, Storage::Memory(_)) {
+            config.propose_limit = Duration::from_secs(2);
+        }
         config
     }
 }

@@ -62,7 +62,7 @@ async fn three_voters_elect_a_leader_and_a_follower_forwards_to_it() {
     stop(&members).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_leader_knows_who_keeps_up_and_no_vote_is_given_to_who_left_for_good() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
@@ -117,7 +117,7 @@ async fn a_join_that_completes_the_removal_of_a_vote_keeps_only_a_decommissioned
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn when_the_leader_is_lost_another_one_takes_over_and_the_lost_one_catches_up() {
     let lab = Lab::new();
     let (storages, mut members) = three_in_memory(&lab).await;
@@ -141,7 +141,7 @@ async fn when_the_leader_is_lost_another_one_takes_over_and_the_lost_one_catches
     stop(&members).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_is_back_at_once_does_not_lead_on_without_what_only_the_others_synced() {
     let lab = Lab::new();
     let (storages, mut members) = three_in_memory(&lab).await;
@@ -190,7 +190,7 @@ async fn what_opens_a_wiped_memory_is_another_member() {
     assert_eq!(directory_of().await, second);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_is_cut_off_does_not_know_what_becomes_of_its_proposal() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
@@ -264,7 +264,7 @@ async fn read_index(member: &Quorum) -> LogIndex {
     timeout(PATIENCE, asking).await.expect("a leader within the patience")
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn only_a_leader_that_hears_a_majority_tells_what_is_committed() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
@@ -287,7 +287,7 @@ async fn only_a_leader_that_hears_a_majority_tells_what_is_committed() {
     stop(&members).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn without_a_majority_nothing_is_acknowledged_and_healing_ends_it() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
@@ -303,7 +303,7 @@ async fn without_a_majority_nothing_is_acknowledged_and_healing_ends_it() {
     stop(&members).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn over_a_network_that_loses_messages_what_is_acknowledged_is_there_once() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
@@ -387,7 +387,7 @@ async fn a_fresh_voter_joins_by_snapshot_when_the_log_is_purged() {
     again.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_lead_stays_where_nobody_else_could_take_it() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
@@ -401,7 +401,7 @@ async fn the_lead_stays_where_nobody_else_could_take_it() {
     stop(&members).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_lead_can_be_handed_over() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;

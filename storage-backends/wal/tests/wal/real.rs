@@ -41,6 +41,7 @@ async fn goes_around_its_ring_and_comes_back(engine: Engine) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs io_uring and O_DIRECT"]
 async fn a_log_on_io_uring_goes_around_its_ring_and_comes_back() {
     goes_around_its_ring_and_comes_back(Engine::Uring).await;
 }

@@ -77,7 +77,7 @@ async fn waits(ticket: CommitTicket) {
     assert!(timeout(A_WHILE, ticket.wait()).await.is_err(), "a mirror has not synced it");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn acks_1_is_answered_by_the_leaders_disk_and_moves_nothing_that_consumers_see() {
     let mirror = Reticent::default();
     let machine = mirror.machine(80).await;
@@ -94,7 +94,7 @@ async fn acks_1_is_answered_by_the_leaders_disk_and_moves_nothing_that_consumers
     assert_eq!(values, ["a", "b"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_retry_waits_for_what_it_asks_itself_not_for_what_the_first_try_asked() {
     let mirror = Reticent::default();
     let machine = mirror.machine(81).await;
@@ -116,7 +116,7 @@ async fn a_retry_waits_for_what_it_asks_itself_not_for_what_the_first_try_asked(
     assert_eq!(consume(&partition, 0, 1 << 20).await, [(0, "once".to_owned())]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn min_insync_replicas_is_for_acks_all_alone() {
     let mirror = Reticent::default();
     mirror.speak();
@@ -130,7 +130,7 @@ async fn min_insync_replicas_is_for_acks_all_alone() {
 }
 
 /// As in Kafka, the required number of copies is capped at the partition's replica count.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_with_fewer_replicas_than_min_insync_replicas_takes_acks_all() {
     let machine = Machine::new(83).await;
     let node = machine.start().await;

@@ -194,7 +194,7 @@ async fn aborted_records_go_and_readers_of_committed_ones_see_the_rest() {
     assert_eq!(offsets, [3, 8, 9, 10]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_configuration_that_protects_records_stops_a_running_compaction() {
     for (name, value) in [("cleanup.policy", "delete"), ("min.compaction.lag.ms", "60000")] {
         let machine = Machine::new(91).await;

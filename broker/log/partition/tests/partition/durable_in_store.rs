@@ -16,7 +16,7 @@ const A_WHILE: Duration = Duration::from_millis(200);
 /// An upload interval so long that no upload starts by itself during a test.
 const NEVER: Duration = Duration::from_secs(3_600);
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn both_kinds_of_acknowledgement_and_consumers_wait_for_the_object() {
     let mut machine = Machine::durable_in_store(90).await;
     machine.streams.upload_age = NEVER;
@@ -40,7 +40,7 @@ async fn both_kinds_of_acknowledgement_and_consumers_wait_for_the_object() {
     assert_eq!((partition.high_watermark(), other.high_watermark()), (2, 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_broker_comes_back_without_its_disk_and_producers_go_on_where_they_were() {
     let mut machine = Machine::durable_in_store(91).await;
     let node = machine.start().await;
@@ -60,7 +60,7 @@ async fn a_broker_comes_back_without_its_disk_and_producers_go_on_where_they_wer
     assert!(!next.duplicate && next.base_offset == 5);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_a_fenced_broker_has_in_its_buffer_is_not_acknowledged_and_others_go_on_at_once() {
     let mut machine = Machine::durable_in_store(93).await;
     machine.streams.upload_age = NEVER;

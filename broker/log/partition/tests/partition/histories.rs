@@ -6,7 +6,7 @@ use aquifer_runtime::Random;
 use crate::batches::{consume, numbered, request};
 use crate::machine::Machine;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_acknowledged_record_is_there_once_after_any_crash() {
     for seed in 100..108 {
         history(seed).await;

@@ -1,13 +1,31 @@
 //! Tests of the resource use of idle partitions.
 
+use std::process::Command;
+
 use crate::batches::{batch, produce};
 use crate::machine::Machine;
 
 const PARTITIONS: usize = 10_000;
 const LIMIT_BYTES: usize = 8 * 1024;
+/// Set in the process that measures.
+const ALONE: &str = "AQUIFER_TEST_ALONE";
 
+/// Other tests allocate and free memory in this process, so the test runs itself in a second process.
 #[tokio::test]
 async fn ten_thousand_idle_partitions_cost_at_most_eight_kilobytes_each() {
+    if std::env::var_os(ALONE).is_some() {
+        return measure().await;
+    }
+    let done = Command::new(std::env::current_exe().unwrap())
+        .arg("ten_thousand_idle_partitions_cost_at_most_eight_kilobytes_each")
+        .env(ALONE, "1")
+        .output()
+        .unwrap();
+    let output = String::from_utf8_lossy(&done.stdout);
+    assert!(done.status.success() && output.contains("1 passed"), "{output}");
+}
+
+async fn measure() {
     let machine = Machine::new(60).await;
     let node = machine.start().await;
     // Warm up, so that one-time allocations are not counted.
@@ -23,7 +41,7 @@ async fn ten_thousand_idle_partitions_cost_at_most_eight_kilobytes_each() {
 }
 
 fn resident_bytes() -> usize {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
-    let pages: usize = statm.split_whitespace().nth(1).unwrap().parse().unwrap();
-    pages * 4096
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let kib = status.split_whitespace().skip_while(|word| *word != "VmRSS:").nth(1).unwrap();
+    kib.parse::<usize>().unwrap() * 1024
 }

@@ -58,7 +58,7 @@ async fn wait_until_stable(partition: &Partition) {
     timeout(PATIENCE, stable).await.expect("no transaction stays open");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_idempotent_producer_skips_the_sequences_that_a_restore_has_lost_once() {
     let mut machine = Machine::new(391).await;
     let node = machine.start().await;
@@ -87,7 +87,7 @@ async fn an_idempotent_producer_skips_the_sequences_that_a_restore_has_lost_once
     produce(&partition, numbered(3, 0, 50, &["c"])).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_transaction_from_before_a_restore_cannot_continue() {
     let mut machine = Machine::new(392).await;
     let node = machine.start().await;
@@ -109,7 +109,7 @@ async fn a_transaction_from_before_a_restore_cannot_continue() {
     assert_eq!(consume_committed(&partition, 0, 1 << 20).await.0, ["new"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_undelete_aborts_open_transactions_without_fencing_their_producers() {
     for concurrently in [false, true] {
         let machine = Machine::new(393).await;
@@ -132,7 +132,7 @@ async fn an_undelete_aborts_open_transactions_without_fencing_their_producers() 
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_undelete_keeps_the_records_and_producers_that_only_the_wal_had() {
     let machine = Machine::new(394).await;
     let node = machine.start().await;

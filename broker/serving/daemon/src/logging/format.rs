@@ -107,6 +107,7 @@ mod tests {
     use super::*;
 
     fn logged(work: impl FnOnce()) -> String {
+        let _exclusive = crate::log_levels::SUBSCRIBER_IN_USE.lock();
         let file = tempfile::NamedTempFile::new().expect("a file");
         let subscriber = tracing_subscriber::fmt()
             .with_writer(Arc::new(file.reopen().expect("it opens")))
