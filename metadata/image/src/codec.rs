@@ -194,7 +194,7 @@ impl Kind {
 /// Checks that the MessagePack value at the start of `bytes` has all the items that its lists and maps declare.
 ///
 /// `imbl` reserves memory for the declared number before it reads an item, and a failed allocation aborts the process.
-pub(crate) fn check_lengths(bytes: &[u8]) -> Result<(), rmp_serde::decode::Error> {
+fn check_lengths(bytes: &[u8]) -> Result<(), rmp_serde::decode::Error> {
     rmp_serde::from_slice(bytes).map(|IgnoredAny| ())
 }
 

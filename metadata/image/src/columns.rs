@@ -10,10 +10,9 @@
 mod table;
 
 use aquifer_types::{ObjectId, StreamId};
-use serde::Deserialize as _;
+use serde::de::IgnoredAny;
 
 use self::table::{Reader, Row, Writer};
-use crate::codec::check_lengths;
 use crate::{
     Command, CommitObject, CommitRecovered, CommittedRange, Head, KeptRecords, ManifestSplit, MergeRanges,
     MergedRange, NewManifest, RecoveredObject, SealRanges, StreamRange, Summary, TakeOver, TrimStreams,
@@ -48,11 +47,12 @@ pub(crate) fn pack(command: &Command, mut bytes: Vec<u8>) -> Option<Vec<u8>> {
 }
 
 /// The inverse of [`pack`].
-pub(crate) fn unpack(mut bytes: &[u8]) -> Result<Command, String> {
-    let head = check_lengths(bytes)
-        .and_then(|()| Command::deserialize(&mut rmp_serde::Deserializer::new(&mut bytes)));
-    let mut command = head.map_err(|error| error.to_string())?;
-    match fill(&mut command, &mut Reader::new(bytes)) {
+pub(crate) fn unpack(bytes: &[u8]) -> Result<Command, String> {
+    // Skipping the head checks its lengths and finds its end. Decoding it from this reader would compile a second decoder.
+    let mut tables = bytes;
+    let head = rmp_serde::from_read(&mut tables).and_then(|IgnoredAny| rmp_serde::from_slice(bytes));
+    let mut command: Command = head.map_err(|error| error.to_string())?;
+    match fill(&mut command, &mut Reader::new(tables)) {
         Some(()) => Ok(command),
         None => Err(format!("the packed lists of {} are invalid", command.name())),
     }
