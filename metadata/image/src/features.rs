@@ -15,7 +15,7 @@
 //! # Adding a command, or a field of a command or of the image
 //!
 //! 1. Add a constant with the next number to [`Level`], and make it [`Level::NEWEST`]. Changes in the same
-//!    release may share a level.
+//!    release may share a level, but the levels up to 11 are released and frozen.
 //! 2. Return the level from [`Command::level`]; the compiler enforces this for a new kind of command. A new
 //!    field needs a guard there (`Self::CreateTopic(topic) if topic.owner.is_some() => …`), a default, and
 //!    `skip_serializing_if`, so that commands and images without it keep their encoding.

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use async_trait::async_trait;
+use aquifer_runtime::boxed;
 use tokio::sync::oneshot;
 
 use crate::{AlignedBuf, BufferPool, DeviceFailure, DeviceInfo, DiskError};
@@ -28,7 +28,7 @@ use crate::{AlignedBuf, BufferPool, DeviceFailure, DeviceInfo, DiskError};
 ///   after an error or a crash, each of its sectors may hold the old or the new bytes.
 /// - After a failed or short write, or a failed sync, that operation and all later ones return
 ///   [`DiskError::Dead`] for the life of the process. A failed read does not have this effect.
-#[async_trait]
+#[boxed]
 pub trait Disk: fmt::Debug + Send + Sync {
     /// The device's properties and I/O engine.
     fn info(&self) -> &DeviceInfo;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use async_trait::async_trait;
+use aquifer_runtime::boxed;
 use parking_lot::Mutex;
 
 use crate::directory::{Directory, RawFile};
@@ -228,7 +228,7 @@ fn start_threads(mut directory: Directory, pool: &BufferPool) -> Result<Started,
     Ok((mailbox, Arc::new(directory), measured, thread))
 }
 
-#[async_trait]
+#[boxed]
 impl Disk for RealDisk {
     fn info(&self) -> &DeviceInfo {
         &self.info
@@ -357,6 +357,7 @@ mod tests {
 
     /// A single small write may bypass the ring, but a large write never does.
     #[tokio::test]
+    #[ignore = "needs io_uring and O_DIRECT"]
     async fn a_failed_write_kills_the_device_of_a_ring() {
         a_failed_write_kills_the_device(Engine::Uring, BLOCK).await;
         a_failed_write_kills_the_device(Engine::Uring, 256 * BLOCK).await;

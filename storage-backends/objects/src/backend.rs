@@ -13,7 +13,7 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use aquifer_runtime::boxed;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -34,7 +34,7 @@ use crate::store::{ObjectInfo, Priority};
 ///
 /// An object is created atomically, and only under an unused key. The leftovers of an interrupted write are
 /// never listed or read; [`Backend::orphans`] finds them.
-#[async_trait]
+#[boxed]
 pub(crate) trait Backend: Debug + Send + Sync {
     /// Creates an object of all `parts`. `attempt` counts the earlier attempts that failed in their transfer: HDFS lowers the replication.
     async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError>;
@@ -103,7 +103,7 @@ pub(crate) trait Backend: Debug + Send + Sync {
 }
 
 /// A streaming upload. Its parts may be sent in any order if [`Session::parallel`] is above one.
-#[async_trait]
+#[boxed]
 pub(crate) trait Session: Debug + Send + Sync {
     /// The maximum number of parts in flight. If it is 1, a failed part fails the upload; otherwise the part
     /// may be retried.

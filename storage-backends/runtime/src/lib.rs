@@ -31,12 +31,7 @@ mod read_ahead;
 mod tasks;
 mod times;
 
-/// Makes an `async fn` return a boxed future. Write `#[boxed(?Send)]` if the future is not `Send`.
-///
-/// The body of a plain `async fn` is compiled again in every crate that awaits it. A boxed function without type parameters is
-/// compiled once, in its own crate, and costs one allocation per call.
-pub use async_recursion::async_recursion as boxed;
-
+pub use aquifer_boxed::boxed;
 pub use backoff::Backoff;
 pub use blocking::{Unfinished, blocking, in_place};
 pub use clock::{Clock, SimulatedClock};

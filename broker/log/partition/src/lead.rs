@@ -78,6 +78,7 @@ impl Partition {
     /// Whether this node certainly led the partition at the time of the call. An isolated node may have been
     /// replaced without knowing it, so check this before returning an error that makes a client reset its
     /// position.
+    #[aquifer_runtime::boxed]
     pub async fn surely_leads(&self) -> bool {
         let lead = self.lead_of();
         if !lead.catch_up().await {

@@ -1,5 +1,6 @@
 //! Reading batches for Fetch, and for coordinators that load their state.
 
+use aquifer_runtime::boxed;
 use aquifer_stream::{Batch, ReadError as StreamReadError, ReadRequest as StreamRead};
 use bytes::Bytes;
 
@@ -108,8 +109,7 @@ impl Partition {
     /// # Errors
     /// See [`ReadError`]. A read never returns wrong records.
     pub async fn read(&self, request: &ReadRequest) -> Result<ReadResult, ReadError> {
-        // Boxed, because this rare path would otherwise dominate the size of the future.
-        if self.is_out_of_range(request) && !Box::pin(self.surely_leads()).await {
+        if self.is_out_of_range(request) && !self.surely_leads().await {
             return Err(ReadError::NotLeader);
         }
         let (result, read) = match self.prepare_read(request)? {
@@ -117,7 +117,7 @@ impl Partition {
             (result, None) => return Ok(result),
         };
         if request.read_committed {
-            return Box::pin(self.read_committed(result, &read)).await;
+            return self.read_committed(result, &read).await;
         }
         let (batches, from_store) =
             self.read_records(&read).await.map_err(|error| self.read_error(error, request.offset))?;
@@ -125,6 +125,7 @@ impl Partition {
     }
 
     /// Reads batches together with the aborted transactions among them.
+    #[boxed]
     async fn read_committed(&self, result: ReadResult, read: &StreamRead) -> Result<ReadResult, ReadError> {
         let offset = kafka_offset(read.offset);
         // The transactions at the first offset are read concurrently, so that their chunk is usually cached when the batches arrive.
@@ -156,10 +157,11 @@ impl Partition {
             }
             offset = self.stream().skip_empty_ranges(end);
         }
-        Ok((Box::pin(self.read_final_gap(read)).await, false))
+        Ok((self.read_final_gap(read).await, false))
     }
 
     /// The response to a read that has no record before its limit.
+    #[boxed]
     async fn read_final_gap(&self, read: &StreamRead) -> Vec<Batch> {
         // The client needs none of these records, so an unreadable object is no reason to fail the fetch.
         let previous = self.stream().last_batch_with_records(read.offset).await.ok().flatten();

@@ -9,7 +9,7 @@ use clap::{Arg, ArgAction, Command, CommandFactory as _};
 use crate::commands::Cli;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands.md");
-const REGENERATE: &str = "AQUIFER_REGENERATE=1 cargo nextest run -p aquifer-node reference";
+const REGENERATE: &str = "AQUIFER_REGENERATE=1 cargo test -p aquifer-node reference";
 const TABLE: &str = "| argument | meaning |\n|---|---|\n";
 /// An option that at least this many commands share is described only once.
 const MIN_COMMON_USES: usize = 15;

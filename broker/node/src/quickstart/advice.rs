@@ -6,6 +6,12 @@ use std::time::Duration;
 use crate::arguments::QUICKSTART_LISTEN;
 use crate::quickstart::cluster::{NodeEntry, file_of};
 
+/// Keeps a new user from judging the speed by a development build.
+const BUILD_NOTICE: &str = match cfg!(debug_assertions) {
+    true => "  This build is not optimized. For a fast one, run: cargo run --release -- quickstart\n\n",
+    false => "",
+};
+
 /// The name by which this program was invoked.
 pub(crate) fn called() -> String {
     std::env::args().next().unwrap_or_else(|| "aquifer".to_owned())
@@ -61,7 +67,7 @@ pub(crate) fn greeting(took: Duration, kafka: &str, http: Option<&str>, store: &
          console   {console}\n    \
          metrics   {metrics}\n    \
          store     {store}\n    \
-         files     {}\n\n",
+         files     {}\n\n{BUILD_NOTICE}",
         took.as_secs_f64(),
         dir.display()
     )
@@ -89,7 +95,7 @@ pub(crate) fn cluster_greeting(entries: &[NodeEntry], dir: &Path) -> String {
     let nodes: String = entries.iter().map(|entry| format!("    {entry}\n")).collect();
     format!(
         "\n  Aquifer is ready.\n\n{nodes}\n    console   http://{}/\n    \
-         files     {}\n\n  \
+         files     {}\n\n{BUILD_NOTICE}  \
          Each record is written to the disks of up to three nodes before it is acknowledged (wal.mode=mirror).\n",
         entries[0].http(),
         dir.display(),

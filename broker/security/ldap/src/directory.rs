@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use aquifer_runtime::Clock;
+use aquifer_runtime::{Clock, boxed};
 use aquifer_sasl::{AccountState, Membership, Principal, SaslError, fold_case};
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
@@ -71,6 +71,7 @@ impl Directory {
     ///
     /// # Errors
     /// The directory cannot be used.
+    #[boxed]
     pub async fn check(&self) -> Result<Vec<String>, LdapError> {
         self.schema.check(&self.servers, self.clock.wall_ms()).await?;
         let connections =
@@ -87,6 +88,7 @@ impl Directory {
     ///
     /// # Errors
     /// The credentials are wrong, or cannot be verified now.
+    #[boxed]
     pub async fn log_in(&self, name: &str, password: &str) -> Result<Principal, SaslError> {
         let attempt = self.passwords.lock().attempt(name, password);
         let (turns, hasher) = &self.turns;
@@ -125,6 +127,7 @@ impl Directory {
     ///
     /// # Errors
     /// The user's groups are unknown. The membership that comes with the error becomes known when the directory answers again.
+    #[boxed]
     pub async fn membership(&self, name: &str) -> Result<Arc<Membership>, (LdapError, Arc<Membership>)> {
         let known = |max_age| {
             let users = self.users.lock();
@@ -145,6 +148,7 @@ impl Directory {
     ///
     /// # Errors
     /// The directory has failed.
+    #[boxed]
     pub async fn read(&self, name: &str) -> Result<Arc<Membership>, LdapError> {
         let began = Instant::now();
         let state = self.schema.read(&self.servers, name, self.clock.wall_ms()).await?;
@@ -164,6 +168,7 @@ impl Directory {
     }
 
     /// Keeps the memberships of connected users current. Runs until the future is dropped.
+    #[boxed]
     pub async fn keep_current(&self) {
         let refreshing = async {
             loop {

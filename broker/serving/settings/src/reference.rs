@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
-    const REGENERATE: &str = "AQUIFER_REGENERATE=1 cargo nextest run -p aquifer-settings reference";
+    const REGENERATE: &str = "AQUIFER_REGENERATE=1 cargo test -p aquifer-settings reference";
 
     /// Returns the committed page, which must equal the rendered one.
     fn current_page(name: &str, render: fn(&mut String) -> std::fmt::Result) -> String {

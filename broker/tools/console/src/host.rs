@@ -2,8 +2,8 @@ pub(crate) mod consumers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aquifer_runtime::boxed;
 use aquifer_types::BalanceStatus;
-use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 use self::consumers::{GroupActivity, ReadConditions, ReadQuery};
@@ -11,7 +11,7 @@ use crate::history::Point;
 use crate::history::topics::TopicPoint;
 
 /// The console's interface to the node that it runs in.
-#[async_trait]
+#[boxed]
 pub trait Host: Send + Sync + 'static {
     /// Its `node.id`.
     fn node(&self) -> u32;

@@ -1,7 +1,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use aquifer_runtime::boxed;
 use tokio::time::{Instant, sleep_until};
 
 use super::SimulatedDisk;
@@ -77,7 +77,7 @@ impl SimulatedDisk {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Disk for Attachment {
     fn info(&self) -> &DeviceInfo {
         &self.info

@@ -15,8 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use aquifer_runtime::Random;
-use async_trait::async_trait;
+use aquifer_runtime::{Random, boxed};
 use bytes::Bytes;
 use hdfs_native::HdfsError;
 use hdfs_native::client::FileStatus;
@@ -259,7 +258,7 @@ fn in_transfer(error: &HdfsError) -> AttemptError {
     AttemptError { in_transfer, ..before_rename(error) }
 }
 
-#[async_trait]
+#[boxed]
 impl Backend for HdfsBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError> {
         let files = &self.files;
@@ -451,7 +450,7 @@ impl std::fmt::Debug for HdfsSession {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Session for HdfsSession {
     fn parallel(&self) -> usize {
         1

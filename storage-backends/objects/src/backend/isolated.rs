@@ -1,8 +1,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use aquifer_runtime::Pool;
-use async_trait::async_trait;
+use aquifer_runtime::{Pool, boxed};
 use bytes::Bytes;
 use futures::future::{BoxFuture, OptionFuture, maybe_done};
 use futures::{FutureExt, StreamExt, stream};
@@ -26,7 +25,7 @@ impl<B: Backend + 'static> IsolatedBackend<B> {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl<B: Backend + 'static> Backend for IsolatedBackend<B> {
     async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError> {
         let (backend, key, parts) = (self.backend.clone(), key.to_owned(), parts.to_vec());
@@ -142,7 +141,7 @@ struct IsolatedSession {
     threads: Pool,
 }
 
-#[async_trait]
+#[boxed]
 impl Session for IsolatedSession {
     fn parallel(&self) -> usize {
         self.session.parallel()
@@ -177,7 +176,7 @@ mod tests {
     #[derive(Debug)]
     struct Blocking(Mutex<Receiver<()>>);
 
-    #[async_trait]
+    #[boxed]
     impl Backend for Blocking {
         async fn head(&self, _: &str) -> Result<ObjectInfo, AttemptError> {
             let told = self.0.lock();

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use aquifer_runtime::boxed;
 use bytes::Bytes;
 use object_store::memory::InMemory;
 use object_store::{ObjectStore, PutMode};
@@ -18,7 +18,7 @@ pub(crate) struct MemoryBackend {
     objects: Arc<InMemory>,
 }
 
-#[async_trait]
+#[boxed]
 impl Backend for MemoryBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         put_new(&self.objects, key, parts).await
@@ -70,7 +70,7 @@ struct MemorySession {
     parts: Mutex<BTreeMap<u32, Vec<Bytes>>>,
 }
 
-#[async_trait]
+#[boxed]
 impl Session for MemorySession {
     fn parallel(&self) -> usize {
         2

@@ -9,8 +9,7 @@ use std::env;
 use std::ops::Range;
 use std::sync::Arc;
 
-use aquifer_runtime::Clock;
-use async_trait::async_trait;
+use aquifer_runtime::{Clock, boxed};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, Checksum, S3ConditionalPut};
@@ -164,7 +163,7 @@ impl std::fmt::Debug for S3Backend {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Backend for S3Backend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         let path = &object::path(&self.full(key));
@@ -322,7 +321,7 @@ impl S3Session {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Session for S3Session {
     fn parallel(&self) -> usize {
         PARALLEL_PARTS

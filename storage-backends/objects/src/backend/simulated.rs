@@ -5,7 +5,7 @@ use std::future::pending;
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use aquifer_runtime::boxed;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::time::sleep_until;
@@ -76,7 +76,7 @@ fn not_found(key: &str) -> AttemptError {
     AttemptError::none(ErrorKind::NotFound, format!("no object {key}"))
 }
 
-#[async_trait]
+#[boxed]
 impl Backend for SimulatedBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         self.write(Request::Put { bytes: length(parts) }, put(key, parts)).await
@@ -156,7 +156,7 @@ struct SimulatedSession {
     parts: Mutex<BTreeMap<u32, Vec<Bytes>>>,
 }
 
-#[async_trait]
+#[boxed]
 impl Session for SimulatedSession {
     fn parallel(&self) -> usize {
         2

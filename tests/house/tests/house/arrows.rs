@@ -23,10 +23,11 @@ const LAYERS: &[&str] = &[
 
 /// The workspace crates that each crate may depend on. Every crate must be listed.
 const ALLOWED: &[(&str, &[&str])] = &[
+    ("boxed", &[]),
     ("checksum", &[]),
     ("options", &[]),
     ("pki", &[]),
-    ("runtime", &[]),
+    ("runtime", &["boxed"]),
     ("disk", &["runtime"]),
     ("wal", &["checksum", "options", "runtime", "disk"]),
     ("objects", &["checksum", "disk", "options", "runtime"]),
@@ -522,7 +523,7 @@ fn crates_are_named_like_their_folders() {
 }
 
 pub(crate) fn metadata() -> Value {
-    let json = run("cargo", &["metadata", "--no-deps", "--format-version", "1", "--offline"]);
+    let json = run(env!("CARGO"), &["metadata", "--no-deps", "--format-version", "1", "--offline"]);
     serde_json::from_str(&json).expect("cargo prints JSON")
 }
 

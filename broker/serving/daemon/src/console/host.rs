@@ -15,10 +15,9 @@ use aquifer_image::{Endpoint, Image};
 use aquifer_kafka_client::ScramMechanism;
 use aquifer_peer::codec::{Empty, Json, Raw};
 use aquifer_peer::{Rpc, channels};
-use aquifer_runtime::{Clock, OnEnd, TaskGroup};
+use aquifer_runtime::{Clock, OnEnd, TaskGroup, boxed};
 use aquifer_settings::Listener;
 use aquifer_types::{BalanceStatus, NodeId};
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -175,7 +174,7 @@ async fn lags_of(port: &Port, node: NodeId, group: &str) -> Vec<(i64, i64)> {
     known.await.unwrap_or_default()
 }
 
-#[async_trait]
+#[boxed]
 impl Host for ConsoleHost {
     fn scram_mechanisms(&self, user: &str) -> Vec<&'static str> {
         let Some(image) = self.health.image() else { return Vec::new() };

@@ -9,7 +9,7 @@ use super::catalog::{REQUEST_SECONDS, SECTIONS, Section};
 use super::encoder::Metric;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/metrics.md");
-const REGENERATE: &str = "AQUIFER_REGENERATE=1 cargo nextest run -p aquifer-daemon metrics::reference";
+const REGENERATE: &str = "AQUIFER_REGENERATE=1 cargo test -p aquifer-daemon metrics::reference";
 
 const INTRODUCTION: &str = "# Metrics reference
 

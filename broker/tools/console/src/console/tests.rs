@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
+use aquifer_runtime::boxed;
 use aquifer_types::BalanceStatus;
-use async_trait::async_trait;
 
 use super::credentials::SignedIn;
 use super::*;
@@ -12,7 +12,7 @@ use crate::host::{LegacyClients, NodeChange, NodeReport};
 /// A host that accepts every change.
 struct Fake;
 
-#[async_trait]
+#[boxed]
 impl Host for Fake {
     fn scram_mechanisms(&self, _: &str) -> Vec<&'static str> {
         Vec::new()

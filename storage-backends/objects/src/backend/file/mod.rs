@@ -9,8 +9,7 @@ use std::time::UNIX_EPOCH;
 use std::{fs, io, mem};
 
 use aquifer_disk::BufferPool;
-use aquifer_runtime::Random;
-use async_trait::async_trait;
+use aquifer_runtime::{Random, boxed};
 use bytes::Bytes;
 use object_store::local::LocalFileSystem;
 use parking_lot::Mutex;
@@ -71,7 +70,7 @@ impl FileBackend {
     }
 }
 
-#[async_trait]
+#[boxed]
 impl Backend for FileBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         self.check_root().await?;
@@ -274,7 +273,7 @@ fn failed_before() -> AttemptError {
     AttemptError::none(ErrorKind::Invalid, "this upload has already failed")
 }
 
-#[async_trait]
+#[boxed]
 impl Session for FileSession {
     fn parallel(&self) -> usize {
         1
