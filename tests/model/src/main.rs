@@ -1,4 +1,4 @@
-//! Checks the models' configurations. To include the large ones, run `cargo run -p aquifer-model -- --large`.
+//! Checks the models' configurations. To include the large ones, run `cargo run --profile test --bin aquifer-model -- --large`.
 #![expect(clippy::print_stdout, reason = "a command says what it found")]
 
 use aquifer_model::check::{Verdict, check_all, check_for};

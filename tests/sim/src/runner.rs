@@ -115,12 +115,12 @@ pub(crate) async fn run(
             if known.iter().any(|name| violated.starts_with(name.as_str())) {
                 known_defects += 1;
                 println!("seed {seed} shows a known defect: {violated}");
-                println!("  its trace: cargo run --bin aquifer-sim -- --replay {seed}{replay}");
+                println!("  its trace: cargo sim --replay {seed}{replay}");
                 continue;
             }
             failed += 1;
             println!("seed {seed} failed: {reason}");
-            println!("  its trace: cargo run --bin aquifer-sim -- --replay {seed}{replay}");
+            println!("  its trace: cargo sim --replay {seed}{replay}");
             if until_found {
                 break;
             }

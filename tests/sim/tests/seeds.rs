@@ -1,12 +1,81 @@
-//! Determinism and the mix of scenarios. `tests/run sim` runs the seeds and the planted bugs.
+//! The first seeds of each scenario, every planted bug, determinism and the mix of scenarios. `tests/run sim` continues with
+//! the following seeds.
 
-use std::process::Command;
+use std::process::{Command, Output};
+use std::{env, fs, thread};
 
-use aquifer_sim::{GroupType, Scenario, WalMode};
+use aquifer_sim::{GroupType, Planted, Scenario, WalMode};
+use parking_lot::Mutex;
+
+const PLANTED_SEEDS: &str = "planted-seeds.txt";
+
+fn run(arguments: &[&str]) -> Output {
+    // The variable is read at run time, because the shell that wraps rustc may drop a name with a hyphen.
+    let program = env::var_os("CARGO_BIN_EXE_aquifer-sim").expect("cargo runs the tests");
+    Command::new(program).args(arguments).env_remove("RUST_LOG").output().expect("it runs")
+}
 
 fn simulate(arguments: &[&str]) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_aquifer-sim")).args(arguments).output().expect("it runs");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    String::from_utf8_lossy(&run(arguments).stdout).into_owned()
+}
+
+#[track_caller]
+fn assert_passes(arguments: &[&str]) {
+    let Output { status, stdout, stderr } = run(arguments);
+    assert!(status.success(), "{}", String::from_utf8_lossy(&[stdout, stderr].concat()));
+}
+
+#[test]
+fn faults_violate_no_invariant() {
+    assert_passes(&["--seeds", "0..50"]);
+}
+
+#[test]
+fn restores_violate_no_invariant() {
+    assert_passes(&["--restore", "--seeds", "0..2"]);
+}
+
+#[test]
+fn drills_violate_no_invariant() {
+    assert_passes(&["--drills", "--seeds", "0..2"]);
+}
+
+#[test]
+fn links_violate_no_invariant() {
+    assert_passes(&["--links", "--seeds", "0..2"]);
+}
+
+/// Returns a seed with which a checker reports the bug. The recorded seed is tried first.
+fn find(bug: &str, recorded: &str) -> u64 {
+    let recorded = recorded.lines().find_map(|line| line.strip_prefix(bug)?.strip_prefix(' ')?.parse().ok());
+    let finds = |seed: &u64| {
+        let Output { status, stdout, stderr } = run(&["--planted", bug, "--one", &seed.to_string()]);
+        let has_verdict = String::from_utf8_lossy(&stdout).contains("outcome seed");
+        assert!(has_verdict, "seed {seed} of {bug} crashed: {}", String::from_utf8_lossy(&stderr));
+        !status.success()
+    };
+    recorded.into_iter().chain(0..500).find(finds).unwrap_or_else(|| panic!("no seed finds the bug {bug}"))
+}
+
+#[test]
+fn every_planted_bug_is_found() {
+    let recorded = fs::read_to_string(PLANTED_SEEDS).expect("the file is readable");
+    let (comments, rows): (Vec<_>, Vec<_>) = recorded.lines().partition(|line| line.starts_with('#'));
+    let mut found: Vec<_> = Planted::ALL.iter().map(|bug| (bug.name(), 0)).collect();
+    for row in rows {
+        assert!(found.iter().any(|(bug, _)| row.split(' ').next() == Some(*bug)), "unknown bug: {row}");
+    }
+    let queue = Mutex::new(found.iter_mut());
+    let next = || queue.lock().next();
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| std::iter::from_fn(next).for_each(|(bug, seed)| *seed = find(bug, &recorded)));
+        }
+    });
+    if env::var_os("AQUIFER_REGENERATE").is_some() {
+        let rows: String = found.iter().map(|(bug, seed)| format!("{bug} {seed}\n")).collect();
+        fs::write(PLANTED_SEEDS, format!("{}\n{rows}", comments.join("\n"))).expect("the file is writable");
+    }
 }
 
 #[test]
