@@ -11,6 +11,7 @@ mod format;
 mod generations;
 mod histories;
 mod leaving;
+mod level_11_format;
 mod limits;
 mod links;
 mod manifests;
