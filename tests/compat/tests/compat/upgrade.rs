@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use aquifer_compat::{JavaTools, QuickstartCluster, Script, Target, aquifer, released, run_script};
+use aquifer_compat::{JavaTools, QuickstartCluster, Script, aquifer, released, run_script};
+use aquifer_image::Level;
 use aquifer_services::http;
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -125,43 +126,44 @@ async fn until_levels(
 }
 
 #[tokio::test]
+#[ignore = "needs the released binary, librdkafka and Kafka's Java tools"]
 async fn nodes_of_0_1_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised() {
     Box::pin(upgrade_from("26b5416", 1)).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the released binary, librdkafka and Kafka's Java tools"]
 async fn nodes_of_0_2_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised() {
     Box::pin(upgrade_from("e404473", 5)).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the released binary, librdkafka and Kafka's Java tools"]
 async fn nodes_of_0_3_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised() {
     Box::pin(upgrade_from("cb0ca156", 10)).await;
 }
 
-/// `released_level` is the highest `aquifer.version` that `commit` supports.
+#[tokio::test]
+#[ignore = "needs the released binary, librdkafka and Kafka's Java tools"]
+async fn nodes_of_0_4_are_upgraded_one_by_one_and_can_go_back_until_the_level_is_raised() {
+    Box::pin(upgrade_from("9a409390", 11)).await;
+}
+
+/// `released_level` is the highest `aquifer.version` that `commit` supports. While this build has no higher level, the request
+/// to raise the level changes nothing, so neither that request nor a rollback is refused.
 async fn upgrade_from(commit: &'static str, released_level: u16) {
-    if Target::chosen().skip_if_kafka() {
-        // This test applies only to Aquifer.
-        return;
-    }
-    let (Some(old), Some(mut tools)) = (released(commit), JavaTools::start().await) else { return };
+    let (old, mut tools) = (released(commit), JavaTools::start().await);
     let new = aquifer();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start_from(&old, dir.path(), NODES, &OPTIONS).await;
     let bootstrap = cluster.bootstrap();
     let history = async |action, result| {
-        run_script("history.py", &[action, &bootstrap, "history"], result, LIMIT).await.is_some()
+        run_script("history.py", &[action, &bootstrap, "history"], result, LIMIT).await;
     };
-    if !history("write", "written").await {
-        return;
-    }
+    history("write", "written").await;
     let old_objects = large_objects(&dir.path().join("cluster/store"));
     assert!(old_objects.len() >= 4, "{old_objects:?}");
-    let Some(mut clients) = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await
-    else {
-        return;
-    };
+    let mut clients = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await;
     clients.expect("going", LIMIT).await;
 
     replace(&mut cluster, 1, &new, &mut clients).await;
@@ -176,12 +178,16 @@ async fn upgrade_from(commit: &'static str, released_level: u16) {
     replace(&mut cluster, 2, &new, &mut clients).await;
 
     let first = bootstrap.split(',').next().expect("an address").to_owned();
-    let (present, newest) = until_levels(&mut tools, &first, |_, supported| supported > released_level).await;
+    let newest = Level::NEWEST.0.unsigned_abs();
+    let can_raise = newest > released_level;
+    let (present, _) = until_levels(&mut tools, &first, |_, supported| supported == newest).await;
     assert_eq!(present, released_level, "an upgrade does not raise the level");
     let asked = format!("aquifer.version={newest}");
     let raise = ["--bootstrap-server", &first, "upgrade", "--feature", &asked];
-    let said = tools.run(FEATURES, &raise).await.failed();
-    assert!(said.contains(&format!("Broker 3 only supports versions 1 to {released_level}")), "{said}");
+    if can_raise {
+        let said = tools.run(FEATURES, &raise).await.failed();
+        assert!(said.contains(&format!("Broker 3 only supports versions 1 to {released_level}")), "{said}");
+    }
     replace(&mut cluster, 3, &new, &mut clients).await;
     if released_level < PAUSE_LEVEL {
         let (code, said) = cluster.admin_command(1, &["balance", "pause"]).await;
@@ -198,9 +204,25 @@ async fn upgrade_from(commit: &'static str, released_level: u16) {
     until_migrated(&cluster, &old_objects).await;
     more(&mut clients).await;
 
-    // Now there is no way back.
+    if can_raise {
+        assert_rollback_is_refused(&mut cluster, &old, released_level, newest).await;
+    }
+    more(&mut clients).await;
+    history("read", "verified").await;
+    clients.tell("enough").await;
+    clients.finish(LIMIT).await;
+    cluster.stop().await;
+}
+
+/// The released binary exits at the raised level, and the new binary then starts with the same data.
+async fn assert_rollback_is_refused(
+    cluster: &mut QuickstartCluster,
+    old: &Path,
+    released_level: u16,
+    newest: u16,
+) {
     let command = cluster.terminate(3).await;
-    cluster.launch(3, &with(&old, &command));
+    cluster.launch(3, &with(old, &command));
     let said = cluster.until_ended(3).await;
     // The released binary fails either when it decodes a newer command, or when it applies the new level.
     let supports = format!("supports aquifer.version 1 to {released_level}");
@@ -216,9 +238,4 @@ async fn upgrade_from(commit: &'static str, released_level: u16) {
     };
     assert!(refusals.iter().any(|refusal| said.contains(refusal)), "{said}");
     cluster.start_again(3, &command).await;
-    more(&mut clients).await;
-    history("read", "verified").await;
-    clients.tell("enough").await;
-    clients.finish(LIMIT).await;
-    cluster.stop().await;
 }
