@@ -1,4 +1,4 @@
-//! `aquifer demo balance` with real processes.
+//! `aquifer quickstart --demo` and `aquifer demo balance` with real processes.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -8,10 +8,30 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// The command, with its temporary directory under `tmp`.
+use crate::fixture::{aquifer, free_address, output};
+
+#[test]
+fn the_demo_verifies_its_records_and_says_so_twice_in_one_directory() {
+    let (tmp, listen) = (tempfile::tempdir().expect("a directory"), format!("--listen {}", free_address()));
+    let http = free_address();
+    let resume = concat!(env!("CARGO_BIN_EXE_aquifer"), " quickstart --dir");
+    for _ in 0..2 {
+        let text = output(
+            aquifer(&format!("quickstart --demo {listen} --set http.listen={http} --dir"))
+                .arg(tmp.path().join("data")),
+        );
+        // The suggested command quotes a path that has spaces.
+        let text = text.replace('\'', "");
+        for expected in ["written", "read", "Verified: all 100,000 records", "MB/s", &listen, resume] {
+            assert!(text.contains(expected), "{expected}: {text}");
+        }
+    }
+}
+
+/// `aquifer demo balance`, with its temporary directory under `tmp`.
 fn demo(tmp: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_aquifer"));
-    command.args(["demo", "balance"]).env("TMPDIR", tmp);
+    let mut command = aquifer("demo balance");
+    command.env("TMPDIR", tmp);
     command
 }
 
@@ -43,9 +63,7 @@ fn an_interrupt_stops_the_nodes_and_removes_their_files() {
 fn the_load_becomes_balanced_twice_and_no_record_is_lost() {
     let tmp = tempfile::tempdir().expect("a directory");
     let chart = tmp.path().join("run.svg");
-    let output = demo(tmp.path()).arg("--svg").arg(&chart).output().expect("the binary runs");
-    let (text, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{text}{errors}");
+    let text = output(demo(tmp.path()).arg("--svg").arg(&chart));
     for expected in ["for load (broker ", "after the skew", "after the new node", "none lost"] {
         assert!(text.contains(expected), "{expected}: {text}");
     }

@@ -1,7 +1,11 @@
 //! The `aquifer` binary as a process.
 
+mod client;
 mod cluster;
 mod console_sign_in;
 mod demo;
+mod durability;
+mod fixture;
 mod logging;
 mod process;
+mod stored;

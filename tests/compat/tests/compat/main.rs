@@ -40,7 +40,6 @@ mod round_trips;
 mod secured;
 mod start;
 mod store_probe;
-mod stored;
 mod surface;
 mod takeover;
 mod transactions;

@@ -1,14 +1,13 @@
 //! The commands, flags, options, metrics and Kafka API versions of earlier releases still exist.
 //!
-//! `stored/RELEASE/surface.json` lists it. To list a release's own: `AQUIFER_BIN=… AQUIFER_STORED_BY=RELEASE cargo test -p aquifer-compat
-//! surface::`.
+//! `stored/COMMIT/surface.json` lists them. tests/compat/stored/README.md describes how to record the list of a release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
-use aquifer_compat::{Node, Target, aquifer};
+use aquifer_compat::archive::{release_to_store, releases};
+use aquifer_compat::{Node, aquifer};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -80,20 +79,19 @@ async fn surface() -> Surface {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn what_an_earlier_release_offers_is_still_there() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("stored");
+    let stored = releases();
     let now = surface().await;
-    if let Ok(release) = std::env::var("AQUIFER_STORED_BY") {
+    if let Some(release) = release_to_store() {
         let text = serde_json::to_string_pretty(&now).expect("it is JSON");
         fs::create_dir_all(stored.join(&release)).expect("a directory");
         return fs::write(stored.join(release).join("surface.json"), text + "\n").expect("written");
     }
     let mut gone = Vec::new();
-    for release in fs::read_dir(stored).expect("the lists are here") {
-        let path = release.expect("readable").path().join("surface.json");
+    let entries = fs::read_dir(stored).expect("the lists are here");
+    for release in entries.map(|entry| entry.expect("readable").path()).filter(|path| path.is_dir()) {
+        let path = release.join("surface.json");
         let old: Surface =
             serde_json::from_slice(&fs::read(path).expect("each release has one")).expect("JSON");
         for (command, flags) in &old.flags {
