@@ -445,3 +445,33 @@ pub(crate) async fn names_cluster(store: &Store, image: &Image) -> Result<bool, 
     };
     Ok(Marker::read(store).await?.is_some_and(is_ours))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
+    use aquifer_runtime::{Clock, Random};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wait_for_a_silent_store_is_logged_every_five_seconds_until_its_limit() {
+        let (clock, _) = Clock::simulated(0);
+        let faults = StoreFaults { down: true, ..StoreFaults::default() };
+        let backend = SimulatedStore::new(1, faults, clock.clone());
+        let (store, _) = backend.attach(&StoreOptions::default(), clock, Random::seeded(1));
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(file.reopen().expect("it opens")));
+        let _logging = tracing::subscriber::set_default(subscriber.with_ansi(false).finish());
+
+        let (began, limit) = (Instant::now(), Duration::from_secs(13));
+        let result = until_answered(&store, limit).await;
+        assert!(matches!(result, Err(UnusableStore::SilentStore { .. })), "{result:?}");
+        assert_eq!(began.elapsed(), limit);
+        let log = std::fs::read_to_string(file.path()).expect("the log is readable");
+        let lines = log.lines().filter(|line| line.contains("waiting for the object store"));
+        let waited = lines.filter_map(|line| line.split("waited_s=").nth(1)?.split(' ').next());
+        assert_eq!(waited.collect::<Vec<_>>(), ["5", "10"], "{log}");
+    }
+}
