@@ -5,6 +5,7 @@ import java.util.List;
 import java.util.Optional;
 import java.util.Properties;
 import java.util.Set;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Function;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
@@ -53,7 +54,12 @@ public final class GroupReader {
       readToEnd(
           topics,
           timeout -> {
-            ConsumerRecords<String, String> records = consumer.poll(timeout);
+            // While it joins, the poll of release 4.1 spins and fills the heap with events
+            // (KAFKA-20309), so the driver waits between the polls instead.
+            ConsumerRecords<String, String> records = consumer.poll(Duration.ZERO);
+            if (records.isEmpty()) {
+              LockSupport.parkNanos(timeout.toNanos());
+            }
             for (Optional<KafkaException> error : consumer.commitSync().values()) {
               if (error.isPresent()) {
                 throw error.get();
