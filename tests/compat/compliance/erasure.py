@@ -4,7 +4,7 @@ The argument is the store: `file` or `minio`. Meanwhile a partition moves, a bro
 """
 
 import json
-import os
+import random
 import signal
 import sys
 import time
@@ -99,13 +99,14 @@ for topic, configs in {
 }.items():
     cluster.run("topic", "create", topic, "--partitions", 1, *(f"--config={config}" for config in configs))
 
+source = random.Random(1)
 markers = {
-    name: f"{name}-{os.urandom(6).hex()}".encode()
+    name: f"{name}-{source.randbytes(6).hex()}".encode()
     for name in ["early", "cut", "expiring", "people", "purged", "spooled", "late"]
 }
 kept = []
 for step in range(30):
-    kept.append(os.urandom(100_000))
+    kept.append(source.randbytes(100_000))
     write(
         ("other", "", kept[-1]), ("cut", "", markers["early"] * 3_000), ("people", f"user-{step}", b"someone")
     )

@@ -21,7 +21,13 @@ from typing import Any, TypeVar
 CACHE = Path(os.environ.get("AQUIFER_TEST_CACHE", Path.home() / ".cache/aquifer-tests"))
 AQUIFER = os.environ.get("AQUIFER_BIN", "target/debug/aquifer")
 KAFKA_JARS = {"2.8": "kafka2/2.8.2", "3.9": "kafka3/3.9.1", "4.4": "kafka/4.4.0"}
-QUICK_JVM = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
+QUICK_JVM = [
+    "-XX:+UseSerialGC",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:-UsePerfData",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
+]
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 # Until the authorizer has loaded the ACLs, only super users can form the quorum.
 CONTROLLER_LOGIN = (

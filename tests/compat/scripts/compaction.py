@@ -84,10 +84,11 @@ def main():
             assert time.monotonic() < deadline, f"{topic} is not compacted: {len(found)} records are left"
             more(topic, number)
             number, found = number + 1, read(topic)
+        assert found == sorted(found), f"{topic}: the offsets are out of order"
         for offset, key, value in found:
-            print("left", topic, offset, key, value)
+            print("answer", topic, "at", offset, "->", key, value)
         for start in range(0, RECORDS, 97):
-            print("from", topic, start, read(topic, start, 1))
+            print("answer", topic, "from", start, "->", read(topic, start, 1))
     print("done")
 
 

@@ -6,14 +6,16 @@ import sys
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from talk import told, until
+
 BOOTSTRAP, ROUNDS = sys.argv[1], int(sys.argv[2])
-TOPIC, KEYS = "compacted", 2_000
+TOPIC, KEYS, RECORDS_PER_ROUND = "compacted", 2_000, 5_000
 
 
 def write(newest, number):
     source = random.Random(number)
     producer = Producer({"bootstrap.servers": BOOTSTRAP, "enable.idempotence": True, "linger.ms": 5})
-    for _ in range(5_000):
+    for _ in range(RECORDS_PER_ROUND):
         key, value = f"key-{source.randrange(KEYS)}", f"{number}-{source.randrange(1 << 30)}"
         producer.produce(TOPIC, value, key)
         newest[key] = value
@@ -45,11 +47,14 @@ def main():
     for number in range(ROUNDS):
         write(newest, number)
         print("written", flush=True)
-        sys.stdin.readline()
+        told()
         found, _ = read()
         wrong = [key for key, value in newest.items() if found.get(key) != value]
         assert found == newest, f"round {number}: {len(wrong)} of {len(newest)} keys lost their newest value"
-    print("left", read()[1], flush=True)
+        if number == ROUNDS // 2:
+            # However slow the machine is, the remaining kills hit a log that has been compacted.
+            written = RECORDS_PER_ROUND * (number + 1)
+            until(lambda: read()[1] < written, "nothing was compacted", 120)
 
 
 main()

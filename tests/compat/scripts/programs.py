@@ -1,6 +1,6 @@
 """Java's clients and kcat write and read without a pause while nodes come and go.
 
-programs.py BOOTSTRAP PARTITIONS JAVA...
+programs.py BOOTSTRAP PARTITIONS KCAT JAVA...
 JAVA is the command that runs Client.java. Each kind of client has a topic of its own, an idempotent producer and a
 group of one consumer. Talks with the test as moves.py does. No client may see an error; each consumer is given every
 record that was sent once, in its partition's order, and the log holds nothing else. In the end it says "lost" for each
@@ -19,11 +19,11 @@ from confluent_kafka import Consumer, TopicPartition
 from talk import check, say, until, until_enough
 from topics import create_topics, when_served
 
-BOOTSTRAP, PARTITIONS, JAVA = sys.argv[1], int(sys.argv[2]), sys.argv[3:]
+BOOTSTRAP, PARTITIONS, KCAT, JAVA = sys.argv[1], int(sys.argv[2]), sys.argv[3], sys.argv[4:]
 PAUSE_S = 0.002
 KEYS = 50
 # librdkafka says so of every broker that stops, Kafka's too, and goes on by itself.
-CONNECTION_LOST = "% ERROR: Local: Broker transport failure: "
+CONNECTION_LOST = ("% ERROR: Local: Broker transport failure: ", "% ERROR: Local: All broker connections are down: ")
 
 errors = []
 enough = threading.Event()
@@ -107,7 +107,8 @@ def write():
 
 
 create_topics(BOOTSTRAP, PARTITIONS, "java", "kcat")
-kcat = ["kcat", "-b", BOOTSTRAP]
+# For -E, see docs/operate/troubleshooting.md#kcat-exits-during-a-rolling-restart.
+kcat = [KCAT, "-E", "-b", BOOTSTRAP]
 programs = [
     Program("java", [*JAVA, BOOTSTRAP, "java"]),
     Program(

@@ -14,18 +14,18 @@ pub struct Application {
 
 impl Application {
     /// Starts a script of Kafka Streams, or a main class of Connect or MirrorMaker. Its output goes to
-    /// `application.log` in `dir`. Skips the test if they are not installed.
+    /// `application.log` in `dir`.
     ///
     /// # Panics
     /// If Java cannot be started.
     #[must_use]
-    pub fn start(dir: &Path, program: &str, arguments: &[&str]) -> Option<Self> {
-        let words = java_application(program)?;
+    pub fn start(dir: &Path, program: &str, arguments: &[&str]) -> Self {
+        let words = java_application(program);
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).args(arguments).current_dir(dir);
         let log = dir.join("application.log");
         let process = started(&command, &log);
-        Some(Self { command, log, process })
+        Self { command, log, process }
     }
 
     /// Kills the application with SIGKILL, and starts it again immediately.

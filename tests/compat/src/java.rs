@@ -52,11 +52,11 @@ impl ToolOutput {
 }
 
 impl JavaTools {
-    /// Starts the JVM, or skips the test if Kafka's jars or Java are not installed.
+    /// Starts the JVM.
     ///
     /// # Panics
     /// If the JVM does not come up.
-    pub async fn start() -> Option<Self> {
+    pub async fn start() -> Self {
         Self::start_with(&[]).await
     }
 
@@ -64,8 +64,8 @@ impl JavaTools {
     ///
     /// # Panics
     /// If the JVM does not come up.
-    pub async fn start_with(properties: &[&str]) -> Option<Self> {
-        let mut words = java_program("Tools.java")?;
+    pub async fn start_with(properties: &[&str]) -> Self {
+        let mut words = java_program("Tools.java");
         words.splice(1..1, properties.iter().map(|property| format!("-D{property}")));
         let mut jvm = Command::new(&words[0])
             .args(&words[1..])
@@ -80,7 +80,7 @@ impl JavaTools {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut tools = Self { jvm, input, answers, dir, runs: 0 };
         assert_eq!(tools.answer("the JVM", LIMIT).await, "ready");
-        Some(tools)
+        tools
     }
 
     /// Runs one tool by its main class.
@@ -122,7 +122,7 @@ impl JavaTools {
     /// # Panics
     /// If it does not end in time.
     pub async fn run_alone(&self, class: &str, arguments: &[&str]) -> ToolOutput {
-        let classes = kafka_classes().expect("this JVM runs from them");
+        let classes = kafka_classes();
         let mut command = Command::new("java");
         command
             .args(QUICK_JVM)

@@ -3,13 +3,14 @@
 //! `aquifer-harness` provides nodes and scripts. This crate adds Kafka's Java tools, which share one JVM, and
 //! a node with authentication.
 //!
-//! The entry point is [`Node::start`]. With `AQUIFER_COMPAT_TARGET=kafka`, the tests run against Apache
-//! Kafka, where a failure indicates a bug in the test.
+//! The entry point is [`Node::start`]. With `AQUIFER_COMPAT_TARGET=kafka`, the tests that use
+//! [`Target::chosen`] run against Apache Kafka, where a failure indicates a bug in the test.
 
 mod application;
 pub mod archive;
 mod java;
 mod latency;
+mod recorded;
 mod secured;
 
 pub use application::Application;
@@ -19,4 +20,5 @@ pub use aquifer_harness::{
 };
 pub use java::{JavaTools, ToolOutput};
 pub use latency::LatencyControl;
+pub use recorded::assert_answers_as_kafka;
 pub use secured::Secured;

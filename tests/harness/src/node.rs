@@ -174,6 +174,12 @@ impl Node {
         ]
     }
 
+    /// Whether it is Aquifer or Apache Kafka.
+    #[must_use]
+    pub fn target(&self) -> Target {
+        self.target
+    }
+
     /// The path of its configuration file.
     #[must_use]
     pub fn properties(&self) -> PathBuf {

@@ -7,10 +7,11 @@ use std::time::Duration;
 use aquifer_compat::{LIMIT, Node, Target, run_script};
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn an_administrator_manages_topics_configs_offsets_and_groups() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), &[]).await;
-    let Some(said) = run_script("admin.py", &[&node.bootstrap()], "done", LIMIT).await else { return };
+    let mut node = Node::start_as(Target::chosen(), dir.path(), &[]).await;
+    let said = run_script("admin.py", &[&node.bootstrap()], "done", LIMIT).await;
     assert_eq!(said, ["done"]);
     node.stop().await;
 }
@@ -24,21 +25,16 @@ const AT_ONCE: [(&str, &str); 4] = [
 ];
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn retention_by_size_removes_objects_from_the_store() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &AT_ONCE).await;
     let bootstrap = node.bootstrap();
     // 20 MB, of which the newest 2 MB are to stay.
     let write = ["write", &bootstrap, "short", "2000", "10000", "retention.bytes=2000000"];
-    if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("fill.py", &write, "written", LIMIT).await;
     // The new start offset depends on the size of the oldest retained object.
-    let start = run_script("fill.py", &["await-start", &bootstrap, "short", "1"], "start", LIMIT).await;
-    assert!(start.is_some());
+    run_script("fill.py", &["await-start", &bootstrap, "short", "1"], "start", LIMIT).await;
     // Like a Kafka segment, an object is deleted only if the remaining objects reach the retention size. So
     // the total without the oldest object is below that size, apart from indexes.
     let data = node.dir().join("store/data");
@@ -53,23 +49,19 @@ async fn retention_by_size_removes_objects_from_the_store() {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn retention_by_time_and_topic_deletion_empty_the_store() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &AT_ONCE).await;
     let bootstrap = node.bootstrap();
     let write = ["write", &bootstrap, "timed", "1000", "10000", "retention.ms=500"];
-    if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("fill.py", &write, "written", LIMIT).await;
     let start = run_script("fill.py", &["await-start", &bootstrap, "timed", "1000"], "start", LIMIT).await;
-    assert_eq!(start.expect("it ran before"), ["start 1000"]);
+    assert_eq!(start, ["start 1000"]);
     let write = ["write", &bootstrap, "deleted", "1000", "10000"];
-    run_script("fill.py", &write, "written", LIMIT).await.expect("it ran before");
+    run_script("fill.py", &write, "written", LIMIT).await;
     let delete = ["delete-topic", &bootstrap, "deleted"];
-    run_script("fill.py", &delete, "deleted", LIMIT).await.expect("it ran before");
+    run_script("fill.py", &delete, "deleted", LIMIT).await;
     // Of the 20 MB, only the first topic's checkpoint remains, in an object that is too small to be rewritten
     // (64 KiB).
     let data = node.dir().join("store/data");
@@ -84,25 +76,21 @@ async fn retention_by_time_and_topic_deletion_empty_the_store() {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn deleted_records_take_their_objects_along() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &AT_ONCE).await;
     let bootstrap = node.bootstrap();
     // Several objects, of which the first half is deleted, and then all.
     for name in ["gone", "kept"] {
         let write = ["write", &bootstrap, name, "1000", "10000"];
-        if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
-            return;
-        }
+        run_script("fill.py", &write, "written", LIMIT).await;
     }
     let data = node.dir().join("store/data");
     let total = || object_sizes(&data).iter().sum::<u64>();
     let delete = async |offset: &str| {
         let delete = ["delete-records", &bootstrap, "gone", offset];
-        run_script("fill.py", &delete, "deleted", LIMIT).await.expect("it ran before")
+        run_script("fill.py", &delete, "deleted", LIMIT).await
     };
     // Wait until all records are uploaded before deleting any.
     eventually(|| (total() >= 20_000_000).then_some(()).ok_or(format!("objects of {} bytes", total()))).await;
@@ -116,13 +104,13 @@ async fn deleted_records_take_their_objects_along() {
     assert_eq!(delete("-1").await, ["deleted up to 1000"]);
     eventually(|| below(10_000_000 + 4 * (1 << 20))).await;
     let read = run_script("fill.py", &["read", &bootstrap, "kept", "0"], "", LIMIT).await;
-    assert_eq!(read.expect("it ran before"), ["read 1000"], "the other topic is whole");
+    assert_eq!(read, ["read 1000"], "the other topic is whole");
     node.stop().await;
     node.start_again().await;
     let start = run_script("fill.py", &["await-start", &bootstrap, "gone", "1000"], "start", LIMIT).await;
-    assert_eq!(start.expect("it ran before"), ["start 1000"], "also after a restart");
+    assert_eq!(start, ["start 1000"], "also after a restart");
     let read = run_script("fill.py", &["read", &bootstrap, "kept", "0"], "", LIMIT).await;
-    assert_eq!(read.expect("it ran before"), ["read 1000"], "also after a restart");
+    assert_eq!(read, ["read 1000"], "also after a restart");
     node.stop().await;
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use aquifer_compat::{Application, Node, Script, Target};
-use aquifer_services::{Artifact, free_port, or_skip};
+use aquifer_services::free_port;
 
 const LIMIT: Duration = Duration::from_secs(180);
 /// The number of records that the scripts read.
@@ -41,24 +41,24 @@ fn properties(dir: &Path, settings: &[(&str, &str)]) {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka Streams and librdkafka"]
 async fn kafka_streams_counts_each_word_exactly_once() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), SETTINGS).await;
+    let mut node = Node::start_as(Target::chosen(), dir.path(), SETTINGS).await;
     let bootstrap = node.bootstrap();
-    let Some(mut script) = Script::start("word_counts.py", &[&bootstrap, &RECORDS.to_string()]).await else {
-        return;
-    };
+    let mut script = Script::start("word_counts.py", &[&bootstrap, &RECORDS.to_string()]).await;
     script.expect("ready", LIMIT).await;
     let arguments = [&bootstrap, "consumer.session.timeout.ms=6000"];
-    let Some(streams) = Application::start(dir.path(), "WordCount.java", &arguments) else { return };
+    let streams = Application::start(dir.path(), "WordCount.java", &arguments);
     under_fire(script, streams, &mut node).await;
     node.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka Connect and librdkafka"]
 async fn connect_copies_a_file_exactly_once_and_finds_its_connectors_again() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), SETTINGS).await;
+    let mut node = Node::start_as(Target::chosen(), dir.path(), SETTINGS).await;
     let (bootstrap, worker) = (node.bootstrap(), format!("127.0.0.1:{}", free_port()));
     let listener = format!("http://{worker}");
     let settings = [
@@ -85,23 +85,19 @@ async fn connect_copies_a_file_exactly_once_and_finds_its_connectors_again() {
     ];
     properties(dir.path(), &settings);
     let main = "org.apache.kafka.connect.cli.ConnectDistributed";
-    let Some(connect) = Application::start(dir.path(), main, &["application.properties"]) else { return };
+    let connect = Application::start(dir.path(), main, &["application.properties"]);
     let (directory, lines) = (dir.path().display().to_string(), RECORDS.to_string());
-    let Some(script) = Script::start("connect.py", &[&bootstrap, &worker, &directory, &lines]).await else {
-        return;
-    };
+    let script = Script::start("connect.py", &[&bootstrap, &worker, &directory, &lines]).await;
     under_fire(script, connect, &mut node).await;
     node.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "needs Apache Kafka, MirrorMaker and librdkafka"]
 async fn mirror_maker_copies_from_kafka_and_back_exactly_once() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    if or_skip(Artifact::Kafka.find()).is_none() {
-        return;
-    }
     let mut kafka = Node::start_as(Target::Kafka, &dir.path().join("kafka"), SETTINGS).await;
-    let mut node = Node::start(&dir.path().join("aquifer"), SETTINGS).await;
+    let mut node = Node::start_as(Target::chosen(), &dir.path().join("aquifer"), SETTINGS).await;
     let (theirs, ours) = (kafka.bootstrap(), node.bootstrap());
     let settings = [
         ("clusters", "kafka, aquifer"),
@@ -135,12 +131,10 @@ async fn mirror_maker_copies_from_kafka_and_back_exactly_once() {
         ("aquifer.scheduled.rebalance.max.delay.ms", "0"),
     ];
     properties(dir.path(), &settings);
-    let Some(mut script) = Script::start("mirrored.py", &[&theirs, &ours, &RECORDS.to_string()]).await else {
-        return;
-    };
+    let mut script = Script::start("mirrored.py", &[&theirs, &ours, &RECORDS.to_string()]).await;
     script.expect("ready", LIMIT).await;
     let main = "org.apache.kafka.connect.mirror.MirrorMaker";
-    let Some(maker) = Application::start(dir.path(), main, &["application.properties"]) else { return };
+    let maker = Application::start(dir.path(), main, &["application.properties"]);
     under_fire(script, maker, &mut node).await;
     node.stop().await;
     kafka.stop().await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{JavaTools, LIMIT, Node, QuickstartCluster, Target, aquifer};
+use aquifer_compat::{JavaTools, LIMIT, Node, QuickstartCluster, aquifer};
 use aquifer_services::http;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -92,11 +92,9 @@ async fn pins_are_removed(cluster: &QuickstartCluster) {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools"]
 async fn an_operator_pauses_unpins_previews_and_resumes() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(mut tools) = JavaTools::start().await else { return };
+    let mut tools = JavaTools::start().await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let audit = dir.path().join("audit.log");
     let mut cluster =
@@ -133,10 +131,8 @@ async fn an_operator_pauses_unpins_previews_and_resumes() {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_standalone_node_has_nothing_to_balance() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &[]).await;
     for (action, exit_code, expected) in [

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use aquifer_compat::{Node, Target, aquifer};
+use aquifer_compat::{Node, aquifer};
 
 /// Secret options, each with a value that must not appear in the bundle.
 const SECRETS: [(&str, &str); 3] = [
@@ -15,10 +15,8 @@ const SECRETS: [(&str, &str); 3] = [
 ];
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_bundle_has_everything_of_a_running_node_but_its_secrets() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &SECRETS).await;
     let log = dir.path().join("other.log");
@@ -65,10 +63,8 @@ fn collect(dir: &Path, words: &[&str]) -> (String, String) {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn the_log_is_found_and_what_is_not_found_is_said() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (said, _) = collect(dir.path(), &["--set", "node.id=7"]);
     assert!(said.contains("Could not collect") && said.contains("the log: "), "{said}");

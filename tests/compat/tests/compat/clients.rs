@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use aquifer_compat::{JavaTools, LIMIT, Node, Target, kcat};
-use aquifer_services::{Hdfs, Minio, or_skip};
+use aquifer_services::{Hdfs, Minio};
 use tokio::process::Command;
 
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
@@ -35,12 +35,11 @@ struct Tour {
 }
 
 impl Tour {
-    async fn start(dir: &Path, settings: &[(&str, &str)]) -> Option<Self> {
-        kcat()?;
-        let tools = JavaTools::start().await?;
-        let node = Node::start(dir, settings).await;
+    async fn start(target: Target, dir: &Path, settings: &[(&str, &str)]) -> Self {
+        let tools = JavaTools::start().await;
+        let node = Node::start_as(target, dir, settings).await;
         let bootstrap = node.bootstrap();
-        Some(Self { node, tools, bootstrap })
+        Self { node, tools, bootstrap }
     }
 
     async fn tool(&mut self, class: &str, arguments: &[&str]) -> String {
@@ -50,7 +49,7 @@ impl Tour {
     }
 
     async fn kcat(&self, arguments: &[&str], input: Option<&Path>) -> String {
-        let mut command: Command = kcat().expect("the tour began with a look at it");
+        let mut command: Command = kcat();
         command.args(["-b", &self.bootstrap]).args(arguments).stdin(Stdio::null());
         if let Some(input) = input {
             command.args(["-l"]).arg(input);
@@ -97,9 +96,9 @@ fn words() -> Vec<String> {
     lines
 }
 
-async fn the_tools_work_with(settings: &[(&str, &str)]) {
+async fn the_tools_work_with(target: Target, settings: &[(&str, &str)]) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let Some(mut tour) = Tour::start(dir.path(), settings).await else { return };
+    let mut tour = Tour::start(target, dir.path(), settings).await;
 
     let create = ["--create", "--topic", "words", "--partitions", "3", "--config", "retention.ms=86400000"];
     assert!(tour.tool(TOPICS, &create).await.contains("Created topic words"));
@@ -251,7 +250,7 @@ async fn cluster_is_described(tour: &mut Tour) {
     let said = tour.tools.run(CLUSTER, &["list-endpoints", "--bootstrap-server", &bootstrap]).await.ok();
     assert!(said.contains("127.0.0.1"), "{said}");
     let said = tour.tool(API_VERSIONS, &[]).await;
-    if !Target::chosen().is_kafka() {
+    if !tour.node.target().is_kafka() {
         assert_eq!(
             advertised(&said),
             promised(),
@@ -295,32 +294,32 @@ fn promised() -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs kcat and Kafka's Java tools"]
 async fn kcat_and_kafkas_tools_work_with_the_file_store() {
-    the_tools_work_with(&[]).await;
+    the_tools_work_with(Target::chosen(), &[]).await;
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO, kcat and Kafka's Java tools"]
 async fn kcat_and_kafkas_tools_work_with_minio() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("aquifer");
-    the_tools_work_with(&[
-        ("store.url", "s3://aquifer/tools"),
-        ("store.s3.endpoint", &minio.endpoint()),
-        ("store.s3.access.key", Minio::ACCESS_KEY),
-        ("store.s3.secret.key", Minio::ACCESS_KEY),
-    ])
+    the_tools_work_with(
+        Target::Aquifer,
+        &[
+            ("store.url", "s3://aquifer/tools"),
+            ("store.s3.endpoint", &minio.endpoint()),
+            ("store.s3.access.key", Minio::ACCESS_KEY),
+            ("store.s3.secret.key", Minio::ACCESS_KEY),
+        ],
+    )
     .await;
 }
 
 #[tokio::test]
+#[ignore = "needs HDFS, kcat and Kafka's Java tools"]
 async fn kcat_and_kafkas_tools_work_with_hdfs() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(hdfs) = or_skip(Hdfs::start(3).await) else { return };
+    let hdfs = Hdfs::start(3).await.expect("HDFS starts");
     let url = format!("hdfs://{}/aquifer/tools", hdfs.address());
-    the_tools_work_with(&[("store.url", &url)]).await;
+    the_tools_work_with(Target::Aquifer, &[("store.url", &url)]).await;
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_compat::{JavaTools, LatencyControl, QuickstartCluster, Script, Target, run_script};
+use aquifer_compat::{JavaTools, LatencyControl, QuickstartCluster, Script, run_script};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
@@ -27,20 +27,14 @@ fn plan(of: impl Fn(usize) -> String) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn partitions_move_by_kafkas_tools_and_no_client_notices() {
-    if Target::chosen().skip_if_kafka() {
-        // This test applies only to Aquifer.
-        return;
-    }
-    let Some(mut tools) = JavaTools::start().await else { return };
+    let mut tools = JavaTools::start().await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     // The tool must elect the preferred leaders, not the automatic balancer.
     let cluster = QuickstartCluster::start_with(dir.path(), 3, &["auto.leader.rebalance.enable=false"]).await;
     let bootstrap = cluster.bootstrap();
-    let Some(mut script) = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await
-    else {
-        return;
-    };
+    let mut script = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await;
     script.expect("going", LIMIT).await;
     let control = LatencyControl::measure(&mut script).await;
 
@@ -148,11 +142,9 @@ async fn the_cluster_is_shown(tools: &mut JavaTools, bootstrap: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools"]
 async fn kafkas_tools_query_a_follower_change_a_log_level_and_unregister_a_broker() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(mut tools) = JavaTools::start().await else { return };
+    let mut tools = JavaTools::start().await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 4).await;
     let bootstrap = cluster.bootstrap();
@@ -190,14 +182,11 @@ async fn kafkas_tools_query_a_follower_change_a_log_level_and_unregister_a_broke
 /// Without idempotence, a rejected batch is retried after later batches. A log that is briefly full, as the
 /// mirrors' windows are under this load, must therefore delay a batch instead of rejecting it.
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn a_producer_at_full_speed_keeps_its_order_without_idempotence() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 3).await;
-    if let Some(said) = run_script("in_order.py", &[&cluster.bootstrap(), "600"], "in order", LIMIT).await {
-        assert_eq!(said.len(), 1);
-    }
+    let said = run_script("in_order.py", &[&cluster.bootstrap(), "600"], "in order", LIMIT).await;
+    assert_eq!(said.len(), 1);
     cluster.stop().await;
 }

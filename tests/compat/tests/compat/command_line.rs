@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::UNIX_EPOCH;
 
 use aquifer_compat::{LIMIT, Node, Target, aquifer};
-use aquifer_services::{Artifact, free_port, or_skip};
+use aquifer_services::free_port;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::Instant;
@@ -117,15 +117,15 @@ async fn all_commands(target: Target) {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary and script(1)"]
 async fn commands_do_what_they_say() {
     all_commands(Target::chosen()).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Apache Kafka"]
 async fn commands_do_the_same_to_kafka() {
-    if !Target::chosen().skip_if_kafka() && or_skip(Artifact::Kafka.find()).is_some() {
-        all_commands(Target::Kafka).await;
-    }
+    all_commands(Target::Kafka).await;
 }
 
 async fn topics(line: &Line) {
@@ -266,10 +266,8 @@ async fn rights(line: &Line) {
 
 /// A user made by the command line logs in with it.
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_new_user_logs_in_by_a_file_for_kafkas_tools() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::prepare(dir.path(), &[]);
     let secured = format!("127.0.0.1:{}", free_port());

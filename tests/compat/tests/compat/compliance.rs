@@ -2,49 +2,51 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{Script, Target};
-use aquifer_services::{Artifact, or_skip};
+use aquifer_compat::Script;
+use aquifer_services::Artifact;
 
 const LIMIT: Duration = Duration::from_secs(600);
 
 async fn run(script: &str, arguments: &[&str], needs: &[Artifact]) {
-    if !Target::chosen().skip_if_kafka()
-        && needs.iter().all(|artifact| or_skip(artifact.find()).is_some())
-        && let Some(script) = Script::start(&format!("../compliance/{script}"), arguments).await
-    {
-        script.finish(LIMIT).await;
-    }
+    assert!(needs.iter().all(|artifact| artifact.path().exists()));
+    Script::start(&format!("../compliance/{script}"), arguments).await.finish(LIMIT).await;
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn removed_records_leave_every_file_before_their_deadline() {
     run("erasure.py", &["file"], &[]).await;
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP, Kafka's Java tools and librdkafka"]
 async fn the_groups_of_openldap_decide_also_on_open_connections() {
     run("directory.py", &["slapd"], &[Artifact::Kafka, Artifact::Slapd]).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn the_audited_offsets_are_those_that_clients_wrote_and_received() {
     run("audit.py", &[], &[Artifact::Kafka]).await;
 }
 
 #[tokio::test]
+#[ignore = "needs OpenSSL, Kafka's Java tools and librdkafka"]
 async fn revoked_clients_and_nodes_lose_their_connections() {
     run("revocation.py", &[], &[Artifact::Kafka]).await;
+}
+
+#[tokio::test]
+#[ignore = "needs MinIO and librdkafka"]
+async fn removed_records_leave_minio_before_their_deadline() {
+    run("erasure.py", &["minio"], &[Artifact::Minio]).await;
 }
 
 mod extended {
     use super::{Artifact, run};
 
     #[tokio::test]
-    async fn removed_records_leave_minio_before_their_deadline() {
-        run("erasure.py", &["minio"], &[Artifact::Minio]).await;
-    }
-
-    #[tokio::test]
+    #[ignore = "needs root, Samba, Kerberos, Kafka's Java tools and librdkafka"]
     async fn the_groups_of_active_directory_decide_for_passwords_and_kerberos() {
         run(
             "directory.py",

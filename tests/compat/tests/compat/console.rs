@@ -2,8 +2,8 @@
 
 use std::process::{Command, Stdio};
 
-use aquifer_compat::{LIMIT, Node, Script, Target, aquifer, script};
-use aquifer_services::{Artifact, free_port, http, or_skip};
+use aquifer_compat::{LIMIT, Node, Script, aquifer, script};
+use aquifer_services::{Artifact, free_port, http};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::timeout;
 
@@ -31,14 +31,14 @@ async fn fill(connect: &[&str]) {
     run(&["group", "reset", ATTACK, "--topic", "orders", "--to-earliest", "--execute"], "").await;
 }
 
-/// Walks through all pages; `None` if there is no browser.
-async fn walk(url: &str, login: &[&str]) -> Option<Vec<String>> {
+/// Walks through all pages.
+async fn walk(url: &str, login: &[&str]) -> Vec<String> {
     browse("console.js", url, login).await
 }
 
-/// Runs a browser script, and returns the kinds of page that it reports; `None` if there is no browser.
-async fn browse(name: &str, url: &str, login: &[&str]) -> Option<Vec<String>> {
-    let modules = or_skip(Artifact::Browser.find())?;
+/// Runs a browser script, and returns the kinds of page that it reports.
+async fn browse(name: &str, url: &str, login: &[&str]) -> Vec<String> {
+    let modules = Artifact::Browser.path();
     // Screenshots are slow, so they are taken only for a person who names a directory for them.
     let pictures = std::env::var_os("AQUIFER_SCREENSHOTS").unwrap_or_default();
     let mut node = tokio::process::Command::new("node");
@@ -55,19 +55,17 @@ async fn browse(name: &str, url: &str, login: &[&str]) -> Option<Vec<String>> {
     }
     let status = timeout(LIMIT, child.wait()).await.expect("it ends").expect("a child is waited for");
     assert!(status.success(), "{name} failed after {:?}", said.last());
-    Some(said.iter().filter_map(|line| line.strip_prefix("seen ")).map(str::to_owned).collect())
+    said.iter().filter_map(|line| line.strip_prefix("seen ")).map(str::to_owned).collect()
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
-    if Target::chosen().skip_if_kafka() || or_skip(Artifact::Browser.find()).is_none() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &[]).await;
     fill(&["--bootstrap-server", &node.bootstrap()]).await;
     let url = format!("http://127.0.0.1:{}", node.http_port());
-    let Some(seen) = walk(&url, &[]).await else { return };
+    let seen = walk(&url, &[]).await;
     for page in [
         "/console/",
         "/console/nodes",
@@ -109,10 +107,8 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn users_sign_in_with_their_kafka_password_and_change_what_they_may() {
-    if Target::chosen().skip_if_kafka() || or_skip(Artifact::Browser.find()).is_none() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let certs = dir.path().join("certs");
     let made = Command::new(aquifer()).args(["certs", "--host", "127.0.0.1", "--dir"]).arg(&certs).output();
@@ -148,7 +144,7 @@ async fn users_sign_in_with_their_kafka_password_and_change_what_they_may() {
     std::fs::write(&properties, text).expect("written");
     fill(&["--command-config", &properties.display().to_string()]).await;
     let url = format!("http://127.0.0.1:{}", node.http_port());
-    let Some(seen) = walk(&url, &["admin", "admin-secret"]).await else { return };
+    let seen = walk(&url, &["admin", "admin-secret"]).await;
     assert!(seen.iter().any(|page| page == "/console/topics/new"), "{seen:?}");
     node.stop().await;
     let audit = std::fs::read_to_string(audit).expect("it was written");
@@ -162,10 +158,8 @@ async fn users_sign_in_with_their_kafka_password_and_change_what_they_may() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium and librdkafka"]
 async fn lists_are_sorted_and_administrators_manage_users_acls_quotas_and_transactions() {
-    if Target::chosen().skip_if_kafka() || or_skip(Artifact::Browser.find()).is_none() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::prepare(dir.path(), &[]);
     let listeners =
@@ -183,9 +177,9 @@ async fn lists_are_sorted_and_administrators_manage_users_acls_quotas_and_transa
     ]);
     node.start_again().await;
     let bootstrap = node.bootstrap();
-    let Some(mut data) = Script::start("console_data.py", &[&bootstrap, ATTACK]).await else { return };
+    let mut data = Script::start("console_data.py", &[&bootstrap, ATTACK]).await;
     data.expect("filled", LIMIT).await;
-    let Some(mut blocked) = Script::start("hanging.py", &[&bootstrap, "ledger"]).await else { return };
+    let mut blocked = Script::start("hanging.py", &[&bootstrap, "ledger"]).await;
     blocked.expect("hanging", LIMIT).await;
     drop(blocked);
     let url = format!("http://127.0.0.1:{}", node.http_port());

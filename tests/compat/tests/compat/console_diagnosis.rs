@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use aquifer_compat::{LIMIT, QuickstartCluster, Script, Target, aquifer, released, script};
-use aquifer_services::{Artifact, http, or_skip};
+use aquifer_compat::{LIMIT, QuickstartCluster, Script, aquifer, released, script};
+use aquifer_services::{Artifact, http};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -79,19 +79,14 @@ async fn assert_diagnoses(cluster: &QuickstartCluster) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium and librdkafka"]
 async fn the_console_explains_why_each_group_is_behind() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(modules) = or_skip(Artifact::Browser.find()) else { return };
+    let modules = Artifact::Browser.path();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start_with(dir.path(), 3, &OPTIONS).await;
     cli(&cluster, "topic create orders --partitions 6").await;
     cli(&cluster, "quota alter --client-id reports --set consumer_byte_rate=4096").await;
-    let Some(mut clients) = Script::start("lagging_groups.py", &[&cluster.bootstrap(), "orders", "6"]).await
-    else {
-        return;
-    };
+    let mut clients = Script::start("lagging_groups.py", &[&cluster.bootstrap(), "orders", "6"]).await;
     clients.expect("going", LIMIT).await;
 
     assert_diagnoses(&cluster).await;
@@ -114,11 +109,9 @@ async fn the_console_explains_why_each_group_is_behind() {
 }
 
 #[tokio::test]
+#[ignore = "needs a released aquifer binary"]
 async fn brokers_of_the_previous_release_are_charted_or_reported_as_missing() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(released) = released("e404473") else { return };
+    let released = released("e404473");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start_from(&released, dir.path(), 3, &[]).await;
     cli(&cluster, "topic create orders --partitions 3").await;

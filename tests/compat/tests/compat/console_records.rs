@@ -1,7 +1,7 @@
 //! The console's pages for records in a real browser, with a schema registry and the output of Confluent's serializers.
 
-use aquifer_compat::{LIMIT, Script, Secured, Target, aquifer, script};
-use aquifer_services::{Artifact, free_port, or_skip};
+use aquifer_compat::{LIMIT, Script, Secured, aquifer, script};
+use aquifer_services::{Artifact, free_port};
 use tokio::process::Command;
 
 const USERS: &str =
@@ -18,11 +18,9 @@ async fn succeed(command: &mut Command) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium and librdkafka"]
 async fn records_are_searched_decoded_followed_and_produced() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(modules) = or_skip(Artifact::Browser.find()) else { return };
+    let modules = Artifact::Browser.path();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let below = |name: &str| dir.path().join(name).display().to_string();
     let (mut secured, port) = (Secured::prepare(dir.path(), "SCRAM-SHA-256"), free_port().to_string());
@@ -37,7 +35,7 @@ async fn records_are_searched_decoded_followed_and_produced() {
     node.start_again().await;
     let bootstrap = node.bootstrap();
     let arguments: [&str; 3] = [&bootstrap, &port, &below("server.pem")];
-    let Some(mut data) = Script::start("console_records.py", &arguments).await else { return };
+    let mut data = Script::start("console_records.py", &arguments).await;
     data.expect("filled", LIMIT).await;
     succeed(Command::new(aquifer()).args(GUEST_ACL.split(' ')).arg(&bootstrap)).await;
     let url = format!("http://127.0.0.1:{}", node.http_port());
@@ -62,10 +60,8 @@ async fn records_are_searched_decoded_followed_and_produced() {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_registry_option_that_cannot_take_effect_prevents_the_start() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let url = "console.schema.registry.url";
     let credentials = ("console.schema.registry.basic.auth.user.info", "console:registry-secret");
     let truststore = ("console.schema.registry.ssl.truststore.location", "absent.pem");

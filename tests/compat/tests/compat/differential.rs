@@ -1,11 +1,8 @@
-//! Sends the same raw requests, most of them invalid, to Apache Kafka and Aquifer, and compares the
-//! responses.
+//! Sends raw requests, most of them invalid, and compares the responses with those recorded from Apache Kafka.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aquifer_compat::{Node, Target, run_script};
-use aquifer_services::{Artifact, or_skip};
+use aquifer_compat::{Node, Target, assert_answers_as_kafka, run_script};
 
 const LIMIT: Duration = Duration::from_secs(240);
 
@@ -32,36 +29,15 @@ const ON_PURPOSE: &[(&str, &str)] = &[
     ),
 ];
 
-/// The broker's response to each call. The test `exchanges` compares the advertised versions.
-async fn ask(target: Target) -> Option<BTreeMap<String, String>> {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start_as(target, dir.path(), &[]).await;
-    let said = run_script("differential.py", &[&node.bootstrap()], "", LIMIT).await?;
-    node.stop().await;
-    assert_eq!(said.last().map(String::as_str), Some("done"), "{target:?} was asked everything");
-    let calls = said
-        .iter()
-        .filter_map(|line| line.strip_prefix("answer ")?.split_once(" -> "))
-        .map(|(call, answer)| (call.to_owned(), answer.to_owned()));
-    Some(calls.collect())
-}
-
+/// The test `exchanges` compares the advertised versions.
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn raw_calls_are_answered_as_kafka_answers_them() {
-    if or_skip(Artifact::Kafka.find()).is_none() {
-        return;
-    }
-    let Some(ours) = ask(Target::chosen()).await else { return };
-    let kafkas = ask(Target::Kafka).await.expect("it ran before");
-    let mut differences = Vec::new();
-    for (call, theirs) in &kafkas {
-        let our = ours.get(call).map_or("nothing", String::as_str);
-        if our != theirs && !ON_PURPOSE.iter().any(|(known, _)| known == call) {
-            differences.push(format!("{call}\n    Kafka   {theirs}\n    Aquifer {our}"));
-        }
-    }
-    let stale = ON_PURPOSE.iter().filter(|(known, _)| kafkas.get(*known) == ours.get(*known));
-    differences.extend(stale.map(|(known, _)| format!("{known}\n    is the same now: take it off the list")));
-    let count = kafkas.len();
-    assert!(differences.is_empty(), "{} of {count} differ:\n{}", differences.len(), differences.join("\n"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut node = Node::start_as(Target::chosen(), dir.path(), &[]).await;
+    let said = run_script("differential.py", &[&node.bootstrap()], "", LIMIT).await;
+    node.stop().await;
+    assert_eq!(said.last().map(String::as_str), Some("done"));
+    let answers: Vec<_> = said.iter().filter_map(|line| line.strip_prefix("answer ")).collect();
+    assert_answers_as_kafka("differential", &answers, ON_PURPOSE);
 }

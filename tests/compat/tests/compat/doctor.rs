@@ -6,8 +6,7 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aquifer_compat::{Node, Target, aquifer};
-use aquifer_services::skip;
+use aquifer_compat::{Node, aquifer};
 use serde_json::Value;
 
 /// Runs `aquifer doctor` with the configuration of `node`.
@@ -32,10 +31,8 @@ fn of<'a>(told: &'a Value, subject: &str) -> Vec<(&'a str, &'a str)> {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn what_is_in_a_nodes_way_is_told_before_it_starts() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::prepare(dir.path(), &[]);
     let port = format!("port {}", node.port());
@@ -78,13 +75,10 @@ fn installed(dir: &Path, config: &Path) -> (PathBuf, String) {
 }
 
 #[tokio::test]
+#[ignore = "needs root and the aquifer binary"]
 async fn root_has_the_units_user_look_at_the_store() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    if Command::new("id").arg("-u").output().expect("it runs").stdout != b"0\n" {
-        return skip("only root can look as somebody else");
-    }
+    let user = Command::new("id").arg("-u").output().expect("it runs").stdout;
+    assert_eq!(user, b"0\n", "this test needs root");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let node = Node::prepare(dir.path(), &[]);
     let config = node.dir().join("node.properties");

@@ -4,16 +4,15 @@
 
 use std::path::Path;
 
-use aquifer_compat::{Target, aquifer, python};
-use aquifer_services::{Artifact, evidence, or_skip};
+use aquifer_compat::{aquifer, python};
+use aquifer_services::{Artifact, evidence};
 
 #[tokio::test]
+#[ignore = "needs Python and Kafka's jars"]
 async fn advertised_versions_and_scripted_responses_equal_kafkas() {
     // The script reads the message schemas from Kafka's client jar.
-    if Target::chosen().is_kafka() || or_skip(Artifact::Kafka.find()).is_none() {
-        return;
-    }
-    let Some(mut python) = python() else { return };
+    assert!(Artifact::Kafka.path().exists());
+    let mut python = python();
     python.env("AQUIFER_BROKER_LOGS", evidence::new_path("brokers"));
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("exchanges/run.py");
     let output = python.arg(script).arg("replay").arg(aquifer()).output().await;

@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use aquifer_compat::{JavaTools, LIMIT, Node, Script, Target, aquifer};
+use aquifer_compat::{JavaTools, LIMIT, Node, Script, aquifer};
 use aquifer_messages::apis::streams_group_heartbeat_request::{Subtopology, Topology};
 use aquifer_messages::apis::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use aquifer_services::http;
@@ -109,22 +109,20 @@ async fn start_streams_member(node: &Node) {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn all_kinds_of_group_are_shown_and_can_be_reset_and_deleted() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(mut java) = JavaTools::start().await else { return };
+    let mut java = JavaTools::start().await;
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), &[]).await;
+    // The streams member sends no heartbeats during the checks.
+    let session =
+        [("group.streams.max.session.timeout.ms", "600000"), ("group.streams.session.timeout.ms", "600000")];
+    let mut node = Node::start(dir.path(), &session).await;
     let bootstrap = node.bootstrap();
     succeeds(&node, "topic create orders --partitions 1").await;
     produce(&node, 60).await;
     succeeds(&node, "group reset archive --topic orders --to-earliest --execute").await;
     succeeds(&node, "group reset jobs --share --topic orders --to-offset 20 --execute").await;
-    let Some(mut consumer) = Script::start("kip848_member.py", &[&bootstrap, "orders", "billing"]).await
-    else {
-        return;
-    };
+    let mut consumer = Script::start("kip848_member.py", &[&bootstrap, "orders", "billing"]).await;
     let share =
         ["--bootstrap-server", &bootstrap, "--topic", "orders", "--group", "jobs", "--max-messages", "40"];
     assert_eq!(java.run(SHARE_CONSUMER, &share).await.ok().lines().count(), 40);

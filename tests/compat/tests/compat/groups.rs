@@ -11,9 +11,10 @@ const CONSUMER_GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGro
 /// one after a kill, and one when the group is empty.
 async fn a_group_survives(strategy: &str) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), &[("group.min.session.timeout.ms", "6000")]).await;
+    let mut node =
+        Node::start_as(Target::chosen(), dir.path(), &[("group.min.session.timeout.ms", "6000")]).await;
     let arguments = [&node.bootstrap(), "events", "workers", strategy];
-    let Some(mut script) = Script::start("group.py", &arguments).await else { return };
+    let mut script = Script::start("group.py", &arguments).await;
     script.expect("restart 0", LIMIT).await;
     node.stop().await;
     node.start_again().await;
@@ -32,50 +33,48 @@ async fn a_group_survives(strategy: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn each_record_is_processed_through_joins_leaves_and_restarts() {
     a_group_survives("range").await;
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn a_cooperative_group_survives_too() {
     a_group_survives("cooperative-sticky").await;
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn static_members_keep_their_partitions_and_fence_impostors() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), &[]).await;
+    let mut node = Node::start_as(Target::chosen(), dir.path(), &[]).await;
     let arguments = [&node.bootstrap(), "events", "static"];
-    let Some(said) = run_script("static_members.py", &arguments, "", LIMIT).await else { return };
+    let said = run_script("static_members.py", &arguments, "", LIMIT).await;
     assert!(said.iter().any(|line| line.starts_with("fenced")), "{said:?}");
     node.stop().await;
 }
 
 /// A closing client sends its leave request only once, and its coordinator may have moved since the lookup.
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn who_says_to_any_broker_that_it_leaves_has_left() {
-    if Target::chosen().skip_if_kafka() {
-        // In Kafka, only the coordinator accepts the request.
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 3).await;
     let arguments = [&cluster.bootstrap(), "events", "leavers"];
-    let Some(said) = run_script("leaves_elsewhere.py", &arguments, "left", LIMIT).await else { return };
+    let said = run_script("leaves_elsewhere.py", &arguments, "left", LIMIT).await;
     assert_eq!(said, ["left"]);
     cluster.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn the_group_tool_lists_describes_resets_and_deletes() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), &[]).await;
+    let mut node = Node::start_as(Target::chosen(), dir.path(), &[]).await;
     let bootstrap = node.bootstrap();
-    let Some(mut tools) = JavaTools::start().await else { return };
-    let Some(said) = run_script("committed.py", &[&bootstrap, "events", "readers"], "done", LIMIT).await
-    else {
-        return;
-    };
+    let mut tools = JavaTools::start().await;
+    let said = run_script("committed.py", &[&bootstrap, "events", "readers"], "done", LIMIT).await;
     assert_eq!(said, ["done"]);
     let mut groups = async |arguments: &[&str]| {
         let mut all = vec!["--bootstrap-server", &bootstrap];

@@ -3,14 +3,12 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use aquifer_compat::{LIMIT, Node, Target, aquifer, run_script};
-use aquifer_services::{Artifact, Process, free_port, http, or_skip};
+use aquifer_compat::{LIMIT, Node, aquifer, run_script};
+use aquifer_services::{Artifact, Process, free_port, http};
 
 #[tokio::test]
+#[ignore = "needs Prometheus and librdkafka"]
 async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &[("store.offload.interval.ms", "200")]).await;
     let get = async |path: &str| http::get(node.http_port(), path).await.expect("it answers");
@@ -22,9 +20,7 @@ async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() 
 
     // Write records, so that every metric family has samples, including families with labels.
     let write = ["write", &node.bootstrap(), "measured", "1000", "2000"];
-    if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("fill.py", &write, "written", LIMIT).await;
     let text = get("/metrics").await.body;
     for name in [
         "aquifer_wal_unoffloaded_bytes",
@@ -36,7 +32,7 @@ async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() 
         assert!(text.lines().any(|line| line.starts_with(name)), "no {name} in:\n{text}");
     }
     // Every metric must have a type and a help text under its own name.
-    let Some(promtool) = or_skip(Artifact::Promtool.find()) else { return };
+    let promtool = Artifact::Promtool.path();
     let mut check = Command::new(promtool);
     check.args(["check", "metrics"]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut check = check.spawn().expect("promtool starts");
@@ -49,10 +45,8 @@ async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() 
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary and Python"]
 async fn the_port_asks_for_a_password_over_tls_where_it_is_told_to() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let certs = dir.path().join("certs");
     let made = Command::new(aquifer()).args(["certs", "--host", "127.0.0.1", "--dir"]).arg(&certs).output();
@@ -88,7 +82,7 @@ async fn the_port_asks_for_a_password_over_tls_where_it_is_told_to() {
     let ca = certs.join("ca.pem").display().to_string();
     let said = run_script("scrape.py", &[&address, &ca, "hush"], "done", LIMIT).await;
     let text = std::fs::read_to_string(&log).unwrap_or_default();
-    assert!(said.is_none_or(|said| said == ["done"]), "{text}");
+    assert_eq!(said, ["done"], "{text}");
     assert!(!text.contains("hush"), "{text}");
     assert!(process.stop(LIMIT).await, "{text}");
 }

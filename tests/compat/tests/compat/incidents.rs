@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_compat::{LIMIT, Node, QuickstartCluster, Target, aquifer};
+use aquifer_compat::{LIMIT, Node, QuickstartCluster, aquifer};
 use aquifer_services::http;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
@@ -43,10 +43,8 @@ fn text_of(path: &Path) -> &str {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn every_tool_reports_a_lost_quorum_first() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start(dir.path(), 3).await;
     let bootstrap = cluster.bootstrap();
@@ -90,10 +88,8 @@ async fn every_tool_reports_a_lost_quorum_first() {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_missing_or_empty_store_is_reported_although_nothing_is_written() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &[]).await;
     let bootstrap = node.bootstrap();

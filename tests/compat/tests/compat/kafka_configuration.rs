@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::process::Command;
 
-use aquifer_compat::{JavaTools, LIMIT, Target, aquifer, run_script};
+use aquifer_compat::{JavaTools, LIMIT, aquifer, run_script};
 use aquifer_services::{Process, free_ports, http};
 
 /// What `config/server.properties` of Apache Kafka 4.3's distribution sets.
@@ -36,10 +36,8 @@ log.retention.check.interval.ms=300000
 ";
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn kafkas_own_file_and_four_lines_make_a_node() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let [port, internal, http] = free_ports();
     let mut properties = STOCK.replace("9092", &port.to_string()).replace("9093", &internal.to_string());
@@ -65,12 +63,9 @@ async fn kafkas_own_file_and_four_lines_make_a_node() {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     let bootstrap = format!("127.0.0.1:{port}");
-    if run_script("fill.py", &["write", &bootstrap, "stock", "100", "100"], "written", LIMIT).await.is_none()
-    {
-        return;
-    }
+    run_script("fill.py", &["write", &bootstrap, "stock", "100", "100"], "written", LIMIT).await;
     let read = run_script("fill.py", &["read", &bootstrap, "stock", "0"], "", LIMIT).await;
-    assert_eq!(read.expect("it ran before"), ["read 100"]);
+    assert_eq!(read, ["read 100"]);
     assert!(process.stop(LIMIT).await, "{}", log());
 
     // Each ignored option is logged once, with the reason.
@@ -85,8 +80,9 @@ async fn kafkas_own_file_and_four_lines_make_a_node() {
 
 /// Every option that Kafka documents is accepted in a file, and appears in DescribeConfigs.
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools"]
 async fn every_option_of_kafka_is_known() {
-    let Some(mut tools) = JavaTools::start().await else { return };
+    let mut tools = JavaTools::start().await;
     let page = tools.run("kafka.server.KafkaConfig", &[]).await.ok();
     let theirs: Vec<&str> = page
         .split("id=\"brokerconfigs_")

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{LatencyControl, QuickstartCluster, Script, Target, aquifer, java_program, kcat};
+use aquifer_compat::{LatencyControl, QuickstartCluster, Script, aquifer, java_program};
 use aquifer_services::free_ports;
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -18,21 +18,21 @@ struct Clients {
 }
 
 impl Clients {
-    async fn going(cluster: &QuickstartCluster) -> Option<Self> {
-        kcat()?;
-        let java = java_program("Client.java")?;
+    async fn going(cluster: &QuickstartCluster) -> Self {
+        let java = java_program("Client.java");
         let (bootstrap, partitions) = (cluster.bootstrap(), PARTITIONS.to_string());
-        let mut programs = vec![bootstrap.as_str(), &partitions];
+        let kcat = aquifer_services::kcat().display().to_string();
+        let mut programs = vec![bootstrap.as_str(), &partitions, &kcat];
         programs.extend(java.iter().map(String::as_str));
         let mut scripts = vec![
-            Script::start("moves.py", &[&bootstrap, "events", &partitions]).await?,
-            Script::start("programs.py", &programs).await?,
+            Script::start("moves.py", &[&bootstrap, "events", &partitions]).await,
+            Script::start("programs.py", &programs).await,
         ];
         for script in &mut scripts {
             script.expect("going", LIMIT).await;
         }
         let control = LatencyControl::measure(&mut scripts[0]).await;
-        Some(Self { scripts, control })
+        Self { scripts, control }
     }
 
     async fn tell(&mut self, word: &str) {
@@ -108,14 +108,11 @@ async fn status(cluster: &QuickstartCluster) -> serde_json::Value {
 }
 
 #[tokio::test]
+#[ignore = "needs kcat, Kafka's jars and librdkafka"]
 async fn a_rolling_restart_of_every_node_is_unseen_by_clients() {
-    if Target::chosen().skip_if_kafka() {
-        // This test applies only to Aquifer.
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start(dir.path(), 3).await;
-    let Some(mut clients) = Clients::going(&cluster).await else { return };
+    let mut clients = Clients::going(&cluster).await;
     for node in 1..=3 {
         until_safe(&cluster, node % 3 + 1, node).await;
         let command = cluster.terminate(node).await;
@@ -130,13 +127,11 @@ async fn a_rolling_restart_of_every_node_is_unseen_by_clients() {
 }
 
 #[tokio::test]
+#[ignore = "needs kcat, Kafka's jars and librdkafka"]
 async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 3).await;
-    let Some(mut clients) = Clients::going(&cluster).await else { return };
+    let mut clients = Clients::going(&cluster).await;
 
     let (code, said) = cluster.node_command(1, &["drain", "2"]).await;
     assert_eq!(code, 0, "{said}");
@@ -184,13 +179,11 @@ async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices(
 }
 
 #[tokio::test]
+#[ignore = "needs kcat, Kafka's jars and librdkafka"]
 async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 4).await;
-    let Some(mut clients) = Clients::going(&cluster).await else { return };
+    let mut clients = Clients::going(&cluster).await;
     let command = cluster.command(3);
     // The node handles its own decommission, so it must report completion before it exits.
     let (code, said) = cluster.node_command(3, &["decommission", "3", "--timeout", "120"]).await;
@@ -224,10 +217,8 @@ async fn ended(command: &mut tokio::process::Command) -> (Option<i32>, String) {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_controller_that_is_no_broker_ends_when_it_is_decommissioned_and_is_back_when_it_is_resumed() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 3).await;
     let [port, http] = free_ports();

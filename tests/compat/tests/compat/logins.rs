@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use aquifer_compat::{LIMIT, Secured, Target, run_script, script};
-use aquifer_services::{Artifact, Kdc, or_skip};
+use aquifer_compat::{LIMIT, Secured, run_script, script};
+use aquifer_services::{Artifact, Kdc};
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -41,18 +41,14 @@ async fn start(dir: &Path, kdc: &Kdc) -> Secured {
 }
 
 #[tokio::test]
+#[ignore = "needs Kerberos, kafka-python, franz-go and kafkajs"]
 async fn clients_of_other_makers_log_in_by_each_mechanism() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(programs) = or_skip(Artifact::Logins.find()) else { return };
-    let Some(python) = or_skip(Artifact::Clients.find()) else { return };
-    let Some(kdc) = or_skip(Kdc::start().await) else { return };
+    let programs = Artifact::Logins.path();
+    let python = Artifact::Clients.path();
+    let kdc = Kdc::start().await.expect("the KDC starts");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let home = dir.path().to_str().expect("UTF-8");
-    if run_script("idp.py", &[home], "done", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("idp.py", &[home], "done", LIMIT).await;
     let mut secured = start(dir.path(), &kdc).await;
     let program = |path: &Path, first: Option<&str>| {
         let mut command = Command::new(path);

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use aquifer_compat::{LIMIT, Node, QuickstartCluster, Target, aquifer, run_script};
-use aquifer_services::{Artifact, Process, free_port, http, or_skip};
+use aquifer_compat::{LIMIT, Node, QuickstartCluster, aquifer, run_script};
+use aquifer_services::{Artifact, Process, free_port, http};
 use serde_json::Value;
 
 fn monitoring(file: &str) -> PathBuf {
@@ -14,8 +14,9 @@ fn monitoring(file: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn each_alert_fires_when_it_should_and_only_then() {
-    let Some(promtool) = or_skip(Artifact::Promtool.find()) else { return };
+    let promtool = Artifact::Promtool.path();
     let tested = Command::new(promtool).args(["test", "rules"]).arg(monitoring("alerts.test.yml")).output();
     let tested = tested.expect("promtool starts");
     assert!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stderr));
@@ -61,17 +62,13 @@ fn commit_to_beginning(bootstrap: &str, topic: &str) {
 
 /// Existing dashboards for Kafka's exporters find the metrics that they query.
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn metrics_have_the_names_of_exporters_for_kafka() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let names = [("metrics.exporter.names", "kafka_exporter,jmx_exporter")];
     let mut node = Node::start(dir.path(), &names).await;
     let write = ["write", &node.bootstrap(), "orders", "300", "1000"];
-    if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("fill.py", &write, "written", LIMIT).await;
     commit_to_beginning(&node.bootstrap(), "orders");
     let expected = [
         "aquifer_topic_written_records_total{topic=\"orders\"} 300",
@@ -105,10 +102,8 @@ async fn metrics_have_the_names_of_exporters_for_kafka() {
 
 /// A group's coordinator queries the leaders of all partitions that the group reads.
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn lag_counts_partitions_of_all_nodes() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 3).await;
     let bootstrap = cluster.bootstrap();
@@ -141,11 +136,9 @@ async fn lag_counts_partitions_of_all_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "needs Prometheus and librdkafka"]
 async fn each_panel_shows_something_of_a_running_node() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(program) = or_skip(Artifact::Prometheus.find()) else { return };
+    let program = Artifact::Prometheus.path();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::prepare(dir.path(), &[]);
     // A TLS listener, so that a certificate's expiry is exported.
@@ -181,12 +174,8 @@ async fn each_panel_shows_something_of_a_running_node() {
         // Write records between scrapes, so that the rates are not zero.
         for round in 0.. {
             let topic = format!("watched-{round}");
-            if run_script("fill.py", &["write", &node.bootstrap(), &topic, "200", "2000"], "written", LIMIT)
-                .await
-                .is_none()
-            {
-                return;
-            }
+            run_script("fill.py", &["write", &node.bootstrap(), &topic, "200", "2000"], "written", LIMIT)
+                .await;
             run_script("fill.py", &["read", &node.bootstrap(), &topic, "0"], "read", LIMIT).await;
             commit_to_beginning(&node.bootstrap(), &topic);
             empty.clear();

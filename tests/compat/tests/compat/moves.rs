@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{QuickstartCluster, Target, run_script};
-use aquifer_services::{Artifact, or_skip};
+use aquifer_compat::{QuickstartCluster, run_script};
+use aquifer_services::Artifact;
 
 /// One move to each broker.
 const MOVES: u32 = 3;
@@ -13,12 +13,10 @@ const MOVES: u32 = 3;
 const STEP_LIMIT: Duration = Duration::from_secs(180);
 
 #[tokio::test]
+#[ignore = "needs the client matrix"]
 #[expect(clippy::print_stderr, reason = "the table is the source of the figures in the manual")]
 async fn moves_cause_no_loss_no_failed_write_and_no_rebalance_with_default_client_settings() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(installed) = or_skip(Artifact::Matrix.find()) else { return };
+    let installed = Artifact::Matrix.path();
     let moves = std::env::var("AQUIFER_MOVES")
         .map_or(MOVES, |moves| moves.parse().expect("AQUIFER_MOVES is a number"));
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -28,8 +26,7 @@ async fn moves_cause_no_loss_no_failed_write_and_no_rebalance_with_default_clien
     cluster.until_copies(3).await;
     let arguments = [installed.display().to_string(), cluster.bootstrap(), moves.to_string()];
     let arguments = arguments.each_ref().map(String::as_str);
-    if let Some(table) = run_script("moves_felt.py", &arguments, "|", STEP_LIMIT * (moves + 1)).await {
-        eprintln!("{}", table.join("\n"));
-    }
+    let table = run_script("moves_felt.py", &arguments, "|", STEP_LIMIT * (moves + 1)).await;
+    eprintln!("{}", table.join("\n"));
     cluster.stop().await;
 }

@@ -7,8 +7,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aquifer_compat::{LIMIT, Node, Target, aquifer, run_script, script};
-use aquifer_services::{Artifact, Minio, free_port, or_skip, skip};
+use aquifer_compat::{LIMIT, Node, aquifer, run_script, script};
+use aquifer_services::{Artifact, Minio, free_port};
 use tempfile::TempDir;
 
 fn temporary() -> TempDir {
@@ -35,10 +35,8 @@ fn assert_says(output: &str, words: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_bad_option_names_option_value_and_remedy() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = temporary();
     let file = "node.properties";
     refuses(dir.path(), &[("num.partition", "3")], &["num.partition", "did you mean 'num.partitions'", file])
@@ -60,10 +58,8 @@ async fn a_bad_option_names_option_value_and_remedy() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary"]
 fn a_configuration_is_checked_without_a_start() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = temporary();
     let file = dir.path().join("node.properties");
     let check = |text: &str| {
@@ -97,11 +93,9 @@ fn a_configuration_is_checked_without_a_start() {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn without_io_uring_the_remedy_is_named_and_works() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(python) = or_skip(Artifact::Python.find()) else { return };
+    let python = Artifact::Python.path();
     let without = script("without_io_uring.py");
     let wrapper = [python.to_str().expect("a path of letters"), without.to_str().expect("a path of letters")];
     let dir = temporary();
@@ -115,19 +109,17 @@ async fn without_io_uring_the_remedy_is_named_and_works() {
     node.start_through(&wrapper);
     node.start_again().await;
     let write = ["write", &node.bootstrap(), "threads", "200", "1000"];
-    run_script("fill.py", &write, "written", LIMIT).await.expect("Python is there");
+    run_script("fill.py", &write, "written", LIMIT).await;
     node.kill();
     node.start_again().await;
     let read = run_script("fill.py", &["read", &node.bootstrap(), "threads", "0"], "", LIMIT).await;
-    assert_eq!(read.expect("it ran before"), ["read 200"]);
+    assert_eq!(read, ["read 200"]);
     node.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_port_in_use_is_named() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = temporary();
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("it is bound").port();
@@ -139,31 +131,25 @@ async fn a_port_in_use_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn a_store_of_another_cluster_is_refused() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let (first, second) = (temporary(), temporary());
     let mut node = Node::start(first.path(), &[]).await;
     let write = ["write", &node.bootstrap(), "mine", "10", "100"];
-    if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("fill.py", &write, "written", LIMIT).await;
     node.stop().await;
     let url = format!("file://{}", first.path().join("store").display());
     refuses(second.path(), &[("store.url", &url)], &[&url, "cluster"]).await;
     let read = ["read", &node.bootstrap(), "mine", "0"];
     node.start_again().await;
-    let read = run_script("fill.py", &read, "", LIMIT).await.expect("it ran before");
+    let read = run_script("fill.py", &read, "", LIMIT).await;
     assert_eq!(read, ["read 10"], "the owner is not disturbed");
     node.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_first_start_waits_for_its_store_and_says_so() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = temporary();
     let endpoint = format!("http://127.0.0.1:{}", free_port());
     let mut settings = vec![
@@ -171,18 +157,13 @@ async fn a_first_start_waits_for_its_store_and_says_so() {
         ("store.s3.endpoint", endpoint.as_str()),
         ("store.s3.access.key", Minio::ACCESS_KEY),
         ("store.s3.secret.key", Minio::ACCESS_KEY),
-        ("store.start.wait.ms", "8000"),
+        ("store.start.wait.ms", "2000"),
     ];
-    let words = ["waiting for the object store", "store.start.wait.ms", "s3://bucket", "8s"];
-    let said = refuses(dir.path(), &settings, &words).await;
-    // The message is logged once, after five seconds plus the check in progress.
-    let waits = said.lines().filter(|line| line.contains("waiting for the object store"));
-    let waited: Vec<u32> =
-        waits.filter_map(|line| line.split("waited_s=").nth(1)?.split(' ').next()?.parse().ok()).collect();
-    assert!(matches!(waited[..], [5..8]), "{waited:?}:\n{said}");
+    // A unit test of `aquifer-tier` checks the log lines during the wait, in simulated time.
+    refuses(dir.path(), &settings, &["store.start.wait.ms", "s3://bucket", "2s"]).await;
 
     // A permanent error fails the start immediately.
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     let endpoint = minio.endpoint();
     settings[1].1 = &endpoint;
     settings[4].1 = "86400000";
@@ -193,10 +174,8 @@ async fn a_first_start_waits_for_its_store_and_says_so() {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn metadata_of_another_cluster_is_refused() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = temporary();
     let mut node = Node::start(dir.path(), &[]).await;
     node.stop().await;
@@ -205,17 +184,13 @@ async fn metadata_of_another_cluster_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn a_wal_frame_damaged_in_the_middle_is_told_with_its_place() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = temporary();
     let settings = [("store.offload.interval.ms", "3600000"), ("wal.size", "64MiB")];
     let mut node = Node::start(dir.path(), &settings).await;
     let write = ["write-marked", &node.bootstrap(), "marked", "20"];
-    if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("fill.py", &write, "written", LIMIT).await;
     node.kill();
     let path = damage(&dir.path().join("wal"), b"MARKED-0007-");
     let failed = node.try_start_again().await.expect_err("the WAL is damaged");
@@ -238,24 +213,20 @@ fn damage(dir: &Path, marker: &[u8]) -> PathBuf {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn a_truncated_object_fails_its_readers_only_and_is_named() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = temporary();
     let mut node = Node::start(dir.path(), &[]).await;
     let bootstrap = node.bootstrap();
     let write = ["write", &bootstrap, "hurt", "1000", "2000"];
-    if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("fill.py", &write, "written", LIMIT).await;
     node.stop().await;
     let store = dir.path().join("store");
     let hurt: BTreeSet<PathBuf> = files(&store).into_iter().filter(|path| size(path) > 100_000).collect();
     assert!(!hurt.is_empty(), "the records are in objects");
     node.start_again().await;
     let write = ["write", &bootstrap, "sound", "1000", "2000"];
-    run_script("fill.py", &write, "written", LIMIT).await.expect("it ran before");
+    run_script("fill.py", &write, "written", LIMIT).await;
     node.stop().await;
     node.start_again().await;
     for path in &hurt {
@@ -264,8 +235,8 @@ async fn a_truncated_object_fails_its_readers_only_and_is_named() {
     }
     let hurt_read = run_script("fill.py", &["read", &bootstrap, "hurt", "0"], "", LIMIT).await;
     let sound_read = run_script("fill.py", &["read", &bootstrap, "sound", "0"], "", LIMIT).await;
-    assert!(hurt_read.expect("it ran before")[0].starts_with("error"), "a consumer is told");
-    assert_eq!(sound_read.expect("it ran before"), ["read 1000"], "other partitions go on");
+    assert!(hurt_read[0].starts_with("error"), "a consumer is told");
+    assert_eq!(sound_read, ["read 1000"], "other partitions go on");
     let log = node.log();
     let named = hurt.iter().filter_map(|path| path.file_name()?.to_str()).any(|name| log.contains(name));
     assert!(named, "none of {hurt:?} is named in:\n{log}");
@@ -323,14 +294,9 @@ fn run(command: &mut Command) -> Result<(), String> {
 }
 
 #[tokio::test]
+#[ignore = "needs root and loop devices"]
 async fn a_full_disk_at_start_is_told_with_its_directory() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let disk = match SmallDisk::mount() {
-        Ok(disk) => disk,
-        Err(error) => return skip(&format!("a small disk needs root and loop devices: {error}")),
-    };
+    let disk = SmallDisk::mount().expect("a small disk needs root and loop devices");
     let dir = temporary();
     let wal = disk.path().join("wal").display().to_string();
     let settings = [("wal.dir", wal.as_str()), ("wal.size", "256MiB")];

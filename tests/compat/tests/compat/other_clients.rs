@@ -2,23 +2,22 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{Node, Script};
+use aquifer_compat::{Node, Script, Target};
 use aquifer_services::Artifact;
 
 const LIMIT: Duration = Duration::from_secs(180);
 
 async fn a_script_is_content(name: &str, settings: &[(&str, &str)]) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), settings).await;
-    let Some(script) = Script::start_with(Artifact::Clients, name, &[&node.bootstrap()]).await else {
-        return;
-    };
+    let mut node = Node::start_as(Target::chosen(), dir.path(), settings).await;
+    let script = Script::start_with(Artifact::Clients, name, &[&node.bootstrap()]).await;
     let said = script.finish(LIMIT).await;
     assert_eq!(said.last().map(String::as_str), Some("done"), "{said:?}");
     node.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "needs kafka-python"]
 async fn kafka_python_writes_reads_in_a_group_and_administers() {
     // The script's closed producers may send one more Metadata request that allows topic creation. That would
     // recreate the deleted topic, in Kafka too.
@@ -26,6 +25,7 @@ async fn kafka_python_writes_reads_in_a_group_and_administers() {
 }
 
 #[tokio::test]
+#[ignore = "needs aiokafka"]
 async fn aiokafka_writes_idempotently_and_reads_in_a_group() {
     a_script_is_content("aiokafka_client.py", &[]).await;
 }

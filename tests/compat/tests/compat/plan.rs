@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aquifer_compat::{LIMIT, Node, QuickstartCluster, Target, aquifer};
 use aquifer_harness::until;
-use aquifer_services::{Artifact, http, or_skip};
+use aquifer_services::http;
 use serde_json::Value;
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -76,6 +76,7 @@ fn assert_close(figures: &[(&str, f64, f64)]) {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn bytes_requests_and_objects_are_within_15_percent_of_a_real_run() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start_with(dir.path(), 3, &SCALED).await;
@@ -175,18 +176,19 @@ async fn measures(target: Target) {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn the_load_of_a_running_cluster_is_measured() {
     measures(Target::chosen()).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Apache Kafka"]
 async fn the_load_of_a_running_kafka_is_measured() {
-    if !Target::chosen().skip_if_kafka() && or_skip(Artifact::Kafka.find()).is_some() {
-        measures(Target::Kafka).await;
-    }
+    measures(Target::Kafka).await;
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn the_examples_of_the_manual_are_what_the_command_prints() {
     let manual = include_str!("../../../../docs/start/sizing.md");
     let examples: Vec<_> = manual.split("```console\n$ aquifer ").skip(1).collect();
@@ -202,6 +204,7 @@ async fn the_examples_of_the_manual_are_what_the_command_prints() {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_load_that_does_not_fit_and_a_flag_without_effect_are_reported() {
     let load = "plan --write-rate 2GB/s --retention 1d --partitions 500";
     for (flags, code, text) in [
@@ -218,6 +221,7 @@ async fn a_load_that_does_not_fit_and_a_flag_without_effect_are_reported() {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_plan_assumes_the_defaults_of_the_configuration_reference() {
     let reference = include_str!("../../../../docs/reference/configuration.md");
     let load = "plan --write-rate 1MB/s --retention 1d --partitions 1";

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use aquifer_compat::{JavaTools, LIMIT, Target, aquifer, kcat};
+use aquifer_compat::{JavaTools, LIMIT, aquifer, kcat};
 use aquifer_harness::follow_quickstart;
 use aquifer_services::evidence::Follower;
-use aquifer_services::{Minio, Process, free_port, or_skip};
+use aquifer_services::{Minio, Process, free_port};
 
 /// Runs `aquifer quickstart` to its end.
 async fn ended(dir: &Path, arguments: &[&str]) -> Output {
@@ -101,10 +101,8 @@ impl Quickstart {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn the_demo_verifies_its_records_and_says_so_twice_in_one_directory() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path().join("quickstart");
     for _ in 0..2 {
@@ -121,10 +119,8 @@ async fn the_demo_verifies_its_records_and_says_so_twice_in_one_directory() {
 }
 
 #[tokio::test]
+#[ignore = "needs kcat"]
 async fn what_it_tells_to_try_works_and_a_stop_leaves_nothing_in_the_wal() {
-    if Target::chosen().skip_if_kafka() || kcat().is_none() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path().join("quickstart");
     let first = Quickstart::start(&dir, &[]).await;
@@ -154,10 +150,8 @@ async fn beside(dir: &Path, words: &[&str]) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn aquifers_own_commands_work_as_told_and_find_the_node_by_themselves() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     for secure in [&[][..], &["--secure"]] {
         let place = dir.path().join(format!("of-{}", secure.len()));
@@ -180,11 +174,9 @@ async fn aquifers_own_commands_work_as_told_and_find_the_node_by_themselves() {
 }
 
 #[tokio::test]
+#[ignore = "needs kcat and Kafka's Java tools"]
 async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
-    let Some(mut tools) = JavaTools::start().await.filter(|_| kcat().is_some()) else { return };
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
+    let mut tools = JavaTools::start().await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path().join("it's here");
     let first = Quickstart::start(&dir, &["--secure"]).await;
@@ -207,7 +199,7 @@ async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
     assert!(tools.run(class, &[&settings[..], &["--list"]].concat()).await.ok().contains("User:ann"));
 
     // A client without a password is rejected.
-    let mut stranger = kcat().expect("it is there");
+    let mut stranger = kcat();
     let stranger = stranger.args(["-L", "-b", &address, "-m", "3"]).output().await.expect("it ends");
     assert!(!stranger.status.success(), "{}", String::from_utf8_lossy(&stranger.stdout));
     first.stop().await;
@@ -223,10 +215,8 @@ async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
 }
 
 #[tokio::test]
+#[ignore = "needs kcat"]
 async fn of_several_nodes_one_that_was_killed_is_started_again_as_told_and_all_stop_at_once() {
-    if Target::chosen().skip_if_kafka() || kcat().is_none() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path().join("it's here");
     let nodes = ["--nodes", "3"];
@@ -270,10 +260,8 @@ async fn of_several_nodes_one_that_was_killed_is_started_again_as_told_and_all_s
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn what_several_nodes_cannot_be_started_with_is_told_before_any_of_them_is() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let three = ["--nodes", "3", "--listen"];
     let cases = [
@@ -294,10 +282,8 @@ async fn what_several_nodes_cannot_be_started_with_is_told_before_any_of_them_is
 /// The other nodes wait for the failed node, so quickstart must check all nodes to report the failure
 /// promptly.
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn of_several_nodes_one_that_cannot_start_is_told_at_once_with_its_reason() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("it is bound").port();
@@ -312,10 +298,8 @@ async fn of_several_nodes_one_that_cannot_start_is_told_at_once_with_its_reason(
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn files_of_another_cluster_are_refused_with_both_names() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let [mine, other] = ["mine", "other"].map(|name| dir.path().join(name));
     for dir in [&mine, &other] {
@@ -334,11 +318,9 @@ async fn files_of_another_cluster_are_refused_with_both_names() {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_quickstart_runs_on_a_real_object_store() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("aquifer");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let endpoint = format!("store.s3.endpoint={}", minio.endpoint());

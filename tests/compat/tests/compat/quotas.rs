@@ -1,6 +1,6 @@
 //! Setting quotas, and their effect on clients.
 
-use aquifer_compat::{JavaTools, LIMIT, Node, Target, run_script};
+use aquifer_compat::{JavaTools, LIMIT, Node, run_script};
 
 const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
@@ -9,11 +9,9 @@ const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 const WINDOWS: [(&str, &str); 2] = [("quota.window.num", "1"), ("controller.quota.window.num", "1")];
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn clients_keep_to_the_quotas_that_kafkas_tool_sets() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(mut tools) = JavaTools::start().await else { return };
+    let mut tools = JavaTools::start().await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &WINDOWS).await;
     let bootstrap = node.bootstrap();
@@ -47,9 +45,8 @@ async fn clients_keep_to_the_quotas_that_kafkas_tool_sets() {
     assert!(said.contains("must be greater than 0"), "{said}");
 
     let arguments = [&*bootstrap, "app", "3000000", "500000", "3"];
-    if let Some(said) = run_script("quotas.py", &arguments, "done", LIMIT).await {
-        assert_eq!(said, ["done"]);
-    }
+    let said = run_script("quotas.py", &arguments, "done", LIMIT).await;
+    assert_eq!(said, ["done"]);
 
     configs("--alter --add-config controller_mutation_rate=0.1 --entity-type users --entity-default")
         .await

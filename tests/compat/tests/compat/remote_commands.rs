@@ -8,7 +8,6 @@ use std::time::Duration;
 use aquifer_compat::{LIMIT, Node, Target, aquifer};
 use aquifer_harness::follow_quickstart;
 use aquifer_services::evidence::Follower;
-use aquifer_services::{Artifact, or_skip};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -244,10 +243,8 @@ async fn a_stopped_node_is_reported(cluster: &SecuredCluster) {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn acls_decide_who_runs_node_commands_and_collects_bundles() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = SecuredCluster::start(dir.path()).await;
     cluster_permissions_apply(&cluster).await;
@@ -257,10 +254,8 @@ async fn acls_decide_who_runs_node_commands_and_collects_bundles() {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn anonymous_clients_make_changes_only_if_the_option_allows_it() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     for (settings, query, change) in [
         (&[][..], None, Some("has no authorizer")),
@@ -282,10 +277,8 @@ async fn anonymous_clients_make_changes_only_if_the_option_allows_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs Apache Kafka"]
 async fn apache_kafka_is_recognised() {
-    if Target::chosen().skip_if_kafka() || or_skip(Artifact::Kafka.find()).is_none() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut kafka = Node::start_as(Target::Kafka, &dir.path().join("kafka"), &[]).await;
     let output = run(dir.path(), &format!("node drain 1 -b {}", kafka.bootstrap()), &[]).await;

@@ -5,17 +5,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use aquifer_compat::{Node, Target, run_script};
-use aquifer_services::{Hdfs, Minio, or_skip};
+use aquifer_services::{Hdfs, Minio};
 
 const LIMIT: Duration = Duration::from_secs(240);
 
 /// Covers every combination of codec, size, key and header, across three starts of the node.
-async fn everything_comes_back(settings: &[(&str, &str)]) {
+async fn everything_comes_back(target: Target, settings: &[(&str, &str)]) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), settings).await;
+    let mut node = Node::start_as(target, dir.path(), settings).await;
     let bootstrap = node.bootstrap();
     let write = ["write", &bootstrap, "first"];
-    let Some(written) = run_script("matrix.py", &write, "partition", LIMIT).await else { return };
+    let written = run_script("matrix.py", &write, "partition", LIMIT).await;
     assert_eq!(written.len(), 15, "five codecs, three partitions");
     assert_read(&written, &bootstrap, "first", "from the cache").await;
 
@@ -24,7 +24,7 @@ async fn everything_comes_back(settings: &[(&str, &str)]) {
     assert_read(&written, &bootstrap, "first", "from the store, after a graceful stop").await;
 
     let write = ["write", &bootstrap, "second"];
-    let written_second = run_script("matrix.py", &write, "partition", LIMIT).await.expect("it ran before");
+    let written_second = run_script("matrix.py", &write, "partition", LIMIT).await;
     node.kill();
     node.start_again().await;
     assert_read(&written_second, &bootstrap, "second", "from the WAL and the store, after a kill").await;
@@ -34,7 +34,6 @@ async fn everything_comes_back(settings: &[(&str, &str)]) {
 
 async fn assert_read(written: &[String], bootstrap: &str, prefix: &str, how: &str) {
     let read = run_script("matrix.py", &["read", bootstrap, prefix], "partition", LIMIT).await;
-    let read = read.expect("it ran before");
     for (written, read) in written.iter().zip(&read) {
         assert_eq!(written, read, "{how}");
     }
@@ -42,34 +41,34 @@ async fn assert_read(written: &[String], bootstrap: &str, prefix: &str, how: &st
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn everything_written_comes_back_on_the_file_store() {
-    everything_comes_back(&[]).await;
+    everything_comes_back(Target::chosen(), &[]).await;
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO and librdkafka"]
 async fn everything_written_comes_back_on_minio() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("aquifer");
-    everything_comes_back(&[
-        ("store.url", "s3://aquifer/round/trip"),
-        ("store.s3.endpoint", &minio.endpoint()),
-        ("store.s3.access.key", Minio::ACCESS_KEY),
-        ("store.s3.secret.key", Minio::ACCESS_KEY),
-    ])
+    everything_comes_back(
+        Target::Aquifer,
+        &[
+            ("store.url", "s3://aquifer/round/trip"),
+            ("store.s3.endpoint", &minio.endpoint()),
+            ("store.s3.access.key", Minio::ACCESS_KEY),
+            ("store.s3.secret.key", Minio::ACCESS_KEY),
+        ],
+    )
     .await;
 }
 
 #[tokio::test]
+#[ignore = "needs HDFS and librdkafka"]
 async fn everything_written_comes_back_on_hdfs() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(hdfs) = or_skip(Hdfs::start(3).await) else { return };
+    let hdfs = Hdfs::start(3).await.expect("HDFS starts");
     let url = format!("hdfs://{}/aquifer/round-trip", hdfs.address());
-    everything_comes_back(&[("store.url", &url)]).await;
+    everything_comes_back(Target::Aquifer, &[("store.url", &url)]).await;
 }
 
 /// The replay's size: several GB, more on demand.
@@ -78,18 +77,19 @@ fn replay_megabytes() -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn a_replay_with_small_fetch_limits_counts_every_offset() {
     const REPLAY_LIMIT: Duration = Duration::from_secs(1_800);
     let dir = tempfile::tempdir_in(replay_dir()).expect("a temporary directory");
     let settings = [("cache.log.bytes", "16MiB"), ("cache.block.bytes", "32MiB"), ("wal.size", "1GiB")];
-    let mut node = Node::start(dir.path(), &settings).await;
+    let mut node = Node::start_as(Target::chosen(), dir.path(), &settings).await;
     let (bootstrap, megabytes) = (node.bootstrap(), replay_megabytes());
     let write = ["write", &bootstrap, "replay", &megabytes];
-    let Some(written) = run_script("replay.py", &write, "written", REPLAY_LIMIT).await else { return };
+    let written = run_script("replay.py", &write, "written", REPLAY_LIMIT).await;
     node.stop().await;
     node.start_again().await;
     let read = ["read", &bootstrap, "replay", &megabytes];
-    let counted = run_script("replay.py", &read, "counted", REPLAY_LIMIT).await.expect("it ran before");
+    let counted = run_script("replay.py", &read, "counted", REPLAY_LIMIT).await;
     assert_eq!(written[0].strip_prefix("written"), counted[0].strip_prefix("counted"));
     node.stop().await;
 }

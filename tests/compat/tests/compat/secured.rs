@@ -3,14 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
-use aquifer_compat::{JavaTools, LIMIT, Node, Script, Secured, Target, aquifer, kcat, run_script, script};
-use aquifer_services::{Kdc, free_port, or_skip, skip};
+use aquifer_compat::{JavaTools, LIMIT, Node, Script, Secured, aquifer, kcat, run_script, script};
+use aquifer_services::{Kdc, free_port};
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn users_log_in_and_do_what_acls_allow() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::prepare(dir.path(), &[]);
     let secured = format!("127.0.0.1:{}", free_port());
@@ -29,7 +27,7 @@ async fn users_log_in_and_do_what_acls_allow() {
         ("audit.log", audit.to_str().expect("UTF-8")),
     ]);
     node.start_again().await;
-    let Some(said) = run_script("secured.py", &[&secured], "done", LIMIT).await else { return };
+    let said = run_script("secured.py", &[&secured], "done", LIMIT).await;
     assert_eq!(said, ["done"]);
     for secret in ["admin-secret", "ann-secret", "eve-secret"] {
         assert!(!node.log().contains(secret), "a password is in the log");
@@ -51,10 +49,8 @@ async fn users_log_in_and_do_what_acls_allow() {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn the_first_user_comes_with_the_cluster_and_others_from_a_file() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::prepare(dir.path(), &[]);
     let secured = format!("127.0.0.1:{}", free_port());
@@ -92,7 +88,7 @@ async fn the_first_user_comes_with_the_cluster_and_others_from_a_file() {
         "a second run changes nothing"
     );
 
-    let Some(said) = run_script("first_user.py", &[&secured], "done", LIMIT).await else { return };
+    let said = run_script("first_user.py", &[&secured], "done", LIMIT).await;
     assert_eq!(said, ["done"]);
     // The option has no effect on an existing cluster, so the node logs a message if it lists another user.
     node.stop().await;
@@ -106,10 +102,8 @@ async fn the_first_user_comes_with_the_cluster_and_others_from_a_file() {
 }
 
 #[test]
+#[ignore = "needs the aquifer binary"]
 fn a_check_opens_keystores_and_says_what_is_wrong_with_each() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let keystore = dir.path().join("host-localhost/keystore.pem");
     let certs = Command::new(aquifer())
@@ -146,16 +140,11 @@ fn a_check_opens_keystores_and_says_what_is_wrong_with_each() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenSSL, keytool and librdkafka"]
 async fn clients_come_in_by_tls_whatever_the_keystore() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let files = dir.path().join("certificates");
     std::fs::create_dir(&files).expect("a new directory");
-    if Command::new("keytool").arg("-help").output().is_err() {
-        return skip("TLS listeners: keytool is missing, install a JDK 17");
-    }
     let made = Command::new(script("certificates.sh")).arg(&files).output().expect("bash runs");
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
 
@@ -186,17 +175,15 @@ async fn clients_come_in_by_tls_whatever_the_keystore() {
     ]);
     node.start_again().await;
     let arguments = [files.to_str().expect("UTF-8"), &pem, &pkcs12, &jks];
-    let Some(said) = run_script("tls.py", &arguments, "done", LIMIT).await else { return };
+    let said = run_script("tls.py", &arguments, "done", LIMIT).await;
     assert_eq!(said, ["done"]);
     assert!(node.metrics().await.expect("it serves metrics").contains("certificate_end_timestamp_seconds"));
     node.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn an_identity_providers_users_log_in_by_their_tokens() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut secured = Secured::prepare(dir.path(), "OAUTHBEARER");
     let provider = free_port().to_string();
@@ -218,32 +205,29 @@ async fn an_identity_providers_users_log_in_by_their_tokens() {
     ]);
     secured.node.start_again().await;
     let arguments = [&provider, home, &ca, secured.brokers()[0], secured.brokers()[1]];
-    let Some(mut script) = Script::start("tokens.py", &arguments).await else { return };
+    let mut script = Script::start("tokens.py", &arguments).await;
     script.expect("token", LIMIT).await;
     let failed = format!("cannot load the OAUTHBEARER JWKS from {keys}");
     assert!(secured.node.log().contains(&failed), "the log says why nobody could log in at first");
 
     let token = format!("file://{home}/token");
     let allowed = format!("org.apache.kafka.sasl.oauthbearer.allowed.urls={token}");
-    if let Some(mut java) = JavaTools::start_with(&[&allowed]).await {
-        let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin";
-        let login = format!(
-            "sasl.mechanism=OAUTHBEARER\nsasl.jaas.config={module}Module required;\n\
-             sasl.login.callback.handler.class={module}CallbackHandler\nsasl.oauthbearer.token.endpoint.url={token}\n"
-        );
-        java_lists_topics(&mut java, dir.path(), &login, secured.brokers(), "anns").await;
-    }
+    let mut java = JavaTools::start_with(&[&allowed]).await;
+    let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLogin";
+    let login = format!(
+        "sasl.mechanism=OAUTHBEARER\nsasl.jaas.config={module}Module required;\n\
+         sasl.login.callback.handler.class={module}CallbackHandler\nsasl.oauthbearer.token.endpoint.url={token}\n"
+    );
+    java_lists_topics(&mut java, dir.path(), &login, secured.brokers(), "anns").await;
     script.tell("enough").await;
     script.finish(LIMIT).await;
     secured.node.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "needs Kerberos, kcat and Kafka's Java tools"]
 async fn users_of_kerberos_log_in_by_their_tickets() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(kdc) = or_skip(Kdc::start().await) else { return };
+    let kdc = Kdc::start().await.expect("the KDC starts");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut secured = Secured::prepare(dir.path(), "GSSAPI");
     let keytab = kdc.add_service("kafka").expect("the KDC takes new services");
@@ -268,38 +252,32 @@ async fn users_of_kerberos_log_in_by_their_tickets() {
     secured.node.start_again().await;
 
     let conf = format!("java.security.krb5.conf={}", kdc.config().display());
-    if let Some(mut java) = JavaTools::start_with(&[&conf]).await {
-        let jaas = login(&kdc.keytab(), Kdc::USER);
-        let login =
-            format!("sasl.mechanism=GSSAPI\nsasl.kerberos.service.name=kafka\nsasl.jaas.config={jaas}\n");
-        java_makes_topic(&mut java, dir.path(), &login, secured.brokers()[0], "hers").await;
-        java_lists_topics(&mut java, dir.path(), &login, secured.brokers(), "hers").await;
-    }
-    if let Some(mut kcat) = kcat() {
-        let settings = [
-            "security.protocol=SASL_PLAINTEXT",
-            "sasl.mechanism=GSSAPI",
-            "sasl.kerberos.service.name=kafka",
-            &format!("sasl.kerberos.principal={}", Kdc::USER),
-            &format!("sasl.kerberos.keytab={}", kdc.keytab().display()),
-        ];
-        kcat.env("KRB5_CONFIG", kdc.config()).env("KRB5CCNAME", dir.path().join("tickets"));
-        kcat.args(["-L", "-b", secured.brokers()[0]])
-            .args(settings.iter().flat_map(|setting| ["-X", setting]));
-        let output =
-            tokio::time::timeout(LIMIT, kcat.output()).await.expect("it ends in time").expect("kcat runs");
-        let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        assert!(out.contains("Metadata for "), "librdkafka does not log in: {out}{err}");
-    }
+    let mut java = JavaTools::start_with(&[&conf]).await;
+    let jaas = login(&kdc.keytab(), Kdc::USER);
+    let login = format!("sasl.mechanism=GSSAPI\nsasl.kerberos.service.name=kafka\nsasl.jaas.config={jaas}\n");
+    java_makes_topic(&mut java, dir.path(), &login, secured.brokers()[0], "hers").await;
+    java_lists_topics(&mut java, dir.path(), &login, secured.brokers(), "hers").await;
+    let mut kcat = kcat();
+    let settings = [
+        "security.protocol=SASL_PLAINTEXT",
+        "sasl.mechanism=GSSAPI",
+        "sasl.kerberos.service.name=kafka",
+        &format!("sasl.kerberos.principal={}", Kdc::USER),
+        &format!("sasl.kerberos.keytab={}", kdc.keytab().display()),
+    ];
+    kcat.env("KRB5_CONFIG", kdc.config()).env("KRB5CCNAME", dir.path().join("tickets"));
+    kcat.args(["-L", "-b", secured.brokers()[0]]).args(settings.iter().flat_map(|setting| ["-X", setting]));
+    let output =
+        tokio::time::timeout(LIMIT, kcat.output()).await.expect("it ends in time").expect("kcat runs");
+    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(out.contains("Metadata for "), "librdkafka does not log in: {out}{err}");
     secured.node.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools"]
 async fn delegation_tokens_log_in_for_their_owner_until_they_end() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(mut java) = JavaTools::start().await else { return };
+    let mut java = JavaTools::start().await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut secured = Secured::prepare(dir.path(), "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
     let class = "org.apache.kafka.common.security";

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{Node, Target};
+use aquifer_compat::Node;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
@@ -28,10 +28,8 @@ async fn brokers_told_first(port: u16) -> i32 {
 /// librdkafka's administrative calls wait for a minute after a response that describes a cluster without
 /// brokers.
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn a_node_that_answers_knows_itself() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::prepare(dir.path(), &[]);
     for _ in 0..3 {

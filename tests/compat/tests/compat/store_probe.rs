@@ -8,8 +8,8 @@ use std::thread;
 use std::time::Duration;
 use std::{io::Read, io::Write};
 
-use aquifer_compat::{LIMIT, Node, Target, aquifer, run_script};
-use aquifer_services::{Hdfs, Kdc, Minio, Protection, or_skip};
+use aquifer_compat::{LIMIT, Node, aquifer, run_script};
+use aquifer_services::{Hdfs, Kdc, Minio, Protection};
 
 const NOTHING: &[(&str, &str)] = &[];
 
@@ -37,14 +37,12 @@ fn assert_usable(output: &Output) {
 }
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_directory_and_minio_are_probed_and_a_bad_store_is_an_exit_code() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     assert_usable(&probe(&format!("file://{}/new", dir.path().display()), &[], NOTHING).await);
 
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("bucket");
     let endpoint = minio.endpoint();
     let key = Minio::ACCESS_KEY;
@@ -100,11 +98,9 @@ const KEYS: &str = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentit
     </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
 
 #[tokio::test]
+#[ignore = "needs MinIO"]
 async fn minio_is_found_by_the_variables_that_aws_tools_share() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(minio) = or_skip(Minio::start().await) else { return };
+    let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("bucket");
     let endpoint = minio.endpoint();
     let keys = [("AWS_ACCESS_KEY_ID", Minio::ACCESS_KEY), ("AWS_SECRET_ACCESS_KEY", Minio::ACCESS_KEY)];
@@ -120,10 +116,8 @@ async fn minio_is_found_by_the_variables_that_aws_tools_share() {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn temporary_keys_are_shown_with_their_token() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let (endpoint, requests) = strict_service();
     let endpoint = ("AWS_ENDPOINT_URL", endpoint.as_str());
     let session = [
@@ -157,13 +151,11 @@ async fn temporary_keys_are_shown_with_their_token() {
 }
 
 #[tokio::test]
+#[ignore = "needs HDFS, Kerberos and librdkafka"]
 async fn hdfs_with_kerberos_is_probed_by_keytab_and_by_ticket_and_serves_a_node() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(kdc) = or_skip(Kdc::start().await) else { return };
+    let kdc = Kdc::start().await.expect("the KDC starts");
     let started = Hdfs::start_with_kerberos(1, &kdc, Protection::Privacy).await;
-    let Some(hdfs) = or_skip(started) else { return };
+    let hdfs = started.expect("HDFS starts");
     let url = format!("hdfs://{}/aquifer", hdfs.address());
     let (config, keytab) = (hdfs.config_dir().display().to_string(), kdc.keytab().display().to_string());
     let environment = [("KRB5_CONFIG", kdc.config())];
@@ -199,12 +191,10 @@ async fn hdfs_with_kerberos_is_probed_by_keytab_and_by_ticket_and_serves_a_node(
     }
     node.start_again().await;
     let write = ["write", &node.bootstrap(), "kerberos", "1000", "2000"];
-    if run_script("fill.py", &write, "written", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("fill.py", &write, "written", LIMIT).await;
     node.stop().await;
     node.start_again().await;
     let read = run_script("fill.py", &["read", &node.bootstrap(), "kerberos", "0"], "", LIMIT).await;
-    assert_eq!(read.expect("it ran before"), ["read 1000"]);
+    assert_eq!(read, ["read 1000"]);
     node.stop().await;
 }

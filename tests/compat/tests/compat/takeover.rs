@@ -5,7 +5,7 @@ use std::fs;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use aquifer_compat::{QuickstartCluster, Script, Target, aquifer, run_script};
+use aquifer_compat::{QuickstartCluster, Script, aquifer, run_script};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const PARTITIONS: usize = 6;
@@ -17,18 +17,12 @@ fn rounds() -> u16 {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_lost() {
-    if Target::chosen().skip_if_kafka() {
-        // This test applies only to Aquifer.
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start(dir.path(), NODES).await;
     let bootstrap = cluster.bootstrap();
-    let Some(mut script) = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await
-    else {
-        return;
-    };
+    let mut script = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await;
     script.expect("going", LIMIT).await;
     for round in 0..rounds() {
         let node = round % NODES + 1;
@@ -57,18 +51,12 @@ async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_l
 
 /// In each round, only the node's metadata and the store survive.
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn a_killed_node_without_a_durable_disk_leaves_nothing_acknowledged_behind() {
-    if Target::chosen().skip_if_kafka() {
-        // This test applies only to Aquifer.
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start_with(dir.path(), NODES, &["wal.mode=object"]).await;
     let bootstrap = cluster.bootstrap();
-    let Some(mut script) = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await
-    else {
-        return;
-    };
+    let mut script = Script::start("moves.py", &[&bootstrap, "events", &PARTITIONS.to_string()]).await;
     script.expect("going", LIMIT).await;
     for round in 0..rounds() {
         let node = round % NODES + 1;
@@ -119,19 +107,14 @@ async fn lose_two_disks(cluster: &mut QuickstartCluster) -> Command {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
-    if Target::chosen().skip_if_kafka() {
-        // This test applies only to Aquifer.
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start(dir.path(), NODES).await;
     cluster.until_copies(3).await;
     let bootstrap = cluster.bootstrap();
     let fill = ["write", &bootstrap, "kept", "3000", "100"];
-    if run_script("fill.py", &fill, "written", LIMIT).await.is_none() {
-        return;
-    }
+    run_script("fill.py", &fill, "written", LIMIT).await;
     let two = lose_two_disks(&mut cluster).await;
     let said = until_told(&cluster, 1, 2, "0 intact copies responded, but recovery requires 1").await;
     assert!(said.contains("aquifer recover 2 --accept-loss"), "{said}");
@@ -146,7 +129,7 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
         cluster.until_ready(node).await;
     }
     let read = run_script("fill.py", &["read", &bootstrap, "kept", "0"], "read", LIMIT).await;
-    assert_eq!(read.expect("it ran before"), ["read 3000"], "the third node has copies of all of it");
+    assert_eq!(read, ["read 3000"], "the third node has copies of all of it");
 
     let _gone = lose_two_disks(&mut cluster).await;
     // Each starting node recovers its own segments. Either of them can accept the loss of the third node's
@@ -160,8 +143,6 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
     for node in [1, 3] {
         cluster.until_ready(node).await;
     }
-    run_script("fill.py", &["write", &bootstrap, "later", "500", "100"], "written", LIMIT)
-        .await
-        .expect("it ran before");
+    run_script("fill.py", &["write", &bootstrap, "later", "500", "100"], "written", LIMIT).await;
     cluster.stop().await;
 }

@@ -1,10 +1,9 @@
 //! A transaction's records are visible either completely or not at all, regardless of node failures.
 
-use std::collections::BTreeMap;
 use std::process::Stdio;
 use std::time::Duration;
 
-use aquifer_compat::{JavaTools, Node, Script, Target, java_program, run_script};
+use aquifer_compat::{JavaTools, Node, Script, Target, assert_answers_as_kafka, java_program, run_script};
 use aquifer_services::evidence;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
@@ -25,42 +24,30 @@ const ON_PURPOSE: &[(&str, &str)] = &[
 const COMMIT_AFTER_ABORT: &str =
     "PRODUCER_FENCED, as in Kafka's releases after 4.4 (KAFKA-20785): INVALID_TXN_STATE is fatal";
 
-/// What a broker answers to the calls of transactional producers.
-async fn answers(target: Target, words: &[String]) -> BTreeMap<String, String> {
+#[tokio::test]
+#[ignore = "needs Kafka's jars"]
+async fn each_call_of_a_transactional_producer_is_answered_as_kafka_answers_it() {
+    let words = java_program("TransactionCalls.java");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let quick = [("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500")];
-    let mut node = Node::start_as(target, dir.path(), &quick).await;
+    let mut node = Node::start_as(Target::chosen(), dir.path(), &quick).await;
     let mut calls = Command::new(&words[0]);
     calls.args(&words[1..]).arg(node.bootstrap()).kill_on_drop(true);
     let output = timeout(LIMIT, calls.output()).await.expect("it ends").expect("java starts");
     let said = String::from_utf8(output.stdout).expect("text");
-    assert!(said.ends_with("done\n"), "{target:?}: {said}\n{}", String::from_utf8_lossy(&output.stderr));
+    assert!(said.ends_with("done\n"), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
     node.stop().await;
-    let answers = said.lines().filter_map(|line| line.strip_prefix("answer ")?.split_once(" -> "));
-    answers.map(|(call, answer)| (call.to_owned(), answer.to_owned())).collect()
+    let answers: Vec<_> = said.lines().filter_map(|line| line.strip_prefix("answer ")).collect();
+    assert_answers_as_kafka("transactions", &answers, ON_PURPOSE);
 }
 
 #[tokio::test]
-async fn each_call_of_a_transactional_producer_is_answered_as_kafka_answers_it() {
-    let Some(words) = java_program("TransactionCalls.java") else { return };
-    let (ours, kafkas) = (answers(Target::chosen(), &words).await, answers(Target::Kafka, &words).await);
-    let mut differences = Vec::new();
-    for (call, theirs) in &kafkas {
-        let our = ours.get(call).map_or("nothing", String::as_str);
-        if (our != theirs) != ON_PURPOSE.iter().any(|(known, _)| known == call) {
-            differences.push(format!("{call}\n    Kafka   {theirs}\n    Aquifer {our}"));
-        }
-    }
-    assert!(differences.is_empty(), "{} of {}:\n{}", differences.len(), kafkas.len(), differences.join("\n"));
-}
-
-#[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn a_transaction_that_is_open_when_the_node_is_killed_is_committed_afterwards() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), &[("group.min.session.timeout.ms", "6000")]).await;
-    let Some(mut script) = Script::start("transactions.py", &[&node.bootstrap(), "events"]).await else {
-        return;
-    };
+    let mut node =
+        Node::start_as(Target::chosen(), dir.path(), &[("group.min.session.timeout.ms", "6000")]).await;
+    let mut script = Script::start("transactions.py", &[&node.bootstrap(), "events"]).await;
     script.expect("open", LIMIT).await;
     node.kill();
     node.start_again().await;
@@ -72,16 +59,16 @@ async fn a_transaction_that_is_open_when_the_node_is_killed_is_committed_afterwa
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn a_topic_is_copied_exactly_once_while_its_node_is_killed() {
     const RECORDS: &str = "3000";
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), &[("group.min.session.timeout.ms", "6000")]).await;
+    let mut node =
+        Node::start_as(Target::chosen(), dir.path(), &[("group.min.session.timeout.ms", "6000")]).await;
     let bootstrap = node.bootstrap();
-    let Some(words) = java_program("Copy.java") else { return };
+    let words = java_program("Copy.java");
     let arguments = [bootstrap.as_str(), "source", "copy", RECORDS];
-    let Some(_) = run_script("copied.py", &[&["fill"], &arguments[..]].concat(), "done", LIMIT).await else {
-        return;
-    };
+    run_script("copied.py", &[&["fill"], &arguments[..]].concat(), "done", LIMIT).await;
     let mut copy = Command::new(&words[0])
         .args(&words[1..])
         .args(arguments)
@@ -109,17 +96,18 @@ async fn a_topic_is_copied_exactly_once_while_its_node_is_killed() {
     timeout(LIMIT, rest).await.expect("the copy ends");
     assert!(copy.wait().await.expect("it ended").success());
     let check = [&["check"], &arguments[..]].concat();
-    run_script("copied.py", &check, "done", LIMIT).await.expect("it ran before");
+    run_script("copied.py", &check, "done", LIMIT).await;
     node.stop().await;
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn the_transactions_tool_lists_describes_and_aborts() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::start(dir.path(), &[]).await;
+    let mut node = Node::start_as(Target::chosen(), dir.path(), &[]).await;
     let bootstrap = node.bootstrap();
-    let Some(mut tools) = JavaTools::start().await else { return };
-    let Some(mut script) = Script::start("transactions.py", &[&bootstrap, "events"]).await else { return };
+    let mut tools = JavaTools::start().await;
+    let mut script = Script::start("transactions.py", &[&bootstrap, "events"]).await;
     script.expect("open", LIMIT).await;
     let mut transactions = async |arguments: &[&str]| {
         let mut all = vec!["--bootstrap-server", &bootstrap];
@@ -142,10 +130,8 @@ async fn the_transactions_tool_lists_describes_and_aborts() {
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn a_transaction_that_nobody_ends_is_counted_found_and_aborted() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = [
         // Else the batch is refused.
@@ -155,8 +141,8 @@ async fn a_transaction_that_nobody_ends_is_counted_found_and_aborted() {
     ];
     let mut node = Node::start(dir.path(), &settings).await;
     let bootstrap = node.bootstrap();
-    let Some(mut tools) = JavaTools::start().await else { return };
-    let Some(mut script) = Script::start("hanging.py", &[&bootstrap, "events"]).await else { return };
+    let mut tools = JavaTools::start().await;
+    let mut script = Script::start("hanging.py", &[&bootstrap, "events"]).await;
     script.expect("hanging", LIMIT).await;
     until_hanging(&node, 1).await;
     let find = ["--bootstrap-server", &bootstrap, "find-hanging", "--broker-id", "1"];

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_compat::{QuickstartCluster, Target};
+use aquifer_compat::QuickstartCluster;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -12,10 +12,8 @@ use super::cli::{Cli, column};
 const STALL: Duration = Duration::from_millis(1500);
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn partitions_move_and_a_stall_is_measured_in_a_cluster() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster =
         QuickstartCluster::start_with(dir.path(), 3, &["auto.leader.rebalance.enable=false"]).await;

@@ -11,7 +11,6 @@ mod tokens;
 mod transactions;
 
 use aquifer_compat::{Node, Target};
-use aquifer_services::{Artifact, or_skip};
 
 use cli::Cli;
 
@@ -41,13 +40,13 @@ async fn all_commands(target: Target) {
 }
 
 #[tokio::test]
+#[ignore = "needs librdkafka"]
 async fn commands_work_with_aquifer() {
     all_commands(Target::chosen()).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Apache Kafka and librdkafka"]
 async fn commands_work_with_kafka() {
-    if !Target::chosen().skip_if_kafka() && or_skip(Artifact::Kafka.find()).is_some() {
-        all_commands(Target::Kafka).await;
-    }
+    all_commands(Target::Kafka).await;
 }

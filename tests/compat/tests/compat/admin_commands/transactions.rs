@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::cli::{Cli, column};
 
 pub(crate) async fn hanging(cli: &Cli, bootstrap: &str) {
-    let Some(mut script) = Script::start("hanging.py", &[bootstrap, "events"]).await else { return };
+    let mut script = Script::start("hanging.py", &[bootstrap, "events"]).await;
     script.expect("hanging", LIMIT).await;
     let found = cli.run("transaction find-hanging --broker 1 --older-than 0s --format json", "").await;
     assert_eq!(found.code, Some(3), "{found:?}");
@@ -25,9 +25,7 @@ pub(crate) async fn hanging(cli: &Cli, bootstrap: &str) {
 
 pub(crate) async fn open(cli: &Cli, bootstrap: &str) {
     cli.create("ledger", "--partitions 1").await;
-    let Some(mut script) = Script::start("terminated.py", &[bootstrap, "ledger", "payments"]).await else {
-        return;
-    };
+    let mut script = Script::start("terminated.py", &[bootstrap, "ledger", "payments"]).await;
     script.expect("open", LIMIT).await;
     let ids = async |filter: &str| {
         column(&cli.json(&format!("transaction list {filter}")).await, "transactional_id")

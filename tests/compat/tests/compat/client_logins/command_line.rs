@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use aquifer_compat::LIMIT;
+use aquifer_compat::{LIMIT, Target};
 use aquifer_services::http;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
@@ -45,8 +45,9 @@ fn client_credentials(site: &Site, secret: &str, scope: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Kerberos and Python"]
 async fn commands_log_in_with_kerberos_oauth_and_delegation_tokens() {
-    let Some(mut site) = Site::start("GSSAPI,OAUTHBEARER,SCRAM-SHA-256").await else { return };
+    let mut site = Site::start(Target::chosen(), "GSSAPI,OAUTHBEARER,SCRAM-SHA-256").await;
     kerberos_logins(&site).await;
     oauth_logins(&site).await;
     delegation_token_logins(&site).await;

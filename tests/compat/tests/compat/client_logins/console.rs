@@ -4,8 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use aquifer_compat::{LIMIT, Target, script};
+use aquifer_services::Artifact;
 use aquifer_services::http::{self, Response};
-use aquifer_services::{Artifact, or_skip};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -40,11 +40,9 @@ async fn assert_acls_apply(site: &Site, signed_in: &Response, user: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Kerberos, Python and Chromium"]
 async fn users_sign_in_with_kerberos_or_oauth_and_their_acls_apply() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(mut site) = Site::start("GSSAPI,OAUTHBEARER").await else { return };
+    let mut site = Site::start(Target::Aquifer, "GSSAPI,OAUTHBEARER").await;
     site.kdc.add_user("bob", "bob-secret", 600).expect("the KDC accepts a user");
     site.kdc.add_user("carol", "carol-secret", 8).expect("the KDC accepts a user");
     tokio::join!(with_kerberos(&site), with_pasted_tokens(&site), the_session_ends_with_the_ticket(&site));
@@ -131,7 +129,7 @@ async fn at_the_provider(site: &Site) {
 }
 
 async fn in_a_browser(site: &Site) {
-    let Some(modules) = or_skip(Artifact::Browser.find()) else { return };
+    let modules = Artifact::Browser.path();
     let mut node = Command::new("node");
     node.arg(script("console_sign_in.js"))
         .arg(modules)

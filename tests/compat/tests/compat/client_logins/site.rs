@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use aquifer_compat::{LIMIT, Node, Script, Target, aquifer};
-use aquifer_services::{Kdc, free_port, or_skip};
+use aquifer_services::{Kdc, free_port};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
@@ -63,16 +63,14 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Returns `None` if a service is not installed.
-    pub(crate) async fn start(mechanisms: &str) -> Option<Self> {
-        let kdc = or_skip(Kdc::start().await)?;
+    pub(crate) async fn start(target: Target, mechanisms: &str) -> Self {
+        let kdc = Kdc::start().await.expect("the KDC starts");
         let keytab = kdc.add_service("kafka").expect("the KDC accepts a service");
         let (dir, provider_port) = (tempfile::tempdir().expect("a temporary directory"), free_port());
         let home = dir.path().display().to_string();
-        let mut provider =
-            Script::start("identity_provider.py", &[&home, &provider_port.to_string()]).await?;
+        let mut provider = Script::start("identity_provider.py", &[&home, &provider_port.to_string()]).await;
         provider.expect("ready", LIMIT).await;
-        let mut node = Node::prepare(dir.path(), &[]);
+        let mut node = Node::prepare_as(target, dir.path(), &[]);
         let config = kdc.config().display().to_string();
         node.set_environment("KRB5_CONFIG", &config);
         let allowed = format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://{home}/keys.json");
@@ -90,7 +88,7 @@ impl Site {
             )
             .await;
         }
-        Some(site)
+        site
     }
 
     /// Writes the configuration for the next start.
@@ -118,7 +116,7 @@ impl Site {
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned()),
             ("super.users", "User:ANONYMOUS".to_owned()),
         ];
-        if Target::chosen().is_kafka() {
+        if self.node.target().is_kafka() {
             let validator = format!("{SECURITY}.oauthbearer.OAuthBearerValidatorCallbackHandler");
             settings.extend([
                 ("listeners", format!("{clients},CONTROLLER://127.0.0.1:{}", self.node.http_port())),

@@ -22,6 +22,9 @@ use super::exchange::CODECS;
 /// A driver needs a few seconds. A client that cannot get past an offset never exits.
 const LIMIT: Duration = Duration::from_secs(180);
 const JAVA_OPTIONS: [&str; 2] = ["-Xmx128m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"];
+/// The Java releases of the standard tier. The extended tier runs the others.
+const STANDARD_JAVA: [&str; 8] =
+    ["0.8.2.2", "0.9.0.1", "0.10.2.2", "0.11.0.3", "2.8.2", "3.9.1", "4.1.2", "4.4.0"];
 
 /// What a client returns from a transactional topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,6 +75,11 @@ impl Client {
         let format = format.parse().expect("a message format");
         let protocols = protocols.split(',').filter(|protocol| *protocol != "-").collect();
         Self { library, release, visibility, format, codecs, protocols, java_options: Vec::new() }
+    }
+
+    /// Whether it runs in the standard tier.
+    pub(crate) fn is_standard(&self) -> bool {
+        self.library != "java" || STANDARD_JAVA.contains(&self.release)
     }
 
     /// Whether it needs versions that Kafka 4 has removed.

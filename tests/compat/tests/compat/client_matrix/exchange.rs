@@ -25,7 +25,7 @@ pub(crate) struct Exchange(String);
 impl Exchange {
     /// Appends the value `end` to each topic, and reads the topics.
     pub(crate) async fn seal(bootstrap: &str) -> Self {
-        Self(fixture("seal", bootstrap, &CODECS.map(topic)).await.expect("it ran before"))
+        Self(fixture("seal", bootstrap, &CODECS.map(topic)).await)
     }
 
     /// Checks that the topics have the writer's records once and in order, with a timestamp if its format has one.

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use aquifer_compat::{QuickstartCluster, Secured, Target};
-use aquifer_services::{Artifact, Kdc, http, or_skip};
+use aquifer_compat::{QuickstartCluster, Secured};
+use aquifer_services::{Artifact, Kdc, http};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -12,12 +12,10 @@ use super::client::Client;
 
 /// Release 0.9 sends its token without a handshake, and release 0.10 sends raw tokens after SaslHandshake 0.
 #[tokio::test]
+#[ignore = "needs the client matrix and Kerberos"]
 async fn old_java_clients_log_in_with_kerberos() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
-    let Some(installed) = or_skip(Artifact::Matrix.find()) else { return };
-    let Some(kdc) = or_skip(Kdc::start().await) else { return };
+    let installed = Artifact::Matrix.path();
+    let kdc = Kdc::start().await.expect("the KDC starts");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let login = |keytab: &std::path::Path, principal: &str| {
         let module = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true";
@@ -69,10 +67,8 @@ async fn legacy_clients(cluster: &QuickstartCluster, via: u16) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn any_node_lists_the_legacy_clients_of_the_whole_cluster() {
-    if Target::chosen().skip_if_kafka() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start(dir.path(), 3).await;
     for address in cluster.bootstrap().split(',').skip(1) {

@@ -1,8 +1,8 @@
 //! The client matrix: every release in `matrix/clients.txt` works against one shared node.
 //!
 //! The node starts from data that release `e404473` wrote, which include a topic that it compacted. To write these data:
-//! `AQUIFER_BIN=… AQUIFER_STORED_BY=e404473 cargo test -p aquifer-compat client_matrix::`.
-//! `AQUIFER_MATRIX=PREFIX` runs only the clients whose `LIBRARY-RELEASE` starts with the prefix.
+//! `AQUIFER_BIN=… AQUIFER_STORED_BY=e404473 cargo test -p aquifer-compat every_client_release -- --ignored`.
+//! `AQUIFER_MATRIX=PREFIX` makes the standard test run the clients of both tiers whose `LIBRARY-RELEASE` has the prefix.
 
 mod client;
 mod exchange;
@@ -14,7 +14,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use aquifer_compat::{Node, Target, archive};
-use aquifer_services::{Artifact, or_skip};
+use aquifer_services::Artifact;
 use futures::{StreamExt as _, stream};
 
 use self::client::{Client, Visibility};
@@ -43,33 +43,33 @@ fn stored(release: &str, file: &str) -> PathBuf {
     archive::releases().join(release).join(file)
 }
 
-async fn store_compacted_topic(release: &str, dir: &Path) {
-    let mut node = Node::start(dir, &SETTINGS).await;
-    let topic =
-        Topic::write("compacted", STORED_TOPIC, &node.bootstrap()).await.expect("a client is installed");
+async fn store_compacted_topic(release: &str) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut node = Node::start(dir.path(), &SETTINGS).await;
+    let topic = Topic::write("compacted", STORED_TOPIC, &node.bootstrap()).await;
     node.stop().await;
-    archive::pack(dir, &stored(release, "compacted.tar.gz"));
+    archive::pack(dir.path(), &stored(release, "compacted.tar.gz"));
     fs::write(stored(release, "compacted.txt"), topic.entries).expect("written");
 }
 
 /// Starts the shared node and writes the topics that all clients read.
-async fn prepare(dir: &Path) -> Option<(Node, Vec<Topic>)> {
+async fn prepare(dir: &Path) -> (Node, Vec<Topic>) {
     let mut topics = Vec::new();
     if !Target::chosen().is_kafka() {
         archive::unpack(&stored(STORED_BY, "compacted.tar.gz"), dir);
         let entries = fs::read_to_string(stored(STORED_BY, "compacted.txt")).expect("readable");
         topics.push(Topic { name: STORED_TOPIC.to_owned(), entries });
     }
-    let node = Node::start(dir, &SETTINGS).await;
+    let node = Node::start_as(Target::chosen(), dir, &SETTINGS).await;
     for kind in ["compacted", "transactional", "trimmed"] {
-        topics.push(Topic::write(kind, kind, &node.bootstrap()).await?);
+        topics.push(Topic::write(kind, kind, &node.bootstrap()).await);
     }
-    Some((node, topics))
+    (node, topics)
 }
 
 /// Lets the writers fill the topics of the exchange. Returns their contents, and the failures.
 async fn write_exchange(clients: &[Client], installed: &Path, bootstrap: &str) -> (Exchange, Vec<String>) {
-    fixture("create-1", bootstrap, &CODECS.map(exchange::topic)).await.expect("it ran before");
+    fixture("create-1", bootstrap, &CODECS.map(exchange::topic)).await;
     let runs = stream::iter(exchange::writers(clients)).map(async |client| {
         (client, client.run(installed, bootstrap, &[&["--write"], &client.codecs[..]].concat()).await)
     });
@@ -112,23 +112,38 @@ fn check_own_topic(client: &Client, output: &str) -> Result<(), String> {
 }
 
 #[tokio::test]
+#[ignore = "needs the client matrix and Kafka's Java tools"]
 async fn every_client_release_produces_consumes_administers_and_reads_to_the_end() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    if let Some(release) = archive::release_to_store() {
-        return store_compacted_topic(&release, dir.path()).await;
+    match archive::release_to_store() {
+        Some(release) => store_compacted_topic(&release).await,
+        None => match std::env::var("AQUIFER_MATRIX") {
+            Ok(prefix) => check_clients(|client| client.name().starts_with(&prefix)).await,
+            Err(_) => check_clients(|client| client.is_standard()).await,
+        },
     }
-    let Some(installed) = or_skip(Artifact::Matrix.find()) else { return };
-    let prefix = std::env::var("AQUIFER_MATRIX").unwrap_or_default();
+}
+
+mod extended {
+    #[tokio::test]
+    #[ignore = "needs the client matrix and Kafka's Java tools"]
+    async fn the_other_java_releases_produce_consume_administer_and_read_to_the_end() {
+        super::check_clients(|client| !client.is_standard()).await;
+    }
+}
+
+async fn check_clients(is_selected: impl Fn(&Client) -> bool) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let installed = Artifact::Matrix.path();
     let mut clients = Client::all();
-    clients.retain(|client| client.name().starts_with(&prefix));
+    clients.retain(is_selected);
     // The reference broker is Kafka 4.
     clients.retain(|client| !(client.is_legacy() && Target::chosen().is_kafka()));
-    assert!(!clients.is_empty(), "no client's name starts with {prefix}");
-    let Some((mut node, topics)) = prepare(dir.path()).await else { return };
+    assert!(!clients.is_empty(), "no client is selected");
+    let (mut node, topics) = prepare(dir.path()).await;
     let bootstrap = node.bootstrap();
     let without_admin: Vec<_> =
         clients.iter().filter(|client| !client.creates_topics()).map(Client::name).collect();
-    fixture("create-3", &bootstrap, &without_admin).await.expect("it ran before");
+    fixture("create-3", &bootstrap, &without_admin).await;
     let (exchange, mut failures) = write_exchange(&clients, &installed, &bootstrap).await;
 
     let runs = stream::iter(&clients).map(async |client| {
@@ -142,7 +157,7 @@ async fn every_client_release_produces_consumes_administers_and_reads_to_the_end
             Err(problem) => failures.push(format!("{name}: {problem}")),
         }
     }
-    let commits = fixture("committed", &bootstrap, &passed).await.expect("it ran before");
+    let commits = fixture("committed", &bootstrap, &passed).await;
     for (name, sum) in commits.lines().filter_map(|line| line.split_once(' ')) {
         if sum.parse() != Ok(RECORDS) {
             failures.push(format!("{name}: its group committed {sum} of {RECORDS} records"));
@@ -157,6 +172,18 @@ async fn every_client_release_produces_consumes_administers_and_reads_to_the_end
         failures.join("\n")
     );
     node.stop().await;
+}
+
+#[test]
+fn the_standard_tier_has_a_java_release_for_each_format_codec_and_group_protocol() {
+    let mut java = Client::all();
+    java.retain(|client| client.library == "java");
+    for alike in
+        java.chunk_by(|a, b| (a.format, &a.codecs, &a.protocols) == (b.format, &b.codecs, &b.protocols))
+    {
+        assert!(alike.iter().any(Client::is_standard), "{alike:?}");
+    }
+    assert!(java.last().is_some_and(Client::is_standard), "the newest release is not in the standard tier");
 }
 
 #[test]

@@ -21,12 +21,12 @@ pub(crate) async fn failures(
     exchange: &Exchange,
 ) -> Vec<String> {
     // The node has started with the feature levels of an earlier release.
-    let Some(mut tools) = JavaTools::start().await else { return Vec::new() };
+    let mut tools = JavaTools::start().await;
     tools.run(FEATURES, &["--bootstrap-server", bootstrap, "upgrade", "--release-version", "4.4"]).await.ok();
     drop(tools);
     let sharing = clients.iter().filter(|client| client.protocols.contains(&"share"));
     let share_groups: Vec<_> = sharing.map(|client| client.group("share")).collect();
-    fixture("share", bootstrap, &share_groups).await.expect("it ran before");
+    fixture("share", bootstrap, &share_groups).await;
 
     let check = async |client: &Client, protocol: &str| {
         let output =
@@ -54,7 +54,7 @@ async fn check_commits(group: &str, bootstrap: &str, output: &str) -> Result<(),
         _ => None,
     };
     let mut expected: Vec<_> = output.lines().filter_map(position).collect();
-    let positions = fixture("positions", bootstrap, &[group.to_owned()]).await.expect("it ran before");
+    let positions = fixture("positions", bootstrap, &[group.to_owned()]).await;
     let mut found: Vec<_> = positions.lines().collect();
     expected.sort_unstable();
     found.sort_unstable();

@@ -8,14 +8,14 @@ use super::client::{Visibility, source};
 
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// Runs `matrix/python/fixture.py` and returns its output; `None` if the test is skipped.
-pub(crate) async fn fixture(action: &str, bootstrap: &str, names: &[String]) -> Option<String> {
-    let mut command = python()?;
+/// Runs `matrix/python/fixture.py` and returns its output.
+pub(crate) async fn fixture(action: &str, bootstrap: &str, names: &[String]) -> String {
+    let mut command = python();
     command.arg(source("python/fixture.py")).args([action, bootstrap]).args(names);
     let output = tokio::time::timeout(LIMIT, command.output()).await;
     let output = output.expect("the fixture finishes in time").expect("the fixture starts");
     assert!(output.status.success(), "{action}: {}", String::from_utf8_lossy(&output.stderr));
-    Some(String::from_utf8(output.stdout).expect("UTF-8"))
+    String::from_utf8(output.stdout).expect("UTF-8")
 }
 
 /// A line of a driver's output.
@@ -49,9 +49,9 @@ pub(crate) struct Topic {
 
 impl Topic {
     /// Writes a topic of one of the fixture's kinds.
-    pub(crate) async fn write(kind: &str, name: &str, bootstrap: &str) -> Option<Self> {
-        let entries = fixture(kind, bootstrap, &[name.to_owned()]).await?;
-        Some(Self { name: name.to_owned(), entries })
+    pub(crate) async fn write(kind: &str, name: &str, bootstrap: &str) -> Self {
+        let entries = fixture(kind, bootstrap, &[name.to_owned()]).await;
+        Self { name: name.to_owned(), entries }
     }
 
     fn expected(&self, visibility: Visibility) -> Vec<String> {

@@ -15,9 +15,10 @@ async fn history(testbed: &mut Testbed, script: &mut Script) -> (Vec<String>, St
 }
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn a_mixed_consumer_group_processes_every_record_and_does_not_rebalance_for_moves_or_kills() {
-    let Some(mut testbed) = Testbed::start("consumer", &[]).await else { return };
-    let Some(mut script) = testbed.members("consumer_group.py", "events", "workers").await else { return };
+    let mut testbed = Testbed::start("consumer", &[]).await;
+    let mut script = testbed.members("consumer_group.py", "events", "workers").await;
     let before = history(&mut testbed, &mut script).await;
     testbed.move_partitions("events", &mut script).await;
     testbed.move_partitions(OFFSETS, &mut script).await;

@@ -11,10 +11,11 @@ const RESET: &str = "--reset-offsets --group workers --topic jobs --to-earliest 
 const ZEROS: [&str; 6] = ["0"; 6];
 
 #[tokio::test]
+#[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn a_share_group_delivers_every_record_and_none_after_its_acknowledgement() {
-    let Some(mut testbed) = Testbed::start("share", &[]).await else { return };
+    let mut testbed = Testbed::start("share", &[]).await;
     testbed.tool(CONFIGS, "--alter --group workers --add-config share.auto.offset.reset=earliest").await.ok();
-    let Some(mut script) = testbed.members("share_group.py", "jobs", "workers").await else { return };
+    let mut script = testbed.members("share_group.py", "jobs", "workers").await;
     let epoch = column(&testbed.until_column(TOOL, STATE, "#MEMBERS", &["4"]).await, "GROUP-EPOCH");
     for topics in ["jobs", SHARE_STATE, OFFSETS, "jobs|__.*"] {
         testbed.move_partitions(topics, &mut script).await;

@@ -15,16 +15,13 @@ const OPTIONS: [&str; 2] =
 const WORDS: &str = "1000000000";
 
 #[tokio::test]
+#[ignore = "needs Kafka Streams, Kafka's Java tools and librdkafka"]
 async fn a_streams_group_counts_each_word_exactly_once() {
-    let Some(mut testbed) = Testbed::start("streams", &OPTIONS).await else { return };
-    let Some(mut script) = Script::start("word_counts.py", &[&testbed.bootstrap, WORDS]).await else {
-        return;
-    };
+    let mut testbed = Testbed::start("streams", &OPTIONS).await;
+    let mut script = Script::start("word_counts.py", &[&testbed.bootstrap, WORDS]).await;
     script.expect("ready", LIMIT).await;
     let arguments = [&testbed.bootstrap, "group.protocol=streams", "num.stream.threads=2"];
-    let Some(mut application) = Application::start(testbed.dir.path(), "WordCount.java", &arguments) else {
-        return;
-    };
+    let mut application = Application::start(testbed.dir.path(), "WordCount.java", &arguments);
     request(&mut script, "more").await;
     testbed.until_column(TOOL, STATE, "#MEMBERS", &["2"]).await;
     let epoch = column(&testbed.until_column(TOOL, STATE, "STATE", &["Stable"]).await, "GROUP-EPOCH");

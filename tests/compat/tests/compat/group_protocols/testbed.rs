@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use aquifer_compat::{JavaTools, QuickstartCluster, Script, Target, ToolOutput, java_program};
+use aquifer_compat::{JavaTools, QuickstartCluster, Script, ToolOutput, java_program};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -48,27 +48,24 @@ pub(crate) fn column(table: &str, heading: &str) -> Vec<String> {
 }
 
 impl Testbed {
-    /// Starts the cluster with short heartbeat intervals for one kind of group. Returns `None` if the test is skipped.
-    pub(crate) async fn start(kind: &str, options: &[&str]) -> Option<Self> {
-        if Target::chosen().skip_if_kafka() {
-            return None;
-        }
+    /// Starts the cluster with short heartbeat intervals for one kind of group.
+    pub(crate) async fn start(kind: &str, options: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let intervals =
             ["min.heartbeat", "heartbeat"].map(|name| format!("group.{kind}.{name}.interval.ms=500"));
         let options = [&OPTIONS[..], &intervals.each_ref().map(String::as_str), options].concat();
         let (cluster, tools) =
             tokio::join!(QuickstartCluster::start_with(dir.path(), NODES, &options), JavaTools::start());
-        Some(Self { bootstrap: cluster.bootstrap(), cluster, tools: tools?, dir })
+        Self { bootstrap: cluster.bootstrap(), cluster, tools, dir }
     }
 
     /// Starts a script that runs `Members.java`, and waits until its group works.
-    pub(crate) async fn members(&self, script: &str, topic: &str, group: &str) -> Option<Script> {
-        let java = java_program("Members.java")?;
+    pub(crate) async fn members(&self, script: &str, topic: &str, group: &str) -> Script {
+        let java = java_program("Members.java");
         let arguments = [&self.bootstrap, topic, group].into_iter().chain(java.iter().map(String::as_str));
-        let mut script = Script::start(script, &arguments.collect::<Vec<_>>()).await?;
+        let mut script = Script::start(script, &arguments.collect::<Vec<_>>()).await;
         script.expect("going", LIMIT).await;
-        Some(script)
+        script
     }
 
     /// Runs a tool. The arguments are separated by spaces.

@@ -1,7 +1,6 @@
 //! Each API responds to authorized and unauthorized users as Apache Kafka does with the same ACLs.
 //!
-//! `different.txt` says where Aquifer differs, and why. `kafka.txt` has Kafka's answers. To ask it anew:
-//! `AQUIFER_COMPAT_TARGET=kafka AQUIFER_RECORD=1 cargo nextest run -p aquifer-compat rights::`
+//! `different.txt` says where Aquifer differs, and why. `recorded/rights.txt` has Kafka's answers.
 
 mod client;
 mod cluster;
@@ -12,12 +11,11 @@ mod streams;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_compat::{LIMIT, Node, Target};
-use aquifer_services::{Artifact, free_port, or_skip};
+use aquifer_compat::{LIMIT, Node, Target, assert_answers_as_kafka};
+use aquifer_services::free_port;
 use bytes::Bytes;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{
@@ -120,7 +118,7 @@ fn rows(named: &Named) -> Vec<Row> {
 
 /// A node on which `User:admin` and unauthenticated clients have all permissions.
 async fn start(target: Target, dir: &Path, users: &Users) -> (Node, String) {
-    let mut node = Node::prepare(dir, &[]);
+    let mut node = Node::prepare_as(target, dir, &[]);
     let secured = format!("127.0.0.1:{}", free_port());
     let advertised = format!("PLAINTEXT://{},SECURED://{secured}", node.bootstrap());
     let (mut listeners, mut protocols) =
@@ -204,11 +202,9 @@ async fn settled(client: &mut Client, row: &Row) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs the aquifer binary"]
 async fn each_api_answers_as_kafka_does_whoever_asks() {
     let target = Target::chosen();
-    if target.is_kafka() && or_skip(Artifact::Kafka.find()).is_none() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let users = Users::of(&rows(&Named::default()));
     let (mut node, secured) = start(target, dir.path(), &users).await;
@@ -229,30 +225,14 @@ async fn each_api_answers_as_kafka_does_whoever_asks() {
         Client::connect(&node.bootstrap()).await.call(0, &ApiVersionsRequest::default()).await.api_keys;
     node.stop().await;
 
-    let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/rights");
-    let file = files.join("kafka.txt");
-    if std::env::var_os("AQUIFER_RECORD").is_some() {
-        assert!(target.is_kafka(), "only Kafka's answers are recorded: set AQUIFER_COMPAT_TARGET=kafka");
-        let lines: String = answers.iter().map(|(what, answer)| format!("{what} -> {answer}\n")).collect();
-        return fs::write(file, lines).expect("written");
-    }
-    let recorded = fs::read_to_string(file).expect("Kafka's answers were recorded");
-    let kafkas: BTreeMap<&str, &str> = recorded.lines().filter_map(|line| line.split_once(" -> ")).collect();
-    let asked: BTreeSet<i16> = rows.iter().map(|row| row.call.key).chain(LOGIN).collect();
-    let mut differences: Vec<String> = Vec::new();
     if !target.is_kafka() {
-        let forgotten = served.iter().map(|api| api.api_key).filter(|key| !asked.contains(key));
-        differences.extend(forgotten.map(|key| format!("the API with key {key} has no row")));
+        let asked: BTreeSet<i16> = rows.iter().map(|row| row.call.key).chain(LOGIN).collect();
+        let forgotten: Vec<_> =
+            served.iter().map(|api| api.api_key).filter(|key| !asked.contains(key)).collect();
+        assert!(forgotten.is_empty(), "the APIs with the keys {forgotten:?} have no row");
     }
-    let known = fs::read_to_string(files.join("different.txt")).expect("the differences are listed");
-    let known: BTreeSet<&str> = known.lines().filter_map(|line| Some(line.split_once(" -> ")?.0)).collect();
-    let on_purpose = |what: &str| !target.is_kafka() && known.contains(what);
-    for (what, our) in &answers {
-        let theirs = kafkas.get(what.as_str()).copied().unwrap_or("was not asked: record its answers anew");
-        if (our != theirs) != on_purpose(what) {
-            differences.push(format!("{what}\n    Kafka   {theirs}\n    Aquifer {our}"));
-        }
-    }
-    let count = answers.len();
-    assert!(differences.is_empty(), "{} of {count} differ:\n{}", differences.len(), differences.join("\n"));
+    let on_purpose: Vec<_> =
+        include_str!("different.txt").lines().filter_map(|line| line.split_once(" -> ")).collect();
+    let lines: Vec<_> = answers.iter().map(|(what, answer)| format!("{what} -> {answer}")).collect();
+    assert_answers_as_kafka("rights", &Vec::from_iter(lines.iter().map(String::as_str)), &on_purpose);
 }
