@@ -259,6 +259,6 @@ fn jars(directory: &Path) -> Option<PathBuf> {
     directory.join("complete").is_file().then(|| directory.join("lib"))
 }
 
-fn on_path(program: &str) -> Option<PathBuf> {
+pub(crate) fn on_path(program: &str) -> Option<PathBuf> {
     env::split_paths(&env::var_os("PATH")?).map(|directory| directory.join(program)).find_map(file)
 }

@@ -1,3 +1,4 @@
+mod class_archive;
 mod ha;
 mod kms;
 mod kms_front;
@@ -159,6 +160,9 @@ impl Hdfs {
             kms.ready().await?;
         }
         hdfs.ready().await?;
+        if purpose == Purpose::Test {
+            hdfs.site.classes.create().map_err(ServiceError::io("archive the classes of HDFS"))?;
+        }
         Ok(hdfs)
     }
 

@@ -4,6 +4,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
+use super::class_archive::ClassArchive;
 use crate::artifact::Artifact;
 use crate::kdc::Kdc;
 use crate::process::Process;
@@ -22,6 +23,7 @@ const JVM: [&str; 2] = [
 pub(super) struct Site {
     lib: PathBuf,
     directory: TempDir,
+    pub(super) classes: ClassArchive,
     /// Where the JVM's Kerberos is configured, if it has one.
     kerberos: Option<PathBuf>,
     /// Whether the JVMs optimize their code as on a server, instead of starting quickly.
@@ -32,7 +34,15 @@ impl Site {
     pub(super) fn new(kdc: Option<&Kdc>) -> Result<Self, ServiceError> {
         let lib = Artifact::Hdfs.path();
         let directory = tempfile::tempdir().map_err(ServiceError::io("create a directory for HDFS"))?;
-        Ok(Self { lib, directory, kerberos: kdc.map(|kdc| kdc.config().to_owned()), is_measured: false })
+        let classes = ClassArchive::new(&lib, directory.path().join("classes"))
+            .map_err(ServiceError::io("prepare the JVMs of HDFS"))?;
+        Ok(Self {
+            lib,
+            directory,
+            classes,
+            kerberos: kdc.map(|kdc| kdc.config().to_owned()),
+            is_measured: false,
+        })
     }
 
     /// A path in its directory.
@@ -100,7 +110,7 @@ impl Site {
         let mut command = Command::new("java");
         match self.is_measured {
             true => command.args(["-XX:+UseSerialGC", "-Xmx512m"]),
-            false => command.args(QUICK_JVM).arg(heap),
+            false => command.args(QUICK_JVM).arg(heap).arg(self.classes.jvm_option()),
         };
         command.args(JVM);
         if let Some(config) = &self.kerberos {
@@ -108,7 +118,7 @@ impl Site {
         }
         command.arg("-cp");
         let more_jars = more_jars.map(|jars| format!(":{}/*", jars.display())).unwrap_or_default();
-        command.arg(format!("{}:{}/*{more_jars}", self.config_dir().display(), self.lib.display()));
+        command.arg(format!("{}/*:{}{more_jars}", self.lib.display(), self.config_dir().display()));
         command
     }
 
