@@ -14,13 +14,13 @@ Transfers.java execute the orders. Each command is answered with "done":
 
 from __future__ import annotations
 
-import random
 import sys
 import threading
 from collections import Counter
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
+from seeded import chance
 from talk import check, messages, say, told, until
 from topics import create_topics, when_served
 
@@ -69,8 +69,8 @@ def produce() -> None:
     producer = Producer(COMMON | {"enable.idempotence": True, "message.timeout.ms": 600_000})
     number, pause = 0, threading.Event()
     while is_ordering:
-        source, target = random.sample(range(ACCOUNTS), 2)
-        value = f"{number} {source} {target} {random.randint(1, 1_000)}"
+        source, target = chance.sample(range(ACCOUNTS), 2)
+        value = f"{number} {source} {target} {chance.randint(1, 1_000)}"
         try:
             producer.produce("orders", value, partition=number % PARTITIONS, on_delivery=on_delivery)
             number += 1

@@ -1,11 +1,12 @@
 """Produces inside User Mode Linux, and marks in the log of the disk's writes how much was acknowledged.
 
-powercut.py BOOTSTRAP TOPIC HISTORY MARKS
+powercut.py BOOTSTRAP TOPIC HISTORY MARKS METADATA_DIR
 HISTORY is as produce.py writes it; mark "aN" follows the first N lines.
 A second topic with many partitions makes some commits so large that the quorum stores them outside sled.
+The script continues beyond MARKS until that has happened.
 """
 
-import random
+import glob
 import subprocess
 import sys
 import time
@@ -13,12 +14,14 @@ import time
 from confluent_kafka import KafkaException, Producer
 
 from payload import payload
+from seeded import chance
 from talk import check, say
 from topics import create_topics
 
-BOOTSTRAP, TOPIC, HISTORY, MARKS = sys.argv[1:]
+BOOTSTRAP, TOPIC, HISTORY, MARKS, METADATA_DIR = sys.argv[1:]
 PARTITIONS, SIZE, RECORDS_PER_MARK = 3, 1_500, 30
 WIDE_TOPIC, WIDE_PARTITIONS, MARKS_PER_WIDE_ROUND = "wide", 800, 12
+MAX_EXTRA_MARKS = 600
 
 
 def created():
@@ -46,10 +49,10 @@ def delivered(error, message):
 number = 0
 written = 0
 with open(HISTORY, "w") as history:
-    for mark in range(int(MARKS)):
-        for partition in range(WIDE_PARTITIONS if mark % MARKS_PER_WIDE_ROUND == 0 else 0):
+    for mark in range(1, int(MARKS) + MAX_EXTRA_MARKS):
+        for partition in range(WIDE_PARTITIONS if mark % MARKS_PER_WIDE_ROUND == 1 else 0):
             # Irregular timestamps keep the packed commit large.
-            producer.produce(WIDE_TOPIC, b"", partition=partition, timestamp=random.randrange(1, 1 << 40))
+            producer.produce(WIDE_TOPIC, b"", partition=partition, timestamp=chance.randrange(1, 1 << 40))
         for _ in range(RECORDS_PER_MARK):
             producer.produce(TOPIC, payload(number, SIZE), partition=number % PARTITIONS, on_delivery=delivered)
             number += 1
@@ -58,4 +61,6 @@ with open(HISTORY, "w") as history:
         history.flush()
         written = len(lines)
         subprocess.run(["dmsetup", "message", "logged", "0", "mark", f"a{written}"], check=True)
+        if mark >= int(MARKS) and glob.glob(f"{METADATA_DIR}/log/large/*"):
+            break
 say("marked", written)

@@ -3,7 +3,7 @@
 tiers.py BOOTSTRAP
 Prints "begins", and then produces continuously. Each command is answered with "done":
 
-  run N           waits until each partition has acknowledged N more records
+  run N           produces until each partition has acknowledged N more records
   trim            deletes the older half of the topic "trimmed" with DeleteRecords
   delete TOPIC    deletes a topic; "all" deletes every topic
   sample          verifies a random part of each partition, and lookups by time
@@ -25,6 +25,7 @@ from functools import partial
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
+from seeded import chance
 from talk import check, messages, say, told, until
 from topics import create_topics, when_served
 
@@ -48,7 +49,6 @@ KEY_PERIOD = 20
 SAMPLE_RECORDS = 100
 PADDING = random.Random(1).randbytes(2 * RECORD_BYTES)
 
-chance = random.Random(2)
 errors = []
 finished = threading.Event()
 # Held while records are produced, so that no record is sent to a deleted topic.
@@ -118,8 +118,11 @@ class Log:
 
 
 def produce() -> None:
-    while not finished.wait(INTERVAL_S):
+    while True:
+        time.sleep(INTERVAL_S)
         with producing:
+            if finished.is_set():
+                continue
             for log in logs:
                 log.send()
             producer.poll(0)
@@ -186,6 +189,7 @@ def look_up_by_time(log: Log) -> None:
 
 
 def run(count: str) -> None:
+    finished.clear()
     goals = {log: log.acknowledged + int(count) for log in logs}
     until(
         lambda: errors or all(log.acknowledged >= goal for log, goal in goals.items()),

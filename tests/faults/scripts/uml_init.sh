@@ -23,7 +23,7 @@ ip link set lo up
 "$node" serve --config /mnt/host/uml.properties >/mnt/host/node.log 2>&1 &
 process=$!
 export PYTHONPATH=$scripts/../../harness/scripts PYTHONDONTWRITEBYTECODE=1
-"$python" -u "$scripts/powercut.py" 127.0.0.1:9092 cut /mnt/host/history "$marks" || fail "the producer"
+"$python" -u "$scripts/powercut.py" 127.0.0.1:9092 cut /mnt/host/history "$marks" /mnt/disk/metadata || fail "the producer"
 kill -9 $process
 wait $process
 umount /mnt/disk || fail umount

@@ -28,7 +28,7 @@ impl Load {
     /// If it cannot be started, or the topic not be made.
     pub async fn start(dir: &Path, bootstrap: &str, topic: &str, options: &[&str]) -> Self {
         let given =
-            |name: &str| options.iter().find_map(|option| option.strip_prefix(name).strip_prefix('='));
+            |name: &str| options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='));
         let number =
             |name: &str, default| given(name).map_or(default, |text| text.parse().expect("a number"));
         let history = dir.join(format!("{topic}.history"));

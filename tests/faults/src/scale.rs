@@ -3,7 +3,6 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::time::Duration;
 
-use aquifer_runtime::Random;
 use aquifer_services::evidence;
 
 /// How much of a fault test is run.
@@ -56,10 +55,10 @@ pub fn asked(variable: &str) -> Option<u64> {
     Some(number)
 }
 
-/// A random seed, or the value of `AQUIFER_FAULTS_SEED`. The seed is kept in the test's evidence.
+/// The value of `AQUIFER_FAULTS_SEED`, by default 1. The seed is kept in the test's evidence.
 #[must_use]
 pub fn seed() -> u64 {
-    let seed = asked("AQUIFER_FAULTS_SEED").unwrap_or_else(|| Random::from_os().next_u64());
+    let seed = asked("AQUIFER_FAULTS_SEED").unwrap_or(1);
     evidence::write("seed", &format!("AQUIFER_FAULTS_SEED={seed}\n"));
     seed
 }

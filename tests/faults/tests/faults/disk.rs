@@ -129,16 +129,16 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
         assert!(start.elapsed() < LIMIT, "the WAL does not fill: {waiting} of {limit} bytes");
         sleep(Duration::from_millis(200)).await;
     };
-    let said = loop {
+    loop {
         let answer = http::get(node.http_port(), "/readyz").await.expect("the node runs");
         // The node may first report only that the store is slow, or that producers are waiting.
-        if answer.status == 503 && answer.body.contains("the store is full") {
-            break answer.body;
+        let reasons = ["the store is full", "producers are blocked"];
+        if answer.status == 503 && reasons.iter().all(|reason| answer.body.contains(reason)) {
+            break;
         }
         assert!(start.elapsed() < LIMIT, "a full store looks healthy: {answer:?}");
         sleep(Duration::from_millis(200)).await;
-    };
-    assert!(said.contains("producers are blocked"), "{said}");
+    }
     let said = node.node_command(&["safe-to-stop", "1"]).await;
     assert!(said.contains("the object store is full"), "{said}");
     sleep(Duration::from_secs(3)).await;

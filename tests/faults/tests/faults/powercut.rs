@@ -37,8 +37,8 @@ fn settings(disk: &Path) -> Vec<(String, String)> {
     .to_vec()
 }
 
-/// Runs the node until it has acknowledged enough.
-async fn run_in_uml(dir: &Path, kernel: &Path, python: &Path, marks: u32) {
+/// Runs the node until it has acknowledged enough records, and has stored a large metadata entry.
+async fn run_in_uml(dir: &Path, kernel: &Path, python: &Path, marks: u32, seed: u64) {
     let mut properties = settings(Path::new("/mnt/disk"));
     properties.push(("node.id".into(), "1".into()));
     properties.push(("listeners".into(), "PLAINTEXT://127.0.0.1:9092".into()));
@@ -60,7 +60,7 @@ async fn run_in_uml(dir: &Path, kernel: &Path, python: &Path, marks: u32) {
     ] {
         command.arg(format!("{name}={}", path.display()));
     }
-    command.arg(format!("marks={marks}"));
+    command.arg(format!("marks={marks}")).arg(format!("AQUIFER_FAULTS_SEED={seed}"));
     let _evidence = ["uml.properties", "uml.log", "node.log"].map(|name| Follower::start(dir.join(name)));
     let mut process = Process::start("uml", &command, &dir.join("kernel.log")).expect("it starts");
     let start = Instant::now();
@@ -102,12 +102,11 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
     fs::copy(dir.join("disk.image"), dir.join("base.image")).expect("a copy");
     let log = File::create(dir.join("log.image")).expect("a file can be made");
     log.set_len(LOG_BYTES).expect("it can be sparse");
-    let scale = Scale::chosen();
-    run_in_uml(dir, &kernel, &python, scale.of(60, 400)).await;
+    let (scale, seed) = (Scale::chosen(), seed());
+    run_in_uml(dir, &kernel, &python, scale.of(60, 400), seed).await;
 
     let log = WriteLog::open(&dir.join("log.image")).expect("a log of writes");
     let first = log.first_mark().expect("something was acknowledged");
-    let seed = seed();
     let random = Random::seeded(seed);
     let count = scale.of(10, 200);
     let mut cuts: Vec<usize> = (0..count - 1)

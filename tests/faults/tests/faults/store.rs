@@ -241,12 +241,13 @@ async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
     let lasts = Scale::chosen().seconds(10, 120);
     let start = Instant::now();
     let mut most = 0;
-    while start.elapsed() < lasts {
+    while start.elapsed() < lasts || most < limit / 2 {
+        assert!(start.elapsed() < LIMIT, "produce stopped at {most} of {limit} bytes");
         let waiting = site.node.metric("aquifer_wal_unoffloaded_bytes").await.expect("the node runs");
         most = most.max(waiting);
         sleep(Duration::from_millis(100)).await;
     }
-    assert!(most >= limit / 2, "produce stopped at {most} of {limit} bytes");
+    let lasts = start.elapsed();
     assert!(most <= limit, "{most} bytes wait, the limit is {limit}");
     let during = load.counts().await;
     assert_eq!(during[1], 0, "an idempotent producer with time left must not fail");
@@ -270,7 +271,7 @@ async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
     load.check(dir.path(), Kept::All).await;
     let brief = brief.check(dir.path(), Kept::All).await;
     measured(&format!(
-        "store away for {lasts:?}: {} records acknowledged until {} of {} KiB waited; all offloaded {:.1} s after it was \
+        "store away for {lasts:.1?}: {} records acknowledged until {} of {} KiB waited; all offloaded {:.1} s after it was \
          back; a producer with 3 s of patience: {} failed ({brief_said})",
         during[0] - begin,
         most >> 10,

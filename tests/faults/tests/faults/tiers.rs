@@ -66,6 +66,7 @@ struct Work {
     merged: u64,
     sealed: u64,
     deleted: u64,
+    compacted: u64,
 }
 
 struct Run {
@@ -91,6 +92,7 @@ impl Run {
         self.work.merged += counter("aquifer_ranges_merged_total").await;
         self.work.sealed += counter("aquifer_ranges_sealed_total").await;
         self.work.deleted += counter("aquifer_objects_deleted_total").await;
+        self.work.compacted += counter("aquifer_compaction_removed_records_total").await;
     }
 
     /// Produces until the cluster has both merged and sealed more ranges.
@@ -157,6 +159,32 @@ impl Run {
         }
     }
 
+    /// Continues until a retained record is sealed, compaction has removed a record, and most objects have been deleted. Stops the
+    /// cluster, and returns its metadata with the numbers of committed objects and sealed ranges.
+    async fn finish(&mut self) -> (Image, usize, u64) {
+        let start = Instant::now();
+        loop {
+            self.command("finish").await;
+            let idle_since = Instant::now();
+            for node in self.cluster.running() {
+                settled(node, LIMIT).await;
+            }
+            let image = self.stop_when_clean(idle_since).await;
+            let objects = self.compare(&image).await;
+            let sealed: u64 = image.all_manifests().map(|manifest| manifest.summary.ranges).sum();
+            let work = &self.work;
+            if sealed > 0 && work.compacted > 0 && work.deleted > objects as u64 {
+                return (image, objects, sealed);
+            }
+            assert!(
+                start.elapsed() < LIMIT,
+                "{objects} objects and {sealed} sealed ranges remain after {work:?}"
+            );
+            self.cluster.start_all().await;
+            self.produce().await;
+        }
+    }
+
     /// Compares the store with the metadata, and returns the number of committed objects.
     ///
     /// The metadata also names objects that are being written or deleted. Only these may be either present or absent.
@@ -199,16 +227,7 @@ async fn records_pass_through_all_tiers(name: &str, store: Store, settings: &[(&
             run.command("delete doomed").await;
         }
     }
-    run.command("finish").await;
-    let idle_since = Instant::now();
-    for node in run.cluster.running() {
-        settled(node, LIMIT).await;
-    }
-    let image = run.stop_when_clean(idle_since).await;
-    let objects = run.compare(&image).await;
-    let sealed: u64 = image.all_manifests().map(|manifest| manifest.summary.ranges).sum();
-    assert!(sealed > 0, "no retained record is in a sealed range");
-    assert!(run.work.deleted > objects as u64, "few objects were deleted: {:?}", run.work);
+    let (image, objects, sealed) = run.finish().await;
 
     // The caches are empty after a restart, so all records come from the objects that remain.
     run.cluster.start_all().await;
@@ -220,7 +239,7 @@ async fn records_pass_through_all_tiers(name: &str, store: Store, settings: &[(&
     } else {
         run.cluster.stop_all().await;
     }
-    let Work { merged, sealed: all_sealed, deleted } = run.work;
+    let Work { merged, sealed: all_sealed, deleted, .. } = run.work;
     measured(&format!(
         "{name}, {rounds} rounds with a kill and moves: {merged} ranges merged, {all_sealed} sealed, {deleted} objects deleted; \
          {records} retained records verified in {objects} objects, with {} listed ranges and {sealed} ranges in {} manifests",

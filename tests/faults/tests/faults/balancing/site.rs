@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) const TOPIC: &str = "orders";
 /// This limit only catches hangs. It leaves time for the balancer's slow trigger, which takes up to three minutes.
-const LIMIT: Duration = Duration::from_secs(240);
+pub(crate) const LIMIT: Duration = Duration::from_secs(240);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A broker's written bytes divided by its share. The balancer tolerates 0.8 to 1.15 and also counts requests.
 const BALANCED: RangeInclusive<f64> = 0.75..=1.2;

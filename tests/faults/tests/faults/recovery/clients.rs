@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aquifer_faults::seed;
 use aquifer_harness::{Cluster, Script};
+use aquifer_runtime::Random;
 use serde_json::Value;
 use tokio::time::sleep;
 
@@ -13,9 +14,12 @@ use super::records::reported_ends;
 
 pub(crate) const JOURNAL_INTERVAL_MS: u64 = 2_000;
 
-/// Waits for a seeded part of the time between two restore points, and returns it. A third of the seeds do not wait.
+/// Waits for a seeded part of the time between two restore points, and returns it. A third of the calls do not wait.
 pub(crate) async fn until_random_moment() -> Duration {
-    let delay_ms = (seed() % (JOURNAL_INTERVAL_MS * 3 / 2)).saturating_sub(JOURNAL_INTERVAL_MS / 2);
+    // Each test has its own thread, and therefore its own sequence of delays.
+    thread_local!(static RANDOM: Random = Random::seeded(seed()));
+    let drawn_ms = RANDOM.with(|random| random.below(JOURNAL_INTERVAL_MS * 3 / 2));
+    let delay_ms = drawn_ms.saturating_sub(JOURNAL_INTERVAL_MS / 2);
     let delay = Duration::from_millis(delay_ms);
     sleep(delay).await;
     delay

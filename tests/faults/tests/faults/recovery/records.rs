@@ -9,7 +9,7 @@ pub(crate) struct Records(Script);
 
 impl Records {
     pub(crate) async fn connect(cluster: &Cluster) -> Self {
-        Script::start("records.py", &[&cluster.bootstrap()]).await.map(Self)
+        Self(Script::start("records.py", &[&cluster.bootstrap()]).await)
     }
 
     /// Executes a command of the script, and returns its result.
