@@ -219,6 +219,16 @@ async fn three_empty_hosts_become_a_cluster_that_outlives_its_operators() {
     played(&inventory, "replace", &["-e", "aquifer_host=h3"]);
     assert_eq!(two(&hosts), before, "the others were left alone");
     each_host_writes_and_the_next_reads(&hosts, "first").await;
+}
+
+#[tokio::test]
+#[ignore = "needs root, systemd-nspawn, Ansible and kcat"]
+async fn a_deployed_cluster_is_recovered_restored_and_uninstalled() {
+    let Some(dir) = in_own_namespaces() else { return };
+    let mut hosts = Hosts::boot(&dir, 3).await;
+    let inventory = hosts.inventory(&variables(&stripped(&dir)));
+    played(&inventory, "site", &[]);
+    each_host_writes_and_the_next_reads(&hosts, "first").await;
 
     a_lost_majority_is_recovered(&mut hosts, &inventory).await;
     the_cluster_is_restored_from_the_store(&mut hosts, &inventory).await;
