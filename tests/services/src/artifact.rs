@@ -13,10 +13,12 @@ const KAFKA2: &str = "kafka2/2.8.2";
 const KAFKA3: &str = "kafka3/3.9.1";
 const FLINK: &str = "flink/2.2.0";
 const STREAMS: &str = "streams/4.4.0";
-/// The paths of libfaketime on Debian, by architecture.
-const FAKETIME: [&str; 2] = [
+/// The paths of libfaketime on Debian, by architecture, and on Fedora.
+const FAKETIME: [&str; 4] = [
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1",
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketime.so.1",
+    "/usr/lib64/faketime/libfaketime.so.1",
+    "/usr/lib64/libfaketime.so.1",
 ];
 
 /// Options that minimize the CPU time of a short-lived JVM. A JVM whose speed is measured must not use them.
