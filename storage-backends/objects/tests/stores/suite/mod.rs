@@ -105,11 +105,13 @@ pub(crate) async fn open_store(url: &str, options: &StoreOptions) -> Store {
 /// Bytes that differ at each position and with each seed.
 pub(crate) fn pattern(seed: u64, length: usize) -> Bytes {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let words = std::iter::repeat_with(|| {
+    // Test programs are not optimized, so an iterator over single bytes would be slow.
+    let mut words = vec![[0; 8]; length.div_ceil(8)];
+    for word in &mut words {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
-        state.to_le_bytes()
-    });
-    words.flatten().take(length).collect::<Vec<u8>>().into()
+        *word = state.to_le_bytes();
+    }
+    Bytes::from(words.into_flattened()).slice(..length)
 }
