@@ -10,7 +10,6 @@ ADVISORY_DATABASE = "https://github.com/RustSec/advisory-db"
 def rust(step: Step) -> None:
     step.check("rustfmt", "cargo", "fmt", "--all", "--", "--check")
     step.check("licenses, bans and sources", *DENY, "bans", "licenses", "sources")
-    advisories(step)
     options = ["--quiet", "--all-targets", "--keep-going"]
     step.check("clippy", "cargo", "clippy", *WORKSPACE, *options, "--", "-D", "warnings")
 
@@ -23,12 +22,9 @@ def advisories(step: Step) -> None:
     if reachable:
         step.fail("advisories", lines[-QUOTED_LINES:])
     else:
+        step.skipped = True
         step.run.skip("cargo deny check advisories: the advisory database is unreachable")
 
 
 def scripts(step: Step) -> None:
     step.check("formatting, lints and types", "tests/lint-scripts")
-
-
-def release_features(step: Step) -> None:
-    step.check("cargo check", "cargo", "check", "--quiet", "--locked", "-p", "aquifer-node")

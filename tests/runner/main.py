@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import platform
 import re
 import signal
 import sys
@@ -12,14 +11,14 @@ import traceback
 from pathlib import Path
 
 from . import prerequisites, rotation
-from .parts import DEPLOY, EXTENDED, STANDARD, Part
-from .schedule import Schedule
+from .parts import DEPLOY, EXTENDED, NEXTEST, STANDARD, Part
+from .schedule import Schedule, components
 from .step import Run
 from .summary import summarize
 
 USAGE = """tests/run [--full | --due] [PART ...]
        tests/run [--full] PART FILTER    only the part's tests whose names contain FILTER
-       tests/run sim A..B                these seeds instead of 0..500"""
+       tests/run sim A..B                only these seeds"""
 
 DESCRIPTION = """Installs what the tests need, runs them, and prints a summary. A failed part does not stop
 the others. The exit status is 1 if a part failed, or if a check was skipped that tests/allowed-skips.txt
@@ -29,26 +28,33 @@ The tier 'standard', which is the default:
 {}
 The tier 'extended':
 {}
+The text before a hyphen, such as 'upgrade', selects all parts that begin with it.
 'deploy' selects ansible, packages and containers.
 'tools' only installs nextest and the other build tools, 'install' only installs what the standard tier needs,
 and 'build' only builds the binaries and the tests.
 Debian packages are installed with apt-get. Everything else goes to $AQUIFER_TEST_CACHE
 (default: ~/.cache/aquifer-tests)."""
 
-# These words select no part. `binaries` is another name of `build`.
-PREPARATIONS = ["tools", "install", "build", "binaries"]
-WORDS: dict[str, list[Part]] = (
-    {"standard": STANDARD, "extended": EXTENDED, "deploy": DEPLOY}
-    | {part.name: [part] for part in STANDARD + EXTENDED}
-    | {word: [] for word in PREPARATIONS}
-)
+PARTS = STANDARD + EXTENDED
+BUILD = Part("build", "", installs=NEXTEST)
+# These words run no part, and install what the listed parts need. `binaries` is another name of `build`.
+PREPARATIONS = {"tools": [BUILD], "install": STANDARD, "build": [BUILD], "binaries": [BUILD]}
+GROUPS = {"standard": STANDARD, "extended": EXTENDED, "deploy": DEPLOY}
+
+
+def selected(word: str) -> list[Part]:
+    return GROUPS.get(word) or [part for part in PARTS if word in (part.name, part.name.partition("-")[0])]
+
+
+def is_known(word: str) -> bool:
+    return word in PREPARATIONS or bool(selected(word))
 
 
 def main() -> int:
     arguments = parse_arguments()
     words = arguments.parts or (["standard", "extended"] if arguments.full else ["standard"])
-    parts = [part for part in STANDARD + EXTENDED if any(part in WORDS[word] for word in words)]
-    installed = parts + (STANDARD if "install" in words else [])
+    parts = [part for part in PARTS if any(part in selected(word) for word in words)]
+    installed = parts + [part for word in words for part in PREPARATIONS.get(word, [])]
     # A shell that was started with `su` lacks the directory of root's programs.
     os.environ["PATH"] += f"{os.pathsep}/usr/sbin"
     if missing := prerequisites.missing(installed + (EXTENDED if arguments.due else [])):
@@ -60,13 +66,15 @@ def main() -> int:
         signal.signal(number, signal.default_int_handler)
     schedule = Schedule(run)
     build = arguments.due or "build" in words or "binaries" in words or any(p.needs_build for p in parts)
+    waiting = [part for part in rotation.queue(run) if part not in parts] if arguments.due else []
+    # The part that has waited longest runs regardless of the time, so that no part can starve.
+    turn, waiting = waiting[:1], waiting[1:]
     try:
-        if schedule.prepare(installed, build):
-            schedule.execute(parts)
-            if arguments.due and schedule.built:
-                due = [part for part in rotation.due(run) if part not in parts]
-                schedule.install("install-extended", due)
-                schedule.execute(due)
+        if schedule.prepare(installed + turn + [BUILD] * arguments.due, build):
+            schedule.execute(parts + turn)
+            for part in rotation.changed(run, waiting if schedule.built else []):
+                schedule.install(f"install for {part.name}", components([part]))
+                schedule.execute([part])
     except KeyboardInterrupt:
         run.interrupt()
     except Exception:
@@ -76,7 +84,7 @@ def main() -> int:
 
 
 def parse_arguments() -> argparse.Namespace:
-    tiers = ("".join(f"  {p.name:<10} {p.description}\n" for p in tier) for tier in (STANDARD, EXTENDED))
+    tiers = ("".join(f"  {p.name:<17} {p.description}\n" for p in tier) for tier in (STANDARD, EXTENDED))
     parser = argparse.ArgumentParser(
         "tests/run", USAGE, DESCRIPTION.format(*tiers), formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -89,7 +97,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--due",
         action="store_true",
-        help="also the extended parts whose files have changed, or whose turn it is",
+        help="also the extended part that has waited longest, and those whose files have changed",
     )
     arguments = parser.parse_intermixed_args()
     words = arguments.parts
@@ -97,7 +105,7 @@ def parse_arguments() -> argparse.Namespace:
     for word in words:
         if word.isdecimal() and "sim" in words:
             parser.error(f"seeds are a range; for this seed, run: tests/run sim {word}..{int(word) + 1}")
-        if word not in WORDS:
+        if not is_known(word):
             parser.error(f"unknown part '{word}'; tests/run --help lists the parts")
     if arguments.due and (arguments.full or arguments.selection):
         parser.error("--due cannot be combined with --full, a filter or seeds")
@@ -108,7 +116,7 @@ def is_selection(name: str, word: str) -> bool:
     if name == "sim":
         return re.fullmatch(r"\d+\.\.\d+", word) is not None
     # `balancing` is also a module of the fault tests, so the filter for them is `balancing::`.
-    return word not in WORDS and any(part.name == name and part.tests for part in STANDARD + EXTENDED)
+    return not is_known(word) and name not in GROUPS and any(not part.idle for part in selected(name))
 
 
 def create_run(full: bool, selection: str) -> Run:
@@ -125,8 +133,6 @@ def create_run(full: bool, selection: str) -> Run:
     os.environ.update(
         AQUIFER_TEST_CACHE=str(cache),
         AQUIFER_BIN=str(target / ("dist" if full else "debug") / "aquifer"),
-        # The binary under test is linked against the oldest supported glibc, as the packaged binary is.
-        AQUIFER_BUILD_SYSROOT=str(cache / f"glibc/{platform.machine()}-conda-linux-gnu/sysroot"),
         AQUIFER_EVIDENCE=str(evidence),
         AQUIFER_SKIP_LOG=str(run.skips),
     )

@@ -1,19 +1,30 @@
 """Builds the test programs, runs them with nextest, and keeps the evidence of each failed test."""
 
+import json
+import os
+import platform
+import re
 import shutil
 import subprocess
 from pathlib import Path
 from xml.etree import ElementTree
 
-from .step import QUOTED_LINES, Step, Test
+from .git import fresh_seed, git
+from .step import QUOTED_LINES, Step, Test, cause
 
 WORKSPACE = ["--locked", "--workspace", "--features", "aquifer-bench/librdkafka"]
+# The crates that are not among the workspace's default members.
+SUITES = "package(/^aquifer-(bench|compat|deploy|faults|harness)$/)"
 PROGRAMS = "programs.json"
+SLOWEST_CRATES = 10
 
 
 def build(step: Step) -> None:
-    # This also builds the binaries, because their crates have integration tests.
-    step.check("the build", "cargo", "nextest", "run", *WORKSPACE, "--no-run")
+    # The binary under test is linked against the oldest supported glibc, as the packaged binary is.
+    sysroot = step.run.cache / f"glibc/{platform.machine()}-conda-linux-gnu/sysroot"
+    os.environ["AQUIFER_BUILD_SYSROOT"] = str(sysroot)
+    step.check("the build", "cargo", "test", *WORKSPACE, "--no-run", "--timings")
+    note_slowest_crates(step)
     if step.run.full:
         options = ["--locked", "--profile", "dist", "-p", "aquifer-node"]
         step.check("the build for packages", "cargo", "build", *options)
@@ -24,15 +35,38 @@ def build(step: Step) -> None:
         (step.run.evidence / PROGRAMS).write_bytes(programs)
 
 
-def run_tests(tests: str, step: Step) -> None:
+def note_slowest_crates(step: Step) -> None:
+    report = step.run.target / "cargo-timings/cargo-timing.html"
+    if report.exists() and (data := re.search(r"UNIT_DATA = (\[.*?\]);", report.read_text(), re.DOTALL)):
+        for unit in sorted(json.loads(data[1]), key=lambda unit: -unit["duration"])[:SLOWEST_CRATES]:
+            if unit["duration"]:
+                step.notes.append(f"{unit['duration']:4.0f} s  {unit['name']}{unit['target']}")
+
+
+def ignored(step: Step) -> None:
+    run_tests(f"not {SUITES}", step, run_ignored="only")
+
+
+def fresh_seeds(step: Step) -> None:
+    files = (git("grep", "--files-with-matches", "proptest!", "*.rs") or "").split()
+    # Only the arguments of a property test have the form `name in strategy`.
+    names = [name for file in files for name in re.findall(r"fn (\w+)\([^{;]*? in ", Path(file).read_text())]
+    names += ["faults_at_random", "random_moments", "power_cuts", "^recovery::(bank|majority|undelete)::"]
+    seeds = [f"{name}={fresh_seed()}" for name in ["PROPTEST_RNG_SEED", "AQUIFER_FAULTS_SEED"]]
+    step.notes.append(" ".join(seeds))
+    run_tests(f"test(/{'|'.join(names)}/)", step, "env", *seeds)
+
+
+def run_tests(tests: str, step: Step, *prefix: str, run_ignored: str = "all") -> None:
     profile = "full" if step.run.full else "default"
     # nextest ignores CARGO_TARGET_DIR for its reports.
     report = Path(f"target/nextest/{profile}/junit.xml")
     report.unlink(missing_ok=True)
     if step.run.selection:
         tests = f"({tests}) and test({step.run.selection})"
-    command = f"cargo nextest run --profile {profile} --retries 0 --binaries-metadata".split()
-    passed, lines = step.execute(*command, step.run.evidence / PROGRAMS, "-E", tests)
+    command = f"cargo nextest run --profile {profile} --retries 0 --run-ignored {run_ignored}".split()
+    programs = f"--binaries-metadata={step.run.evidence / PROGRAMS}"
+    passed, lines = step.execute(*prefix, *command, programs, "-E", tests)
     if report.exists():
         read_report(step, report)
     if not step.failed and not (passed and step.tests):
@@ -52,8 +86,6 @@ def read_report(step: Step, report: Path) -> None:
                 file.write(output)
             subject = f"{case.get('classname')} {test.name} ({failures[0].get('type')})"
             step.fail(subject, [*cause(output), f"evidence: {directory}"])
-    failed = [test for test in step.tests if not test.passed]
-    step.notes.insert(0, f"{len(step.tests) - len(failed)} tests passed, {len(failed)} failed")
     for test in step.tests:
         # Tests of different crates may have the same name.
         if not (evidence_of(step, test) / "output.txt").exists():
@@ -63,10 +95,3 @@ def read_report(step: Step, report: Path) -> None:
 def evidence_of(step: Step, test: Test) -> Path:
     """The directory to which the test's nodes, services and clients write their logs."""
     return step.run.evidence / test.name.replace("::", ".")
-
-
-def cause(output: str) -> list[str]:
-    """The first panic and the lines before it, which are often the last messages of a client."""
-    lines = [line for line in output.split("\nstack backtrace:")[0].splitlines() if line.strip()]
-    panic = next((number for number, line in enumerate(lines) if " panicked at " in line), None)
-    return lines[-QUOTED_LINES:] if panic is None else lines[max(panic - 3, 0) :][:QUOTED_LINES]

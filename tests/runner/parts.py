@@ -2,174 +2,316 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 
-from . import lint, simulation
+from . import cargo, lint, nextest, simulation
 from .step import Step
 
 
 @dataclass(frozen=True)
 class Part:
+    # The text before a hyphen selects all parts that begin with it.
     name: str
     description: str
-    # A part is either a nextest filter, or a function that needs nothing but CPU time.
+    # A part is either a nextest filter or a function.
     tests: str = ""
     function: Callable[[Step], None] | None = None
-    # Components of tests/services/install.sh, separated by spaces.
+    # The function has no time limits, so it can run beside tests at idle priority.
+    idle: bool = False
+    # Components of tests/services/install.sh, and words of prerequisites.py, separated by spaces.
     installs: str = ""
+    needs: str = ""
     needs_build: bool = True
     # For the extended tier: the Git pathspecs that make the part due, separated by spaces,
-    # and the part's duration on two cores, including its installation.
+    # and the part's duration on two cores.
     covers: str = ""
     minutes: int = 0
-    always_due: bool = False
 
 
+# What building and running the whole workspace's tests takes.
+NEXTEST = "nextest python librdkafka glibc"
+HOSTS = "root namespaces loop io_uring"
 COMPAT = "tests/compat/tests/compat"
 DEPLOYED = "tests/deploy broker/node broker/serving/daemon broker/serving/settings"
+FAULT_TOOLS = f"{NEXTEST} system minio hdfs kafka streams clients kcat kerberos faketime uml"
+SIMULATED = "tests/sim metadata broker/log broker/coordination broker/serving/lifecycle storage-backends/wal"
+
+
+def matching(crate: str, *patterns: str) -> str:
+    return f"package(aquifer-{crate}) and test(/{'|'.join(patterns)}/)"
+
+
+def ansible(name: str, description: str, pattern: str) -> Part:
+    return Part(
+        f"ansible-{name}",
+        f"the Ansible collection {description}",
+        tests=matching("deploy", pattern),
+        installs=f"{NEXTEST} system openssl kcat ansible hosts",
+        needs=HOSTS,
+        covers=f"{DEPLOYED} deploy/bare-metal broker/serving/admin",
+        minutes=6,
+    )
+
+
+def upgrade(release: str, commit: str, *patterns: str) -> Part:
+    return Part(
+        f"upgrade-{release}",
+        f"the rolling upgrade from release {release}",
+        tests=matching("compat", f"^upgrade::nodes_of_{release.replace('.', '_')}_", *patterns),
+        installs=f"{NEXTEST} system kafka released-{commit}",
+        needs="git",
+        covers=f"{COMPAT}/upgrade.rs metadata/image metadata/peer broker/log/format",
+        minutes=5,
+    )
+
 
 DEPLOY = [
-    Part(
-        "ansible",
-        "the Ansible collection, on Debian hosts booted by systemd-nspawn",
-        tests="package(aquifer-deploy) and not test(/^(packages|containers|older_systems)::/)",
-        installs="kcat ansible hosts",
-        covers=f"{DEPLOYED} deploy/bare-metal broker/serving/admin",
-        minutes=18,
+    ansible("site", "deploys and operates a cluster", "three_empty_hosts"),
+    ansible("recovery", "recovers a cluster", "a_deployed_cluster_is_recovered"),
+    ansible(
+        "security",
+        "secures a cluster, and passes its linters",
+        "a_running_cluster|ansible_lint|the_unit_is_clean",
     ),
     Part(
         "packages",
         "the .deb, the .rpm and the archive",
-        tests="package(aquifer-deploy) and test(/^packages::/)",
-        installs="ansible hosts rpmhosts nfpm",
+        tests=matching("deploy", "^packages::"),
+        installs=f"{NEXTEST} system ansible hosts rpmhosts nfpm",
+        needs=f"git {HOSTS}",
         covers=f"{DEPLOYED} deploy/bare-metal",
-        minutes=8,
+        minutes=6,
     ),
     Part(
         "containers",
         "the container image, the chart, and the glibc and system calls of older hosts",
-        tests="package(aquifer-deploy) and test(/^(containers|older_systems)::/)",
-        installs="minio containers",
+        tests=matching("deploy", "^(containers|older_systems)::"),
+        installs=f"{NEXTEST} system openssl minio containers",
+        needs=f"git {HOSTS}",
         covers=f"{DEPLOYED} deploy/container deploy/helm storage-backends/disk Cargo.lock",
-        minutes=2,
+        minutes=3,
     ),
 ]
 
 # A test that guards against lost, duplicated or exposed records belongs in the standard tier.
+# Divide a part that takes more than six minutes, because CI runs at least one part regardless of the time.
 EXTENDED = [
     Part(
-        "seeds",
-        "the simulation's seeds 500 to 1 999, and more seeds with 100 brokers",
-        function=simulation.more_seeds,
-        covers="tests/sim metadata broker/log broker/coordination broker/serving/lifecycle "
-        "storage-backends/wal",
-        minutes=18,
+        "commands",
+        "diagnostic and administrative commands, also against Apache Kafka, and quotas",
+        tests=matching(
+            "compat",
+            "^(balance_commands|doctor|incidents|kafka_configuration|quotas)::",
+            "commands_work_with_kafka|commands_do_the_same_to_kafka|apache_kafka_is_recognised",
+            "kafkas_tools_query_a_follower|the_group_tool_lists|the_log_is_found_and",
+            "a_directory_and_minio_are_probed|minio_is_found_by|temporary_keys_are_shown",
+        ),
+        installs=f"{NEXTEST} system openssl kafka minio",
+        needs="root",
+        covers=f"{COMPAT} broker/tools/cli broker/node broker/kafka-client broker/serving "
+        "storage-backends/objects",
+        minutes=3,
+    ),
+    Part(
+        "monitoring",
+        "metrics, alerts and health checks",
+        tests=matching(
+            "compat",
+            "^(monitoring|group_tools)::",
+            "the_http_port_tells_life|any_node_lists_the_legacy_clients",
+        ),
+        installs=f"{NEXTEST} system prometheus kafka",
+        covers=f"{COMPAT} deploy/bare-metal/monitoring broker/serving/daemon broker/tools",
+        minutes=2,
+    ),
+    Part(
+        "browser",
+        "the layout and the diagnosis pages of the web console in Chromium",
+        tests=matching("compat", "the_console_explains_why|an_open_cluster_shows_all_pages"),
+        installs=f"{NEXTEST} system browser",
+        covers=f"{COMPAT}/console* tests/compat/scripts broker/tools/console broker/kafka-client",
+        minutes=3,
+    ),
+    Part(
+        "java",
+        "the Java releases of the client matrix that the standard tier leaves out",
+        tests=matching("compat", "^client_matrix::extended::"),
+        installs=f"{NEXTEST} system matrix kafka",
+        covers=f"{COMPAT}/client_matrix tests/compat/matrix broker/protocol broker/serving/server "
+        "broker/serving/group-apis",
+        minutes=3,
+    ),
+    upgrade("0.1", "26b5416"),
+    upgrade("0.2", "e404473", "of_the_previous_release"),
+    upgrade("0.3", "cb0ca156"),
+    *DEPLOY,
+    Part(
+        "links-sources",
+        "links from Kafka 3.9 and from Aquifer",
+        tests=matching("compat", "^links::extended::"),
+        installs=f"{NEXTEST} kafka kafka3",
+        covers=f"{COMPAT}/links.rs tests/compat/links broker/services/link",
+        minutes=3,
+    ),
+    Part(
+        "compliance",
+        "Samba's Active Directory with Kerberos",
+        tests=matching("compat", "^compliance::extended::"),
+        installs=f"{NEXTEST} system openssl kafka kerberos slapd samba",
+        needs="root namespaces",
+        covers=f"{COMPAT}/compliance.rs tests/compat/compliance broker/security/ldap",
+        minutes=2,
+    ),
+    Part(
+        "plan",
+        "the planner's figures, compared with a running cluster",
+        tests=matching("compat", "^plan::"),
+        installs=f"{NEXTEST} system kafka",
+        covers=f"{COMPAT}/plan.rs broker/tools/planner broker/tools/cli/src/plan* broker/log/maintenance",
+        minutes=3,
+    ),
+    Part(
+        "bench-scenarios",
+        "a short run of each benchmark",
+        tests="package(aquifer-bench) and kind(test)",
+        installs=f"{NEXTEST} system kafka minio",
+        covers="tests/bench",
+        minutes=5,
+    ),
+    Part(
+        "bench-pauses",
+        "the pauses of writes while nodes fail",
+        tests=matching("faults", "^interruptions::"),
+        installs=f"{NEXTEST} system minio clients",
+        needs=HOSTS,
+        covers="tests/faults/src tests/faults/tests/faults/interruptions.rs metadata/heartbeat",
+        minutes=3,
     ),
     Part(
         "balancing",
         "the simulation's balancing scenarios",
         function=simulation.balancing,
+        idle=True,
         covers="tests/sim metadata/controller metadata/heartbeat metadata/rebalancing",
         minutes=3,
     ),
+    *(
+        Part(
+            f"seeds-{third + 1}",
+            "a third of the simulation's seeds 500 to 1 999, and of those with links or a slow broker",
+            function=partial(simulation.more_seeds, third),
+            idle=True,
+            covers=SIMULATED,
+            minutes=6,
+        )
+        for third in range(3)
+    ),
     Part(
-        "upgrade",
-        "rolling upgrades from released commits",
-        tests="package(aquifer-compat) and test(/^upgrade::|of_the_previous_release/)",
-        installs="released kafka",
-        # It guards records. It is outside the standard tier only because it builds the released binaries.
-        always_due=True,
+        "fresh-sim",
+        "seeds of the simulation that differ for each commit",
+        function=simulation.fresh_seeds,
+        idle=True,
+        needs="git",
+        minutes=3,
+    ),
+    Part(
+        "fresh-tests",
+        "the property tests and the random faults, with a seed that differs for each commit",
+        function=nextest.fresh_seeds,
+        installs=FAULT_TOOLS,
+        needs=f"git {HOSTS}",
         minutes=6,
-    ),
-    *DEPLOY,
-    Part(
-        "browser",
-        "the web console's diagnosis pages in Chromium",
-        tests="package(aquifer-compat) and test(the_console_explains_why)",
-        installs="browser",
-        covers=f"{COMPAT}/console* tests/compat/scripts broker/tools/console broker/kafka-client",
-        minutes=3,
-    ),
-    Part(
-        "links",
-        "links from Kafka 3.9 and Aquifer, and applications that move while brokers are killed",
-        tests="package(aquifer-compat) and test(/^links::extended::/)",
-        installs="kafka kafka3 streams flink",
-        covers=f"{COMPAT}/links.rs tests/compat/links broker/services/link",
-        minutes=10,
-    ),
-    Part(
-        "compliance",
-        "Samba's Active Directory with Kerberos, and erasure from MinIO across an outage",
-        tests="package(aquifer-compat) and test(/^compliance::extended::/)",
-        installs="kafka kerberos slapd samba minio",
-        covers=f"{COMPAT}/compliance.rs tests/compat/compliance broker/security/ldap broker/log/erasure",
-        minutes=3,
-    ),
-    Part(
-        "plan",
-        "the planner's figures, compared with a running cluster",
-        tests="package(aquifer-compat) and test(/^plan::/)",
-        installs="kafka",
-        covers=f"{COMPAT}/plan.rs broker/tools/planner broker/tools/cli/src/plan* broker/log/maintenance",
-        minutes=3,
-    ),
-    Part(
-        "bench",
-        "a short run of each benchmark",
-        tests="package(aquifer-bench) and kind(test)",
-        installs="kafka",
-        covers="tests/bench",
-        minutes=5,
     ),
     Part(
         "features",
-        "the binary compiles without the features that only tests enable",
-        function=lint.release_features,
+        "the demo passes in an unoptimized build without the features that only tests enable",
+        function=cargo.first_command,
         needs_build=False,
-        covers="Cargo.toml Cargo.lock broker metadata storage-backends",
-        minutes=3,
+        covers="*Cargo.toml Cargo.lock",
+        minutes=6,
+    ),
+    Part(
+        "advisories",
+        "security advisories for the dependencies",
+        function=lint.advisories,
+        idle=True,
+        installs="deny",
+        needs="git",
+        needs_build=False,
+        covers="Cargo.lock deny.toml",
+    ),
+]
+
+SEPARATE = [
+    upgrade("0.4", "9a409390"),
+    Part(
+        "links-move",
+        "applications that move through a link and back while brokers are killed",
+        tests=matching("compat", "applications_move_there_and_back"),
+        installs=f"{NEXTEST} kafka streams flink",
     ),
 ]
 
 
-def without_extended_tests(part: Part) -> Part:
-    extended = " or ".join(f"({other.tests})" for other in EXTENDED if other.tests)
-    return replace(part, tests=f"({part.tests}) and not ({extended})")
+def remaining(part: Part) -> Part:
+    """Leaves out the tests that have a part of their own. A new test therefore joins the standard tier."""
+    others = " or ".join(f"({other.tests})" for other in SEPARATE + EXTENDED if other.tests)
+    return replace(part, tests=f"({part.tests}) and not ({others})")
 
 
-UNIT = without_extended_tests(
-    Part(
-        "unit",
-        "unit, property, conformance and house-rule tests",
-        tests="not (package(aquifer-compat) or package(aquifer-faults))",
-        installs="minio hdfs kms kafka kerberos",
-    )
-)
+UNIT = Part("unit", "cargo test", function=cargo.test)
 
+# `sim` comes before `lint`, because clippy locks the build directory, which `cargo test` needs at its start.
 STANDARD = [
-    Part("lint", "rustfmt, cargo-deny and clippy", function=lint.rust, needs_build=False),
+    UNIT,
+    Part(
+        "ignored",
+        "the tests that cargo test ignores, because they need a service, root, Git or io_uring",
+        function=nextest.ignored,
+        installs=f"{NEXTEST} system openssl minio hdfs kms kerberos",
+        needs="git root io_uring",
+    ),
+    remaining(
+        Part(
+            "compat",
+            "real Kafka clients and tools against the binary",
+            tests=f"{nextest.SUITES} and not package(aquifer-faults)",
+            installs=f"{NEXTEST} system openssl minio hdfs kafka kafka2 streams applications clients "
+            "matrix kcat kerberos logins browser slapd",
+            needs="root loop",
+        )
+    ),
+    remaining(
+        Part(
+            "faults",
+            "kills, network partitions, failing stores and disks, clock jumps and power cuts",
+            tests="package(aquifer-faults)",
+            installs=FAULT_TOOLS,
+            needs=HOSTS,
+        )
+    ),
+    *SEPARATE,
+    Part(
+        "sim",
+        "the simulation up to seed 499, restores, drills and links",
+        function=simulation.standard,
+        idle=True,
+    ),
+    Part(
+        "lint",
+        "rustfmt, cargo-deny and clippy",
+        function=lint.rust,
+        idle=True,
+        installs="deny librdkafka",
+        needs_build=False,
+    ),
     Part(
         "scripts",
         "formatting, lints and types of the code in other languages",
         function=lint.scripts,
+        idle=True,
         installs="linters matrix kafka",
+        needs="git",
         needs_build=False,
     ),
-    UNIT,
-    without_extended_tests(
-        Part(
-            "compat",
-            "real Kafka clients and tools against the binary",
-            tests="package(aquifer-compat)",
-            installs="minio hdfs kafka streams applications clients matrix kcat kerberos logins prometheus "
-            "browser kafka2 slapd",
-        )
-    ),
-    Part(
-        "faults",
-        "kills, network partitions, failing stores and disks, clock jumps and power cuts",
-        tests="package(aquifer-faults)",
-        installs="minio hdfs kafka streams clients kcat kerberos faketime uml",
-    ),
-    Part("sim", "500 seeds, restores, drills, links and every planted bug", function=simulation.standard),
 ]

@@ -3,39 +3,39 @@
 The cache records the commit at which each part last passed.
 """
 
-import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
+from .git import fresh_seed, git
 from .parts import EXTENDED, Part
 from .step import Run
 
-# Parts without a change fill the run up to the first limit. No part is planned beyond the second one.
-USUAL_MINUTES = 70
-MOST_MINUTES = 80
+# The limits for a run without its build, and with it.
+TEST_MINUTES = 55
+TOTAL_MINUTES = 75
 # For a part without a record, the commits of this period before HEAD count as changes.
 RECENT_SECONDS = 24 * 3600
 
 
-def due(run: Run) -> list[Part]:
-    """The parts whose files have changed, and then the parts that have waited longest."""
-    chosen = [part for part in EXTENDED if part.always_due]
-    others = [part for part in EXTENDED if not part.always_due]
-    changed = [part for part in others if has_changed(run, part)]
-    minutes = run.seconds / 60 + sum(part.minutes for part in chosen)
-    for part in sorted(others, key=lambda part: (part not in changed, last_passed(run, part))):
-        if minutes + part.minutes <= (MOST_MINUTES if part in changed else USUAL_MINUTES):
-            chosen.append(part)
-            minutes += part.minutes
-        elif part in changed:
+def queue(run: Run) -> list[Part]:
+    """The parts, beginning with the one that has waited longest."""
+    # The commit breaks ties, so that machines which always start with an empty cache also run every part.
+    turn = fresh_seed() % len(EXTENDED)
+    return sorted(EXTENDED[turn:] + EXTENDED[:turn], key=lambda part: last_passed(run, part))
+
+
+def changed(run: Run, parts: list[Part]) -> Iterator[Part]:
+    """Yields each part whose files have changed, if it fits into the time that remains at that moment."""
+    build = sum(step.seconds for step in run.steps if step.name == "build") / 60
+    for part in parts:
+        if not has_changed(run, part):
+            continue
+        if run.seconds / 60 + part.minutes <= min(build + TEST_MINUTES, TOTAL_MINUTES):
+            yield part
+        else:
             run.skip(f"{part.name}: postponed to the next run for lack of time")
             if not record(run, part).exists():
                 record(run, part).touch()
-    return chosen
-
-
-def clean_commit() -> str | None:
-    """The checked-out commit, unless the working tree differs from it."""
-    return git("rev-parse", "HEAD") if git("status", "--porcelain") == "" else None
 
 
 def record(run: Run, part: Part) -> Path:
@@ -49,6 +49,8 @@ def last_passed(run: Run, part: Part) -> float:
 
 
 def has_changed(run: Run, part: Part) -> bool:
+    if not part.covers:
+        return False
     base = record(run, part).read_text() if record(run, part).exists() else before_recent_commits()
     return not base or git("diff", "--name-only", base, "--", *part.covers.split()) != ""
 
@@ -56,8 +58,3 @@ def has_changed(run: Run, part: Part) -> bool:
 def before_recent_commits() -> str | None:
     newest = git("log", "-1", "--format=%ct")
     return newest and git("rev-list", "-1", f"--before={int(newest) - RECENT_SECONDS}", "HEAD")
-
-
-def git(*arguments: str) -> str | None:
-    result = subprocess.run(["git", *arguments], capture_output=True, text=True)
-    return result.stdout.strip() if result.returncode == 0 else None

@@ -51,7 +51,7 @@ class Run:
             action(step)
         finally:
             step.seconds = self.seconds - started
-        step.outcome = "FAILED" if step.failed else "passed"
+        step.outcome = "FAILED" if step.failed else "skipped" if step.skipped else "passed"
         announce(f"{name}: {step.outcome}")
         return not step.failed
 
@@ -68,14 +68,20 @@ class Run:
             with suppress(ProcessLookupError):
                 (os.killpg if IS_ROOT else os.kill)(process.pid, signal.SIGTERM)
 
-    def follow(self, words: list[str], on_output: Callable[[str], None]) -> bool:
+    def follow(self, words: list[str], idle: bool, on_output: Callable[[str], None]) -> bool:
         """Runs a command, and returns whether it has succeeded."""
+
+        def prepare() -> None:
+            # A process group can be terminated as a whole, but sudo could not use the terminal in it.
+            if IS_ROOT:
+                os.setpgrp()
+            if idle:
+                os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+
         # A pipe would stay open as long as any process that the command has left behind.
         with tempfile.NamedTemporaryFile("a") as output, open(output.name, errors="replace") as reader:
-            # A process group can be terminated as a whole, but sudo could not use the terminal in it.
-            group = os.setpgrp if IS_ROOT else None
             process = subprocess.Popen(
-                words, stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=group
+                words, stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=prepare
             )
             self.processes.add(process)
             while process.returncode is None:
@@ -102,6 +108,7 @@ class Step:
     idle: bool = False
     outcome: str = "INTERRUPTED"
     failed: bool = False
+    skipped: bool = False
     seconds: float = 0
     notes: list[str] = field(default_factory=list)
     tests: list[Test] = field(default_factory=list)
@@ -114,7 +121,7 @@ class Step:
         """Returns whether the command has succeeded, and its output."""
         if self.run.interrupted.is_set():
             raise KeyboardInterrupt
-        words = (["chrt", "--idle", "0"] if self.idle else []) + [os.fspath(word) for word in command]
+        words = [os.fspath(word) for word in command]
         output = []
         with self.log.open("a", buffering=1) as log:
 
@@ -125,7 +132,7 @@ class Step:
                     print(text, end="", flush=True)
 
             log.write(f"$ {' '.join(words)}\n")
-            passed = self.run.follow(words, on_output)
+            passed = self.run.follow(words, self.idle, on_output)
         if self.run.interrupted.is_set():
             raise KeyboardInterrupt
         return passed, "".join(output).splitlines()
@@ -140,6 +147,13 @@ class Step:
     def fail(self, subject: str, details: list[str]) -> None:
         self.failed = True
         self.notes += [f"failed: {subject}", *(f"  {line[:500]}" for line in details if line.strip())]
+
+
+def cause(output: str) -> list[str]:
+    """The first panic and the lines before it, which are often the last messages of a client."""
+    lines = [line for line in output.split("\nstack backtrace:")[0].splitlines() if line.strip()]
+    panic = next((number for number, line in enumerate(lines) if " panicked at " in line), None)
+    return lines[-QUOTED_LINES:] if panic is None else lines[max(panic - 3, 0) :][:QUOTED_LINES]
 
 
 def announce(text: str) -> None:

@@ -17,20 +17,23 @@ def summarize(run: Run) -> bool:
         print(measurements.read_text())
     announce("summary")
     tests = [test for step in run.steps for test in step.tests]
-    if tests:
+    if timed := [test for test in tests if test.seconds]:
         print("  the slowest tests")
-        for test in sorted(tests, key=lambda test: -test.seconds)[:SLOWEST_TESTS]:
+        for test in sorted(timed, key=lambda test: -test.seconds)[:SLOWEST_TESTS]:
             print(f"  {test.seconds:7.0f} s  {test.name}")
         print()
     for step in run.steps:
         print(
             f"  {step.name:<18} {step.outcome:<11} {step.seconds:5.0f} s", *["(at idle priority)"] * step.idle
         )
+        if step.tests:
+            passed = sum(test.passed for test in step.tests)
+            print(f"      {passed} tests passed, {len(step.tests) - passed} failed")
         for note in step.notes:
             print(f"      {note}")
     print(f"  {'total':<30} {run.seconds:5.0f} s\n")
 
-    failures = [step.name for step in run.steps if step.outcome != "passed"]
+    failures = [step.name for step in run.steps if step.outcome not in ("passed", "skipped")]
     if unlisted := report_skips(run):
         failures.append(f"{unlisted} skipped that {ALLOWED_SKIPS} does not list")
     if run.interrupted.is_set():

@@ -4,12 +4,36 @@
 //! code does. Each rule is a file under `tests/`.
 //!
 //! ```text
-//!   tracked files ──> arrows | sizes | words | layout ──> a list of offences, empty or the test fails
+//!   source files ──> arrows | sizes | words | layout ──> a list of offences, empty or the test fails
 //! ```
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{fs, str};
+
+/// The files and folders in the workspace's root.
+pub const TOP_LEVEL: &[&str] = &[
+    "Cargo.toml",
+    "Cargo.lock",
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "LICENSE",
+    "broker",
+    "metadata",
+    "storage-backends",
+    "deploy",
+    "tests",
+    "docs",
+    ".ci",
+    ".cargo",
+    ".config",
+    ".gitignore",
+    "clippy.toml",
+    "deny.toml",
+    "rustfmt.toml",
+    "rust-toolchain.toml",
+];
 
 /// A file of the working tree.
 #[derive(Debug)]
@@ -26,18 +50,22 @@ pub fn root() -> PathBuf {
     root.canonicalize().expect("the workspace exists")
 }
 
-/// Every text file that git tracks or would track, but for the lock file.
+/// Every text file of the project except the lock file. A tarball has no Git index, so the folders are searched.
 pub fn files() -> Vec<SourceFile> {
-    let output = run("git", &["ls-files", "--cached", "--others", "--exclude-standard"]);
-    output
-        .lines()
-        .filter(|path| *path != "Cargo.lock")
-        .filter_map(|path| {
-            let bytes = fs::read(root().join(path)).ok()?;
-            let text = str::from_utf8(&bytes).ok()?.to_owned();
-            Some(SourceFile { path: path.to_owned(), text })
-        })
-        .collect()
+    let (root, mut files) = (root(), Vec::new());
+    let mut paths: Vec<_> = TOP_LEVEL.iter().map(ToString::to_string).collect();
+    while let Some(path) = paths.pop() {
+        let place = root.join(&path);
+        if place.is_dir() && !place.is_symlink() {
+            let entries = fs::read_dir(place).expect("the folder is readable").flatten();
+            paths.extend(entries.map(|entry| format!("{path}/{}", entry.file_name().display())));
+        } else if let Ok(text) = fs::read_to_string(place)
+            && path != "Cargo.lock"
+        {
+            files.push(SourceFile { path, text });
+        }
+    }
+    files
 }
 
 /// The Rust sources among [`files`].

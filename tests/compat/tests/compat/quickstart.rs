@@ -101,24 +101,6 @@ impl Quickstart {
 }
 
 #[tokio::test]
-#[ignore = "needs the aquifer binary"]
-async fn the_demo_verifies_its_records_and_says_so_twice_in_one_directory() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let dir = dir.path().join("quickstart");
-    for _ in 0..2 {
-        let output = ended(&dir, &["--demo", "--listen", "127.0.0.1:0"]).await;
-        let said = text(&output);
-        assert!(output.status.success(), "{said}");
-        let go_on = format!("{} quickstart --dir", aquifer().display());
-        for words in
-            ["written", "read", "100,000 records", "MB/s", "Verified", "--listen 127.0.0.1:0", &go_on]
-        {
-            assert!(said.contains(words), "'{words}' is not in:\n{said}");
-        }
-    }
-}
-
-#[tokio::test]
 #[ignore = "needs kcat"]
 async fn what_it_tells_to_try_works_and_a_stop_leaves_nothing_in_the_wal() {
     let dir = tempfile::tempdir().expect("a temporary directory");

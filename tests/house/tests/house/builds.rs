@@ -32,15 +32,18 @@ fn a_crate_has_at_most_one_integration_test_program() {
 #[test]
 fn the_tests_of_every_crate_use_the_unified_features() {
     let is_unifier = |dependency: &Value| dependency["name"] == UNIFIER && dependency["kind"] == "dev";
+    // The dependencies of a procedural macro are compiled a second time, with the settings for build scripts.
+    let is_exempt =
+        |package: &Value| package["name"] == UNIFIER || package["targets"][0]["kind"][0] == "proc-macro";
     let offences =
-        offenders(|package| package["name"] != UNIFIER && !items(&package["dependencies"]).any(is_unifier));
+        offenders(|package| !is_exempt(package) && !items(&package["dependencies"]).any(is_unifier));
     expect_none("add aquifer-dependencies to the dev-dependencies", &offences);
 }
 
 #[test]
 fn no_crate_enables_a_feature_beyond_the_unified_ones() {
     let crates = |selection: &str| -> BTreeSet<String> {
-        let tree = run("cargo", &["tree", "--locked", "--prefix=none", "--format={p} {f}", selection]);
+        let tree = run(env!("CARGO"), &["tree", "--locked", "--prefix=none", "--format={p} {f}", selection]);
         tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
     };
     let (unified, all) = (crates(&format!("--package={UNIFIER}")), crates("--workspace"));

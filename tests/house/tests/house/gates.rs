@@ -1,5 +1,6 @@
 //! CI cannot be passed by luck: no test is retried, every skip is counted, and `tests/run` reports every failure.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -37,7 +38,23 @@ fn skips_are_reported_only_by_the_function_that_counts_them() {
             }
         }
     }
-    expect_none("call aquifer_services::skip instead", &offences);
+    expect_none(
+        "ignore a test that may be unable to run, and report a reduced one with aquifer_services::skip",
+        &offences,
+    );
+}
+
+#[test]
+fn a_test_is_ignored_only_for_what_it_needs() {
+    let mut offences = Vec::new();
+    for file in rust_files() {
+        for (number, line) in (1..).zip(file.text.lines().map(str::trim)) {
+            if line.starts_with("#[ignore") && !line.starts_with("#[ignore = \"needs ") {
+                offences.push(format!("{}:{number}: {line}", file.path));
+            }
+        }
+    }
+    expect_none("tests/run runs every ignored test; write #[ignore = \"needs …\"]", &offences);
 }
 
 /// Stands in for every program that `tests/run` calls. It logs its command line, fails if that contains `$FAIL`, and
@@ -52,7 +69,10 @@ failure=
 thread &apos;second&apos; panicked at second.rs:1:1:
 a record was lost</system-err>'
 case $line in
-  *--no-run) mkdir -p target/debug && cp "$0" target/debug/aquifer-sim ;;
+  *--no-run*) mkdir -p target/debug && cp "$0" target/debug/aquifer-sim ;;
+  "cargo test "*)
+    printf '%s\n' 'test one ... ok' 'test two ... ignored, needs root'
+    [ -z "$failure" ] || printf '%s\n' 'test three ... FAILED' '---- three stdout ----' 'a frame was lost' ;;
   "cargo nextest run --profile "*)
     mkdir -p "target/nextest/$4" "$AQUIFER_EVIDENCE"/{first,kills.second}
     touch "$AQUIFER_EVIDENCE"/{first,kills.second}/node.log
@@ -60,18 +80,15 @@ case $line in
       "$failure" '</testcase></testsuite>' >"target/nextest/$4/junit.xml"
     [ -z "$SKIP" ] || echo "SKIPPED: $SKIP" >>"$AQUIFER_SKIP_LOG" ;;
   "id -u") echo "${USER_ID:-0}" ;;
-  "go version") echo go version go1.26.0 linux/amd64 ;;
-  "git rev-"* | "git log"*) echo 1234567 ;;
+  "git rev-"* | "git log"*) echo "${COMMIT:-1234567}" ;;
   "git diff"*" ${CHANGED:-nothing} "*) echo "$CHANGED" ;;
-  chrt*) exec "${@:3}" ;;
-  *--list-planted) echo lying-disk ;;
-  *--until-found*) echo "seed 7 failed: a record was lost" ;;
 esac
 [ -z "$failure" ]
 "#;
 
-const STUBBED_PROGRAMS: &str =
-    "apt-get cargo chrt git go id ip javac losetup micromamba mkfs.ext4 mvn npm python3.11 unshare";
+const STUBBED_PROGRAMS: &str = "cargo git id losetup unshare";
+/// The step in which the tests with real clients run together.
+const CLIENTS: &str = "compat+faults+upgrade-0.4+links-move";
 
 /// A directory with the real scripts, and stubs for the programs that they call.
 struct Sandbox(PathBuf);
@@ -94,7 +111,6 @@ impl Sandbox {
         for file in ["tests/run", "tests/allowed-skips.txt"] {
             std::os::unix::fs::symlink(root().join(file), dir.join(file)).expect("linked");
         }
-        fs::write(dir.join("tests/sim/planted-seeds.txt"), "# A comment\nlying-disk 7\n").expect("written");
         fs::write(dir.join("tests/sim/regression-seeds.txt"), "31 --balancing # A comment\n")
             .expect("written");
         let tools: Vec<_> = STUBBED_PROGRAMS.split(' ').map(|tool| format!("bin/{tool}")).collect();
@@ -144,39 +160,42 @@ impl Run {
 }
 
 #[test]
+#[ignore = "needs Python, bash and io_uring"]
 fn the_standard_tier_has_all_fault_tests_and_installs_only_what_it_uses() {
     let run = Sandbox::new("passes").run(&[], &[("CI", "true")]);
     let slowest = "the slowest tests 20 s kills::second";
-    run.assert_ends_with(0, &[slowest, "compat+faults passed", "1 of 1 planted bugs", "0 skipped"]);
-    assert!(run.commands.contains(" or (package(aquifer-faults))\n"), "{}", run.commands);
+    run.assert_ends_with(0, &[slowest, &format!("{CLIENTS} passed"), "0 skipped"]);
+    assert!(run.commands.contains(" or ((package(aquifer-faults)) and not "), "{}", run.commands);
     assert!(run.commands.contains("--balancing --seeds 31..32"), "{}", run.commands);
-    assert!(!run.commands.contains("ansible") && !run.summary.contains("ansible"), "{}", run.commands);
+    assert!(!run.commands.contains(" ansible") && !run.summary.contains("ansible"), "{}", run.commands);
 }
 
 #[test]
+#[ignore = "needs Python, bash and io_uring"]
 fn a_failed_part_fails_the_run_and_the_other_parts_still_run() {
     let sandbox = Sandbox::new("fails");
     for (command, part) in [
         ("cargo fmt", "lint"),
         ("cargo clippy", "lint"),
-        ("check advisories", "lint"),
-        ("cargo check", "features"),
-        (" released ", "install"),
+        ("check advisories", "advisories"),
+        ("cargo run", "features"),
+        (" released-26b5416", "install"),
         ("lint-scripts", "scripts"),
-        ("-E ((not", "unit"),
-        ("or (package(aquifer-faults))", "compat+faults"),
-        ("--seeds 0..500", "sim"),
-        ("--seeds 500..2000", "seeds"),
-        ("--until-found", "sim"),
+        ("--no-fail-fast", "unit"),
+        ("--run-ignored only", "ignored"),
+        ("or ((package(aquifer-faults))", CLIENTS),
+        ("--seeds 50..500", "sim"),
+        ("--seeds 1500..2000", "seeds-3"),
     ] {
         let run = sandbox.run(&["standard", "extended"], &[("FAIL", command)]);
-        run.assert_ends_with(1, &[&format!("{part} FAILED"), "ansible passed"]);
+        run.assert_ends_with(1, &[&format!("{part} FAILED"), "ansible-site passed"]);
         assert!(run.summary.ends_with(&format!("FAILED: {part}")), "{}", run.summary);
         assert!(run.commands.contains("cargo clippy"), "lint continues after a failed check");
     }
 }
 
 #[test]
+#[ignore = "needs Python, bash and io_uring"]
 fn a_failed_test_leaves_evidence_that_later_runs_keep() {
     let sandbox = Sandbox::new("evidence");
     let run = sandbox.run(&["faults"], &[("FAIL", "-E")]);
@@ -193,6 +212,7 @@ fn a_failed_test_leaves_evidence_that_later_runs_keep() {
 }
 
 #[test]
+#[ignore = "needs Python, bash and io_uring"]
 fn all_missing_prerequisites_are_named_before_anything_is_installed() {
     let run = Sandbox::new("prerequisites").run(&[], &[("USER_ID", "1000"), ("FAIL", "losetup")]);
     assert_eq!(run.code, Some(1));
@@ -201,22 +221,76 @@ fn all_missing_prerequisites_are_named_before_anything_is_installed() {
         "{}",
         run.errors
     );
-    assert!(!run.commands.contains("install.sh"), "{}", run.commands);
+    assert!(
+        !run.commands.replace("install.sh --prerequisites", "").contains("install.sh"),
+        "{}",
+        run.commands
+    );
 }
 
 #[test]
+#[ignore = "needs Python, bash and io_uring"]
+fn the_unit_tests_and_the_simulation_need_only_cargo() {
+    let run = Sandbox::new("portable").run(&["unit", "sim"], &[("USER_ID", "1000"), ("FAIL", "git ")]);
+    run.assert_ends_with(0, &["tests: 1 passed, 0 failed"]);
+    assert!(!run.commands.contains("install.sh") && !run.commands.contains("nextest"), "{}", run.commands);
+}
+
+#[test]
+#[ignore = "needs Python, bash and io_uring"]
+fn ci_runs_the_test_command_of_the_readme() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).expect("the file exists");
+    assert!(read("README.md").contains("\ncargo test\n"));
+    assert!(read(".ci/run").contains("\ntests/run \"${@:---due}\""));
+    let run = Sandbox::new("readme").run(&["--due"], &[("FAIL", "cargo test --locked --no-fail-fast")]);
+    run.assert_ends_with(1, &["unit FAILED", "failed: three a frame was lost"]);
+}
+
+#[test]
+#[ignore = "needs Python, bash and io_uring"]
+fn the_suites_of_nextest_are_the_crates_that_cargo_test_leaves_out() {
+    let metadata = crate::arrows::metadata();
+    let default = metadata["workspace_default_members"].as_array().expect("an array");
+    let packages = metadata["packages"].as_array().expect("an array").iter();
+    let mut others: Vec<_> = packages
+        .filter(|package| !default.contains(&package["id"]))
+        .filter_map(|package| package["name"].as_str()?.strip_prefix("aquifer-"))
+        .collect();
+    others.sort_unstable();
+    let commands = Sandbox::new("suites").run(&["ignored"], &[]).commands;
+    assert!(commands.contains(&format!("-E not package(/^aquifer-({})$/)", others.join("|"))), "{commands}");
+}
+
+#[test]
+#[ignore = "needs Python, bash and io_uring"]
 fn ci_runs_the_extended_parts_that_a_change_touches_and_the_others_in_turn() {
     let sandbox = Sandbox::new("due");
-    let without_changes = sandbox.run(&["--due"], &[]).summary + &sandbox.run(&["--due"], &[]).summary;
-    for part in ["seeds", "balancing", "upgrade", "ansible", "plan", "bench", "features"] {
-        assert!(without_changes.contains(&format!("{part} passed")), "{part}: {without_changes}");
+    let cache = sandbox.0.join("cache");
+    let passed = || fs::read_dir(&cache).expect("exists").flatten().map(|record| record.file_name());
+    sandbox.run(&["extended"], &[]).assert_ends_with(0, &[]);
+    let all: BTreeSet<_> = passed().collect();
+    for keeps_cache in [true, false] {
+        let mut seen = BTreeSet::new();
+        for turn in 0..all.len() {
+            if turn == 0 || !keeps_cache {
+                fs::remove_dir_all(&cache).expect("removed");
+            }
+            // The stub's commit is also its time, so only decimal digits are valid.
+            let mut commits = (turn..).step_by(all.len()).map(|number| format!("{number:x}"));
+            let commit = commits.find(|commit| commit.parse::<u64>().is_ok()).filter(|_| !keeps_cache);
+            sandbox.run(&["--due", "build"], &[("COMMIT", &commit.unwrap_or_default())]);
+            seen.extend(passed());
+        }
+        assert_eq!(seen, all);
     }
     for _ in 0..2 {
-        sandbox.run(&["--due"], &[("CHANGED", "tests/deploy")]).assert_ends_with(0, &["ansible passed"]);
+        let run = sandbox.run(&["--due"], &[("CHANGED", "tests/deploy")]);
+        run.assert_ends_with(0, &["ansible-site passed", "packages passed"]);
     }
 }
 
 #[test]
+#[ignore = "needs Python, bash and io_uring"]
 fn suites_do_not_run_against_an_outdated_binary() {
     let sandbox = Sandbox::new("outdated");
     sandbox.run(&["build"], &[]).assert_ends_with(0, &["build passed"]);
@@ -225,36 +299,30 @@ fn suites_do_not_run_against_an_outdated_binary() {
 }
 
 #[test]
+#[ignore = "needs Python, bash and io_uring"]
 fn only_listed_skips_are_allowed() {
     let sandbox = Sandbox::new("skips");
-    let listed = sandbox.run(&["unit"], &[("SKIP", "a_test: the test does not apply to Apache Kafka")]);
+    let listed = sandbox.run(&["faults"], &[("SKIP", "a_test: postponed to the next run for lack of time")]);
     listed.assert_ends_with(0, &["1 skipped allowed: a_test"]);
-    let unlisted = sandbox.run(&["unit"], &[("SKIP", "a_test: MinIO is not installed")]);
-    unlisted.assert_ends_with(1, &["unit passed", "1 skipped NOT ALLOWED: a_test"]);
+    let unlisted = sandbox.run(&["faults"], &[("SKIP", "a_test: MinIO is not installed")]);
+    unlisted.assert_ends_with(1, &["faults passed", "1 skipped NOT ALLOWED: a_test"]);
 }
 
 #[test]
+#[ignore = "needs Python, bash and io_uring"]
 fn arguments_select_parts_tests_and_seeds() {
     let sandbox = Sandbox::new("arguments");
     let faults = sandbox.run(&["faults", "--full", "power_cuts"], &[]).commands;
     assert!(faults.contains("--profile full") && faults.contains("and test(power_cuts)"), "{faults}");
-    assert!(sandbox.run(&["--full"], &[]).commands.contains("--seeds 500..20000"));
+    assert!(sandbox.run(&["--full"], &[]).commands.contains("--seeds 13500..20000"));
     let sim = sandbox.run(&["sim", "5..9"], &[]).commands;
     assert!(sim.contains("--seeds 5..9") && !sim.contains("nextest run --profile"), "{sim}");
-    assert!(
-        sim.contains("--until-found --seeds 7..8") && !sim.contains("0..500"),
-        "the recorded seed: {sim}"
-    );
-    let stale = sandbox.run(&["sim"], &[("FAIL", "7..8")]);
-    assert!(
-        stale.code == Some(0) && stale.commands.contains("--until-found --seeds 0..500"),
-        "{}",
-        stale.commands
-    );
+    sandbox.run(&["upgrade"], &[]).assert_ends_with(0, &["upgrade-0.1 passed", "upgrade-0.4 passed"]);
     assert_eq!(sandbox.run(&["unknown"], &[]).code, Some(2));
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn ci_tests_an_exact_copy_in_which_unchanged_files_keep_their_time() {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("gates-copy");
     let _ = fs::remove_dir_all(&dir);
