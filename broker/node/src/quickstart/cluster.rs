@@ -11,7 +11,7 @@ use std::error::Error;
 use std::fmt;
 use std::fs::{self, File};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -353,8 +353,15 @@ fn ports(plan: &Plan) -> Outcome<Vec<Ports>> {
     let mut held = Vec::new();
     let mut choose = |ip: IpAddr, offset: u32| -> Outcome<SocketAddr> {
         if first.port() == 0 {
-            held.push(TcpListener::bind((ip, 0))?);
-            return Ok(held[held.len() - 1].local_addr()?);
+            let listener = TcpListener::bind((ip, 0))?;
+            let address = listener.local_addr()?;
+            if ip.is_loopback() {
+                // The port stays in TIME_WAIT, so the kernel assigns it to no other process before the node binds it.
+                let _client = TcpStream::connect(address)?;
+                drop(listener.accept()?);
+            }
+            held.push(listener);
+            return Ok(address);
         }
         let port = u16::try_from(u32::from(first.port()) + offset).map_err(|_| ClusterError::Ports {
             listen: plan.listen.clone(),
@@ -449,6 +456,16 @@ mod tests {
         overrides.iter().for_each(|set| given.set(set));
         let (dir, listen, store) = (dir.to_owned(), listen.to_owned(), "file:///s".to_owned());
         Plan { dir, listen, nodes, store, given, security: None, memory_bytes: Some(6 << 30) }
+    }
+
+    #[test]
+    fn a_chosen_port_is_not_chosen_again_and_a_node_can_bind_it() {
+        let plan = plan(Path::new("/d"), "127.0.0.1:0", 3, &[]);
+        let mut chosen = std::collections::BTreeSet::new();
+        for Ports { kafka, internal, http } in (0..50).flat_map(|_| ports(&plan).expect("free ports")) {
+            assert!([kafka, internal, http].into_iter().all(|address| chosen.insert(address)));
+            TcpListener::bind(kafka).expect("the port is free");
+        }
     }
 
     #[test]

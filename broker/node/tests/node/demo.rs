@@ -25,6 +25,7 @@ fn the_demo_verifies_its_records_and_says_so_twice_in_one_directory() {
         for expected in ["written", "read", "Verified: all 100,000 records", "MB/s", &listen, resume] {
             assert!(text.contains(expected), "{expected}: {text}");
         }
+        assert_eq!(text.contains("cargo run --release"), cfg!(debug_assertions), "{text}");
     }
 }
 
