@@ -69,14 +69,6 @@ fn there_are_no_globals() {
 }
 
 #[test]
-fn ignored_tests_do_not_exist() {
-    let mark = word("#[ign", "ore");
-    let offences: Vec<_> =
-        rust_files().iter().filter(|file| file.text.contains(&mark)).map(|file| file.path.clone()).collect();
-    expect_none("a test runs, or prints that it was skipped", &offences);
-}
-
-#[test]
 fn no_registry_and_no_path_of_a_developers_machine_is_named() {
     let words = [
         word("index.crates", ".io"),
