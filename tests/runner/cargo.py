@@ -5,6 +5,9 @@ import tempfile
 
 from .step import QUOTED_LINES, Step, Test, cause
 
+# Cargo does not end a test that hangs.
+TEST_LIMIT = "40m"
+
 
 def build(step: Step) -> None:
     # This also builds the binaries, because their crates have integration tests.
@@ -13,7 +16,7 @@ def build(step: Step) -> None:
 
 def test(step: Step) -> None:
     options = ["--locked", "--no-fail-fast", *step.run.selection.split()]
-    passed, lines = step.execute("cargo", "test", *options)
+    passed, lines = step.execute("timeout", TEST_LIMIT, "cargo", "test", *options)
     output = "\n".join(lines)
     for name, verdict in re.findall(r"^test (.+) \.\.\. (ok|FAILED)$", output, re.MULTILINE):
         step.tests.append(Test(name, 0, passed=verdict == "ok"))

@@ -10,7 +10,7 @@ import time
 import traceback
 from pathlib import Path
 
-from . import prerequisites, rotation
+from . import prerequisites, rotation, simulation
 from .parts import DEPLOY, EXTENDED, NEXTEST, STANDARD, Part
 from .schedule import Schedule, components
 from .step import Run
@@ -59,6 +59,7 @@ def main() -> int:
     os.environ["PATH"] += f"{os.pathsep}/usr/sbin"
     if missing := prerequisites.missing(installed + (EXTENDED if arguments.due else [])):
         print("tests/run: these prerequisites are missing:", *missing, sep="\n  ", file=sys.stderr)
+        print("`cargo test` and `tests/run sim` need only Rust and a C compiler.", file=sys.stderr)
         return 1
 
     run = create_run(arguments.full, arguments.selection)
@@ -102,6 +103,10 @@ def parse_arguments() -> argparse.Namespace:
     arguments = parser.parse_intermixed_args()
     words = arguments.parts
     arguments.selection = words.pop() if len(words) == 2 and is_selection(*words) else ""
+    if arguments.selection and words != ["sim"]:
+        print(f"tests/run: selecting the tests whose names contain '{arguments.selection}'")
+    elif arguments.selection and not simulation.parse_seeds(arguments.selection):
+        parser.error(f"{arguments.selection} contains no seed; A..B includes A, but not B")
     for word in words:
         if word.isdecimal() and "sim" in words:
             parser.error(f"seeds are a range; for this seed, run: tests/run sim {word}..{int(word) + 1}")

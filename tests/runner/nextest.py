@@ -49,8 +49,9 @@ def ignored(step: Step) -> None:
 
 def fresh_seeds(step: Step) -> None:
     files = (git("grep", "--files-with-matches", "proptest!", "*.rs") or "").split()
-    # Only the arguments of a property test have the form `name in strategy`.
-    names = [name for file in files for name in re.findall(r"fn (\w+)\([^{;]*? in ", Path(file).read_text())]
+    # Only a property test has arguments.
+    pattern = re.compile(r"#\[test\]\s+fn (\w+)\(\s*[^\s)]")
+    names = [name for file in files for name in pattern.findall(Path(file).read_text())]
     names += ["faults_at_random", "random_moments", "power_cuts", "^recovery::(bank|majority|undelete)::"]
     seeds = [f"{name}={fresh_seed()}" for name in ["PROPTEST_RNG_SEED", "AQUIFER_FAULTS_SEED"]]
     step.notes.append(" ".join(seeds))

@@ -32,7 +32,7 @@ class Part:
 NEXTEST = "nextest python librdkafka glibc"
 HOSTS = "root namespaces loop io_uring"
 COMPAT = "tests/compat/tests/compat"
-DEPLOYED = "tests/deploy broker/node broker/serving/daemon broker/serving/settings"
+DEPLOYED = "tests/deploy tests/services/install* broker/node broker/serving/daemon broker/serving/settings"
 FAULT_TOOLS = f"{NEXTEST} system minio hdfs kafka streams clients kcat kerberos faketime uml"
 SIMULATED = "tests/sim metadata broker/log broker/coordination broker/serving/lifecycle storage-backends/wal"
 
@@ -60,7 +60,8 @@ def upgrade(release: str, commit: str, *patterns: str) -> Part:
         tests=matching("compat", f"^upgrade::nodes_of_{release.replace('.', '_')}_", *patterns),
         installs=f"{NEXTEST} system kafka released-{commit}",
         needs="git",
-        covers=f"{COMPAT}/upgrade.rs metadata/image metadata/peer broker/log/format",
+        covers=f"{COMPAT}/upgrade.rs tests/services/build-released metadata broker/log "
+        "storage-backends/wal",
         minutes=5,
     )
 
@@ -159,7 +160,7 @@ EXTENDED = [
         tests=matching("compat", "^compliance::extended::"),
         installs=f"{NEXTEST} system openssl kafka kerberos slapd samba",
         needs="root namespaces",
-        covers=f"{COMPAT}/compliance.rs tests/compat/compliance broker/security/ldap",
+        covers=f"{COMPAT}/compliance.rs tests/compat/compliance tests/services/install* broker/security/ldap",
         minutes=2,
     ),
     Part(
@@ -227,7 +228,7 @@ EXTENDED = [
         "the demo passes in an unoptimized build without the features that only tests enable",
         function=cargo.first_command,
         needs_build=False,
-        covers="*Cargo.toml Cargo.lock",
+        covers="Cargo.toml Cargo.lock broker metadata storage-backends",
         minutes=6,
     ),
     Part(
@@ -238,7 +239,7 @@ EXTENDED = [
         installs="deny",
         needs="git",
         needs_build=False,
-        covers="Cargo.lock deny.toml",
+        covers=".",
     ),
 ]
 

@@ -13,6 +13,8 @@ from .step import Run
 # The limits for a run without its build, and with it.
 TEST_MINUTES = 55
 TOTAL_MINUTES = 75
+# For the tools of a part that has never passed with this cache.
+INSTALLATION_MINUTES = 2
 # For a part without a record, the commits of this period before HEAD count as changes.
 RECENT_SECONDS = 24 * 3600
 
@@ -30,7 +32,8 @@ def changed(run: Run, parts: list[Part]) -> Iterator[Part]:
     for part in parts:
         if not has_changed(run, part):
             continue
-        if run.seconds / 60 + part.minutes <= min(build + TEST_MINUTES, TOTAL_MINUTES):
+        minutes = part.minutes + (0 if last_passed(run, part) else INSTALLATION_MINUTES)
+        if run.seconds / 60 + minutes <= min(build + TEST_MINUTES, TOTAL_MINUTES):
             yield part
         else:
             run.skip(f"{part.name}: postponed to the next run for lack of time")

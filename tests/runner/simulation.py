@@ -8,9 +8,13 @@ from .step import Step
 REGRESSION_SEEDS = Path("tests/sim/regression-seeds.txt")
 
 
+def parse_seeds(text: str) -> range:
+    return range(*map(int, text.split("..")))
+
+
 def standard(step: Step) -> None:
     if step.run.selection:
-        simulate(step, range(*map(int, step.run.selection.split(".."))))
+        simulate(step, parse_seeds(step.run.selection))
         return
     simulate(step, range(50, 500))
     simulate(step, range(2, 40), "--restore")

@@ -64,7 +64,7 @@ To use their programs, put its directory tools/bin first on the PATH.
 These components also use programs of the host. Missing programs are installed with apt-get, which needs root or sudo.
 Their services are neither started nor enabled. Without apt-get, install the programs that --prerequisites names.
 
-  system        ip, mkfs.ext4, kill, losetup and setpriv
+  system        ip, mkfs.ext4, kill, losetup, script and setpriv
   kcat          kcat
   kerberos      MIT Kerberos with its KDC, and the GSSAPI module of Cyrus SASL
   slapd         OpenLDAP's server and tools

@@ -58,7 +58,7 @@ impl Lab {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(flavor = "multi_thread")]
 async fn what_was_proposed_is_in_the_image_when_the_proposal_returns() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
@@ -72,7 +72,7 @@ async fn what_was_proposed_is_in_the_image_when_the_proposal_returns() {
     quorum.shutdown().await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(flavor = "multi_thread")]
 async fn who_catches_up_has_what_others_have_proposed() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
@@ -87,7 +87,7 @@ async fn who_catches_up_has_what_others_have_proposed() {
     assert!(reader.catch_up(PROPOSE_LIMIT).await.is_err());
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rejection_is_told_as_such_and_the_image_covers_it() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;

@@ -216,7 +216,7 @@ impl Broker {
     /// Starts a system with its files under `directory`, and waits until each node responds.
     ///
     /// # Errors
-    /// If it does not come up, or is not installed.
+    /// If it does not come up.
     pub fn start(
         system: System,
         layout: Layout,

@@ -5,7 +5,7 @@ use aquifer_services::ServiceError;
 /// Why a measurement could not be taken.
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
-    /// A broker did not start, or Kafka is not installed.
+    /// A broker did not start.
     #[error(transparent)]
     Service(#[from] ServiceError),
     /// The `aquifer` binary is not there.

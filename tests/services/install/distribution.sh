@@ -4,7 +4,7 @@
 # For each component, words of the form FILE:PACKAGE. FILE is a program on the PATH, or a pattern of absolute paths.
 # PACKAGE is the Debian package that is installed if the file is missing.
 declare -A host_files=(
-  [system]="ip:iproute2 mkfs.ext4:e2fsprogs kill:procps losetup:mount setpriv:util-linux"
+  [system]="ip:iproute2 mkfs.ext4:e2fsprogs kill:procps losetup:mount script:bsdutils setpriv:util-linux"
   [kcat]="kcat:kcat"
   [kerberos]="krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user
     /usr/lib*/*/sasl2/libgssapiv2.so:libsasl2-modules-gssapi-mit"

@@ -49,10 +49,13 @@ fn links_violate_no_invariant() {
 fn find(bug: &str, recorded: &str) -> u64 {
     let recorded = recorded.lines().find_map(|line| line.strip_prefix(bug)?.strip_prefix(' ')?.parse().ok());
     let finds = |seed: &u64| {
-        let Output { status, stdout, stderr } = run(&["--planted", bug, "--one", &seed.to_string()]);
-        let has_verdict = String::from_utf8_lossy(&stdout).contains("outcome seed");
-        assert!(has_verdict, "seed {seed} of {bug} crashed: {}", String::from_utf8_lossy(&stderr));
-        !status.success()
+        let output = simulate(&["--planted", bug, "--seeds", &format!("{seed}..{}", seed + 1)]);
+        let failure = output.strip_prefix(&format!("seed {seed} failed: "));
+        assert!(
+            failure.is_none_or(|reason| reason.starts_with("outcome")),
+            "{bug} crashes or hangs: {output}"
+        );
+        failure.is_some()
     };
     recorded.into_iter().chain(0..500).find(finds).unwrap_or_else(|| panic!("no seed finds the bug {bug}"))
 }

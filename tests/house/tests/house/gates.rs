@@ -318,6 +318,7 @@ fn arguments_select_parts_tests_and_seeds() {
     let sim = sandbox.run(&["sim", "5..9"], &[]).commands;
     assert!(sim.contains("--seeds 5..9") && !sim.contains("nextest run --profile"), "{sim}");
     sandbox.run(&["upgrade"], &[]).assert_ends_with(0, &["upgrade-0.1 passed", "upgrade-0.4 passed"]);
+    assert_eq!(sandbox.run(&["sim", "17..17"], &[]).code, Some(2));
     assert_eq!(sandbox.run(&["unknown"], &[]).code, Some(2));
 }
 

@@ -134,17 +134,18 @@ mod extended {
 async fn check_clients(is_selected: impl Fn(&Client) -> bool) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let installed = Artifact::Matrix.path();
-    let mut clients = Client::all();
-    clients.retain(is_selected);
+    let (mut all, mut clients) = (Client::all(), Client::all());
     // The reference broker is Kafka 4.
-    clients.retain(|client| !(client.is_legacy() && Target::chosen().is_kafka()));
+    let is_supported = |client: &Client| !(client.is_legacy() && Target::chosen().is_kafka());
+    all.retain(is_supported);
+    clients.retain(|client| is_supported(client) && is_selected(client));
     assert!(!clients.is_empty(), "no client is selected");
     let (mut node, topics) = prepare(dir.path()).await;
     let bootstrap = node.bootstrap();
     let without_admin: Vec<_> =
         clients.iter().filter(|client| !client.creates_topics()).map(Client::name).collect();
     fixture("create-3", &bootstrap, &without_admin).await;
-    let (exchange, mut failures) = write_exchange(&clients, &installed, &bootstrap).await;
+    let (exchange, mut failures) = write_exchange(&all, &installed, &bootstrap).await;
 
     let runs = stream::iter(&clients).map(async |client| {
         let output = read(client, &[], &installed, &bootstrap, &topics, &exchange).await;
