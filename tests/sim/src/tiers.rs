@@ -63,7 +63,7 @@ impl Tier {
             | Self::ManifestsMerged
             | Self::UnsealedByRetention
             | Self::UnsealedByDeletion => 12,
-            _ => 1_000,
+            _ => 400,
         }
     }
 }
