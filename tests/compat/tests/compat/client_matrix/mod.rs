@@ -118,7 +118,7 @@ async fn every_client_release_produces_consumes_administers_and_reads_to_the_end
         Some(release) => store_compacted_topic(&release).await,
         None => match std::env::var("AQUIFER_MATRIX") {
             Ok(prefix) => check_clients(|client| client.name().starts_with(&prefix)).await,
-            Err(_) => check_clients(|client| client.is_standard()).await,
+            Err(_) => check_clients(Client::is_standard).await,
         },
     }
 }
