@@ -60,8 +60,7 @@ def upgrade(release: str, commit: str, *patterns: str) -> Part:
         tests=matching("compat", f"^upgrade::nodes_of_{release.replace('.', '_')}_", *patterns),
         installs=f"{NEXTEST} system kafka released-{commit}",
         needs="git",
-        covers=f"{COMPAT}/upgrade.rs tests/services/build-released metadata broker/log "
-        "storage-backends/wal",
+        covers=f"{COMPAT}/upgrade.rs tests/services/build-released metadata broker/log storage-backends/wal",
         minutes=5,
     )
 
