@@ -76,8 +76,10 @@ impl Level {
     pub const LINKS: Self = Self::THROUGHPUT;
     /// Erasure deadlines.
     pub const ERASURE: Self = Self::THROUGHPUT;
+    /// The records and calls by which nodes detect that a disk has lost data.
+    pub const INTEGRITY: Self = Self(12);
     /// The highest level, at which new clusters start.
-    pub const NEWEST: Self = Self::THROUGHPUT;
+    pub const NEWEST: Self = Self::INTEGRITY;
 }
 
 impl Command {
