@@ -14,6 +14,7 @@
 //!   Backoff ── next_delay() ──> exponential delays between retries
 //!   RateLimiter ── acquire(bytes) ──> background work at a limited byte rate
 //!   Times ── add(how long it took) ──> a histogram for the metrics page
+//!   DamageReport ── add(finding) ──> a file that marks a disk as suspect
 //! ```
 //!
 //! Monotonic time comes from `tokio::time`, which tests can pause and advance.
@@ -21,6 +22,7 @@
 mod backoff;
 mod blocking;
 mod clock;
+mod damage_report;
 mod forward_writes;
 mod low_water;
 mod pending;
@@ -35,6 +37,7 @@ pub use aquifer_boxed::boxed;
 pub use backoff::Backoff;
 pub use blocking::{Unfinished, blocking, in_place};
 pub use clock::{Clock, SimulatedClock};
+pub use damage_report::DamageReport;
 pub use low_water::{ExpectedBytes, LowWater};
 pub use pending::{BusyGuard, PendingConnections, PendingSlot};
 pub use pool::{Pool, runtime_builder};
