@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::client::Client;
+use crate::conditions::{Condition, Finding};
 use crate::error::ClientError;
 use crate::metadata::Node;
 
@@ -25,7 +26,7 @@ pub struct HealthReport {
     pub quorum_lost: Option<String>,
     /// Why the broker is not ready; `None` if it is.
     pub not_ready: Option<String>,
-    /// Problems with the object store and the spool, one sentence each.
+    /// The problems that no other field of release 0.4.0 has, one sentence each, for the tools of that release.
     pub store: Vec<String>,
     /// All brokers of the cluster that are marked as degraded, by node id, each with its symptom.
     pub degraded: BTreeMap<i32, String>,
@@ -35,17 +36,32 @@ pub struct HealthReport {
     pub version: Option<String>,
     /// The commit that the broker's binary was built from. Releases before 0.3.0 do not report it.
     pub commit: Option<String>,
+    /// The conditions that the node observes. Releases up to 0.4.0 do not report them.
+    pub conditions: Option<Vec<Finding>>,
+    /// The reports of the nodes that serve no clients, by node id. Only some brokers collect them.
+    pub relayed: BTreeMap<i32, Health>,
 }
 
-/// The outcome of requesting a broker's health check.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+impl HealthReport {
+    /// The findings in this report of `node`, whichever release it runs.
+    pub fn findings(&self, node: i32) -> Vec<Finding> {
+        self.conditions.clone().unwrap_or_else(|| {
+            let store = self.store.iter().map(|problem| Condition::STORE_UNAVAILABLE.found_on(node, problem));
+            self.not_ready.iter().map(|reason| Finding::not_ready(node, reason)).chain(store).collect()
+        })
+    }
+}
+
+/// The outcome of requesting a node's health check.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Health {
-    /// Not checked: the node is no live broker, does not offer the check, or the user may not describe the cluster.
+    /// Not checked: the node is down, does not offer the check, or the user may not describe the cluster.
     #[default]
     Unchecked,
-    /// The broker did not answer, for this reason.
+    /// The node did not answer, for this reason.
     Unreachable(String),
-    /// The broker answered.
+    /// The node answered.
     Reported(HealthReport),
 }
 

@@ -207,6 +207,10 @@ pub(crate) enum NodeCommand {
     /// Check whether a node can be stopped safely. Exits with 0 if it can, 3 with the reasons if it cannot, and 1 on an
     /// error.
     SafeToStop(NodeTarget),
+    /// List the health conditions that all nodes report. Exits with 3 if there are any.
+    ///
+    /// Unlike `cluster status`, it works on a node's host without credentials, and while no broker serves clients.
+    Conditions(AdminArgs),
 }
 
 #[derive(Debug, Subcommand)]

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use aquifer_admin::{
-    AdminClient, Backlog, Gap, LossReport, NodeReport, Recovery, ResumeOffset, SOCKET, SpoolReport, State,
-    Verdict,
+    AdminClient, Backlog, ConditionsReport, Gap, LossReport, NodeReport, Recovery, ResumeOffset, SOCKET,
+    SpoolReport, State, Verdict,
 };
 use aquifer_cli::OutputFormat;
 use aquifer_cli::{note, show};
@@ -62,6 +62,11 @@ pub(crate) fn run(command: &NodeCommand) -> Outcome {
                 let report: NodeReport = ask(&target.admin.client()?, target, Method::GET, "").await?;
                 target.admin.print(&report, &described(&report));
                 Ok(if report.quorum_lost.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
+            }
+            NodeCommand::Conditions(admin) => {
+                let report: ConditionsReport = admin.client()?.ask(Method::GET, "/v1/conditions").await?;
+                admin.print(&report, &conditions_text(&report));
+                Ok(if report.conditions.0.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
             }
             NodeCommand::SafeToStop(target) => {
                 let verdict: Verdict =
@@ -286,6 +291,16 @@ fn spool_text(spool: SpoolReport) -> String {
 
 fn drain_progress(leads: usize, moving: usize) -> String {
     format!("{} left, {moving} being handed over", Counted(leads, "partition"))
+}
+
+fn conditions_text(ConditionsReport { conditions, not_checked }: &ConditionsReport) -> String {
+    let first =
+        if conditions.0.is_empty() { "no conditions are reported" } else { "the cluster needs attention" };
+    let mut lines = vec![first.to_owned()];
+    lines.extend(conditions.lines().iter().map(|line| format!("  - {line}")));
+    lines.extend(conditions.references());
+    lines.extend(not_checked.iter().map(|what| format!("not checked: {what}")));
+    lines.join("\n")
 }
 
 fn verdict_text(verdict: &Verdict) -> String {

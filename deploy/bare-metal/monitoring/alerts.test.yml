@@ -49,6 +49,22 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS) or vector(0)', eval_time: 2h, exp_samples: [{labels: '{}', value: 0}]}
 
+  - name: a lasting condition raises one alert with its severity, until it clears
+    interval: 1m
+    input_series:
+      - {series: 'aquifer_condition{job="aquifer", instance="n1", condition="erasure-late", severity="critical"}', values: 1x10 0x9}
+      - {series: 'aquifer_condition{job="aquifer", instance="n2", condition="erasure-late", severity="critical"}', values: 1x10 0x9}
+      - {series: 'aquifer_condition{job="aquifer", instance="n1", condition="disk-suspect", severity="warning"}', values: 0x20}
+      - {series: 'aquifer_condition{job="aquifer", instance="n2", condition="disk-suspect", severity="warning"}', values: 1x10 0x9}
+      - {series: 'aquifer_condition{job="aquifer", instance="n1", condition="wal-copies-reduced", severity="warning"}', values: 0x7 1x2 0x9}
+    promql_expr_test:
+      - expr: 'count by (alertname, condition, severity) (ALERTS{condition!="", alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="AquiferConditionCritical", condition="erasure-late", severity="critical"}', value: 1}
+          - {labels: '{alertname="AquiferConditionWarning", condition="disk-suspect", severity="warning"}', value: 1}
+      - {expr: 'ALERTS{condition!=""}', eval_time: 12m, exp_samples: []}
+
   - name: the age of a restore point is judged by the interval of the journal
     interval: 1m
     input_series:

@@ -2,6 +2,22 @@
 groups:
   - name: aquifer
     rules:
+      - alert: AquiferConditionCritical
+        expr: max by (job, condition) (aquifer_condition{severity="critical"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster has the health condition {{ $labels.condition }}."
+          action: "Run `aquifer cluster status` for the affected nodes and the remedy. See docs/operate/monitoring.md#conditions."
+
+      - alert: AquiferConditionWarning
+        expr: max by (job, condition) (aquifer_condition{severity!="critical"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has the health condition {{ $labels.condition }}."
+          action: "Run `aquifer cluster status` for the affected nodes and the remedy. See docs/operate/monitoring.md#conditions."
+
       - alert: AquiferNodeDown
         expr: up{job="aquifer"} == 0
         for: 2m
@@ -95,7 +111,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The newest restore point that {{ $labels.instance }} knows is {{ $value | humanizeDuration }} old. A restore would lose all later writes."
-          action: "Run `aquifer store status` and `aquifer cluster health`, and read the reason in the brokers' logs. A restore point needs the object store and a leader for every partition."
+          action: "Run `aquifer store status` and `aquifer cluster status`, and read the reason in the brokers' logs. A restore point needs the object store and a leader for every partition."
 
       - alert: AquiferObjectDamaged
         expr: increase(aquifer_objects_damaged_total[1h]) > 0

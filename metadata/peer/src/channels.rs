@@ -113,6 +113,8 @@ channels! {
     68 COPY_DELAYS "copy-delays": Bulk, Empty => PackedMap, 64 * KIB, 64 * KIB, 4;
     /// The progress of a link on a broker.
     69 LINK_PROGRESS "link-progress": Bulk, PackedMap => PackedMap, 64 * MIB, 128 * MIB, 16;
+    /// The conditions that a node observes.
+    72 HEALTH "health": Control, Empty => Json, MIB, 4 * MIB, 16;
 }
 
 const _: () = {
@@ -167,6 +169,7 @@ mod tests {
         "67 legacy-clients Bulk Empty Json 4194304 16777216 16",
         "68 copy-delays Bulk Empty PackedMap 65536 65536 4",
         "69 link-progress Bulk PackedMap PackedMap 67108864 134217728 16",
+        "72 health Control Empty Json 1048576 4194304 16",
     ];
 
     #[test]

@@ -64,6 +64,7 @@ pub struct NodeTls {
     files: TlsFiles,
     node: NodeId,
     loaded: Mutex<Arc<Loaded>>,
+    reload_failure: Mutex<Option<String>>,
     pub(crate) connections: Connections,
 }
 
@@ -84,7 +85,13 @@ impl NodeTls {
     /// As [`TlsFiles::check`].
     pub fn load(files: &TlsFiles, node: NodeId) -> Result<Self, SetupError> {
         let loaded = Mutex::new(Arc::new(load(files, node)?));
-        let tls = Self { files: files.clone(), node, loaded, connections: Connections::default() };
+        let tls = Self {
+            files: files.clone(),
+            node,
+            loaded,
+            reload_failure: Mutex::default(),
+            connections: Connections::default(),
+        };
         tls.close_untrusted();
         Ok(tls)
     }
@@ -107,6 +114,17 @@ impl NodeTls {
     /// # Errors
     /// The changed files cannot be used; the previous certificates stay in use.
     pub fn reload(&self) -> Result<bool, SetupError> {
+        let reloaded = self.load_changed();
+        *self.reload_failure.lock() = reloaded.as_ref().err().map(ToString::to_string);
+        reloaded
+    }
+
+    /// Why the last [`reload`](Self::reload) failed, if it did.
+    pub fn reload_failure(&self) -> Option<String> {
+        self.reload_failure.lock().clone()
+    }
+
+    fn load_changed(&self) -> Result<bool, SetupError> {
         if self.files.versions() == self.loaded().versions {
             return Ok(false);
         }

@@ -208,6 +208,7 @@ check_configuration(expect=1)
 others[0].keeps_reading(ticker)
 lose_access(ticker, [*others])
 check(metric(cluster, 0, "aquifer_directory_available") == 0, "the metric hides the outage")
+cluster.until_condition("directory-unavailable")
 for reader in [administrator, rdkafka("admin", "SCRAM-SHA-256", "local")]:
     reader.keeps_reading(ticker)
 directory.start()
@@ -215,6 +216,7 @@ for reader in others:
     reader.keeps_reading(ticker)
 check(not any(reader.newest() for reader in denied), "a member of a denied group has read records")
 until(lambda: plain_login("alice", PASSWORD) == "accepted", "a login after the outage")
+cluster.until_condition("directory-unavailable", holds=False)
 run("ldapdelete", *directory.login(), directory.user("alice"))
 # This makes the broker notice the deletion while it still remembers the password.
 explain("alice")

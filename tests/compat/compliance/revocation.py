@@ -161,6 +161,7 @@ check(not is_served(idle) and not is_served(resumed), "an open connection is sti
 check(not is_served(connect(context, cluster.sasl_ports[0], session)), "a session was resumed")
 check("has expired" in check_configuration(expect=0), "the check ignores an expired list")
 check(metric(cluster, 0, "aquifer_crl_next_update_timestamp_seconds") < CRL.stat().st_mtime + 2, "the metric")
+cluster.until_condition("crl-unusable")
 run("openssl", "ca", "-config", "ca.conf", "-gencrl", "-crldays=1", "-crlexts", "delta", "-out", "delta.crl")
 check("delta" in check_configuration(f"ssl.crl.location={ROOT}/delta.crl", expect=1), "a delta list")
 run("openssl", "crl", "-in", "clients.crl", "-outform", "DER", "-out", "clients.der")
@@ -179,12 +180,18 @@ refusal = aquifer("topic", "list", "-b", cluster.secured, "--command-config", RO
 check("is revoked" in refusal, refusal)
 
 say("replacing the internal CA, and then revoking node 3")
+publish()
 cluster.install("keystore.pem", f"{NEW}/node-{{}}/keystore.pem")
 cluster.install("truststore.pem", str(NEW / "ca.pem"))
 ann.keeps_reading(ticker)
 # The node that reloads first closes a connection, so at most one node finds none to close.
 closing = ["closed a connection with another node" in log for log in cluster.logs()]
 check(sum(closing) >= 2, f"old connections stay open: {closing}")
+cluster.until_condition("crl-unusable", holds=False)
+replace(CRL, ROOT / "delta.crl")
+failures = [f"listener '{listener}' cannot reload" for listener in ["SSL", "CONTROLLER"]]
+until(lambda: all(text in cluster.run("cluster", "status", expect=None) for text in failures), "a bad list")
+publish()
 until(
     lambda: '"well":true' in cluster.run("cluster", "status", "--format", "json", expect=None),
     "a healthy cluster",

@@ -338,6 +338,14 @@ class Aquifer(Cluster):
     def own_options(self, index: int) -> dict[str, object]:
         return {"node.id": index + 1}
 
+    def until_condition(self, name: str, *, holds: bool = True) -> None:
+        """Waits until a health condition is reported, or until it no longer is."""
+
+        def report() -> str:
+            return self.run("cluster", "status", "--format", "json", expect=None)
+
+        until(lambda: '"conditions"' in (text := report()) and (f'"{name}"' in text) == holds, report)
+
     def link(self, command: str, *words: object, expect: int | None = 0) -> str:
         return self.run("link", command, "old", *words, expect=expect)
 

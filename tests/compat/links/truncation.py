@@ -62,6 +62,7 @@ local.start(0)
 local.wait()
 
 until(lambda: "lost or replaced records" in local.link("status", expect=None), "the truncation")
+local.until_condition("link-stopped")
 check(
     [int(record[4] or b"") for record in records(local, "unclean")] == list(range(200)),
     "the copy has changed",
@@ -69,6 +70,7 @@ check(
 until(lambda: records(local, "intact") == records(source, "intact"), "the intact topic")
 local.run("topic", "delete", "unclean", "--yes")
 until(lambda: local.status()["pending_topics"] == 0 and not local.status()["problems"], "the new copy")
+local.until_condition("link-stopped", holds=False)
 local.link("status", "--wait")
 check(records(local, "unclean") == records(source, "unclean"), "the new copy differs")
 finish()

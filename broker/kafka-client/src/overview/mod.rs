@@ -1,5 +1,7 @@
 //! The health of a cluster, with advice for each problem.
 
+mod findings;
+
 use std::collections::BTreeMap;
 
 use aquifer_guard::LEAVING;
@@ -9,6 +11,7 @@ use tokio::time::timeout;
 
 use crate::client::Client;
 use crate::cluster::{Broker, Quorum};
+use crate::conditions::node_list;
 use crate::error::ClientError;
 use crate::health::{CHECK_LIMIT, Health, HealthReport};
 use crate::metadata::{Metadata, Partition, Topic, TopicPartition};
@@ -17,10 +20,6 @@ use crate::metadata::{Metadata, Partition, Topic, TopicPartition};
 const LAG_LIMIT_MS: i64 = 30_000;
 /// A voter that the leader has not heard from for this long is down or cut off.
 const SILENCE_LIMIT_MS: i64 = 5_000;
-/// Findings of brokers that are listed; the others are counted.
-const MAX_FINDINGS: usize = 20;
-/// Partitions that a message names; the others are counted.
-const MOST_NAMED: usize = 5;
 
 /// A snapshot of a cluster's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -177,6 +176,12 @@ impl Overview {
             }
             _ => None,
         };
+        // Relayed reports come last, because they do not confirm the quorum.
+        let reports = nodes.iter().filter_map(|node| node.health.report());
+        let relays: Vec<_> = reports.filter(|report| !report.relayed.is_empty()).cloned().collect();
+        for node in nodes.iter_mut().filter(|node| node.health == Health::Unchecked) {
+            node.health = relayed(&relays, node);
+        }
         Self {
             nodes,
             topics: topics.len(),
@@ -192,20 +197,22 @@ impl Overview {
         }
     }
 
-    /// What [`Self::concerns`] covers.
+    /// What [`Self::findings`] covers.
     pub fn checked(&self) -> Vec<String> {
         let reports = self.brokers_where(|health| health.report().is_some());
         let quorum = self.quorum_lost.is_some() || self.knows_voters() || !reports.is_empty();
+        let complete: Vec<_> = self.nodes_with_conditions(true).map(|node| node.id).collect();
         let checked = [
             quorum.then(|| "the metadata quorum".to_owned()),
             self.quorum_lost.is_none().then(|| "partition leaders and replicas".to_owned()),
             (!reports.is_empty())
                 .then(|| format!("readiness and the object store on {}", node_list(&reports))),
+            (!complete.is_empty()).then(|| format!("the conditions of {}", node_list(&complete))),
         ];
         checked.into_iter().flatten().collect()
     }
 
-    /// What [`Self::concerns`] does not cover, each with the reason.
+    /// What [`Self::findings`] does not cover, each with the reason.
     pub fn unchecked(&self) -> Vec<String> {
         const DENIED: &str = "needs Describe permission on the cluster";
         let reason = |otherwise| if self.hides_quorum { DENIED } else { otherwise };
@@ -213,6 +220,11 @@ impl Overview {
             (!nodes.is_empty())
                 .then(|| format!("readiness and the object store on {} ({reason})", node_list(&nodes)))
         };
+        // The brokers without any report have their own entries.
+        let others = self
+            .nodes_with_conditions(false)
+            .filter(|it| it.address.is_none() || it.health.report().is_some());
+        let others: Vec<_> = others.map(|node| node.id).collect();
         let unchecked = [
             (self.quorum_lost.is_none() && !self.knows_voters()).then(|| {
                 format!("the voters of the metadata quorum ({})", reason("not reported by the brokers"))
@@ -223,6 +235,9 @@ impl Overview {
                 reason("no health check in Apache Kafka or in earlier Aquifer releases"),
             ),
             of_brokers(self.brokers_where(|health| matches!(health, Health::Unreachable(_))), "unreachable"),
+            (!others.is_empty()).then(|| {
+                format!("the conditions of {} (unreachable, or not reported by Apache Kafka and earlier Aquifer releases)", node_list(&others))
+            }),
         ];
         unchecked.into_iter().flatten().collect()
     }
@@ -241,36 +256,12 @@ impl Overview {
         brokers.filter(|node| is_meant(&node.health)).map(|node| node.id).collect()
     }
 
-    /// What the brokers' health checks found. Brokers with the same finding share a line.
-    fn findings(&self) -> Vec<String> {
-        let mut findings = Vec::<(String, Vec<i32>)>::new();
-        for node in &self.nodes {
-            let texts = match &node.health {
-                Health::Unchecked => Vec::new(),
-                Health::Unreachable(reason) => {
-                    vec![format!(
-                        "unreachable ({reason}); check that the node is running and reachable from this host"
-                    )]
-                }
-                Health::Reported(report) => {
-                    let isolated = report.quorum_lost.as_ref().filter(|_| self.quorum_lost.is_none());
-                    let isolated =
-                        isolated.map(|_| "cut off from the metadata quorum; check its network".to_owned());
-                    let not_ready = report.not_ready.iter().map(|reason| format!("not ready: {reason}"));
-                    isolated.into_iter().chain(not_ready).chain(report.store.iter().cloned()).collect()
-                }
-            };
-            for text in texts {
-                match findings.iter_mut().find(|(known, _)| *known == text) {
-                    Some((_, nodes)) => nodes.push(node.id),
-                    None => findings.push((text, vec![node.id])),
-                }
-            }
-        }
-        let more = findings.len().saturating_sub(MAX_FINDINGS);
-        let lines =
-            findings.iter().take(MAX_FINDINGS).map(|(text, nodes)| format!("{}: {text}", node_list(nodes)));
-        lines.chain((more > 0).then(|| format!("and {more} more problems reported by brokers"))).collect()
+    /// The nodes that are running, as far as is known, and have or have not reported their conditions.
+    fn nodes_with_conditions(&self, are_reported: bool) -> impl Iterator<Item = &NodeOverview> {
+        self.nodes.iter().filter(move |node| match node.health.report() {
+            Some(report) => report.conditions.is_some() == are_reported,
+            None => node.serves && !are_reported,
+        })
     }
 
     /// What an operator has requested and may have forgotten: nodes that are out of service, and a pause of balancing.
@@ -298,64 +289,14 @@ impl Overview {
         let paused = "balancing is paused until you run `aquifer balance resume`";
         notes.chain(self.balancing_paused.then(|| paused.to_owned())).collect()
     }
+}
 
-    /// The problems that need attention, each with its remedy. A lost quorum comes first.
-    pub fn concerns(&self) -> Vec<String> {
-        let recorded = self.recorded_concerns().into_iter();
-        let recorded =
-            recorded.map(|text| if self.quorum_lost.is_some() { format!("stale: {text}") } else { text });
-        self.quorum_lost.iter().cloned().chain(self.findings()).chain(recorded).collect()
-    }
-
-    /// What needs attention according to the metadata.
-    fn recorded_concerns(&self) -> Vec<String> {
-        let [stopping, ..] = LEAVING;
-        let mut found = Vec::new();
-        for NodeOverview { id, serves, lags, silent, leaving, degraded, .. } in &self.nodes {
-            if !serves {
-                let how = match leaving {
-                    Some(how) if *how == stopping => "was stopped: start it".to_owned(),
-                    Some(how) => format!("is {how} and offline: check its log and start it"),
-                    None => "is offline: check its log and start it".to_owned(),
-                };
-                found.push(format!(
-                    "node {id} {how}; if it is permanently lost, run `aquifer node decommission {id}`"
-                ));
-            }
-            if *serves && *silent {
-                found.push(format!(
-                    "node {id} does not respond to the leader of the metadata quorum: check that it is \
-                     running, and check its network"
-                ));
-            }
-            if let Some(symptom) = degraded.as_ref().filter(|_| *serves) {
-                found.push(format!(
-                    "node {id} is degraded ({symptom}): check its host, and compare it with the other brokers in \
-                     `aquifer balance status`"
-                ));
-            }
-            if *lags {
-                found.push(format!(
-                    "node {id} lags behind the metadata quorum: check its load, disk and network"
-                ));
-            }
-        }
-        if !self.without_leader.is_empty() {
-            found.push(format!(
-                "{} without a leader, unavailable to clients: {}; start the offline nodes, or see `aquifer recover --help`",
-                counted(self.without_leader.len()),
-                some(&self.without_leader)
-            ));
-        }
-        if !self.incomplete.is_empty() {
-            found.push(format!(
-                "{} with out-of-sync replicas: {}",
-                counted(self.incomplete.len()),
-                some(&self.incomplete)
-            ));
-        }
-        found
-    }
+/// What the brokers have learned about a node that this client has not reached itself.
+fn relayed(reports: &[HealthReport], node: &NodeOverview) -> Health {
+    let mut results = reports.iter().filter_map(|report| report.relayed.get(&node.id));
+    let answered = results.clone().find(|health| !matches!(health, Health::Unreachable(_)));
+    let is_controller = node.serves && node.address.is_none();
+    answered.or(results.next().filter(|_| is_controller)).cloned().unwrap_or_default()
 }
 
 fn nodes(brokers: &[Broker], quorum: Option<&Quorum>, topics: &[Topic], now_ms: i64) -> Vec<NodeOverview> {
@@ -404,16 +345,6 @@ fn named(topics: &[Topic], is_meant: impl Fn(&Partition) -> bool) -> Vec<String>
 
 fn counted(partitions: usize) -> String {
     if partitions == 1 { "1 partition".to_owned() } else { format!("{partitions} partitions") }
-}
-
-fn node_list(nodes: &[i32]) -> String {
-    let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
-    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
-}
-
-fn some(names: &[String]) -> String {
-    let shown = names[..names.len().min(MOST_NAMED)].join(", ");
-    if names.len() > MOST_NAMED { format!("{shown}, …") } else { shown }
 }
 
 #[cfg(test)]

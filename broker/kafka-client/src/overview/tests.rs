@@ -1,5 +1,6 @@
 use super::*;
 use crate::cluster::QuorumMember;
+use crate::{Condition, Finding};
 
 fn topic(leaders: &[Option<i32>]) -> Topic {
     let partitions = leaders.iter().zip(0..).map(|(leader, index)| Partition {
@@ -40,7 +41,11 @@ fn three_voters() -> QuorumState {
 }
 
 fn healthy() -> Health {
-    Health::Reported(HealthReport::default())
+    Health::Reported(finding(Vec::new()))
+}
+
+fn finding(conditions: Vec<Finding>) -> HealthReport {
+    HealthReport { conditions: Some(conditions), ..HealthReport::default() }
 }
 
 fn isolated() -> Health {
@@ -51,7 +56,7 @@ fn isolated() -> Health {
 fn a_lost_quorum_comes_first_and_dead_brokers_do_not_count_as_up() {
     let dead = || Health::Unreachable("connection refused".to_owned());
     let overview = with_health(&QuorumState::Lost("no majority".to_owned()), [isolated(), dead(), dead()]);
-    let concerns = overview.concerns();
+    let concerns = overview.findings().lines();
     assert_eq!((concerns.len(), concerns[0].as_str()), (2, "no majority"), "{concerns:?}");
     assert!(concerns[1].starts_with("nodes 2, 3: unreachable"), "{concerns:?}");
     assert_eq!(overview.nodes.iter().filter(|node| node.is_up()).count(), 1);
@@ -63,29 +68,34 @@ fn a_lost_quorum_comes_first_and_dead_brokers_do_not_count_as_up() {
 fn one_isolated_broker_is_no_lost_quorum() {
     let overview = with_health(&three_voters(), [isolated(), healthy(), healthy()]);
     assert_eq!(overview.quorum_lost, None);
-    assert_eq!(overview.concerns(), ["node 1: cut off from the metadata quorum; check its network"]);
+    assert_eq!(overview.findings().lines(), ["node 1: cut off from the metadata quorum; check its network"]);
 }
 
 #[test]
 fn silent_voters_are_down_rather_than_lagging() {
     let brokers = [broker(1, true), broker(2, true)];
     let one = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(2, 0, 100_000), silent_voter(3)] };
-    let concerns = overview(&brokers, &one, &[]).concerns();
+    let concerns = overview(&brokers, &one, &[]).findings().lines();
     assert!(concerns.len() == 1 && concerns[0].starts_with("node 3 is offline"), "{concerns:?}");
     let two = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), silent_voter(2), silent_voter(3)] };
-    let concerns = overview(&brokers, &two, &[]).concerns();
+    let concerns = overview(&brokers, &two, &[]).findings().lines();
     assert!(concerns[0].starts_with("the metadata quorum is lost: 2 of its 3 voters"), "{concerns:?}");
     assert!(concerns[1..].iter().all(|text| text.starts_with("stale: ") && !text.contains("lags")));
 }
 
 #[test]
-fn an_unavailable_store_and_an_unready_broker_need_attention() {
+fn the_problems_of_earlier_releases_need_attention() {
     let store = HealthReport { store: vec!["no store".to_owned()], ..HealthReport::default() };
     let unready = HealthReport { not_ready: Some("no mirrors".to_owned()), ..store.clone() };
     let overview =
         with_health(&three_voters(), [Health::Reported(store), Health::Reported(unready), healthy()]);
-    assert_eq!(overview.concerns(), ["nodes 1, 2: no store", "node 2: not ready: no mirrors"]);
-    assert!(overview.unchecked().is_empty() && overview.nodes[1].is_unready());
+    assert_eq!(overview.findings().lines(), ["nodes 1, 2: no store", "node 2: not ready: no mirrors"]);
+    assert!(overview.nodes[1].is_unready());
+    let unchecked = overview.unchecked();
+    assert!(
+        unchecked.len() == 1 && unchecked[0].starts_with("the conditions of nodes 1, 2 ("),
+        "{unchecked:?}"
+    );
 }
 
 #[test]
@@ -94,7 +104,7 @@ fn a_degraded_broker_needs_attention_and_a_pause_is_noted() {
     let report = HealthReport { degraded, balancing_paused: true, ..HealthReport::default() };
     let overview =
         with_health(&three_voters(), [healthy(), Health::Reported(report.clone()), Health::Unchecked]);
-    let concerns = overview.concerns();
+    let concerns = overview.findings().lines();
     assert!(
         concerns.len() == 1 && concerns[0].starts_with("node 3 is degraded (slow disk): "),
         "{concerns:?}"
@@ -109,7 +119,7 @@ fn a_degraded_broker_needs_attention_and_a_pause_is_noted() {
 #[test]
 fn what_was_not_checked_is_listed_with_the_reason() {
     let mixed = with_health(&three_voters(), [healthy(), healthy(), Health::Unchecked]);
-    assert!(mixed.concerns().is_empty());
+    assert!(mixed.findings().lines().is_empty());
     assert_eq!(mixed.checked()[2], "readiness and the object store on nodes 1, 2");
     assert!(mixed.unchecked()[0].starts_with("readiness and the object store on node 3 (no health check"));
     let denied = with_health(&QuorumState::Hidden, Default::default());
@@ -121,7 +131,7 @@ fn what_was_not_checked_is_listed_with_the_reason() {
 fn a_healthy_cluster_needs_nothing() {
     let quorum = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(2, 1, 99_000)] };
     let overview = overview(&[broker(1, true), broker(2, true)], &quorum, &[topic(&[Some(1), Some(1)])]);
-    assert_eq!(overview.concerns(), Vec::<String>::new());
+    assert_eq!(overview.findings().lines(), Vec::<String>::new());
     assert_eq!(overview.nodes[0].leads, 2);
     assert_eq!(overview.nodes[1].quorum, Some("voter"));
 }
@@ -130,7 +140,8 @@ fn a_healthy_cluster_needs_nothing() {
 fn each_trouble_is_told_with_what_to_do() {
     let quorum = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(3, 900, 1_000)] };
     let leaders = [None; 7];
-    let found = overview(&[broker(1, true), broker(2, false)], &quorum, &[topic(&leaders)]).concerns();
+    let found =
+        overview(&[broker(1, true), broker(2, false)], &quorum, &[topic(&leaders)]).findings().lines();
     assert!(found[0].starts_with("node 2 is offline") && found[0].contains("decommission 2"));
     assert!(found[1].starts_with("node 3 lags"), "{found:?}");
     assert!(found[2].starts_with("7 partitions without a leader") && found[2].contains("t-4, …"));
@@ -151,6 +162,59 @@ fn who_is_leaving_is_told_and_needs_attention_only_when_down() {
             "node 2 is drained: it leads no partitions until you run `aquifer node resume 2`"
         ]
     );
-    let concerns = overview.concerns();
+    let concerns = overview.findings().lines();
     assert!(concerns.len() == 1 && concerns[0].starts_with("node 3 was stopped: start it"), "{concerns:?}");
+}
+
+#[test]
+fn an_unknown_condition_of_a_later_release_is_displayed() {
+    let json = r#"{"conditions":[{"condition":"fan","severity":"hot","node":2,"message":"no fan","manual":"m","x":1}]}"#;
+    let later = Health::Reported(serde_json::from_str(json).unwrap());
+    let findings = with_health(&three_voters(), [healthy(), later, healthy()]).findings();
+    assert_eq!(findings.lines(), ["node 2: no fan"]);
+    assert!(findings.references().contains("hot: fan, see m"));
+}
+
+#[test]
+fn a_condition_of_the_cluster_is_taken_from_one_broker_with_current_metadata() {
+    let [first, second, third] =
+        ["a", "b", "c"].map(|text| finding(vec![Condition::ERASURE_LATE.found(text)]));
+    let first = HealthReport { quorum_lost: Some("no majority".to_owned()), ..first };
+    let lines = with_health(&three_voters(), [first, second, third].map(Health::Reported)).findings().lines();
+    assert_eq!(lines[1..], ["b"]);
+}
+
+/// Broker 1 relays the health of broker 2, which does not serve, and of the dedicated controller 3.
+fn with_relayed(state: &QuorumState, own: Health, relayed: [Health; 2]) -> Overview {
+    let report = HealthReport { relayed: (2..).zip(relayed).collect(), ..own.report().unwrap().clone() };
+    let report = serde_json::from_str(&serde_json::to_string(&report).unwrap()).unwrap();
+    let brokers = [broker(1, true), broker(2, false)];
+    Overview::new(Metadata::default(), &brokers, state, [(1, Health::Reported(report))].into(), 100_000)
+}
+
+#[test]
+fn starting_brokers_and_dedicated_controllers_report_through_a_broker() {
+    let starting = finding(vec![Condition::NODE_STARTING.found_on(2, "starting")]);
+    let starting = HealthReport { not_ready: Some("starting".to_owned()), ..starting };
+    let suspect = finding(vec![Condition::DISK_SUSPECT.found_on(3, "suspect")]);
+    let overview = with_relayed(&three_voters(), healthy(), [starting, suspect].map(Health::Reported));
+    assert_eq!(overview.findings().lines(), ["node 2: starting", "node 3: suspect"]);
+    assert!(overview.unchecked().is_empty());
+}
+
+#[test]
+fn a_relayed_result_never_hides_a_problem() {
+    let names = |it: &Overview| it.findings().0.into_iter().map(|it| it.condition).collect::<Vec<_>>();
+    let dead = || Health::Unreachable("connection refused".to_owned());
+    assert_eq!(
+        names(&with_relayed(&three_voters(), healthy(), [dead(), dead()])),
+        ["node-unreachable", "node-down"]
+    );
+
+    let overview = with_relayed(&three_voters(), healthy(), [healthy(), Health::Unchecked]);
+    assert_eq!(names(&overview), ["node-isolated"]);
+    assert!(overview.unchecked()[0].starts_with("the conditions of node 3 ("));
+
+    let lost = QuorumState::Lost("no majority".to_owned());
+    assert_eq!(names(&with_relayed(&lost, isolated(), [healthy(), healthy()]))[0], "quorum-lost");
 }

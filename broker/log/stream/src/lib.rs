@@ -68,7 +68,7 @@ mod upload_rate;
 
 // These types are part of the signatures of this crate, so its users need no further dependency.
 pub use aquifer_format::{Batch, Header};
-pub use aquifer_tier::{Durability, MergePolicy, ReadError, StoreSet, StreamsConfig};
+pub use aquifer_tier::{Durability, MergePolicy, ReadError, StoreSet, StreamsConfig, object_key};
 
 pub use cold::joined::{JoinedLimits, Portion};
 pub use cold::scan::Scan;

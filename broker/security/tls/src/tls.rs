@@ -34,6 +34,7 @@ pub struct Tls {
     loaded: Mutex<Arc<Loaded>>,
     /// Held while files are read, so that a slow reload cannot overwrite a later one.
     reloading: Mutex<()>,
+    reload_failure: Mutex<Option<String>>,
     connections: Connections,
 }
 
@@ -72,6 +73,7 @@ impl Tls {
             overrides: OnceLock::new(),
             loaded,
             reloading: Mutex::new(()),
+            reload_failure: Mutex::default(),
             connections,
         };
         tls.install(first);
@@ -187,11 +189,14 @@ impl Tls {
         let present = self.loaded();
         let options = overrides.apply(&self.options);
         if present.overrides.as_ref() == Some(&overrides) && versions_of(&options) == present.files {
+            *self.reload_failure.lock() = None;
             return false;
         }
         let keeps_truststore =
             present.overrides.as_ref().is_some_and(|old| old.has_truststore_of(&overrides));
-        match load(&self.options, overrides) {
+        let loaded = load(&self.options, overrides);
+        *self.reload_failure.lock() = loaded.as_ref().err().map(ToString::to_string);
+        match loaded {
             Ok(new) => {
                 let revoked = new.truststore.as_ref().and_then(|truststore| truststore.revoked());
                 info!(ends_at = new.validity.1, revoked, "reloaded TLS certificates: {}", new.place);
@@ -211,6 +216,11 @@ impl Tls {
                 false
             }
         }
+    }
+
+    /// Why the last [`reload`](Self::reload) failed, if it did.
+    pub fn reload_failure(&self) -> Option<String> {
+        self.reload_failure.lock().clone()
     }
 
     /// Replaces only the truststore, with an empty one if that of `options` cannot be read. The present truststore may have been

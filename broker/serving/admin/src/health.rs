@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use aquifer_image::Image;
+use aquifer_kafka_client::Finding;
 use aquifer_server::LegacyClient;
+use aquifer_types::NodeId;
 
 use crate::BuildInfo;
 
@@ -19,8 +21,10 @@ pub trait Health: Send + Sync + 'static {
 pub trait Diagnostics: Health {
     /// The version of the running binary.
     fn build(&self) -> BuildInfo;
-    /// Problems that need attention although the node is ready.
-    fn concerns(&self) -> Vec<String>;
+    /// The conditions that this node has observed for longer than their delay.
+    fn findings(&self) -> Vec<Finding>;
+    /// The conditions that forbid the stop of `node`, however briefly they have held.
+    fn stop_obstacles(&self, node: NodeId) -> Vec<Finding>;
     /// The metadata, if this node is a broker and has started.
     fn image(&self) -> Option<Arc<Image>>;
     /// The clients that have sent legacy versions to this broker.

@@ -42,6 +42,12 @@ impl JournalMonitor {
         let since_ms = image.restore_point().map_or(self.started_ms, |point| point.at_ms);
         self.inactive_reason(image.level()).is_none().then(|| elapsed(since_ms, self.clock.wall_ms()))
     }
+
+    /// The age of the newest restore point, if three intervals have passed without one while this broker was running.
+    pub fn overdue(&self, image: &Image) -> Option<Duration> {
+        let uptime = elapsed(self.started_ms, self.clock.wall_ms());
+        self.age(image).filter(|age| uptime.min(*age) > self.interval.saturating_mul(3))
+    }
 }
 
 /// Another broker's clock may be ahead of this one's.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aquifer_client::Source;
 use aquifer_console::{LegacyClient, LegacyClients};
 use aquifer_heartbeat::Port;
 use aquifer_peer::codec::{Empty, Json};
@@ -57,12 +56,7 @@ impl LegacyClientQuery {
     }
 
     fn brokers(&self) -> Result<Vec<NodeId>, String> {
-        let image = match &self.check.source {
-            Source::Member(quorum) => quorum.image().into(),
-            Source::Remote(_) => {
-                self.check.health().and_then(|health| health.image()).ok_or("this node is starting")?
-            }
-        };
+        let image = self.check.image().ok_or("this node is starting")?;
         Ok(image.brokers().map(|broker| broker.node).collect())
     }
 }

@@ -18,6 +18,7 @@ mod balance_relay;
 mod build_info;
 mod bundle;
 mod client;
+mod conditions;
 mod deleted_topics;
 mod explain;
 mod health;
@@ -68,6 +69,7 @@ pub use self::build_info::BuildInfo;
 use self::bundle::Collector;
 pub use self::bundle::{BundleFiles, ClusterBundle};
 pub use self::client::{AdminClient, AdminError};
+pub use self::conditions::{ConditionsReport, serve_conditions};
 pub use self::deleted_topics::{DeletedTopicReport, PurgeRequest, UndeleteRequest};
 pub use self::explain::{Decision, ExplainRequest, ExplainedResource, Explanation};
 pub use self::health::{Diagnostics, Health, RecentLog};
@@ -143,6 +145,7 @@ impl NodeOperations {
             Answer::Node(report) if node == self.check.node => {
                 Answer::Node(NodeReport { not_ready: self.check.not_ready(), ..report })
             }
+            Answer::Verdict(verdict) => Answer::Verdict(self.check.with_obstacles(verdict)),
             answer => answer,
         })
     }
@@ -284,6 +287,11 @@ fn routes(
         let query = query.clone();
         async move { Reply::from(query.run().await) }
     };
+    let check = operations.check.clone();
+    let conditions = move |_: Call| {
+        let check = check.clone();
+        async move { Reply::from(Ok::<_, String>(Box::pin(check.conditions()).await)) }
+    };
     let explaining = broker.clone();
     let explain = move |call: Call| {
         let broker = explaining.get();
@@ -297,6 +305,7 @@ fn routes(
     let router = store_change::routes(links::routes(Router::default(), &broker), &broker, jobs, &audit);
     balance_relay::routes(deleted_topics::routes(router, &broker), &operations.balance)
         .route(Method::GET, "/v1/state", state)
+        .route(Method::GET, "/v1/conditions", conditions)
         .route(Method::GET, "/v1/erasure", erasure)
         .route(Method::POST, "/v1/acls/explain", explain)
         .route(Method::GET, "/v1/legacy-clients", legacy_clients)

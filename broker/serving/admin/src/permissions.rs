@@ -24,7 +24,7 @@ pub(super) fn required<'a>(method: &Method, path: &'a str) -> Option<Required<'a
             "GET",
             ["nodes", _]
             | ["nodes", _, "safe-to-stop" | "recovery"]
-            | ["balance" | "store" | "deleted-topics" | "erasure"]
+            | ["balance" | "store" | "deleted-topics" | "erasure" | "conditions"]
             | ["balance", "plan"]
             | ["store" | "links", "progress"],
         )

@@ -7,14 +7,17 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aquifer_client::Source;
-use aquifer_kafka_client::HealthReport;
+use aquifer_heartbeat::Port;
+use aquifer_image::Image;
+use aquifer_kafka_client::{Condition, Finding, HealthReport};
 use aquifer_server::HealthCheck;
 use aquifer_types::NodeId;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::{BuildInfo, Diagnostics, OpenStore};
+use crate::conditions::observed;
+use crate::{Diagnostics, OpenStore};
 
 /// How long a check may take: longer than an election, and short enough for a tool to answer within five seconds.
 pub(crate) const CHECK_LIMIT: Duration = Duration::from_secs(3);
@@ -31,13 +34,19 @@ pub struct SelfCheck {
     /// Weak, because the health owns the server, which owns this check.
     health: Weak<dyn Diagnostics>,
     store: OpenStore,
-    build: BuildInfo,
+    pub(crate) port: Option<Port>,
 }
 
 impl SelfCheck {
     /// Creates the check, which keeps only a weak reference to `health`.
-    pub fn new(node: NodeId, source: Source, health: Arc<dyn Diagnostics>, store: OpenStore) -> Self {
-        Self { node, source, health: Arc::downgrade(&health), store, build: health.build() }
+    pub fn new(
+        node: NodeId,
+        source: Source,
+        health: Arc<dyn Diagnostics>,
+        store: OpenStore,
+        port: Option<Port>,
+    ) -> Self {
+        Self { node, source, health: Arc::downgrade(&health), store, port }
     }
 
     /// Confirms within `limit` that a majority of the voters follows a leader. The error is a message for the operator.
@@ -75,6 +84,14 @@ impl SelfCheck {
         self.health.upgrade()
     }
 
+    /// This node's metadata; `None` while a node that is only a broker starts.
+    pub(crate) fn image(&self) -> Option<Arc<Image>> {
+        match &self.source {
+            Source::Member(quorum) => Some(Arc::new(quorum.image())),
+            Source::Remote(_) => self.health()?.image(),
+        }
+    }
+
     /// Why this node is not ready at this moment.
     pub(crate) fn not_ready(&self) -> Option<String> {
         self.health.upgrade().map_or_else(|| Some("stopping".to_owned()), |health| health.ready().err())
@@ -87,7 +104,7 @@ impl SelfCheck {
         }
     }
 
-    async fn report(&self) -> HealthReport {
+    pub(crate) async fn report(&self) -> HealthReport {
         let deadline = Instant::now() + CHECK_LIMIT;
         let node = async {
             let quorum_lost = self.confirm_quorum(CHECK_LIMIT).await.err();
@@ -95,29 +112,44 @@ impl SelfCheck {
             while quorum_lost.is_none() && self.not_ready().is_some() && Instant::now() + RETRY < deadline {
                 sleep(RETRY).await;
             }
-            (quorum_lost, self.not_ready())
+            let stopped = || HealthReport { not_ready: self.not_ready(), ..HealthReport::default() };
+            HealthReport { quorum_lost, ..self.health().map_or_else(stopped, |health| observed(&*health)) }
         };
-        let ((quorum_lost, not_ready), probe) = tokio::join!(node, self.store.probe(CHECK_LIMIT));
-        let spool = self.health.upgrade().map(|health| health.concerns()).unwrap_or_default();
-        let image = self.health.upgrade().and_then(|health| health.image());
+        let (report, probe) = tokio::join!(node, self.store.probe(CHECK_LIMIT));
+        let id = self.node.get().cast_signed();
+        let probe = probe.err().map(|reason| Condition::STORE_UNAVAILABLE.found_on(id, reason));
+        let conditions: Vec<_> = probe.into_iter().chain(report.findings(id)).collect();
+        let image = self.health().and_then(|health| health.image());
         let degraded = image.iter().flat_map(|image| image.degraded_brokers());
         HealthReport {
             degraded: degraded
                 .map(|(node, symptom)| (node.get().cast_signed(), symptom.to_string()))
                 .collect(),
             balancing_paused: image.as_ref().is_some_and(|image| image.is_balancing_paused()),
-            quorum_lost,
-            not_ready,
-            store: probe.err().into_iter().chain(spool).collect(),
-            version: Some(self.build.version.to_owned()),
-            commit: Some(self.build.commit.to_owned()),
+            store: for_earlier_tools(id, &conditions),
+            conditions: Some(conditions),
+            ..report
         }
     }
 }
 
+/// The messages about `node` and the cluster that a tool of release 0.4.0 does not derive from other fields.
+fn for_earlier_tools(node: i32, findings: &[Finding]) -> Vec<String> {
+    let is_derived = |it: &Finding| {
+        it.unready_reason().is_some()
+            || it.is(Condition::BROKER_DEGRADED)
+            || it.is(Condition::PARTITIONS_OFFLINE)
+    };
+    let own = findings.iter().filter(|it| !is_derived(it) && it.node.is_none_or(|affected| affected == node));
+    own.map(|finding| finding.message.clone()).collect()
+}
+
 impl HealthCheck for SelfCheck {
     fn run(&self) -> BoxFuture<'_, Bytes> {
-        Box::pin(async { serde_json::to_vec(&self.report().await).expect("texts always encode").into() })
+        Box::pin(async {
+            let (report, relayed) = tokio::join!(self.report(), self.relayed());
+            serde_json::to_vec(&HealthReport { relayed, ..report }).expect("texts always encode").into()
+        })
     }
 }
 

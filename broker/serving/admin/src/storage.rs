@@ -61,7 +61,8 @@ impl OpenStore {
 
     /// Checks within `limit` that the store answers, has its marker, and accepted the last write. An idle broker would not notice an outage.
     pub(crate) async fn probe(&self, limit: Duration) -> Result<(), String> {
-        let store = self.current().ok_or("the object store is not open yet")?;
+        // A dedicated controller has no store, and a starting broker is reported as such.
+        let Some(store) = self.current() else { return Ok(()) };
         let previous = async {
             let Some(previous) = self.copy_source() else { return Ok(()) };
             let checked = check_marker(previous, limit).await;

@@ -8,22 +8,23 @@ use aquifer_admin::{BuildInfo, Diagnostics, Health};
 use aquifer_console::Counters;
 use aquifer_groups::Groups;
 use aquifer_image::Image;
-use aquifer_kafka_client::spool_concerns;
+use aquifer_kafka_client::Finding;
 use aquifer_partition::Partitions;
 use aquifer_quorum::{Quorum, Role};
-use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_runtime::{OnEnd, TaskGroup, blocking};
 use aquifer_share_state::ShareStates;
 use aquifer_stream::Streams;
 use aquifer_transactions::Transactions;
 use aquifer_types::NodeId;
 use tokio::time::{Instant, sleep};
 
+use crate::conditions::{self, Monitor};
 use crate::metrics::{self, Page};
 use crate::readiness::Readiness;
 
 /// A quorum member that has had no contact with its leader for this long may have stale metadata.
 const LEADER_SILENCE: Duration = Duration::from_secs(5);
-/// How often a running node checks its readiness.
+/// How often a running node checks its readiness and its conditions.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The layers that determine readiness.
@@ -39,16 +40,19 @@ pub(crate) struct StartedLayers {
 /// The health of a node from the moment that its HTTP port opens. The node is starting until its layers are set.
 pub(crate) struct NodeHealth {
     pub(crate) build: BuildInfo,
+    monitor: Monitor,
     layers: OnceLock<StartedLayers>,
 }
 
 impl NodeHealth {
-    pub(crate) fn new(build: BuildInfo) -> Self {
-        Self { build, layers: OnceLock::new() }
+    pub(crate) fn new(build: BuildInfo, monitor: Monitor) -> Self {
+        Self { build, monitor, layers: OnceLock::new() }
     }
 
     /// Sets the layers when they have started.
     pub(crate) fn complete(&self, health: StartedLayers) {
+        // A node that has just repaired itself must not appear healthy until the next check.
+        aquifer_runtime::in_place(|| self.monitor.read_damage_reports());
         assert!(self.layers.set(health).is_ok(), "a node starts once");
     }
 
@@ -80,15 +84,13 @@ impl Diagnostics for NodeHealth {
         self.build
     }
 
-    fn concerns(&self) -> Vec<String> {
-        let Some(BrokerHealth { streams, .. }) = self.layers.get().and_then(|health| health.broker.as_ref())
-        else {
-            return Vec::new();
-        };
-        let status = streams.spool_status().unwrap_or_default();
-        let concerns =
-            spool_concerns(streams.outage().is_some(), status.room_bytes, status.unreadable_objects);
-        concerns.into_iter().chain(streams.store_mismatch()).chain(streams.merge_concern()).collect()
+    fn findings(&self) -> Vec<Finding> {
+        self.monitor.lasting(self.monitor.probe(self.started()))
+    }
+
+    fn stop_obstacles(&self, node: NodeId) -> Vec<Finding> {
+        let findings = self.monitor.probe(self.started()).into_iter();
+        findings.filter(|finding| finding.blocks_stop_of.contains(&conditions::id(node))).collect()
     }
 
     fn image(&self) -> Option<Arc<Image>> {
@@ -108,7 +110,8 @@ impl Health for NodeHealth {
     }
 
     fn metrics(&self) -> String {
-        metrics::render(self.build, self.ready().is_ok(), self.layers.get().map(|layers| layers.page.clone()))
+        let page = self.layers.get().map(|layers| layers.page.clone());
+        metrics::render(self.build, self.ready().is_ok(), self.findings(), page)
     }
 }
 
@@ -122,7 +125,7 @@ pub(crate) struct BrokerHealth {
 }
 
 impl StartedLayers {
-    fn ready(&self) -> Result<(), String> {
+    pub(crate) fn ready(&self) -> Result<(), String> {
         let stopping = self.serving.stopping().is_cancelled();
         let broker = self.broker.as_ref();
         let all_open = broker.is_none_or(|broker| broker.partitions.all_open());
@@ -174,6 +177,27 @@ pub(crate) fn watch_readiness(health: Arc<dyn Health>, serving: &TaskGroup) {
     });
 }
 
+/// Runs the probes until the node stops, so that the delay of a condition counts from its beginning.
+pub(crate) fn watch_conditions(health: Arc<NodeHealth>, serving: &TaskGroup) {
+    let stopping = serving.stopping().clone();
+    serving.spawn("conditions", OnEnd::Continue, async move {
+        let watching = async {
+            loop {
+                let health = health.clone();
+                let check = move || {
+                    health.monitor.read_damage_reports();
+                    health.findings();
+                };
+                // A panic has been logged, and the next check may succeed.
+                let _ = blocking(check).await;
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        let _: Option<()> = stopping.run_until_cancelled(watching).await;
+        Ok::<_, Infallible>(())
+    });
+}
+
 /// On a broker, `wal_copies` describes the copies of the current WAL segment.
 fn readiness(
     stopping: bool,
@@ -203,11 +227,16 @@ fn readiness(
 
 #[cfg(test)]
 mod tests {
-    use super::{BuildInfo, Health, NodeHealth, readiness};
+    use super::{BuildInfo, Health, Monitor, NodeHealth, NodeId, readiness};
 
     #[test]
     fn a_node_that_starts_is_not_ready_and_has_metrics_of_its_process() {
-        let health = NodeHealth::new(BuildInfo { version: "1.2.3", commit: "abc" });
+        let monitor = Monitor::new(NodeId(1), false, Vec::new(), tokio::sync::watch::channel(None).1);
+        let health = NodeHealth::new(BuildInfo { version: "1.2.3", commit: "abc" }, monitor);
+        for (name, value) in [("node-starting", 1), ("disk-suspect", 0)] {
+            let series = format!(r#"aquifer_condition{{condition="{name}",severity="warning"}} {value}"#);
+            assert!(health.metrics().contains(&series), "{}", health.metrics());
+        }
         assert!(health.ready().is_err_and(|reason| reason.contains("starting")));
         let build_info = r#"aquifer_build_info{version="1.2.3",commit="abc"} 1"#;
         assert!(health.metrics().contains(build_info), "{}", health.metrics());

@@ -7,6 +7,7 @@
 //!   settings ──> quorum, metadata client, store, WAL, streams, partitions, coordinators, server ──> HTTP, console
 //! ```
 
+mod conditions;
 mod console;
 mod console_port;
 mod disk_id;

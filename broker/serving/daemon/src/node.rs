@@ -5,6 +5,7 @@ use std::sync::Arc;
 use aquifer_access::{AclAuthorizer, AllowAll};
 use aquifer_admin::{
     BuildInfo, JournalMonitor, NodeOperations, OpenBroker, OpenLayers, RemoteAdmin, SelfCheck, ServingBroker,
+    TakeoverWatch,
 };
 use aquifer_admin_apis::ADMIN_APIS;
 use aquifer_audit::{Audit, Event};
@@ -20,8 +21,9 @@ use aquifer_settings::{ClusterSettings, Settings};
 use tokio::sync::watch;
 use tracing::info;
 
+use crate::conditions::Monitor;
 use crate::console::ConsoleHost;
-use crate::health::{BrokerHealth, NodeHealth, StartedLayers, watch_readiness};
+use crate::health::{BrokerHealth, NodeHealth, StartedLayers, watch_conditions, watch_readiness};
 use crate::host::Machine;
 use crate::listeners::{Bound, bind_http};
 use crate::log_levels::LogLevels;
@@ -80,7 +82,9 @@ impl Node {
         let clients = Bound::to(&settings.listeners).await?;
         let http_socket = bind_http(&settings.http).await?;
         let mut certificates = certificates(&clients, http_socket.as_ref().map(|(_, how)| how));
-        let health = Arc::new(NodeHealth::new(build));
+        let (takeovers, takeover_watch) = watch::channel(None);
+        let health = Arc::new(NodeHealth::new(build, monitor(settings, takeover_watch.clone())));
+        watch_conditions(health.clone(), serving);
         let schemas = crate::console::schema_registry(&settings.http)?;
         let host = ConsoleHost::new(node, clock.clone(), health.clone(), audit.clone(), schemas);
         let console = settings.http.console.then(|| host.console(&settings.listeners, &clients.endpoints()));
@@ -90,6 +94,7 @@ impl Node {
             })
             .transpose()?;
         let (port, internal_tls) = port::open(settings, incarnation, deciding).await?;
+        port.iter().for_each(|port| aquifer_admin::serve_conditions(port, health.clone()));
         let internal_name = port.as_ref().map(|port| port.endpoint.listener.clone());
         certificates.extend(internal_name.zip(internal_tls.map(Certificate::Internal)));
 
@@ -102,7 +107,6 @@ impl Node {
         let ClusterSettings { session, rebalance, .. } = settings.cluster;
         let balancer = (port.as_ref().zip(quorum.as_ref()))
             .map(|(port, member)| quorum::start_controller(port, member, session, rebalance, deciding));
-        let (takeovers, takeover_watch) = watch::channel(None);
         let open = OpenLayers {
             audit: audit.clone(),
             health: Some(health.clone()),
@@ -110,7 +114,7 @@ impl Node {
             broker: OpenBroker::new(settings.storage.is_some()),
             ..OpenLayers::default()
         };
-        let check = SelfCheck::new(node, source.clone(), health.clone(), open.store.clone());
+        let check = SelfCheck::new(node, source.clone(), health.clone(), open.store.clone(), port.clone());
         let recent = log_levels.recent.clone();
         let log = Box::new(move || recent.text());
         let (operations, remote_admin) = aquifer_admin::start(
@@ -213,6 +217,7 @@ async fn start_broker(
         clock: deps.clock.clone(),
     });
     audit_erasures(&broker, server.audit.clone());
+    recheck_damaged_objects(&broker, serving);
     let services = Services {
         clock: deps.clock.clone(),
         random: deps.random.clone(),
@@ -244,6 +249,21 @@ async fn start_broker(
     }
     let measured = measured_layers(&broker, server, share_sessions, journal, links, directory);
     Ok((broker, measured))
+}
+
+fn monitor(settings: &Settings, takeovers: TakeoverWatch) -> Monitor {
+    let storage = settings.storage.as_ref();
+    let is_mirrored = storage.is_some_and(|storage| storage.mode.copies_and_needed().is_some());
+    let directories = storage.map(|storage| &storage.wal_dir).into_iter().chain([&settings.metadata_dir]);
+    Monitor::new(settings.node, is_mirrored, directories.cloned().collect(), takeovers)
+}
+
+fn recheck_damaged_objects(broker: &Broker, tasks: &TaskGroup) {
+    let (recovery, stopping) = (broker.recovery.clone(), tasks.stopping().clone());
+    tasks.spawn("damaged objects", OnEnd::Continue, async move {
+        stopping.run_until_cancelled(recovery.recheck_damaged_objects()).await;
+        Ok::<_, std::convert::Infallible>(())
+    });
 }
 
 /// Records each erasure that this broker completes.

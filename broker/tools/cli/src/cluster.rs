@@ -4,7 +4,10 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use aquifer_kafka_client::{Client, ClientError, Health, NodeOverview};
+use aquifer_kafka_client::{
+    Client, ClientError, Condition, Finding, Findings, Health, NodeOverview, backlog_finding,
+    blocking_backlog, spool_findings,
+};
 use aquifer_runtime::{Clock, boxed};
 use aquifer_types::Counted;
 use clap::{Args, Subcommand};
@@ -36,8 +39,7 @@ pub struct ClusterArguments {
 enum ClusterCommand {
     /// Show the health of the cluster, with advice for each problem. Exits with 3 if the cluster needs attention.
     Status {
-        /// HTTP addresses (`http.listen`) of nodes to query as well. Adds each node's upload backlog, and the readiness
-        /// of dedicated controllers.
+        /// HTTP addresses (`http.listen`) of nodes to query as well. Adds each node's upload backlog and WAL copies.
         ///
         /// Prefix an address with `https://` to use TLS. The certificate is verified with ssl.truststore.* from the
         /// --command-config file.
@@ -53,7 +55,9 @@ enum ClusterCommand {
 #[derive(Debug, Default, Serialize)]
 struct Status {
     well: bool,
+    /// The messages of `conditions`.
     attention: Vec<String>,
+    conditions: Findings,
     /// Whether the metadata quorum is lost, so that nodes, topics and partitions are only the last recorded state.
     stale: bool,
     /// What `well` and `attention` cover.
@@ -138,14 +142,14 @@ impl Status {
             Some(address) => LowFeatures::new(client.features().await.unwrap_or_default(), address),
             None => LowFeatures::default(),
         };
-        let attention = overview.concerns();
-        let brokers = overview.nodes.iter().filter(|node| node.serves && node.address.is_some());
-        let reports: Option<Vec<_>> = brokers.map(|node| node.health.report()).collect();
+        let conditions = overview.findings();
+        let mut brokers = overview.nodes.iter().filter(|node| node.serves && node.address.is_some());
+        let of_store =
+            |it: &Finding| it.is(Condition::STORE_UNAVAILABLE) || it.is(Condition::SPOOL_UNREADABLE);
         let store_problem_reported =
-            reports.is_some_and(|reports| reports.iter().any(|report| !report.store.is_empty()));
+            brokers.all(|node| node.health.report().is_some()) && conditions.0.iter().any(of_store);
         Ok(Self {
-            well: attention.is_empty(),
-            attention,
+            conditions,
             stale: overview.quorum_lost.is_some(),
             checked: overview.checked(),
             not_checked: overview.unchecked(),
@@ -159,21 +163,17 @@ impl Status {
             incomplete: overview.incomplete,
             hidden,
             bytes: sizes.map(|sizes| sizes.values().sum()),
-            pages: Vec::new(),
             store_problem_reported,
+            ..Self::default()
         })
     }
 
+    /// Adds the findings of the HTTP ports, and decides whether the cluster is healthy.
     fn with_pages(mut self, pages: Vec<NodePage>) -> Self {
-        for page in &pages {
-            self.attention.extend(concerns(page));
-            // The health checks include the same spool figures.
-            if !self.store_problem_reported {
-                self.attention.extend(spool_concerns(page));
-            }
-        }
+        // The health checks include the same spool figures.
+        self.conditions.0.extend(pages.iter().flat_map(|page| findings(page, !self.store_problem_reported)));
         self.checked.extend(pages.iter().map(|page| format!("the HTTP port {}", page.address)));
-        Self { well: self.attention.is_empty(), pages, ..self }
+        Self { well: self.conditions.0.is_empty(), attention: self.conditions.lines(), pages, ..self }
     }
 
     fn verdict(&self) -> &'static str {
@@ -189,6 +189,9 @@ impl Status {
         let mut text = format!("cluster {}: {}\n", self.cluster.as_deref().unwrap_or(NONE), self.verdict());
         for line in self.attention.iter().chain(&self.notes) {
             text.push_str(&format!("  - {line}\n"));
+        }
+        for reference in self.conditions.references() {
+            text.push_str(&format!("{reference}\n"));
         }
         if self.stale {
             text.push_str("\nstale, as last recorded before the quorum was lost:");
@@ -293,35 +296,19 @@ impl NodeStatus {
 }
 
 /// The problems that a node reports on its HTTP port.
-fn concerns(page: &NodePage) -> Vec<String> {
-    let mut found = Vec::new();
-    if let Some(reason) = &page.not_ready {
-        found.push(format!("{} is not ready: {reason}", page.address));
+fn findings(page: &NodePage, with_spool: bool) -> Vec<Finding> {
+    let backlog = page.waiting_bytes.zip(page.waiting_limit_bytes);
+    let mut found = Vec::from_iter(backlog.and_then(|(bytes, limit)| backlog_finding(None, bytes, limit)));
+    if with_spool {
+        let [away_s, room_bytes, unreadable] =
+            [page.store_away_s, page.spool_room_bytes, page.unreadable_objects]
+                .map(Option::unwrap_or_default);
+        found.extend(spool_findings(None, away_s > 0, room_bytes, unreadable));
     }
-    if let (Some(bytes), Some(limit)) = (page.waiting_bytes, page.waiting_limit_bytes)
-        && bytes > limit / 2
-    {
-        found.push(format!(
-            "{}: the upload backlog is {}, and producers are blocked when it reaches {}: check the object store",
-            page.address,
-            BinaryBytes(bytes),
-            blocking_backlog(limit)
-        ));
-    }
-    found
-}
-
-/// The problems that a node's spool metrics show.
-fn spool_concerns(page: &NodePage) -> Vec<String> {
-    let [away_s, room_bytes, unreadable] =
-        [page.store_away_s, page.spool_room_bytes, page.unreadable_objects].map(Option::unwrap_or_default);
-    let of_spool = aquifer_kafka_client::spool_concerns(away_s > 0, room_bytes, unreadable);
-    of_spool.iter().map(|concern| format!("{}: {concern}", page.address)).collect()
-}
-
-/// The upload backlog at which a broker rejects produce requests: 90 % of `wal.unoffloaded.max.bytes`.
-fn blocking_backlog(limit_bytes: u64) -> BinaryBytes {
-    BinaryBytes(limit_bytes / 10 * 9)
+    let address = &page.address;
+    let not_ready = |reason| Condition::NODE_NOT_READY.found(format!("{address} is not ready: {reason}"));
+    let found = found.into_iter().map(|it| Finding { message: format!("{address}: {}", it.message), ..it });
+    page.not_ready.iter().map(not_ready).chain(found).collect()
 }
 
 #[cfg(test)]
@@ -349,10 +336,9 @@ mod tests {
     fn a_store_outage_is_reported_once() {
         let page =
             || NodePage { address: "a:9644".to_owned(), store_away_s: Some(30), ..NodePage::default() };
-        let outage = "node 1: the object store is unavailable".to_owned();
-        let checked =
-            Status { attention: vec![outage.clone()], store_problem_reported: true, ..Status::default() };
-        assert_eq!(checked.with_pages(vec![page()]).attention, [outage]);
+        let conditions = Findings(vec![Condition::STORE_UNAVAILABLE.found_on(1, "no store")]);
+        let checked = Status { conditions, store_problem_reported: true, ..Status::default() };
+        assert_eq!(checked.with_pages(vec![page()]).attention, ["node 1: no store"]);
 
         let unchecked = Status::default().with_pages(vec![page()]);
         assert!(!unchecked.well && unchecked.attention[0].starts_with("a:9644: "), "{unchecked:?}");

@@ -22,7 +22,7 @@ pub trait Host: Send + Sync + 'static {
     /// Whether the node serves clients. The error states why it does not.
     fn ready(&self) -> Result<(), String>;
 
-    /// Other problems that the node reports, one sentence each.
+    /// Other problems that the node reports, one sentence each, without the details that need a permission.
     fn concerns(&self) -> Vec<String>;
 
     /// Why the node cannot reach a majority of the metadata quorum; `None` if it just did. Returns within a few seconds.

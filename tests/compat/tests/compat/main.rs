@@ -12,6 +12,7 @@ mod cluster;
 mod command_line;
 mod compaction;
 mod compliance;
+mod conditions;
 mod console;
 mod console_diagnosis;
 mod console_records;

@@ -92,6 +92,18 @@ impl Cluster {
         until("`aquifer cluster status` succeeds", is_healthy).await;
     }
 
+    /// Waits until `aquifer cluster status` reports a condition of a node or of the cluster, and returns its JSON.
+    pub async fn until_condition(&self, condition: &str, node: Option<u16>) -> Value {
+        let is_meant = |it: &Value| it["condition"] == condition && it["node"] == Value::from(node);
+        let reported = async || {
+            let status =
+                Output::of("cluster status --json", &["--bootstrap-server", &self.bootstrap()]).await;
+            let status = (status.code == Some(3)).then(|| status.json(3))?;
+            status["conditions"].as_array()?.iter().any(is_meant).then_some(status)
+        };
+        until(&format!("`aquifer cluster status` reports {condition} of node {node:?}"), reported).await
+    }
+
     /// Waits until the nodes are voters of the metadata quorum.
     pub async fn until_voters(&self, ids: &[u16]) {
         for &id in ids {

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::broker::{BATCH_BYTES, Broker, TOPIC, batch};
 use crate::{AffectedRange, VerifyOptions};
@@ -40,6 +40,29 @@ async fn an_accepted_loss_discards_only_the_named_objects_that_are_still_missing
 
     broker.backends[0].remove("cluster");
     assert!(accept(&[unnamed]).await.is_err(), "the store may not be mounted");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_object_is_remembered_until_it_is_repaired_or_discarded() {
+    let broker = Broker::start().await;
+    let [lost, repaired, _] = [broker.upload().await, broker.upload().await, broker.upload().await];
+    let remembered = async || {
+        timeout(Duration::from_secs(40), broker.recovery.recheck_damaged_objects()).await.unwrap_err();
+        let objects = broker.recovery.parts.streams.tier().cold.damaged_objects();
+        objects.into_iter().map(aquifer_tier::object_key).collect::<Vec<_>>()
+    };
+    broker.damage(&lost, BATCH_BYTES / 2).await;
+    broker.damage(&repaired, BATCH_BYTES / 2).await;
+    broker.verify(VerifyOptions { checksums: true, bytes_per_second: None }).await;
+    broker.verify(VerifyOptions::default()).await;
+    assert_eq!(remembered().await, [&*lost, &*repaired]);
+
+    // The second inversion restores the byte.
+    broker.damage(&repaired, BATCH_BYTES / 2).await;
+    assert_eq!(remembered().await, [&*lost]);
+    broker.backends[0].remove(&lost);
+    broker.recovery.accept_loss(&[lost], |it| vec![batch(it, 0)]).await.unwrap();
+    assert!(remembered().await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

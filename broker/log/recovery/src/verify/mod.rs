@@ -2,6 +2,7 @@
 
 mod accept_loss;
 mod checksums;
+mod recheck;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -189,6 +190,9 @@ impl Recovery {
             }
             (problem, ..) => problem,
         };
+        if listed.is_some() && (problem.is_some() || limiter.is_some()) {
+            self.parts.streams.tier().cold.set_damaged(object, problem.is_some());
+        }
         Ok((object, size, problem))
     }
 

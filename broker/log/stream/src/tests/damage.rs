@@ -45,6 +45,7 @@ async fn a_damaged_block_is_named_and_costs_only_itself() {
     assert!(error.to_string().contains("CRC32C"), "{error}");
     assert_eq!(read(40).await.expect("the last block is whole")[0].first, 40);
     assert!(node.streams.stats().damaged >= 1);
+    assert!(node.streams.tier().cold.damaged_objects().into_iter().map(crate::object_key).eq([key]));
     world.stop(node).await;
 }
 

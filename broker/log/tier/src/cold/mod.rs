@@ -17,12 +17,14 @@ mod runs;
 mod source;
 mod whole;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aquifer_image::ObjectState;
 use aquifer_spool::Spool;
 use aquifer_types::ObjectId;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use self::blocks::BlockCache;
@@ -47,6 +49,8 @@ pub const WIDEST_WINDOW: u64 = 4 << 20;
 const STORE_REQUESTS: usize = 256;
 /// The same for the spool, whose channel on the internal port also serves the opening of partitions.
 const SPOOL_REQUESTS: usize = 8;
+/// The damaged objects that a broker remembers.
+const MAX_DAMAGED: usize = 1_000;
 
 /// The caches and counters of cold reads.
 #[derive(Debug)]
@@ -63,6 +67,7 @@ pub struct ColdReader {
     spool_slots: Semaphore,
     state_slots: Semaphore,
     opening: OpeningCache,
+    damaged: Mutex<BTreeSet<ObjectId>>,
     /// The counters since the start.
     pub counters: Counters,
 }
@@ -97,6 +102,7 @@ impl ColdReader {
             spool_slots: Semaphore::new(SPOOL_REQUESTS),
             state_slots: Semaphore::new(Semaphore::MAX_PERMITS),
             opening: OpeningCache::default(),
+            damaged: Mutex::default(),
             counters: Counters::default(),
         }
     }
@@ -136,6 +142,23 @@ impl ColdReader {
         self.opening.clear();
     }
 
+    /// The objects in the store that this process has found damaged, and that the cluster still needs.
+    pub fn damaged_objects(&self) -> BTreeSet<ObjectId> {
+        let (mut damaged, image) = (self.damaged.lock(), self.context.metadata.image());
+        damaged.retain(|object| image.is_stored(*object));
+        damaged.clone()
+    }
+
+    /// Records that an object is damaged, or that all of it has been verified.
+    pub fn set_damaged(&self, object: ObjectId, is_damaged: bool) {
+        let mut damaged = self.damaged.lock();
+        if !is_damaged {
+            damaged.remove(&object);
+        } else if damaged.len() < MAX_DAMAGED {
+            damaged.insert(object);
+        }
+    }
+
     fn fetched(&self, bytes: u64) {
         self.counters.fetches.fetch_add(1, Ordering::Relaxed);
         self.counters.fetched_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -152,6 +175,11 @@ impl ColdReader {
             ReadError::Missing { key, .. } => object_of(key).is_none_or(is_needed),
             _ => false,
         };
+        if let ReadError::Damaged(damage) = &error
+            && let Some(object) = object_of(&damage.key)
+        {
+            self.set_damaged(object, true);
+        }
         if is_damage {
             self.counters.damaged.fetch_add(1, Ordering::Relaxed);
             tracing::error!(%error, "could not read an object");

@@ -12,7 +12,7 @@ use aquifer_console::{
 };
 use aquifer_heartbeat::Port;
 use aquifer_image::{Endpoint, Image};
-use aquifer_kafka_client::ScramMechanism;
+use aquifer_kafka_client::{Condition, ScramMechanism};
 use aquifer_peer::codec::{Empty, Json, Raw};
 use aquifer_peer::{Rpc, channels};
 use aquifer_runtime::{Clock, OnEnd, TaskGroup, boxed};
@@ -195,7 +195,9 @@ impl Host for ConsoleHost {
     }
 
     fn concerns(&self) -> Vec<String> {
-        self.health.concerns()
+        let findings = self.health.findings();
+        let holds = |condition| findings.iter().any(|it| it.is(condition) && it.unready_reason().is_none());
+        Condition::ALL.iter().filter(|it| holds(**it)).map(|it| it.summary.to_owned()).collect()
     }
 
     async fn quorum_lost(&self) -> Option<String> {

@@ -33,10 +33,12 @@ macro_rules! catalog {
 }
 
 catalog! {
-    "Node and process", "Every node exports these metrics. `aquifer_ready`, `aquifer_build_info` and the `process_*` metrics are \
+    "Node and process", "Every node exports these metrics. `aquifer_ready`, `aquifer_condition`, `aquifer_build_info` and the `process_*` metrics are \
                          available as soon as the HTTP port opens. All other metrics on this page appear when the node has started." {
         READY: Gauge "aquifer_ready"
             "1 if `/readyz` returns 200, and 0 while the node is starting, shutting down or unable to serve clients.";
+        CONDITION: Gauge "aquifer_condition" [condition, severity]
+            "1 while this node observes a health condition, on itself or elsewhere in the cluster, and otherwise 0.";
         BUILD_INFO: Gauge "aquifer_build_info" [version, commit]
             "Always 1. The labels give the version of the running binary and the commit that it was built from.";
         CERTIFICATE_END: Gauge "aquifer_certificate_end_timestamp_seconds" [listener]

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use aquifer_admin::{BuildInfo, JournalMonitor};
 use aquifer_client::MetadataClient;
 use aquifer_group_apis::ShareSessions;
+use aquifer_kafka_client::{Condition, Finding};
 use aquifer_mirror::{PeerCopies, Takeovers};
 use aquifer_objects::Store;
 use aquifer_partition::Partitions;
@@ -64,7 +65,15 @@ pub(crate) enum Certificate {
 }
 
 impl Certificate {
-    fn crl_next_update(&self) -> Option<i64> {
+    /// Why changed files were not loaded, if the listener checks revocation lists.
+    pub(crate) fn crl_reload_failure(&self) -> Option<String> {
+        match self {
+            Self::Listener(tls) => tls.options().crl.as_ref().and(tls.truststore()).and(tls.reload_failure()),
+            Self::Internal(tls) => tls.files().crl.as_ref().and(tls.reload_failure()),
+        }
+    }
+
+    pub(crate) fn crl_next_update(&self) -> Option<i64> {
         match self {
             Self::Listener(tls) => tls.truststore()?.revocations().map(Revocations::next_update),
             Self::Internal(tls) => tls.truststore().revocations().map(Revocations::next_update),
@@ -96,9 +105,19 @@ pub(crate) struct BrokerLayers {
 
 /// Returns the whole page. `layers` is `None` while the node starts: readiness is exported even then, so that a start that hangs can
 /// raise an alert.
-pub(crate) fn render(build: BuildInfo, is_ready: bool, layers: Option<Arc<Page>>) -> String {
+pub(crate) fn render(
+    build: BuildInfo,
+    is_ready: bool,
+    findings: Vec<Finding>,
+    layers: Option<Arc<Page>>,
+) -> String {
     encoder::render(move |out| {
         out.single(catalog::READY, is_ready)?;
+        let mut family = out.family(catalog::CONDITION)?;
+        for condition in Condition::ALL.iter().filter(|condition| condition.delay.is_some()) {
+            family
+                .series(&[condition.name, condition.severity], findings.iter().any(|it| it.is(*condition)))?;
+        }
         if let Some(layers) = &layers {
             layers.write(out)?;
         }

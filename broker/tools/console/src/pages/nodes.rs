@@ -111,9 +111,9 @@ fn row(Row { node, latest }: &Row, stale: bool) -> Markup {
 /// A node's state, in one or two words.
 pub(super) fn state(node: &NodeOverview, stale: bool) -> Markup {
     html! {
-        @if !node.serves { b.bad { "offline" } }
+        @if node.is_unready() { b.bad { "not ready" } }
+        @else if !node.serves { b.bad { "offline" } }
         @else if !node.is_up() { b.bad { "unreachable" } }
-        @else if node.is_unready() { b.bad { "not ready" } }
         @else if stale { b.warn { "unknown" } }
         @else if node.lags { b.warn { "lagging" } }
         @else if let Some(how) = node.leaving { b.warn { (how) } }

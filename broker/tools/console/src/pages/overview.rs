@@ -29,7 +29,8 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
         }
         false => None,
     };
-    let mut concerns = overview.concerns();
+    let findings = overview.findings();
+    let mut concerns = findings.lines();
     let own = overview.nodes.iter().find(|node| node.id.unsigned_abs() == context.host.node());
     if own.is_none_or(|node| node.health.report().is_none()) {
         if let Err(reason) = context.host.ready() {
@@ -58,6 +59,7 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
                 div.sheet.notice.bad {
                     p { strong { "Needs attention" } }
                     ul { @for concern in concerns.iter().chain(&notes) { li { (concern) } } }
+                    @for reference in findings.references() { p.data { (reference) } }
                 }
             }
             div.sheet {

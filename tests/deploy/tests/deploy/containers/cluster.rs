@@ -204,6 +204,7 @@ impl Site {
             "process.roles=broker",
             "/etc/aquifer/aquifer.properties",
         ]));
+        until("a healthy cluster", || output(&mut self.client("cluster status")).status.success());
         assert!(run(&mut self.client("cluster status")).contains(&format!("{}:31093", address(103))));
 
         assert_fails_with(&mut self.upgrade("replicas=3"), "aquifer-0 -- aquifer node decommission 3");

@@ -53,9 +53,11 @@ async fn verify_names_the_offsets_of_missing_and_damaged_objects() {
     fs::write(&object, damaged).expect("the object can be written");
     cluster.run(1, "store verify").await.success();
     expect_damage(&cluster, "store verify --checksums", &object).await;
+    cluster.until_condition("object-damaged", Some(1)).await;
 
     fs::write(&object, &intact).expect("the object can be written");
     cluster.run(1, "store verify --checksums").await.success();
+    cluster.until_healthy().await;
 
     cluster.run(1, "store add").await.success();
     cluster.run(1, "store switch").await.success();

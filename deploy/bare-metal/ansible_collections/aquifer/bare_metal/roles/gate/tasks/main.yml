@@ -1,6 +1,6 @@
 ---
 # Waits until the nodes of gate_hosts are ready and each of gate_nodes is safe to stop. After aquifer_gate_limit_seconds it
-# fails, which ends the run.
+# fails, which ends the run. Conditions that do not forbid a stop are only shown, because this run may be their remedy.
 - name: Every node is ready
   ansible.builtin.script:
     cmd: ready.py {{ gate_options['http.listen'] }}
@@ -39,3 +39,24 @@
   failed_when: gate_safe.rc != 0
   # A single node is never safe to stop.
   when: groups['aquifer'] | length > 1
+
+- name: Query the health conditions
+  ansible.builtin.command:
+    argv: [/usr/bin/aquifer, node, conditions, --format, json, --config, "{{ aquifer_config_file }}"]
+  register: gate_query
+  changed_when: false
+  check_mode: false
+  # An earlier release lacks the command, and a starting node may not have its admin socket yet.
+  failed_when: false
+
+# The fields are described in docs/operate/monitoring.md#checking-cluster-health.
+- name: Record the health conditions
+  ansible.builtin.set_fact:
+    gate_health: >-
+      {{ gate_query.stdout | from_json if gate_query.rc in [0, 3]
+         else {'conditions': [], 'not_checked': ['all nodes (' ~ gate_query.stderr | default('') ~ ')']} }}
+
+- name: Show the health conditions
+  ansible.builtin.debug:
+    var: gate_health
+  when: (gate_health.conditions + gate_health.not_checked) | length > 0

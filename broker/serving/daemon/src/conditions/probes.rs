@@ -1,0 +1,136 @@
+//! The probes. They run every second and for every health check, so they read only memory.
+
+use std::sync::Arc;
+
+use aquifer_image::{Erasure, Image};
+use aquifer_kafka_client::{Condition, Finding, backlog_finding, spool_findings};
+use aquifer_runtime::Clock;
+use aquifer_stream::{Streams, object_key};
+use aquifer_types::Counted;
+
+use super::{Monitor, copies, id};
+use crate::health::StartedLayers;
+use crate::metrics::{BrokerLayers, Certificate};
+
+pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Finding> {
+    let (node, now_ms) = (id(monitor.node), Clock::system().wall_ms());
+    let mut found = Vec::from_iter(readiness(node, layers));
+    found.extend_from_slice(&monitor.suspect_disks.lock());
+    found.extend(blocked_takeovers(monitor));
+    let Some(StartedLayers { page, .. }) = layers else { return found };
+
+    found.extend(
+        page.certificates.iter().filter_map(|(listener, it)| unusable_crl(node, listener, it, now_ms)),
+    );
+    let image = page.broker.as_ref().map(|broker| broker.metadata.image());
+    let Some(image) = image.or_else(|| Some(Arc::new(page.quorum.as_ref()?.image()))) else { return found };
+    if let Some(broker) = &page.broker {
+        found.extend(uploads(node, &broker.streams));
+        found.extend(damaged_objects(node, &broker.streams));
+        found.extend(overdue_restore_point(broker, &image));
+        found.extend(stopped_links(node, broker));
+        found.extend(unavailable_directory(node, broker));
+    }
+    found.extend(degraded_brokers(&image));
+    found.extend(offline_partitions(&image));
+    found.extend(copies::of_wals(&image, monitor.is_mirrored.then_some(monitor.node)));
+    found.extend(copies::of_spools(&image, &monitor.spool_repair));
+    found.extend(late_erasures(image.pending_erasures().map(|(_, erasure)| erasure), now_ms));
+    found
+}
+
+fn readiness(node: i32, layers: Option<&StartedLayers>) -> Option<Finding> {
+    let Some(layers) = layers else {
+        let message = "running, but still starting or repairing itself; its log shows what it is waiting for";
+        return Some(Condition::NODE_STARTING.found_on(node, message));
+    };
+    Some(Finding::not_ready(node, &layers.ready().err()?))
+}
+
+fn blocked_takeovers(monitor: &Monitor) -> impl Iterator<Item = Finding> {
+    let blocked = monitor.takeovers.borrow().as_ref().map(aquifer_mirror::Takeovers::blocked);
+    blocked.into_iter().flatten().map(|(owner, reason)| {
+        Condition::TAKEOVER_BLOCKED
+            .found_on(id(owner), format!("the takeover of its WAL is blocked: {reason}"))
+    })
+}
+
+fn unusable_crl(node: i32, listener: &str, certificate: &Certificate, now_ms: i64) -> Option<Finding> {
+    let problem = match certificate.crl_reload_failure() {
+        Some(reason) => format!("cannot reload its revocation lists, and ignores new revocations: {reason}"),
+        None if certificate.crl_next_update()? < now_ms / 1000 => {
+            "has an expired revocation list; replace the file in ssl.crl.location".to_owned()
+        }
+        None => return None,
+    };
+    Some(Condition::CRL_UNUSABLE.found_on(node, format!("listener '{listener}' {problem}")))
+}
+
+fn uploads(node: i32, streams: &Streams) -> Vec<Finding> {
+    let (spool, stats) = (streams.spool_status().unwrap_or_default(), streams.stats());
+    let mut found =
+        spool_findings(Some(node), streams.outage().is_some(), spool.room_bytes, spool.unreadable_objects);
+    found.extend(streams.store_mismatch().map(|reason| Condition::STORE_MISMATCH.found_on(node, reason)));
+    found.extend(streams.merge_concern().map(|reason| Condition::MERGES_BEHIND.found_on(node, reason)));
+    found.extend(backlog_finding(Some(node), stats.unoffloaded_bytes, stats.unoffloaded_limit_bytes));
+    found
+}
+
+fn damaged_objects(node: i32, streams: &Streams) -> Option<Finding> {
+    let objects = streams.tier().cold.damaged_objects();
+    let message = format!(
+        "found {} in the store, starting with '{}'; run `aquifer store verify --checksums`, and copy the objects \
+         back from a replica of the store",
+        Counted(objects.len(), "damaged object"),
+        object_key(*objects.first()?)
+    );
+    Some(Condition::OBJECT_DAMAGED.found_on(node, message))
+}
+
+fn overdue_restore_point(broker: &BrokerLayers, image: &Image) -> Option<Finding> {
+    Some(Condition::RESTORE_POINT_OVERDUE.found(format!(
+        "no restore point has been written for {} s, so a restore would lack the later writes; run `aquifer store \
+         status`, and read the reason in the brokers' logs",
+        broker.journal.overdue(image)?.as_secs()
+    )))
+}
+
+fn stopped_links(node: i32, broker: &BrokerLayers) -> impl Iterator<Item = Finding> {
+    broker.links.metrics().into_iter().filter(|link| link.stopped_partitions > 0).map(move |link| {
+        let message = format!(
+            "link '{0}' has stopped partitions; run `aquifer link status {0}` for the remedy",
+            link.link
+        );
+        Condition::LINK_STOPPED.found_on(node, message)
+    })
+}
+
+fn unavailable_directory(node: i32, broker: &BrokerLayers) -> Option<Finding> {
+    let message = "cannot use the LDAP directory, and refuses its users after ldap.cache.max.age.ms; run `aquifer \
+                   check` on the node's host for the cause";
+    (!broker.directory.as_ref()?.is_available())
+        .then(|| Condition::DIRECTORY_UNAVAILABLE.found_on(node, message))
+}
+
+fn degraded_brokers(image: &Image) -> impl Iterator<Item = Finding> {
+    let live = image.degraded_brokers().filter(|(node, _)| image.is_live(*node));
+    live.map(|(node, symptom)| Finding::degraded(id(node), &symptom.to_string()))
+}
+
+fn offline_partitions(image: &Image) -> Option<Finding> {
+    let offline = image.partitions_without_leader();
+    (offline > 0).then(|| {
+        let partitions = Counted(offline, "partition");
+        Condition::PARTITIONS_OFFLINE.found(format!("{partitions} without a leader; start the offline nodes"))
+    })
+}
+
+pub(super) fn late_erasures<'a>(pending: impl Iterator<Item = &'a Erasure>, now_ms: i64) -> Option<Finding> {
+    let late = pending.filter(|erasure| now_ms > erasure.deadline_ms - erasure.delay_ms() / 4).count();
+    (late > 0).then(|| {
+        Condition::ERASURE_LATE.found(format!(
+            "{} close to or past the deadline; run `aquifer erase status`, and remove the obstacles that it lists",
+            Counted(late, "erasure")
+        ))
+    })
+}
