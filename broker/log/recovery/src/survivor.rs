@@ -5,6 +5,7 @@ use aquifer_objects::Store;
 use aquifer_options::Secret;
 use aquifer_runtime::{Clock, Random};
 use aquifer_stream::{Filler, StoreSet};
+use aquifer_tier::UnusableStore;
 use aquifer_tier::generation::{fence_other_clusters, newest_generation, write_note};
 use aquifer_tier::history::{self, Position};
 use aquifer_tier::marker::Marker;
@@ -149,6 +150,9 @@ async fn available_stores<'a>(stores: &'a StoreSet, image: &Image) -> Result<Vec
     for store in stores.all() {
         match Marker::read_with_retries(store).await {
             Ok(marker) if marker == Some(expected) => current = current.or(Some(store)),
+            Ok(Some(marker)) if marker.is_damaged(image) => {
+                failure = Some(UnusableStore::damaged_marker(store, image).to_string().into());
+            }
             Ok(marker) if marker.is_some_and(|it| it.cluster == expected.cluster) => other = Some(store),
             Ok(_) => {}
             Err(error) => failure = failure.or(Some(RecoveryError::from(error))),

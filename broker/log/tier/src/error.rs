@@ -99,8 +99,8 @@ pub enum UnusableStore {
     #[error(
         "the object store '{store}' belongs to cluster {found}, but this node belongs to cluster \
          {expected}; set store.url to another bucket, prefix or directory, or set metadata.dir to the \
-         directory of the correct cluster. To restore the store's cluster, stop all nodes, empty their \
-         metadata.dir and wal.dir, and run `aquifer restore`"
+         directory of the correct cluster. To restore the store's cluster, stop all nodes, move their \
+         metadata.dir and wal.dir elsewhere, and run `aquifer restore`"
     )]
     ForeignStore {
         /// The store's URL.
@@ -109,6 +109,18 @@ pub enum UnusableStore {
         found: String,
         /// This node's cluster.
         expected: String,
+    },
+    /// The marker is damaged, and nothing else proves that the store is this cluster's.
+    #[error(
+        "the 'cluster' object in the object store '{store}' is damaged, so the store cannot be identified; check \
+         store.url. Only if this is the cluster's current store, replace that object with a text file of these \
+         lines: '{}'", .lines.join("', '")
+    )]
+    DamagedMarker {
+        /// The store's URL.
+        store: String,
+        /// The lines that the marker needs.
+        lines: Vec<String>,
     },
     /// The cluster already has a store, but the configured store has no marker.
     #[error(

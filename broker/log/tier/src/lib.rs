@@ -23,6 +23,7 @@ mod keys;
 mod location;
 pub mod manifest;
 pub mod marker;
+mod marker_repair;
 mod merge_backlog;
 mod merge_policy;
 mod merge_queue;

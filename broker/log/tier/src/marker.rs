@@ -11,13 +11,14 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::marker_repair::is_damaged;
 use crate::{StoreSet, UnusableStore, generation, object_of};
 
 /// Key of the marker.
 pub const MARKER: &str = "cluster";
-const TITLE: &str = "# Aquifer: the objects beside this one belong to this cluster.";
-const CLUSTER_ID: &str = "cluster.id=";
-const STORE_ID: &str = "store.id=";
+pub(crate) const TITLE: &str = "# Aquifer: the objects beside this one belong to this cluster.";
+pub(crate) const CLUSTER_ID: &str = "cluster.id=";
+pub(crate) const STORE_ID: &str = "store.id=";
 
 /// Prefix of the keys of all data objects.
 const OBJECTS: &str = "data";
@@ -183,10 +184,13 @@ impl Marker {
             Err(error) if error.kind == ErrorKind::NotFound => return Ok(None),
             content => content?,
         };
-        let text = String::from_utf8_lossy(&content);
-        let cluster = value_of(&text, CLUSTER_ID).and_then(|id| id.parse().ok());
-        let store = value_of(&text, STORE_ID).and_then(|id| id.parse().ok()).unwrap_or_default();
-        Ok(Some(Self { cluster, store }))
+        Ok(Some(Self::of(&String::from_utf8_lossy(&content))))
+    }
+
+    pub(crate) fn of(text: &str) -> Self {
+        let cluster = value_of(text, CLUSTER_ID).and_then(|id| id.parse().ok());
+        let store = value_of(text, STORE_ID).and_then(|id| id.parse().ok()).unwrap_or_default();
+        Self { cluster, store }
     }
 
     /// Writes the marker of a store that has none.
@@ -220,6 +224,8 @@ pub struct StoreCheck<'a> {
     pub(crate) broker_epoch: BrokerEpoch,
     /// The last switch of the store before `store` was chosen.
     switched_at: LogIndex,
+    /// Whether `store` could be the other store of a change, which can have the same generation.
+    pub(crate) may_be_other: bool,
 }
 
 impl<'a> StoreCheck<'a> {
@@ -237,6 +243,7 @@ impl<'a> StoreCheck<'a> {
             node,
             broker_epoch,
             switched_at: image.store_switched_at(),
+            may_be_other: image.store_change().is_some() && !stores.is_other_identified(&image),
         }
     }
 
@@ -319,16 +326,20 @@ impl<'a> StoreCheck<'a> {
         }
     }
 
-    /// Reads the marker. Writes one to an empty store if the cluster has no store yet.
+    /// Reads the marker, and repairs it if necessary. Writes one to an empty store if the cluster has no store yet.
     async fn find(self, occasion: CheckReason) -> Result<StoreContents, CheckError> {
         let image = self.metadata.image();
         let cluster = image.cluster_id().expect("a broker is registered in a cluster that was formed");
         let content = match self.store.get(MARKER).await {
             Err(error) if error.kind == ErrorKind::NotFound => {
-                // A proxy without a backend answers 404 too, but only a store answers a listing.
-                self.store.list(generation::FOLDER).await?;
-                self.mark(&image, cluster, occasion).await?
+                match Box::pin(self.rewrite_marker(&image, false)).await? {
+                    Some(content) => content,
+                    None => self.mark(&image, cluster, occasion).await?,
+                }
             }
+            Ok(content) if is_damaged(&content, &image) => Box::pin(self.rewrite_marker(&image, true))
+                .await?
+                .ok_or_else(|| UnusableStore::damaged_marker(self.store, &image))?,
             content => content?,
         };
         let text = String::from_utf8_lossy(&content);

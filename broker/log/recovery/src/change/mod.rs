@@ -223,6 +223,7 @@ impl Recovery {
         let in_use =
             |by| RecoveryError::from(format!("{url} {by}; use an empty bucket, prefix or directory"));
         match Marker::read_with_retries(store).await? {
+            Some(Marker { cluster: None, .. }) => Err(in_use("has a damaged 'cluster' object")),
             Some(marker) if marker.cluster != Some(cluster) => Err(in_use("belongs to another cluster")),
             Some(marker) => {
                 let newest = newest_generation(store).await?.map(|(generation, _)| generation);

@@ -274,7 +274,10 @@ async fn marked_stores(stores: &StoreSet) -> Result<Vec<(Store, Marker)>> {
             ));
             continue;
         }
-        if let Some((other, _)) = marked.iter().find(|(_, other)| other.cluster != marker.cluster) {
+        if let Some((other, known)) = marked.iter().find(|(_, other)| other.cluster != marker.cluster) {
+            if marker.cluster.is_none() || known.cluster.is_none() {
+                return Err(damaged_marker(if marker.cluster.is_none() { store } else { other }));
+            }
             return Err(format!(
                 "{} and {} belong to different clusters; remove store.secondary.url",
                 other.url(),
@@ -285,6 +288,14 @@ async fn marked_stores(stores: &StoreSet) -> Result<Vec<(Store, Marker)>> {
         marked.push((store.clone(), marker));
     }
     problem.filter(|_| marked.is_empty()).map_or(Ok(marked), |problem| Err(problem.into()))
+}
+
+fn damaged_marker(store: &Store) -> RecoveryError {
+    format!(
+        "the 'cluster' object in {} is damaged; restore it from a backup, or configure only one store",
+        store.url()
+    )
+    .into()
 }
 
 /// The other store of the change that was in progress at a point, if it is configured.

@@ -38,7 +38,7 @@ async fn an_accepted_loss_discards_only_the_named_objects_that_are_still_missing
     assert_eq!((lost.len(), lost[0].offsets.clone()), (1, 0..10));
     assert_eq!(broker.verify(VerifyOptions::default()).await.affected, [affected(20, 29)]);
 
-    broker.backends[0].remove("cluster");
+    broker.backends[0].substitute(|_| false);
     assert!(accept(&[unnamed]).await.is_err(), "the store may not be mounted");
 }
 

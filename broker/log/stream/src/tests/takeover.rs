@@ -474,7 +474,7 @@ async fn nothing_is_taken_over_into_another_clusters_store() {
         world.store.put_new(MARKER, vec![text]).await.expect("written");
     };
     let ours = world.store.get(MARKER).await.expect("the node has marked it");
-    mark(Bytes::from("cluster.id=another")).await;
+    mark(Bytes::from("cluster.id=MkU3OEVBNTcwNTJENDM2Qg")).await;
     let recoverer = owner.recoverer(&world, owner.stores.clone());
     let refused = recoverer.take_over(OWNER, Loss::Refused).await;
     assert!(

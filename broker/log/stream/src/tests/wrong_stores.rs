@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aquifer_image::{Generation, Level};
 use aquifer_objects::{SimulatedStore, StoreFaults};
-use aquifer_tier::marker::{MARKER, StoreCheck};
+use aquifer_tier::marker::{MARKER, Marker, StoreCheck};
 use aquifer_tier::{UnusableStore, generation};
 use aquifer_types::TopicId;
 use tokio::time::sleep;
@@ -280,4 +280,43 @@ async fn only_one_of_several_founders_writes_the_marker() {
     let conflicts = conflicts.filter(|(kind, _)| *kind == aquifer_objects::ErrorKind::AlreadyExists);
     assert_eq!(conflicts.map(|(_, count)| count).sum::<u64>(), 0, "nothing relied on a conditional PUT");
     world.kill(node).await;
+}
+
+async fn set_marker(world: &World, content: Vec<u8>) {
+    world.store.delete(MARKER).await.expect("deleted");
+    world.store.put_new(MARKER, vec![content.into()]).await.expect("written");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_marker_is_rewritten_if_the_store_has_the_latest_generation() {
+    let (world, _) = world(220, SPOOL_BYTES).await;
+    let (node, topic, _) = begun(&world).await;
+    sleep(MINUTE).await;
+    let (intact, ids) =
+        (world.store.get(MARKER).await.expect("written"), Marker::read(&world.store).await.ok());
+    for bit in 0..intact.len() * 8 {
+        let mut damaged = intact.to_vec();
+        damaged[bit / 8] ^= 1 << (bit % 8);
+        set_marker(&world, damaged).await;
+        node.streams.check_store().await.expect("the store is usable");
+        assert_eq!(Marker::read(&world.store).await.ok(), ids, "bit {bit}");
+    }
+    world.stop(node).await;
+    // A crash during the repair leaves no marker.
+    world.store.delete(MARKER).await.expect("deleted");
+    let node = world.start().await;
+    assert_eq!(world.store.get(MARKER).await.expect("rewritten"), intact);
+    check_nothing_is_lost(&world, node, topic, 100).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_marker_in_an_unproven_store_is_refused_with_its_correct_content() {
+    let (world, _) = world_at(Level::SPOOL, 221).await;
+    let (node, topic, _) = begun(&world).await;
+    world.stop(node).await;
+    set_marker(&world, vec![0; 100]).await;
+    let error = world.try_start().await.err().expect("refused");
+    let OpenError::Store(UnusableStore::DamagedMarker { lines, .. }) = error else { panic!("{error}") };
+    set_marker(&world, lines.join("\n").into()).await;
+    check_nothing_is_lost(&world, world.start().await, topic, 100).await;
 }
