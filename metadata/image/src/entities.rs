@@ -402,6 +402,9 @@ pub struct Segment {
     /// The preceding segment and its end LSN.
     #[serde(default, skip_serializing_if = "is_default")]
     pub continues: Option<(SegmentId, u64)>,
+    /// An LSN up to which a segment without mirrors was committed, or 0. Known from [`Level::INTEGRITY`](crate::Level::INTEGRITY) on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reached_lsn: u64,
 }
 
 /// A default value is omitted, so that the encoding matches that of releases without the field.

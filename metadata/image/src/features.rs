@@ -154,6 +154,7 @@ impl Command {
             | Self::ChangeStore(_) => Level::RECOVERY,
             Self::ChangeLink(_) => Level::LINKS,
             Self::Erase(_) => Level::ERASURE,
+            Self::AdvanceSegment(_) => Level::INTEGRITY,
         }
     }
 

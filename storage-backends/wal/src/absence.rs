@@ -47,22 +47,12 @@ impl Scanner<'_> {
             }
             self.absence = Absence::Unknown;
             if found.oldest_in_flight > 0 {
-                self.lose(&file, &found)?;
+                let at = LossPoint { segment: found.segment, sequence: 0 };
+                let spot = FrameLocation { path: file.file.path(), position: 0, at };
+                let cause = "the first frame of the segment is damaged, but later frames exist".to_owned();
+                return Err(OpenError::Corrupt(Box::new(spot.corruption(cause, Vec::new()))));
             }
         }
-        Ok(())
-    }
-
-    /// Refuses to open the log, as the first frame was durable once; unless the loss is accepted.
-    fn lose(&mut self, file: &RingFile, found: &DamagedStart) -> Result<(), OpenError> {
-        let at = LossPoint { segment: found.segment, sequence: 0 };
-        if !self.accepted.covers(at) {
-            let spot = FrameLocation { path: file.file.path(), position: 0, at };
-            let cause = "the first frame of the segment is damaged, but later frames exist".to_owned();
-            return Err(OpenError::Corrupt(Box::new(spot.corruption(cause, Vec::new()))));
-        }
-        tracing::warn!(path = %file.file.path().display(), %at, "discarding a damaged WAL segment, because wal.accept.loss is set or its records are not needed (wal.mode=object)");
-        self.give_up(file.clone(), found.end);
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aquifer_options::{FromValue, Kind, Value, options, ours};
 
-use crate::Needed;
+use crate::{Lsn, Needed};
 
 /// Identifies the writer. Every frame has it, so that another node's disk is recognised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +25,8 @@ options! {
         /// shortly before its first use, if the disk has spare bandwidth. The default grows with the host.
         pub capacity_bytes: u64 =
             ours("wal.size", Kind::Bytes { min: 64 << 20, max: i64::MAX }).default("2GiB"),
-        /// Set for one start only. Discards all records after a damaged position in the WAL. Use the value from the error message
-        /// of the failed start.
+        /// Set for one start only. Discards all records after a damaged position in the WAL, or accepts metadata that is older than
+        /// the WAL. Use the value from the error message of the failed start.
         pub accept_loss: Option<LossPoint> = ours("wal.accept.loss", Kind::Text),
     } and {
         /// After this time without appends an empty frame is written. It shows a recovery that the frames before it were
@@ -41,6 +41,10 @@ options! {
         pub file_bytes: Option<u64> = None,
         /// The records of earlier processes are not needed. Damage ends the recovery, but never refuses a start.
         pub disposable: bool = false,
+        /// No other node has the records. Damage then refuses a start only if a record that is not offloaded may be missing.
+        pub only_copy: bool = false,
+        /// A segment, and an LSN up to which it was committed according to the metadata.
+        pub reached: Option<(u64, Lsn)> = None,
         /// The records of earlier processes that are needed. The others are checked, and not kept in memory.
         pub needed: Needed = Needed::default(),
     }

@@ -2,6 +2,7 @@ use std::path::PathBuf;
 
 use aquifer_disk::DiskError;
 
+use crate::identity::OTHER_DISK;
 use crate::{LossPoint, Record};
 
 /// Why an append was refused. Nothing of the record is in the log then.
@@ -131,24 +132,48 @@ pub enum OpenError {
     Mirror(String),
     /// The new segment's id is not above the newest existing id.
     #[error(
-        "cannot start WAL segment {segment}: the WAL already contains segment {newest}, so the metadata is \
-         older than the WAL; restore the latest metadata.dir, or, to accept the loss of the records in \
-         this WAL, move wal.dir elsewhere and start once with wal.accept.blank=true"
+        "the WAL contains segment {newest}, which the metadata does not know, so the metadata is older than the WAL; \
+         restore the latest metadata.dir, or use `aquifer restore`. To continue with this metadata and lose all later \
+         changes and records, move the files in wal.dir elsewhere, keep its subdirectories, and start once with \
+         wal.accept.blank=true"
     )]
     StaleSegment {
-        /// The id that was to be started.
-        segment: u64,
         /// The newest on disk.
         newest: u64,
     },
 }
 
-/// Corruption in the middle of the log, with the known losses.
+impl OpenError {
+    /// Whether files of this node's log are damaged, missing or outdated.
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Corrupt(_)
+                | Self::IdentityDamaged { .. }
+                | Self::Mirror(_)
+                | Self::Foreign { what: OTHER_DISK, .. }
+        )
+    }
+
+    /// Describes the damage, without its consequences or a remedy.
+    pub fn finding(&self) -> String {
+        match self {
+            Self::Corrupt(corruption) => corruption.finding(),
+            Self::IdentityDamaged { path } => format!("{}: the file is damaged or missing", path.display()),
+            Self::Mirror(cause) => format!("the mirror log has a damaged entry: {cause}"),
+            Self::Foreign { path, what, found, expected, .. } => {
+                format!("{}: the file belongs to {what} {found} instead of {expected}", path.display())
+            }
+            other => other.to_string(),
+        }
+    }
+}
+
+/// Frames that were durable once are damaged or missing.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "{path}: the WAL is damaged at byte {position} (segment {}, frame {}): {cause}. The frame had been \
-     written durably, so acknowledged records are lost: {}. Repair or restore the disk if possible. To \
-     accept the loss of all records from this frame onward, start once with wal.accept.loss={at}", at.segment, at.sequence, Lost(.lost)
+    "{}. {}{}. Restore the newest files of wal.dir if possible. To continue with all records before this frame, start \
+     once with wal.accept.loss={at}", self.finding(), self.consequence(), Lost(.lost)
 )]
 pub struct Corruption {
     /// The file.
@@ -161,6 +186,33 @@ pub struct Corruption {
     pub cause: String,
     /// The known ranges of offsets that are lost.
     pub lost: Vec<LostRange>,
+    /// The number of committed records from this frame on that are not known to be offloaded. It is determined only for a log that
+    /// is the [only copy](crate::WalConfig::only_copy).
+    pub unrecoverable: Option<u64>,
+}
+
+impl Corruption {
+    fn finding(&self) -> String {
+        let Self { path, position, at: LossPoint { segment, sequence }, cause, .. } = self;
+        let path = path.display();
+        format!(
+            "{path}: the WAL is damaged at byte {position} (segment {segment}, frame {sequence}): {cause}"
+        )
+    }
+
+    fn consequence(&self) -> String {
+        match self.unrecoverable {
+            None => "The records from this frame onward cannot be recovered from this WAL".to_owned(),
+            Some(0) => {
+                "No acknowledged record is known to be missing, but the last writes cannot be verified"
+                    .to_owned()
+            }
+            Some(count) => format!(
+                "Acknowledged batches from this frame onward ({count} or more) cannot be recovered from this WAL, and are \
+                 lost unless they were uploaded"
+            ),
+        }
+    }
 }
 
 /// Offsets of a stream that are known to be lost.
@@ -178,11 +230,8 @@ struct Lost<'a>(&'a [LostRange]);
 
 impl std::fmt::Display for Lost<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if self.0.is_empty() {
-            return f.write_str("the affected streams cannot be determined");
-        }
         for (index, LostRange { stream, first, end }) in self.0.iter().enumerate() {
-            let separator = if index == 0 { "" } else { ", " };
+            let separator = if index == 0 { "; the damage affects " } else { ", " };
             let bound = |offset: &Option<u64>| offset.map_or("?".to_owned(), |offset| offset.to_string());
             write!(f, "{separator}stream {stream} offsets {}..{}", bound(first), bound(end))?;
         }

@@ -1,8 +1,9 @@
 //! The file that says which node a WAL directory belongs to.
 
+use std::path::Path;
 use std::sync::Arc;
 
-use aquifer_disk::{BLOCK, Disk};
+use aquifer_disk::{BLOCK, BlockFile, Disk, DiskError};
 
 use crate::frame::VERSION;
 use crate::{Identity, OpenError};
@@ -11,6 +12,9 @@ use crate::{Identity, OpenError};
 pub(crate) const FILE: &str = "identity";
 /// This file exists while a directory that has an identity still counts as blank.
 const BLANK: &str = "blank";
+
+/// The difference of a file that this node wrote in an earlier directory.
+pub(crate) const OTHER_DISK: &str = "the disk with the uuid";
 
 const MAGIC: [u8; 8] = *b"AquiferW";
 const LENGTH: usize = 8 + 2 + 8 + 16 + 4 + 4;
@@ -25,10 +29,10 @@ pub(crate) async fn check(disk: &Arc<dyn Disk>, ours: &Identity, logs: bool) -> 
     let damaged = || OpenError::IdentityDamaged { path: path.clone() };
     let file = match disk.open(FILE).await {
         Ok(file) if file.length() == (COPIES * BLOCK) as u64 => file,
-        Err(aquifer_disk::DiskError::NotFound { .. }) if !logs => return Ok(true),
+        Err(DiskError::NotFound { .. }) if !logs => return Ok(true),
         // The process ended between creating the file and setting its length.
         Ok(file) if !logs && file.length() == 0 => return Ok(true),
-        Ok(_) | Err(aquifer_disk::DiskError::NotFound { .. }) => return Err(damaged()),
+        Ok(_) | Err(DiskError::NotFound { .. }) => return Err(damaged()),
         Err(error) => return Err(error.into()),
     };
     let content = file.read(0, COPIES * BLOCK).await?;
@@ -42,7 +46,7 @@ pub(crate) async fn check(disk: &Arc<dyn Disk>, ours: &Identity, logs: bool) -> 
     compare(&path, &found, ours)?;
     match disk.open(BLANK).await {
         Ok(_) => Ok(true),
-        Err(aquifer_disk::DiskError::NotFound { .. }) => Ok(false),
+        Err(DiskError::NotFound { .. }) => Ok(false),
         Err(error) => Err(error.into()),
     }
 }
@@ -50,24 +54,41 @@ pub(crate) async fn check(disk: &Arc<dyn Disk>, ours: &Identity, logs: bool) -> 
 /// Writes the identity into a blank directory, which counts as blank until that is [confirmed](confirm).
 pub(crate) async fn write(disk: &Arc<dyn Disk>, ours: &Identity) -> Result<(), OpenError> {
     match disk.create(BLANK, BLOCK as u64).await {
-        Ok(_) | Err(aquifer_disk::DiskError::AlreadyExists { .. }) => {}
+        Ok(_) | Err(DiskError::AlreadyExists { .. }) => {}
         Err(error) => return Err(error.into()),
     }
-    let create = || disk.create(FILE, (COPIES * BLOCK) as u64);
-    let file = match disk.open(FILE).await {
-        Ok(file) if file.length() > 0 => file,
-        Ok(_) => {
-            disk.remove(FILE).await?;
-            create().await?
-        }
-        Err(aquifer_disk::DiskError::NotFound { .. }) => create().await?,
-        Err(error) => return Err(error.into()),
-    };
+    rewrite(disk, ours).await
+}
+
+/// Writes the identity, and replaces a damaged one.
+pub(crate) async fn rewrite(disk: &Arc<dyn Disk>, ours: &Identity) -> Result<(), OpenError> {
+    let file = open_or_create(disk, FILE, COPIES * BLOCK).await?;
     let mut content = disk.pool().zeros(COPIES * BLOCK);
     for copy in content.chunks_mut(BLOCK) {
         copy[..LENGTH].copy_from_slice(&encode(ours));
     }
     Ok(file.write(0, Arc::new(content)).await?)
+}
+
+/// Opens a file of this length. One of another length is replaced.
+pub(crate) async fn open_or_create(
+    disk: &Arc<dyn Disk>,
+    name: &str,
+    length: usize,
+) -> Result<Arc<dyn BlockFile>, DiskError> {
+    match disk.open(name).await {
+        Ok(file) if file.length() == length as u64 => return Ok(file),
+        Ok(_) => disk.remove(name).await?,
+        Err(DiskError::NotFound { .. }) => {}
+        Err(error) => return Err(error),
+    }
+    disk.create(name, length as u64).await
+}
+
+/// The uuid of the disk for which the log in a real directory was created, if its identity is readable.
+pub fn recorded_disk(directory: &Path) -> Option<u128> {
+    let content = std::fs::read(directory.join(FILE)).ok()?;
+    content.chunks(BLOCK).find_map(decode).map(|(_, identity)| identity.disk)
 }
 
 /// Ends the time in which the directory counts as blank.
@@ -76,7 +97,7 @@ pub(crate) async fn confirm(disk: &Arc<dyn Disk>) -> Result<(), OpenError> {
 }
 
 /// Compares two identities. The error says which part differs, and what to do.
-pub(crate) fn compare(path: &std::path::Path, found: &Identity, ours: &Identity) -> Result<(), OpenError> {
+pub(crate) fn compare(path: &Path, found: &Identity, ours: &Identity) -> Result<(), OpenError> {
     let foreign = |what, found, expected, remedy| {
         Err(OpenError::Foreign { path: path.to_owned(), what, found, expected, remedy })
     };
@@ -99,7 +120,7 @@ pub(crate) fn compare(path: &std::path::Path, found: &Identity, ours: &Identity)
     }
     if found.disk != ours.disk {
         return foreign(
-            "the disk with the uuid",
+            OTHER_DISK,
             format!("{:032x}", found.disk),
             format!("{:032x}", ours.disk),
             "this is a different copy of the node's WAL: mount the disk that the node used last, or move \
@@ -122,7 +143,7 @@ fn encode(identity: &Identity) -> [u8; LENGTH] {
 }
 
 fn decode(block: &[u8]) -> Option<(u16, Identity)> {
-    let bytes = &block[..LENGTH];
+    let bytes = block.get(..LENGTH)?;
     if bytes[..8] != MAGIC || bytes[38..] != aquifer_checksum::crc32c(&bytes[..38]).to_le_bytes() {
         return None;
     }

@@ -13,7 +13,7 @@
 //! Each run of a process writes its own *segments*. With mirrors, a record is *synced* when it is on the local disk, and
 //! *committed* when enough mirrors have stored it too.
 //!
-//! The modules `frame` and `recovery` describe the format and the rules of recovery.
+//! The modules `frame`, `recovery`, `witness` and `repair` describe the format and the rules of recovery.
 
 mod absence;
 mod ack_timeout;
@@ -23,6 +23,7 @@ mod delays;
 mod empty_frames;
 mod ensemble;
 mod error;
+mod expected;
 mod frame;
 mod future_set;
 mod identity;
@@ -34,6 +35,7 @@ mod preallocation;
 mod reader;
 mod record;
 mod recovery;
+mod repair;
 mod ring;
 mod roll;
 mod rolling;
@@ -45,6 +47,7 @@ mod tail;
 mod verdict;
 mod wal;
 mod watermark;
+mod witness;
 mod writer;
 
 pub use absence::Absence;
@@ -52,6 +55,7 @@ pub use config::{Identity, LossPoint, WalConfig};
 pub use delays::{Delay, Host};
 pub use ensemble::{Ensemble, MirrorHealth};
 pub use error::{AppendError, Corruption, FullLimit, LostRange, OpenError, WalDead};
+pub use identity::recorded_disk;
 pub use mirror::{Member, Mirror, MirrorAcks};
 pub use needed::Needed;
 pub use opened::{Opened, open};
@@ -62,3 +66,4 @@ pub use rolling::{RollEvent, RollStep, Rolling};
 pub use store::{CopyOf, MirrorCopy, MirrorError, MirrorStore, MirrorStoreConfig, Progress};
 pub use tail::{SealedTail, Undecided, choose, records};
 pub use wal::{DiskWrites, Usage, Wal};
+pub use witness::Notes;

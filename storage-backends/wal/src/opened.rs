@@ -1,16 +1,19 @@
 use std::sync::Arc;
 
-use aquifer_disk::{BLOCK, Disk};
+use aquifer_disk::Disk;
 use aquifer_runtime::{OnEnd, TaskGroup};
 
+use crate::expected::Expected;
 use crate::preallocation::Preallocator;
-use crate::recovery::{self, Accepted, Scan};
+use crate::recovery::{self, Scan};
 use crate::ring::{Files, Name, NewNames, Ring, RingFile};
 use crate::roll::Control;
 use crate::shared::Shared;
+use crate::witness::{Reached, Witness};
 use crate::writer::{NextFrame, Start, Writer};
 use crate::{
-    Absence, Ensemble, Identity, Lsn, OpenError, Recovered, RecoveredSegment, Wal, WalConfig, identity,
+    Absence, Ensemble, Identity, Lsn, Notes, OpenError, Recovered, RecoveredSegment, Wal, WalConfig,
+    identity, repair,
 };
 
 /// A recovered WAL that does not write yet.
@@ -21,6 +24,12 @@ pub struct Opened {
     /// Whether the directory was empty, as on a new node or after the disk was replaced or wiped. Every start
     /// reports this until it is [confirmed](Self::confirm_blank).
     pub blank: bool,
+    /// The [finding](OpenError::finding) of damage in spite of which the log was opened.
+    pub damage: Option<String>,
+    /// The last durable notes of the previous process. [`start`](Self::start) makes changes durable.
+    pub notes: Notes,
+    witness: Witness,
+    offloaded: u64,
     /// Whether it is blank and was not confirmed.
     unconfirmed: bool,
     config: WalConfig,
@@ -38,46 +47,54 @@ pub struct Opened {
 /// their frames.
 ///
 /// A blank directory is initialised. Space for `config.capacity_bytes` is reserved now, so that a disk that is too small is an error here
-/// ([`OpenError::NoSpace`]), and not during a write.
+/// ([`OpenError::NoSpace`]), and not during a write. A failed call changes no frame.
 pub async fn open(config: WalConfig, disk: Arc<dyn Disk>, identity: Identity) -> Result<Opened, OpenError> {
-    let mut names = Vec::new();
-    for entry in disk.list().await? {
-        match Name::parse(&entry.name) {
-            // The process ended between creating the file and setting its length.
-            Some(Name::Zeroing(_)) if entry.length < BLOCK as u64 => disk.remove(&entry.name).await?,
-            name => names.extend(name),
-        }
-    }
-    let blank = identity::check(&disk, &identity, !names.is_empty()).await?;
-    if blank {
-        identity::write(&disk, &identity).await?;
-    }
-    // Open the files concurrently, because a restart waits for them.
-    let opening = names.iter().map(async |name| {
-        let name = name.to_string();
-        disk.open(&name).await.map(|file| RingFile { name, file })
-    });
-    let files = futures::future::try_join_all(opening).await?;
-    let (mut ready, mut zeroing) = (Vec::new(), Vec::new());
-    for (name, file) in names.iter().zip(files) {
-        match name {
-            Name::Ready(_) => ready.push(file),
-            Name::Zeroing(_) => zeroing.push(file),
-        }
-    }
+    let listed = disk.list().await?;
+    let names: Vec<_> = listed.iter().filter_map(|entry| Name::parse(&entry.name)).collect();
+    let has_logs = listed.iter().any(|entry| entry.length > 0 && crate::is_log_file(&entry.name));
+    let repairs = config.only_copy || config.disposable || config.accept_loss.is_some();
+    let (blank, bad_identity) = match identity::check(&disk, &identity, has_logs).await {
+        Err(error @ OpenError::IdentityDamaged { .. }) if repairs => (false, Some(error)),
+        checked => (checked?, None),
+    };
+    let [ready, zeroing, unusable] = open_files(&disk, &names).await?;
+    let reached = Reached::read(&disk, &identity).await?;
+    let expected = Expected::new(disk.path(), reached, config.reached.filter(|_| !blank));
+    let scanned = recovery::scan(ready.clone(), &identity, &expected, &config.needed).await;
+    let damage = scanned.as_ref().err().or(bad_identity.as_ref()).map(OpenError::finding);
     let Scan { segments, live, free, next_lsn, trimmed, checksum, newest, recovered_bytes, absence } =
-        recovery::scan(ready, &identity, Accepted::of(&config), &config.needed).await?;
+        match scanned {
+            Err(OpenError::Corrupt(first)) if repairs => {
+                repair::scan(&ready, &identity, &config, &expected, *first).await?
+            }
+            scanned => scanned?,
+        };
+    match bad_identity {
+        Some(error) if newest.is_none() && !config.disposable => return Err(error),
+        // The frames have the identity too.
+        Some(_) => identity::rewrite(&disk, &identity).await?,
+        None if blank => identity::write(&disk, &identity).await?,
+        None => {}
+    }
+    for file in unusable {
+        disk.remove(&file.name).await?;
+    }
+    let witness = Witness::open(&disk, &identity).await?;
     let mut files = Files { live, free, zeroing, names: NewNames::after(&names) };
     files.complete(&disk, &config).await?;
     for segment in &segments {
         let RecoveredSegment { id, records, end, verdict } = segment;
         tracing::info!(segment = id, needed = records.len(), %end, ?verdict, "recovered a WAL segment");
     }
-    let absence = if blank || names.is_empty() { Absence::Unknown } else { absence };
+    let absence = if blank || !has_logs { Absence::Unknown } else { absence };
     let recovered = Recovered { segments, absence };
     Ok(Opened {
         recovered,
         blank,
+        damage,
+        notes: reached.notes,
+        witness,
+        offloaded: if newest == Some(reached.segment) { reached.offloaded } else { 0 },
         unconfirmed: blank,
         config,
         disk,
@@ -89,6 +106,26 @@ pub async fn open(config: WalConfig, disk: Arc<dyn Disk>, identity: Identity) ->
         recovered_bytes,
         newest,
     })
+}
+
+/// Opens the files concurrently, because a restart waits for them. Returns the ready ones, those to be zeroed, and unusable ones.
+async fn open_files(disk: &Arc<dyn Disk>, names: &[Name]) -> Result<[Vec<RingFile>; 3], OpenError> {
+    let opening = names.iter().map(async |name| {
+        let name = name.to_string();
+        disk.open(&name).await.map(|file| RingFile { name, file })
+    });
+    let files = futures::future::try_join_all(opening).await?;
+    let (mut ready, mut zeroing, mut unusable) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, file) in names.iter().zip(files) {
+        match name {
+            // The file was truncated, or the process ended between creating it and setting its length.
+            _ if file.length() == 0 => unusable.push(file),
+            Name::Zeroing(_) if file.length() != file.file.length() => unusable.push(file),
+            Name::Zeroing(_) => zeroing.push(file),
+            Name::Ready(_) => ready.push(file),
+        }
+    }
+    Ok([ready, zeroing, unusable])
 }
 
 impl Opened {
@@ -153,12 +190,15 @@ impl Opened {
             trimmed,
             checksum,
             newest,
+            notes,
+            mut witness,
+            offloaded,
             ..
         } = self;
         if let Some(newest) = newest
             && segment <= newest
         {
-            return Err(OpenError::StaleSegment { segment, newest });
+            return Err(OpenError::StaleSegment { newest });
         }
         let (zeroing, names) = (std::mem::take(&mut files.zeroing), std::mem::take(&mut files.names));
         let zeroing_bytes = zeroing.iter().map(RingFile::length).sum();
@@ -184,10 +224,13 @@ impl Opened {
         };
         let mut writer = Writer::new(start, sink, &config);
         writer.begin().await?;
+        shared.witness(|reached| (reached.notes, reached.offloaded) = (notes, offloaded));
+        witness.write(&shared).await?;
 
         let (stopping, ended) = (tasks.stopping().clone(), shared.ended.clone());
         // A node whose disk has failed can acknowledge nothing, so it ends with an error.
         tasks.spawn("wal-writer", OnEnd::StopGroup, async move { writer.run(stopping).await });
+        tasks.spawn("wal-witness", OnEnd::StopGroup, witness.run(shared.clone()));
         let for_preallocation = shared.clone();
         tasks.spawn("wal-preallocation", OnEnd::StopGroup, async move {
             let ended = preallocator.run(ended).await;

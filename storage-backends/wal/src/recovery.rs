@@ -7,6 +7,7 @@
 //! |---|---|
 //! | an I/O error | the device is faulty; this is never the end of the log |
 //! | x < m | x was durable once: corruption |
+//! | an end before the one in the witness or the metadata | the last frames are gone: corruption |
 //! | later frames, x >= m | a torn tail: nothing from x on was acknowledged |
 //! | nothing later, zeros or an older generation | a clean end |
 //! | nothing later, damaged bytes of frame x | torn, as far as this copy knows |
@@ -21,14 +22,13 @@ use bytes::Bytes;
 use crate::absence::Absence;
 use crate::assembler::Assembler;
 use crate::error::Corruption;
+use crate::expected::Expected;
 use crate::frame::{Fault, Fragment, Header, MAX_FRAME};
 use crate::reader::Reader;
 use crate::ring::{LiveFile, RingFile};
 use crate::survey::FrameAfterGap;
 use crate::verdict::{Decision, FrameLocation};
-use crate::{
-    Identity, LossPoint, Lsn, Needed, OpenError, Record, RecoveredSegment, Verdict, WalConfig, identity,
-};
+use crate::{Identity, LossPoint, Lsn, Needed, OpenError, Record, RecoveredSegment, Verdict, identity};
 
 /// The content of all files.
 #[derive(Debug)]
@@ -59,39 +59,11 @@ pub(crate) struct FileStart {
     pub(crate) header: Header,
 }
 
-/// The damage after which the loss of all records is accepted.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Accepted {
-    Nothing,
-    /// Damage at this frame, as an operator asks.
-    At(LossPoint),
-    /// Any damage, as no record is needed.
-    Everything,
-}
-
-impl Accepted {
-    pub(crate) fn of(config: &WalConfig) -> Self {
-        match config.accept_loss {
-            _ if config.disposable => Self::Everything,
-            Some(at) => Self::At(at),
-            None => Self::Nothing,
-        }
-    }
-
-    pub(crate) fn covers(self, damaged: LossPoint) -> bool {
-        match self {
-            Self::Nothing => false,
-            Self::At(at) => at == damaged,
-            Self::Everything => true,
-        }
-    }
-}
-
 /// Scans all files.
 pub(crate) async fn scan(
     files: Vec<RingFile>,
     ours: &Identity,
-    accepted: Accepted,
+    expected: &Expected,
     needed: &Needed,
 ) -> Result<Scan, OpenError> {
     let (mut headed, mut blank) = (Vec::new(), Vec::new());
@@ -112,7 +84,6 @@ pub(crate) async fn scan(
     let chain = headed.split_off(stale);
 
     let mut scanner = Scanner {
-        accepted,
         needed,
         blank,
         trimmed,
@@ -125,7 +96,6 @@ pub(crate) async fn scan(
         checksum: 0,
         previous_end: None,
         missing: Vec::new(),
-        given_up_end: None,
         absence: Absence::Certain,
     };
     if let Some(first) = chain.first() {
@@ -139,11 +109,15 @@ pub(crate) async fn scan(
         rest = later;
     }
     scanner.find_damaged_starts(newest.unwrap_or(0)).await?;
-    scanner.finish(newest)
+    let next = scanner.previous_end.clone();
+    let scan = scanner.finish(newest)?;
+    match expected.shortfall(scan.next_lsn, next, chain.last().map(|last| &last.file)) {
+        Some(shortfall) => Err(OpenError::Corrupt(Box::new(shortfall))),
+        None => Ok(scan),
+    }
 }
 
 pub(crate) struct Scanner<'a> {
-    pub(crate) accepted: Accepted,
     needed: &'a Needed,
     /// Files that begin without a whole header.
     pub(crate) blank: Vec<RingFile>,
@@ -165,8 +139,6 @@ pub(crate) struct Scanner<'a> {
     pub(crate) previous_end: Option<FrameLocation>,
     /// Missing parts that may have been trimmed, which is not known yet.
     missing: Vec<MissingPart>,
-    /// The LSN after the part of the log whose loss was accepted.
-    pub(crate) given_up_end: Option<u64>,
     pub(crate) absence: Absence,
 }
 
@@ -202,10 +174,6 @@ pub(crate) struct Stop {
 impl Scanner<'_> {
     /// Scans the files of one segment, which all begin with whole headers.
     async fn segment(&mut self, files: &[FileStart], later: &[FileStart]) -> Result<(), OpenError> {
-        if self.given_up_end.is_some() {
-            self.keep(files);
-            return Ok(());
-        }
         let first = &files[0].header;
         let mut found =
             RecoveredSegment { id: first.segment, records: Vec::new(), end: Lsn(0), verdict: Verdict::Clean };
@@ -238,18 +206,6 @@ impl Scanner<'_> {
         }
         self.segments.push(found);
         Ok(())
-    }
-
-    /// Keeps files whose loss was accepted until everything after them is trimmed, so that a later recovery
-    /// does not mistake them for valid ones.
-    pub(crate) fn keep(&mut self, files: &[FileStart]) {
-        self.spans.extend(files.iter().map(|headed| (headed.file.clone(), u64::MAX)));
-    }
-
-    /// Notes the accepted loss of everything up to an LSN. The file may have frames of it.
-    pub(crate) fn give_up(&mut self, file: RingFile, end: u64) {
-        self.spans.push((file, u64::MAX));
-        self.given_up_end = self.given_up_end.max(Some(end));
     }
 
     /// Uses a segment's first frame, which says where the segment before it ends.
@@ -386,9 +342,6 @@ impl Scanner<'_> {
                     segments[segment].records.clear();
                     segments[segment].end = Lsn(0);
                 }
-                GapConsequence::Corrupt(corruption) if self.accepted.covers(corruption.at) => {
-                    absence = Absence::Unknown;
-                }
                 GapConsequence::Corrupt(corruption) => return Err(OpenError::Corrupt(Box::new(corruption))),
             }
         }
@@ -399,7 +352,7 @@ impl Scanner<'_> {
                 Verdict::LossAccepted => Absence::Unknown,
             });
         }
-        let next_lsn = self.assembler.next_lsn().max(self.trimmed).max(self.given_up_end.unwrap_or(0));
+        let next_lsn = self.assembler.next_lsn().max(self.trimmed);
         for segment in &mut segments {
             segment.records.retain(|(lsn, _)| lsn.0 >= self.trimmed);
             if segment.end.0 <= self.trimmed {

@@ -33,8 +33,14 @@ pub(crate) struct RingFile {
 }
 
 impl RingFile {
+    /// The length in whole blocks. Only a truncated file has a rest.
     pub(crate) fn length(&self) -> u64 {
-        self.file.length()
+        self.file.length() / BLOCK as u64 * BLOCK as u64
+    }
+
+    pub(crate) fn number_and_length(&self) -> (u64, u64) {
+        let digits = self.name.trim_matches(|it: char| !it.is_ascii_digit());
+        (digits.parse().expect("the name has a number"), self.length())
     }
 }
 
@@ -200,6 +206,11 @@ impl Ring {
     /// Whether any condemned file has not been taken yet.
     pub(crate) fn has_condemned(&self) -> bool {
         !self.condemned.is_empty() || !self.retired.is_empty()
+    }
+
+    /// The file that is being written.
+    pub(crate) fn current(&self) -> &RingFile {
+        &self.current
     }
 
     /// Whether no frame has been placed in the current file.

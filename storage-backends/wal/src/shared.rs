@@ -14,6 +14,7 @@ use crate::index::RecordIndex;
 use crate::ring::RESERVE;
 use crate::roll::Control;
 use crate::watermark::{Wait, Watermark};
+use crate::witness::Reached;
 use crate::{AppendError, FullLimit, Lsn, Record, Usage, WalDead};
 
 /// Maximum number of queued bytes. If the disk is slower than its users, they are refused.
@@ -66,6 +67,9 @@ pub(crate) struct Shared<T> {
     /// When the oldest unfinished write to the local disk was issued.
     pub(crate) writing_since: Mutex<Option<Instant>>,
     pub(crate) delays: Mutex<Delays>,
+    /// The next content of the witness, and the notification of its changes.
+    pub(crate) reached: Mutex<Reached>,
+    pub(crate) advanced: Notify,
     dead: OnceLock<WalDead>,
     /// Cancelled when the writer has ended.
     pub(crate) ended: CancellationToken,
@@ -155,6 +159,8 @@ impl<T> Shared<T> {
             commit_times: Times::default(),
             writing_since: Mutex::new(None),
             delays: Mutex::default(),
+            reached: Mutex::default(),
+            advanced: Notify::new(),
             dead: OnceLock::new(),
             ended: CancellationToken::new(),
             control,
@@ -361,6 +367,20 @@ impl<T> Shared<T> {
         self.dead()
             .cloned()
             .unwrap_or_else(|| WalDead { reason: "the WAL was closed before the record was appended".into() })
+    }
+
+    pub(crate) async fn died(&self) -> WalDead {
+        self.ended.cancelled().await;
+        match self.dead() {
+            Some(dead) => dead.clone(),
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Changes the next content of the witness.
+    pub(crate) fn witness(&self, change: impl FnOnce(&mut Reached)) {
+        change(&mut self.reached.lock());
+        self.advanced.notify_one();
     }
 
     pub(crate) fn close(&self) {

@@ -32,7 +32,7 @@ pub(crate) struct FrameLocation {
 
 impl FrameLocation {
     pub(crate) fn corruption(self, cause: String, lost: Vec<LostRange>) -> Corruption {
-        Corruption { path: self.path, position: self.position, at: self.at, cause, lost }
+        Corruption { path: self.path, position: self.position, at: self.at, cause, lost, unrecoverable: None }
     }
 }
 
@@ -83,12 +83,6 @@ impl Scanner<'_> {
         if let Some(next) = survey.first.take_if(|next| next.header.end_before() <= self.trimmed) {
             tracing::warn!(path = %spot.path.display(), position = spot.position, %at, stop.cause, "skipped damage in a part of the WAL that had already been uploaded");
             return Ok(Decision::Resume(next));
-        }
-        if self.accepted.covers(at) {
-            tracing::warn!(path = %spot.path.display(), position = spot.position, %at, "discarding the rest of the damaged WAL, because wal.accept.loss is set or its records are not needed (wal.mode=object)");
-            self.keep(beyond);
-            self.given_up_end = Some(survey.end);
-            return Ok(Decision::End(Verdict::LossAccepted));
         }
         let damaged = match &claimed {
             Some((file, position)) => damaged_fragments(file, *position).await?,

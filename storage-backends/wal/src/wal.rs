@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::index::RecordIndex;
 use crate::roll::Command;
 use crate::shared::Shared;
-use crate::{AppendError, Delay, Ensemble, Frozen, Host, Lsn, MirrorHealth, Record, WalDead};
+use crate::{AppendError, Delay, Ensemble, Frozen, Host, Lsn, MirrorHealth, Notes, Record, WalDead};
 
 /// A handle of a running log. Cheap to clone. `T` is the type of the records' tags.
 #[derive(Debug)]
@@ -158,6 +158,16 @@ impl<T: Send + 'static> Wal<T> {
         self.shared.trim(below);
     }
 
+    /// Notes that the records below `below` are offloaded, so that damage to them is no loss even before they are trimmed.
+    pub fn offloaded(&self, below: Lsn) {
+        self.shared.witness(|reached| reached.offloaded = reached.offloaded.max(below.0));
+    }
+
+    /// Replaces the [notes](crate::Opened::notes). They become durable within about a second.
+    pub fn set_notes(&self, notes: Notes) {
+        self.shared.witness(|reached| reached.notes = notes);
+    }
+
     /// How full the log is.
     pub fn usage(&self) -> Usage {
         self.shared.usage()
@@ -258,11 +268,7 @@ impl<T: Send + 'static> Wal<T> {
 
     /// Resolves when an error has ended this log. Never after a successful close.
     pub async fn died(&self) -> WalDead {
-        self.shared.ended.cancelled().await;
-        match self.failure() {
-            Some(dead) => dead,
-            None => std::future::pending().await,
-        }
+        self.shared.died().await
     }
 
     /// Refuses further appends, and returns when all records are committed and the writer has ended.

@@ -149,7 +149,13 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         self.issue_empty();
         let synced =
             self.local_writes.next().await.expect("there is room for one frame in a log that begins");
+        self.note_reached(self.next_frame.lsn);
         self.local_write_done(synced)
+    }
+
+    fn note_reached(&self, end: u64) {
+        let now = (self.next_frame.segment, end, self.ring.current().number_and_length());
+        self.shared.witness(|reached| (reached.segment, reached.end, reached.file) = now);
     }
 
     /// Runs until the log fails, or until all queued records are committed after a close or `stopping`.
@@ -464,6 +470,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             self.durable.clear();
         }
         self.shared.commit(end);
+        self.note_reached(end);
         self.free(trimmed);
         if self.in_flight.is_empty() && self.needs_idle_frame {
             self.idle_frame_at = Some(Instant::now() + self.idle_frame);

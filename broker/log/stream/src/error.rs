@@ -40,7 +40,8 @@ pub enum OpenError {
     /// Offsets are missing between the objects and the WAL, or within the WAL.
     #[error(
         "the WAL is missing offsets {expected}..{found} of stream {stream}, so acknowledged records may be \
-         lost; restore the WAL directory that this node used last"
+         lost; restore the wal.dir and the metadata.dir that this node used last. To lose the records in the WAL \
+         instead, move the files in wal.dir elsewhere, keep its subdirectories, and start once with wal.accept.blank=true"
     )]
     Gap {
         /// The stream.
@@ -77,6 +78,16 @@ pub enum OpenError {
         segment: aquifer_types::SegmentId,
         /// The disk that it was on.
         disk: aquifer_types::DiskId,
+    },
+    /// The metadata lacks changes from the time of the WAL's newest segment.
+    #[error(
+        "this node has seen changes that the metadata lacks, so the metadata is older than the WAL; restore the \
+         latest metadata.dir, or use `aquifer restore`. To continue without these changes, start once with \
+         wal.accept.loss={value} (this keeps the records in the WAL that continue a known partition)"
+    )]
+    OlderMetadata {
+        /// The value of `wal.accept.loss` that accepts the metadata.
+        value: aquifer_wal::LossPoint,
     },
     /// Mirrored segments of an earlier process have not been ended by a takeover yet.
     #[error("mirrored WAL segment {segment} from a previous run of this node has not been taken over yet")]

@@ -20,6 +20,7 @@ use tracing::{info, warn};
 use crate::cold::readers::Readers;
 use crate::mirroring::{self, Mirroring, Roller, RollerHandles};
 use crate::moved_tails::MovedTails;
+use crate::progress::{self, MetadataNotes};
 use crate::recovery::{self, Gaps, Tails};
 use crate::segment::{self, Segments};
 use crate::shared::{Committed, EVICTABLE_LIMIT, Shared};
@@ -108,7 +109,10 @@ impl Streams {
                 "wal.accept.blank=true is not needed; remove it, or starting without the WAL disk mounted will lose the records on that disk"
             );
         }
-        let recovered = only_here(&image, node, std::mem::take(&mut wal.recovered))?;
+        let mut recovered = only_here(&image, node, std::mem::take(&mut wal.recovered))?;
+        let notes = MetadataNotes::of(&wal);
+        notes.drop_orphans(&image, &mut recovered);
+        wal.notes = notes.at(&image);
         let old_segments = old_segments(&image, node, &recovered);
         let records = recovered.into_iter().flat_map(|segment| segment.records);
         let tails = recovery::split(&image, records, Gaps::Refused, describe)?;
@@ -186,6 +190,10 @@ impl Streams {
             };
             let roller = Roller::new(handles, mirroring, disk, segment, members);
             shared.context.tasks.spawn("wal-roller", OnEnd::StopGroup, roller.run());
+        } else if !unlisted {
+            let begun = (segment, shared.wal.usage().committed);
+            let recording = progress::run(shared.context.clone(), shared.wal.clone(), begun, notes);
+            shared.context.tasks.spawn("wal-progress", OnEnd::StopGroup, recording);
         }
         Ok(Streams(shared))
     }

@@ -3,8 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use aquifer_runtime::Random;
+use aquifer_runtime::{DamageReport, Random};
 use aquifer_types::DiskId;
+use uuid::Uuid;
+
+/// The name of the file with the id.
+pub(crate) const FILE: &str = "disk.id";
 
 /// The file with a disk's id cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -15,28 +19,32 @@ pub(crate) struct DiskIdError {
 }
 
 /// The id of the disk that holds `dir`. It is generated once, and stored in `dir`.
-pub(crate) fn of(dir: &Path, random: &Random) -> Result<DiskId, DiskIdError> {
-    let path = dir.join("disk.id");
-    let failed = |reason: String| DiskIdError { path: path.clone(), reason };
-    match fs::read_to_string(&path) {
-        Ok(text) => text.trim().parse().map_err(|_| {
-            failed(
-                "the file must contain the disk's 22-character id; restore the file, or remove it together with the WAL"
-                    .to_owned(),
-            )
-        }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let id = DiskId(random.uuid());
-            let write = || {
-                let staged = dir.join("disk.id.new");
-                fs::write(&staged, format!("{id}\n"))?;
-                fs::File::open(&staged)?.sync_all()?;
-                fs::rename(&staged, &path)?;
-                fs::File::open(dir)?.sync_all()
-            };
-            write().map_err(|error: io::Error| failed(error.to_string()))?;
-            Ok(id)
-        }
-        Err(error) => Err(failed(error.to_string())),
+///
+/// The log in `dir` has the id with a checksum, so a damaged file is restored from there, and reported in `wal_dir`.
+pub(crate) fn of(dir: &Path, wal_dir: &Path, random: &Random) -> Result<DiskId, DiskIdError> {
+    let path = dir.join(FILE);
+    let failed = |error: io::Error| DiskIdError { path: path.clone(), reason: error.to_string() };
+    let stored = match fs::read(&path) {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).trim().parse().ok(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => return Err(failed(error)),
+    };
+    let recorded = aquifer_wal::recorded_disk(dir).map(|id| DiskId(Uuid::from_u128(id)));
+    let id = recorded.or(stored).unwrap_or_else(|| DiskId(random.uuid()));
+    if stored == Some(id) {
+        return Ok(id);
     }
+    if recorded.is_some() {
+        let finding = format!("{}: the file was damaged or missing", path.display());
+        tracing::error!(finding, "restoring the disk id from the WAL; check the disk of wal.dir");
+        DamageReport::of(wal_dir).add(&finding).map_err(failed)?;
+    }
+    let write = || {
+        let staged = dir.join("disk.id.new");
+        fs::write(&staged, format!("{id}\n"))?;
+        fs::File::open(&staged)?.sync_all()?;
+        fs::rename(&staged, &path)?;
+        fs::File::open(dir)?.sync_all()
+    };
+    write().map(|()| id).map_err(failed)
 }

@@ -146,7 +146,7 @@ impl Host for Machine<'_> {
     }
 
     fn disk_id(&self, directory: Directory) -> Result<DiskId> {
-        Ok(disk_id::of(&self.path(directory), self.random)?)
+        Ok(disk_id::of(&self.path(directory), &self.storage.wal_dir, self.random)?)
     }
 
     fn discard_mirror(&self, damage: &OpenError) -> Result<()> {

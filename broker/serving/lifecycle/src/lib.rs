@@ -18,6 +18,7 @@ mod start;
 mod stop;
 mod tails;
 mod tasks;
+mod unmirrored;
 
 pub use config::{BrokerConfig, SpoolSettings, WalMode};
 pub use host::{Directory, Host, Opened};

@@ -35,7 +35,6 @@ use aquifer_tier::generation::accept_store_state;
 use aquifer_tier::marker::{until_answered, until_answered_or_missed};
 use aquifer_transactions::Transactions;
 use aquifer_types::{BrokerEpoch, ClusterId, DiskId, NodeId};
-use aquifer_wal::WalConfig;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -48,7 +47,7 @@ use crate::load_meter::LoadMeter;
 use crate::mirrors::Mirror;
 use crate::progress::logging_waits;
 use crate::tasks::Tasks;
-use crate::{Result, quorum, restored};
+use crate::{Result, quorum, restored, unmirrored};
 
 /// How long a start waits for all partitions to open before it serves those that are open.
 const OPENING_LIMIT: Duration = Duration::from_secs(30);
@@ -449,10 +448,11 @@ impl Start<'_> {
         disk_id: DiskId,
         disposable: bool,
     ) -> Result<aquifer_wal::Opened> {
-        let needed = aquifer_stream::not_offloaded(&joined.metadata.image());
-        let config = WalConfig { disposable, needed, ..self.deps.config.wal.clone() };
+        let config = unmirrored::wal_config(self.deps, &joined.metadata, disposable).await?;
         let identity = identity(joined.cluster, disk_id, self.deps.config.node);
-        Ok(aquifer_wal::open(config, disk, identity).await?)
+        let mut wal = Box::pin(aquifer_wal::open(config, disk, identity)).await?;
+        unmirrored::check(self.deps, &joined.metadata, &mut wal)?;
+        Ok(wal)
     }
 
     /// Opens the spool's directory, and serves it to other brokers. A broker whose disk may be lost accepts no new objects, and has

@@ -64,6 +64,7 @@ impl Image {
             Command::HandOver(command) => moves::hand_over(self, command),
             Command::OpenSegment(command) => segments::open(self, command),
             Command::RollSegment(command) => segments::roll(self, command),
+            Command::AdvanceSegment(command) => segments::advance(self, command),
             Command::CloseSegment(command) => segments::close(self, command),
             Command::ReleaseSegment(command) => segments::release(self, command),
             Command::TakeOver(command) => takeover::take_over(self, command),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aquifer_types::{BrokerEpoch, DiskId, LogIndex, NodeId, SegmentId};
 
 use super::{check_count, check_epoch};
-use crate::command::{CloseSegment, OpenSegment, Outcome, ReleaseSegment, RollSegment};
+use crate::command::{AdvanceSegment, CloseSegment, OpenSegment, Outcome, ReleaseSegment, RollSegment};
 use crate::entities::{Segment, SegmentMember, SegmentState};
 use crate::image::Image;
 use crate::limits::MAX_SEGMENT_MEMBERS;
@@ -64,7 +64,8 @@ fn insert(image: &mut Image, opening: NewSegment<'_>) -> SegmentId {
     let NewSegment { node, broker_epoch, disk, members, needed, continues } = opening;
     let (id, state) = (SegmentId::from(image.applied), SegmentState::Open);
     let (owner, members) = (node, members.to_vec());
-    let segment = Segment { id, owner, broker_epoch, disk, members, state, needed, continues };
+    let segment =
+        Segment { id, owner, broker_epoch, disk, members, state, needed, continues, reached_lsn: 0 };
     image.segments.insert(id, Arc::new(segment));
     id
 }
@@ -88,6 +89,15 @@ fn check_members(
         }
     }
     Ok(())
+}
+
+pub(super) fn advance(image: &mut Image, command: &AdvanceSegment) -> Result<Outcome, Rejection> {
+    let AdvanceSegment { segment, node, broker_epoch, reached_lsn } = *command;
+    check_epoch(image, node, broker_epoch)?;
+    if owned(image, segment, node)?.is_some_and(|known| known.reached_lsn < reached_lsn) {
+        Arc::make_mut(image.segments.get_mut(&segment).expect("just looked up")).reached_lsn = reached_lsn;
+    }
+    Ok(Outcome::Done)
 }
 
 pub(super) fn close(image: &mut Image, command: &CloseSegment) -> Result<Outcome, Rejection> {

@@ -149,6 +149,8 @@ pub enum Command {
     ChangeLink(ChangeLink),
     /// Performs a step of the erasure of removed records.
     Erase(Erase),
+    /// Records how far a WAL segment without mirrors has been committed.
+    AdvanceSegment(AdvanceSegment),
 }
 
 /// See [`Command::Bootstrap`].
@@ -416,6 +418,19 @@ pub struct CloseSegment {
     pub end_lsn: u64,
 }
 
+/// See [`Command::AdvanceSegment`]. Has no effect on a segment that is released or has come further.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdvanceSegment {
+    /// The segment.
+    pub segment: SegmentId,
+    /// Its owner.
+    pub node: NodeId,
+    /// The owner's present registration.
+    pub broker_epoch: BrokerEpoch,
+    /// The LSN after the last committed record.
+    pub reached_lsn: u64,
+}
+
 /// See [`Command::ReleaseSegment`]. Succeeds for an unknown segment, which counts as already released.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseSegment {
@@ -543,4 +558,5 @@ into_command!(
     ChangeStore,
     ChangeLink,
     Erase,
+    AdvanceSegment,
 );

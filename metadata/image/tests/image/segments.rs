@@ -41,6 +41,17 @@ fn a_segment_is_opened_closed_and_released() {
 }
 
 #[test]
+fn a_segments_progress_only_grows_and_is_part_of_a_snapshot() {
+    let mut cluster = Cluster::new();
+    let (segment, broker_epoch) = (open(&mut cluster), cluster.epoch(NODE));
+    for reached_lsn in [70, 60] {
+        cluster.ok(AdvanceSegment { segment, node: NODE, broker_epoch, reached_lsn });
+    }
+    let image = decode_snapshot(&encode_snapshot(&cluster.image)).unwrap();
+    assert_eq!(image.segment(segment).unwrap().reached_lsn, 70);
+}
+
+#[test]
 fn a_segments_end_is_decided_once() {
     let mut cluster = Cluster::new();
     let segment = open(&mut cluster);

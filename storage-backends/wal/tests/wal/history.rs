@@ -185,6 +185,12 @@ fn machine(seed: u64, frames_in_flight: usize) -> Machine {
     machine
 }
 
+/// The names and the contents of the files that begin with a frame.
+fn used_files(Machine { disk, .. }: &Machine) -> Vec<(String, Vec<u8>)> {
+    let files = disk.files().into_iter().filter(|file| disk.bytes(&file.name, 0, 4) == b"AqWF");
+    files.map(|file| (file.name.clone(), disk.bytes(&file.name, 0, file.length as usize))).collect()
+}
+
 /// Set `PROPTEST_CASES` to run more cases.
 fn config() -> ProptestConfig {
     let asked = std::env::var_os("PROPTEST_CASES").is_some();
@@ -240,8 +246,6 @@ proptest! {
             let mut position = at.index(written as usize) as u64;
             for file in files {
                 if position < file.length {
-                    // Corrupt only one block: the loss of both the last frame and the empty frame after it is
-                    // undetectable.
                     model.machine.disk.rot(&file.name, position, length.min(4096 - position % 4096));
                     break;
                 }
@@ -252,6 +256,53 @@ proptest! {
                 Err(OpenError::Corrupt(_)) => {}
                 Err(other) => panic!("{other}"),
             }
+        });
+    }
+
+    /// After an accepted loss, the log must keep the same records and all new ones.
+    #[test]
+    fn damage_to_any_file_is_harmless_or_refused(
+        seed in any::<u64>(),
+        steps in prop::collection::vec(step(), 1..30),
+        (file, one, other) in any::<(prop::sample::Index, prop::sample::Index, prop::sample::Index)>(),
+        kind in 0..4,
+    ) {
+        on_one_thread(async {
+            let mut model = Model::new(machine(seed, 4)).await;
+            let (before, after) = steps.split_at(steps.len() / 2);
+            model.run(before).await;
+            let older = used_files(&model.machine);
+            model.run(after).await;
+            model.run(&[Step::Settle, Step::Wait(1_000)]).await;
+            model.note_acknowledged();
+            model.machine.disk.crash();
+            let used = used_files(&model.machine);
+            let (name, mut bytes) = file.get(&used).clone();
+            let (one, other) = (one.index(bytes.len() / 4096) * 4096, other.index(bytes.len()));
+            match kind {
+                0 => bytes.truncate(one),
+                1 => bytes[..other].fill(0),
+                2 => bytes[one.min(other)..one.max(other)].fill(0),
+                _ => bytes = older.into_iter().find(|it| it.0 == name).unwrap_or_default().1,
+            }
+            crate::witness::replace(&model.machine, &name, &bytes).await;
+            model.machine.config.only_copy = true;
+            match model.machine.open().await {
+                Ok(opened) => model.check(&opened.recovered),
+                Err(OpenError::Corrupt(damage)) => model.machine.config.accept_loss = Some(damage.at),
+                Err(other) => panic!("{other}"),
+            }
+            let (recovered, node) = model.machine.start().await;
+            let mut kept = flat(&recovered);
+            assert!(kept.iter().all(|(lsn, record)| model.records.get(&lsn.0) == Some(record)));
+            if let Ok(lsn) = node.wal.append(record(0, 100), 0) {
+                node.wal.committed(lsn).await.expect("durable");
+                kept.push((lsn, record(0, 100)));
+            }
+            model.machine.disk.crash();
+            model.machine.config.accept_loss = None;
+            let segments = model.machine.start().await.0.segments;
+            assert_eq!(segments.into_iter().flat_map(|it| it.records).collect::<Vec<_>>(), kept);
         });
     }
 

@@ -66,7 +66,7 @@ async fn trimmed_records_are_gone_and_their_files_are_written_again() {
     let (recovered, _node) = machine.start().await;
     assert_eq!(tags(&recovered), [0_u64; 0], "a graceful stop leaves nothing");
     let bytes: u64 = machine.disk.files().iter().map(|file| file.length).sum();
-    assert!(bytes <= machine.config.capacity_bytes + 2 * 4096, "{bytes}");
+    assert!(bytes <= machine.config.capacity_bytes + 3 * 4096, "{bytes}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,7 +118,7 @@ async fn a_log_that_was_full_at_a_crash_starts_again() {
         node.write(3, 10_000).await;
     }
     let bytes: u64 = machine.disk.files().iter().map(|file| file.length).sum();
-    assert!(bytes <= machine.config.capacity_bytes + 2 * 4096, "the surplus file is removed: {bytes}");
+    assert!(bytes <= machine.config.capacity_bytes + 3 * 4096, "the surplus file is removed: {bytes}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -196,7 +196,7 @@ async fn a_disk_that_is_too_small_is_told_at_once() {
     machine.disk.set_capacity(300 << 10);
     let error = machine.open().await.expect_err("too small");
     let OpenError::NoSpace { needed, available, .. } = &error else { panic!("{error}") };
-    assert_eq!((*needed, *available), (1 << 20, (300 << 10) - 3 * 4096));
+    assert_eq!((*needed, *available), (1 << 20, (300 << 10) - 4 * 4096));
     for word in ["wal.dir", "wal.size", "1048576", &available.to_string(), &(needed - available).to_string()]
     {
         assert!(error.to_string().contains(word), "'{word}' is not in: {error}");
@@ -220,7 +220,7 @@ async fn a_segment_id_that_does_not_grow_is_refused() {
     let opened = machine.open().await.expect("opens");
     let tasks = aquifer_runtime::TaskGroup::new();
     let error = opened.start(10, |_: &mut Vec<()>| {}, &tasks).await.expect_err("used already");
-    assert!(matches!(error, OpenError::StaleSegment { segment: 10, newest: 10 }), "{error}");
+    assert!(matches!(error, OpenError::StaleSegment { newest: 10 }), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,3 +6,4 @@ mod machine;
 mod mirroring;
 mod real;
 mod recovery;
+mod witness;

@@ -9,11 +9,11 @@ use aquifer_wal::{Absence, Corruption, LossPoint, LostRange, Lsn, Needed, OpenEr
 use crate::machine::{Machine, flat, record, tag, tags};
 use tokio::time::{sleep, timeout};
 
-const FIRST_FILE: &str = "ring-00000001.wal";
-const FRAME: u64 = 4096;
+pub(crate) const FIRST_FILE: &str = "ring-00000001.wal";
+pub(crate) const FRAME: u64 = 4096;
 
 /// A log of ten records with a frame each (from frame 1 on: frame 0 only begins the segment), gracefully closed.
-async fn ten_frames() -> Machine {
+pub(crate) async fn ten_frames() -> Machine {
     let mut machine = Machine::new(1);
     let (_, node) = machine.start().await;
     for tag in 0..10 {
@@ -23,7 +23,7 @@ async fn ten_frames() -> Machine {
     machine
 }
 
-async fn corruption(machine: &Machine) -> Corruption {
+pub(crate) async fn corruption(machine: &Machine) -> Corruption {
     match machine.open().await.expect_err("damaged") {
         OpenError::Corrupt(corruption) => *corruption,
         other => panic!("{other}"),
@@ -73,7 +73,7 @@ async fn a_segment_whose_beginning_is_damaged_is_not_taken_for_one_that_never_wa
     assert_eq!((corruption.position, corruption.at), (0, LossPoint { segment: 10, sequence: 0 }));
     machine.config.accept_loss = Some(corruption.at);
     let (recovered, node) = machine.start().await;
-    assert_eq!((tags(&recovered), recovered.absence), (vec![], Absence::Unknown));
+    assert_eq!(tags(&recovered).len(), 10, "the first frame has no records");
     assert!(node.write(10, 1_000).await >= Lsn(10), "no LSN is given out twice");
 }
 
@@ -101,18 +101,6 @@ async fn a_trim_early_in_a_segment_whose_beginning_is_damaged_does_not_hide_its_
     node.close().await;
     machine.disk.rot("ring-00000003.wal", 60, 1);
     assert_eq!(corruption(&machine).await.at, LossPoint { segment: 30, sequence: 0 });
-}
-
-#[tokio::test(start_paused = true)]
-async fn of_a_segment_that_only_began_there_is_doubt_when_its_beginning_is_damaged() {
-    let mut machine = Machine::new(1);
-    assert_eq!(machine.open().await.expect("blank").recovered.absence, Absence::Unknown);
-    let (_, node) = machine.start().await;
-    machine.disk.crash();
-    drop(node);
-    assert_eq!(machine.open().await.expect("whole").recovered.absence, Absence::Certain);
-    machine.disk.rot(FIRST_FILE, 60, 1);
-    assert_eq!(machine.open().await.expect("nothing is lost").recovered.absence, Absence::Doubtful);
 }
 
 #[tokio::test(start_paused = true)]

@@ -215,6 +215,7 @@ mod tests {
             state: SegmentState::Sealing { at: LogIndex(10) },
             needed: 0,
             continues: None,
+            reached_lsn: 0,
         };
         let mut image = Image::new();
         image.apply(LogIndex(1), &Bootstrap::new(ClusterId(Uuid::nil())).into()).expect("new");

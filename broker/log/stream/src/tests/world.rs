@@ -111,6 +111,17 @@ impl World {
         let config = ClientConfig::default();
         let metadata = MetadataClient::start(quorum.clone(), config, &self.random, &tasks).await;
         let metadata = metadata.expect("the metadata is followed");
+        let refused = async |error| {
+            self.disk.kill();
+            self.storage.crash();
+            quorum.shutdown().await;
+            let _ = tasks.shutdown(SHUTDOWN_LIMIT).await;
+            Err(error)
+        };
+        let wal = match Box::pin(self.open_wal(&metadata)).await {
+            Ok(wal) => wal,
+            Err(error) => return refused(error).await,
+        };
         let epoch = self.register(&metadata, NODE).await;
         if self.mirroring.is_some() {
             for node in OTHERS {
@@ -126,10 +137,6 @@ impl World {
             (NODE, epoch),
         )
         .await;
-        let disk = self.disk.attach().expect("nobody else has the disk");
-        let identity = Identity { cluster: 7, disk: self.disk_id.get().as_u128(), owner: NODE.get() };
-        let wal = WalConfig { needed: crate::not_offloaded(&metadata.image()), ..self.wal.clone() };
-        let wal = aquifer_wal::open(wal, disk, identity).await?;
         let parts = StreamsParts {
             spool: self.start_spool(&metadata, epoch, &tasks).await,
             wal,
@@ -149,14 +156,18 @@ impl World {
                 let owners = Mutex::default();
                 Ok(Node { tasks, quorum, metadata, streams, owners })
             }
-            Err(error) => {
-                self.disk.kill();
-                self.storage.crash();
-                quorum.shutdown().await;
-                let _ = tasks.shutdown(SHUTDOWN_LIMIT).await;
-                Err(error)
-            }
+            Err(error) => refused(error).await,
         }
+    }
+
+    async fn open_wal(&self, metadata: &MetadataClient) -> Result<aquifer_wal::Opened, OpenError> {
+        metadata.wait_until_current().await;
+        let (image, disk) = (metadata.image(), self.disk.attach().expect("nobody else has the disk"));
+        let identity = Identity { cluster: 7, disk: self.disk_id.get().as_u128(), owner: NODE.get() };
+        let mut wal =
+            aquifer_wal::open(crate::wal_config(&image, NODE, self.wal.clone()), disk, identity).await?;
+        crate::check_metadata_age(&image, &mut wal, self.wal.accept_loss)?;
+        Ok(wal)
     }
 
     async fn start_spool(

@@ -425,6 +425,7 @@ impl Uploader {
     fn update_trim_point(&mut self, bytes: u64) {
         let floor = oldest_needed(&self.shared);
         self.trim_point = floor;
+        self.shared.wal.offloaded(Lsn(floor));
         self.trims.push(floor, bytes, Instant::now() + self.shared.context.config.retain_after_offload);
         let old = self.old_segments.take_if(|old| old.end_lsn <= floor).map(|old| old.segments);
         let done: Vec<_> = self.shared.segments.take_closed(floor).chain(old.into_iter().flatten()).collect();

@@ -1,0 +1,68 @@
+//! Compares a recovered log with the evidence of how far it had come.
+
+use std::path::PathBuf;
+
+use crate::ring::{Name, RingFile};
+use crate::verdict::FrameLocation;
+use crate::witness::Reached;
+use crate::{Corruption, LossPoint, Lsn};
+
+/// The least that a log must contain.
+#[derive(Debug)]
+pub(crate) struct Expected {
+    pub(crate) reached: Reached,
+    /// The file or directory that should have the end of the log.
+    path: PathBuf,
+    /// The source of the evidence, for messages.
+    source: &'static str,
+}
+
+impl Expected {
+    /// The later of the positions in the witness and in the metadata.
+    pub(crate) fn new(directory: PathBuf, witness: Reached, metadata: Option<(u64, Lsn)>) -> Self {
+        match metadata.filter(|(segment, end)| (*segment, end.0) > (witness.segment, witness.end)) {
+            Some((segment, Lsn(end))) => {
+                Self { reached: Reached { segment, end, ..witness }, path: directory, source: "the metadata" }
+            }
+            None => {
+                let name = Name::Ready(u32::try_from(witness.file.0).unwrap_or_default());
+                Self { reached: witness, path: directory.join(name.to_string()), source: "its witness file" }
+            }
+        }
+    }
+
+    /// Whether the evidence applies to a log with this newest segment. A later segment's first frame supersedes it.
+    pub(crate) fn applies(&self, newest: u64) -> bool {
+        self.reached.segment > 0 && newest <= self.reached.segment
+    }
+
+    /// Checks a log that ends at the LSN `end`, before the frame `next`. `last_file` has its last frame.
+    pub(crate) fn shortfall(
+        &self,
+        end: u64,
+        next: Option<FrameLocation>,
+        last_file: Option<&RingFile>,
+    ) -> Option<Corruption> {
+        let Self { reached: Reached { segment, end: wanted, file: (number, bytes), .. }, source, .. } = *self;
+        let newest = next.as_ref().map_or(0, |next| next.at.segment);
+        let witnessed = last_file.map(RingFile::number_and_length).filter(|file| file.0 == number);
+        let cause = match witnessed {
+            _ if !self.applies(newest) => return None,
+            Some((_, length)) if length < bytes => {
+                format!("the file was truncated from {bytes} to {length} bytes")
+            }
+            _ if newest == segment && end >= wanted => return None,
+            _ => format!(
+                "the WAL ends at LSN {end} of segment {newest}, but {source} shows that it had reached LSN {wanted} of \
+                 segment {segment}, so a file is missing, truncated, overwritten or an older copy"
+            ),
+        };
+        let in_path = |at| FrameLocation { path: self.path.clone(), position: 0, at };
+        let location = match next.filter(|_| newest == segment) {
+            Some(next) if witnessed.is_some() => next,
+            Some(next) => in_path(next.at),
+            None => in_path(LossPoint { segment, sequence: 0 }),
+        };
+        Some(location.corruption(cause, Vec::new()))
+    }
+}
