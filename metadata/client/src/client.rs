@@ -79,7 +79,7 @@ impl MetadataClient {
             let on_end = match source {
                 // The feed ends only when the quorum member stops, which the member's own task handles.
                 Source::Member(_) => OnEnd::Continue,
-                // This release cannot follow the cluster.
+                // This release cannot follow the cluster, or the broker's metadata differs from the quorum's.
                 Source::Remote(_) => OnEnd::StopGroup,
             };
             tasks.spawn("metadata-follower", on_end, follower.run(tasks.stopping().clone()));

@@ -1,7 +1,7 @@
 //! A member's configuration, and the fixed limits.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aquifer_image::ScramChange;
@@ -41,6 +41,16 @@ pub enum Storage {
     Directory(PathBuf),
     /// In-memory storage for the simulator. A crash discards unsynced writes.
     Memory(MemoryStorage),
+}
+
+impl Storage {
+    /// The path in error messages.
+    pub(crate) fn path(&self) -> &Path {
+        match self {
+            Self::Directory(dir) => dir,
+            Self::Memory(_) => Path::new("(memory)"),
+        }
+    }
 }
 
 /// How a member with an empty directory enters a cluster. Ignored if the member already has a log.

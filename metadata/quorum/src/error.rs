@@ -84,15 +84,34 @@ pub enum StartError {
         /// The latest format known here.
         supported: u32,
     },
-    /// A file is damaged.
+    /// A file is damaged, missing or outdated.
     #[error(
-        "{} is damaged: {reason}; if other voters are running, replace this member with a new one that has an empty metadata.dir; otherwise restore metadata.dir from a backup",
+        "{} is damaged: {reason}; a controller can repair itself only from a majority of other voters; without them, keep the files, and use `aquifer quorum force` or `aquifer restore` as docs/operate/recovery.md#damaged-metadata describes",
         path.display()
     )]
     Damaged {
         /// The file, or the directory of the log.
         path: PathBuf,
         /// What was found.
+        reason: String,
+    },
+    /// A file has valid checksums, but this release cannot decode it.
+    #[error("{} is intact, but this release cannot read it: {reason}; run the release that wrote it, or a later one", path.display())]
+    Undecodable {
+        /// The file, or the directory of the log.
+        path: PathBuf,
+        /// The decoder's error.
+        reason: String,
+    },
+    /// The member has committed entries that the quorum lacks.
+    #[error(
+        "the metadata in {} differs from the quorum leader's: {reason}; this node does not serve, and may have the only copy of changes that the other voters have lost; keep the directory, and see docs/operate/recovery.md#metadata-that-differs",
+        dir.display()
+    )]
+    Diverged {
+        /// `metadata.dir`.
+        dir: PathBuf,
+        /// The evidence.
         reason: String,
     },
     /// The configuration contradicts itself.

@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use crate::network::CallError;
 use crate::quorum::{Quorum, refused};
 use crate::raft::{LogId, TypeConfig, Vote};
+use crate::standing::Voting;
 
 impl Quorum {
     /// Handles entries or a heartbeat from a leader.
@@ -26,6 +27,11 @@ impl Quorum {
             }
         }
         let (vote, matching, is_heartbeat) = (sent.vote, sent.prev_log_id, sent.entries.is_empty());
+        let mut ids = matching.into_iter().chain(sent.entries.iter().map(|entry| entry.log_id));
+        self.check_history(&vote, ids.clone())?;
+        let last = ids.next_back();
+        let catches_up =
+            last >= sent.leader_commit && last.is_some_and(|last| last.leader_id == vote.leader_id);
         let mut answer = pin!(self.inner().raft.append_entries(sent));
         let answer = tokio::select! {
             // Raft must receive the request before the check below queries its state.
@@ -35,6 +41,9 @@ impl Quorum {
         };
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             self.heard();
+        }
+        if catches_up && matches!(answer, AppendEntriesResponse::Success) {
+            self.set_voting(Voting::Confirmed);
         }
         Ok(answer)
     }

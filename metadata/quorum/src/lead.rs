@@ -128,7 +128,8 @@ impl Quorum {
             let metrics = receiver.borrow_watched();
             (metrics.vote, metrics.current_term, metrics.state)
         };
-        if known != term || Role::of(state) != Role::Follower || self.check_space().is_err() {
+        let may_lead = self.check_space().is_ok() && self.check_candidate(self.inner().log.last()).is_ok();
+        if known != term || Role::of(state) != Role::Follower || !may_lead {
             return;
         }
         tracing::info!(node = %self.node(), after = term, "starting an election for the leadership of the metadata quorum");

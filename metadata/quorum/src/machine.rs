@@ -13,6 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::feed::{Batch, Feed};
+use crate::history::Checksums;
 use crate::pacing::Pacing;
 use crate::raft::{Entry, LogId, Reply, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::snapshot::{EncodedImage, Snapshots, last_index};
@@ -27,6 +28,7 @@ struct Shared {
     state: Mutex<State>,
     /// The index of the last applied entry. Sent after the state has changed.
     applied: watch::Sender<LogIndex>,
+    checksums: Mutex<Checksums>,
     pacing: Pacing,
     snapshots: Snapshots,
 }
@@ -60,7 +62,8 @@ impl Machine {
             feed: Feed::new(index, feed_bytes),
         };
         let (applied, pacing) = (watch::Sender::new(index), Pacing::default());
-        let shared = Shared { state: Mutex::new(state), applied, pacing, snapshots };
+        let shared =
+            Shared { state: Mutex::new(state), applied, checksums: Mutex::default(), pacing, snapshots };
         Self { shared: Arc::new(shared) }
     }
 
@@ -76,6 +79,10 @@ impl Machine {
 
     pub(crate) fn level(&self) -> Level {
         self.state().image.level()
+    }
+
+    pub(crate) fn with_checksums<T>(&self, read: impl FnOnce(&Checksums) -> T) -> T {
+        read(&self.shared.checksums.lock())
     }
 
     pub(crate) fn pacing(&self) -> &Pacing {
@@ -122,6 +129,8 @@ impl Machine {
 
     fn apply_entry(&self, entry: Entry) -> Reply {
         let index = LogIndex(entry.log_id.index);
+        let command = if let EntryPayload::Normal(it) = &entry.payload { &it.encoded()[..] } else { &[] };
+        self.shared.checksums.lock().push(entry.log_id, command);
         // Declared first, so that the old image is freed after the lock is released.
         let mut next;
         let mut state = self.state();

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::describe::Described;
 use crate::error::{ProposeError, ReadIndexError};
+use crate::history::Checksums;
 use crate::observers::Observer;
 use crate::raft::{Proposal, SnapshotMeta, TypeConfig, Vote};
 use crate::transfer::SnapshotPart;
@@ -93,6 +94,15 @@ pub enum Request {
         #[serde(skip)]
         data: Bytes,
     },
+    /// Compares applied entries with the leader's. Earlier releases decline it.
+    Compare(Checksums),
+    /// Reports that a member lacks an entry that it had acknowledged. Earlier releases decline it.
+    Lost {
+        /// Raft's id of the member.
+        member: u64,
+        /// The entry.
+        index: u64,
+    },
 }
 
 /// The answer to a [`Request`] of the same name.
@@ -120,6 +130,10 @@ pub enum Response {
     Observers(Vec<Observer>),
     /// The offset at which the member expects the next part. The last part is answered with [`Response::Snapshot`].
     SnapshotPart(u64),
+    /// The index before which the entries could be compared, or the first entry that differs.
+    Compare(Result<u64, u64>),
+    /// The member has stopped.
+    Lost,
 }
 
 /// Why a member was not admitted as a voter.

@@ -1,30 +1,31 @@
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use aquifer_image::{Command, Image, Leaving, Outcome, Rejection, Supported};
+use aquifer_image::{Command, Image, Outcome, Rejection, Supported};
 use aquifer_runtime::{CancellationToken, TaskGroup};
 use aquifer_types::{LogIndex, NodeId};
 use futures::future::BoxFuture;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
-use openraft::{BasicNode, ChangeMembers, Raft, ServerState};
+use openraft::{Raft, ServerState};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
 use crate::config::{MAX_COMMAND_BYTES, MAX_PENDING_PROPOSALS};
 use crate::directory::{Directory, free_bytes};
-use crate::error::{FeedEnded, MembershipError, ProposeError};
+use crate::error::{FeedEnded, ProposeError};
+use crate::exclusion::{Exclusion, ExclusionPlace};
 use crate::log::{LogBackend as _, LogView, Watched};
 use crate::machine::Machine;
 use crate::network::{CallError, Network, NotJoined, Peer, Request, Response};
 use crate::observers::Observers;
 use crate::raft::{Proposal, Reply, TypeConfig};
 use crate::retention::Holds;
+use crate::standing::Voting;
 use crate::transfer::Assembly;
 use crate::transport::{directory_of, node_id, peer, raft_id};
 
@@ -58,7 +59,7 @@ pub(crate) struct Inner {
     /// The parts of a snapshot that the leader has sent so far. Locked until the complete snapshot is installed.
     pub(crate) incoming: tokio::sync::Mutex<Assembly>,
     /// Absent for storage in memory.
-    pub(crate) directory: Option<Directory>,
+    pub(crate) directory: Option<Arc<Directory>>,
     pub(crate) pending: Semaphore,
     pub(crate) propose_limit: Duration,
     pub(crate) tasks: TaskGroup,
@@ -73,6 +74,13 @@ pub(crate) struct Inner {
     /// Cancelled when a leader reports that this node was decommissioned.
     pub(crate) forgotten: CancellationToken,
     pub(crate) observers: Observers,
+    pub(crate) voting: Mutex<Voting>,
+    /// Whether a vote was requested since the start.
+    pub(crate) has_candidate: AtomicBool,
+    pub(crate) exclusion: OnceLock<Exclusion>,
+    pub(crate) exclusions: Arc<dyn ExclusionPlace>,
+    /// Notified when the exclusion has been stored.
+    pub(crate) excluded: Notify,
 }
 
 /// A member's current role in the quorum.
@@ -198,6 +206,13 @@ impl Quorum {
     pub fn handle(&self, request: Request) -> BoxFuture<'_, Result<Response, CallError>> {
         Box::pin(async move {
             let raft = &self.inner.raft;
+            if self.inner.exclusion.get().is_some() {
+                return Err(refused("the quorum member has stopped"));
+            }
+            if let Request::Vote(rpc) | Request::PreVote(rpc) = &request {
+                self.inner.has_candidate.store(true, Ordering::Relaxed);
+                self.check_candidate(rpc.last_log_id)?;
+            }
             match request {
                 Request::Append(sent) => self.follow(sent).await.map(Response::Append),
                 Request::Vote(rpc) => raft.vote(rpc).await.map(Response::Vote).map_err(refused),
@@ -219,6 +234,12 @@ impl Quorum {
                 Request::Describe => Ok(Response::Describe(self.describe_here().await)),
                 Request::Supported => Ok(Response::Supported(Supported::here())),
                 Request::Observers => Ok(Response::Observers(self.inner.observers.list())),
+                Request::Compare(checksums) => Ok(Response::Compare(self.compare(&checksums))),
+                Request::Lost { member, index } if member == self.inner.member => {
+                    self.exclude(Exclusion::lost_entry(index));
+                    Ok(Response::Lost)
+                }
+                Request::Lost { .. } => Err(refused("the node has another metadata directory")),
                 Request::Join(joining) => match self.leader() {
                     Some(leader) if leader.node == self.inner.node => {
                         self.admit(joining).await.map(Response::Join)
@@ -350,103 +371,6 @@ impl Quorum {
         in_order(metrics.membership_config.membership().learner_ids().filter(is_silent))
     }
 
-    /// Adds a member as a voter; it must be running with [`crate::Formation::Join`]. Only the leader can.
-    ///
-    /// An earlier storage of the same node loses its vote in the same change. A voter that is known already gets
-    /// the address that is given.
-    ///
-    /// # Errors
-    /// With raft's reason, or when it has not caught up within `limit`.
-    pub fn add_voter(&self, peer: Peer, limit: Duration) -> BoxFuture<'_, Result<(), MembershipError>> {
-        Box::pin(async move {
-            let id = raft_id(peer.node, peer.directory);
-            let (mut voters, half_done, address) = {
-                let receiver = self.inner.raft.metrics();
-                let metrics = receiver.borrow_watched();
-                let membership = metrics.membership_config.membership();
-                let configs = membership.get_joint_config();
-                let voters: BTreeSet<u64> = configs.last().cloned().unwrap_or_default();
-                (voters, configs.len() > 1, membership.get_node(&id).map(|node| node.addr.clone()))
-            };
-            let node = BasicNode { addr: peer.address };
-            let raft = &self.inner.raft;
-            if half_done {
-                // Finish a membership change whose leader failed before the second step. Until then, commits
-                // also need a majority of the former voters, some of which may be dead.
-                let retain = self.excludes_a_decommissioned_voter(&voters);
-                let rest = ChangeMembers::ReplaceAllVoters(voters);
-                return self.changed(raft.change_membership(rest, retain), limit).await;
-            }
-            if voters.contains(&id) {
-                if address.as_ref() == Some(&node.addr) {
-                    return Ok(());
-                }
-                let moved = ChangeMembers::SetNodes(BTreeMap::from([(id, node)]));
-                return self.changed(raft.change_membership(moved, false), limit).await;
-            }
-            voters.retain(|voter| node_id(*voter) != peer.node);
-            voters.insert(id);
-            let change = async {
-                // First a learner that has caught up, so that the new voter never holds up a commit.
-                raft.add_learner(id, node, true).await?;
-                raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), false).await
-            };
-            self.changed(change, limit).await
-        })
-    }
-
-    /// Such a voter must remain a learner, as after [`Self::take_vote`], because it learns from the log that it may stop.
-    fn excludes_a_decommissioned_voter(&self, next_voters: &BTreeSet<u64>) -> bool {
-        let image = self.image();
-        let membership = self.inner.raft.metrics().borrow_watched().membership_config.clone();
-        let mut excluded = membership.voter_ids().filter(|id| !next_voters.contains(id)).map(node_id);
-        excluded.any(|node| {
-            let leaving = image.broker(node).and_then(|broker| broker.leaving);
-            leaving == Some(Leaving::Decommission) || image.is_decommissioned(node)
-        })
-    }
-
-    /// Takes a voter out of the quorum. Only the leader can.
-    ///
-    /// # Errors
-    /// With raft's reason, or when it is not committed within `limit`.
-    pub fn remove_voter(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, Result<(), MembershipError>> {
-        Box::pin(async move {
-            let change = ChangeMembers::RemoveVoters(self.ids_of(node));
-            self.changed(self.inner.raft.change_membership(change, false), limit).await
-        })
-    }
-
-    /// Demotes a voter to a learner. Only the leader can do this.
-    ///
-    /// # Errors
-    /// With raft's reason, or when it is not committed within `limit`.
-    pub fn take_vote(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, Result<(), MembershipError>> {
-        Box::pin(async move {
-            let change = ChangeMembers::RemoveVoters(self.ids_of(node));
-            self.changed(self.inner.raft.change_membership(change, true), limit).await
-        })
-    }
-
-    /// Takes a learner out of the quorum. Only the leader can.
-    ///
-    /// # Errors
-    /// With raft's reason, or when it is not committed within `limit`.
-    pub fn remove_learner(
-        &self,
-        node: NodeId,
-        limit: Duration,
-    ) -> BoxFuture<'_, Result<(), MembershipError>> {
-        Box::pin(async move {
-            let change = ChangeMembers::RemoveNodes(self.ids_of(node));
-            self.changed(self.inner.raft.change_membership(change, false), limit).await
-        })
-    }
-
-    fn ids_of(&self, node: NodeId) -> BTreeSet<u64> {
-        self.members().iter().filter(|peer| peer.node == node).map(raft_id_of).collect()
-    }
-
     /// Begins a snapshot now instead of after `snapshot_every` entries.
     pub fn begin_snapshot(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
@@ -547,20 +471,6 @@ impl Quorum {
 
     fn failure(&self) -> Option<String> {
         failure_of(&self.inner.raft.metrics().borrow_watched().running_state)
-    }
-
-    async fn changed<T>(
-        &self,
-        change: impl Future<Output = Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>>,
-        limit: Duration,
-    ) -> Result<(), MembershipError> {
-        match tokio::time::timeout(limit, change).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(MembershipError(error.to_string())),
-            Err(_) => Err(MembershipError(format!(
-                "the change was not committed within {limit:?}, but may still take effect"
-            ))),
-        }
     }
 }
 

@@ -17,7 +17,7 @@ use aquifer_types::LogIndex;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::directory::sync_directory;
+use crate::directory::{read_error, sync_directory};
 use crate::error::StartError;
 use crate::raft::{Snapshot, SnapshotMeta};
 
@@ -213,14 +213,13 @@ impl Snapshots {
         place: Arc<dyn SnapshotPlace>,
         dir: &Path,
     ) -> Result<(Self, Option<(SnapshotMeta, Image)>), StartError> {
-        let io = |source| StartError::Io { action: "read the snapshot in", path: dir.to_owned(), source };
         let (mut current, mut opened) = (None, None);
-        if let Some((name, contents)) = place.load().map_err(io)? {
+        if let Some((name, contents)) = place.load().map_err(read_error(dir))? {
             let path = PathBuf::from(name);
-            let file = contents.size().and_then(|size| contents.read(0, size)).map_err(io)?;
+            let file = contents.size().and_then(|size| contents.read(0, size)).map_err(read_error(&path))?;
             let (meta, encoded) = decode(&path, &file)?;
             let image = decode_snapshot(&encoded)
-                .map_err(|error| StartError::Damaged { path, reason: error.to_string() })?;
+                .map_err(|error| StartError::Undecodable { path, reason: error.to_string() })?;
             let start = (file.len() - TRAILER - encoded.len()) as u64;
             let stored =
                 EncodedImage { contents, start, bytes: encoded.len() as u64, crc: crc32c::crc32c(&encoded) };
@@ -317,10 +316,13 @@ fn decode(path: &Path, bytes: &Bytes) -> Result<(SnapshotMeta, Bytes), StartErro
     if bytes.len() < HEADER + TRAILER || &bytes[..8] != MAGIC {
         return Err(damaged(format!("the file of {} bytes has no valid snapshot header", bytes.len())));
     }
-    if word(8) > FORMAT {
+    let end = bytes.len() - TRAILER;
+    // If the checksum is that of the current format, only the version is damaged.
+    let as_current =
+        || [MAGIC, &FORMAT.to_be_bytes()[..], &bytes[12..end]].into_iter().fold(0, crc32c::crc32c_append);
+    if word(8) > FORMAT && as_current() != word(end) {
         return Err(StartError::LaterFormat { path: path.to_owned(), found: word(8), supported: FORMAT });
     }
-    let end = bytes.len() - TRAILER;
     let (expected, found) = (word(end), crc32c::crc32c(&bytes[..end]));
     if expected != found {
         return Err(damaged(format!(

@@ -1,7 +1,5 @@
-//! Opens the storage and starts a quorum member.
+//! Starts a quorum member.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,17 +17,17 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::config::{
-    Formation, MAX_APPEND_ENTRIES, MAX_PENDING_PROPOSALS, NEW_VOTER_LAG, QuorumConfig, START_LIMIT, Storage,
+    Formation, MAX_APPEND_ENTRIES, MAX_PENDING_PROPOSALS, NEW_VOTER_LAG, QuorumConfig, START_LIMIT,
 };
-use crate::directory::{Directory, Identity, io_error};
 use crate::error::{FeedEnded, StartError};
-use crate::log::{EntryError, LogBackend, RaftLog, Watched, open_on_disk};
-use crate::machine::Machine;
+use crate::exclusion::Exclusion;
+use crate::log::LogBackend as _;
 use crate::network::Network;
 use crate::observers::Observers;
+use crate::open::{OpenLog, Opened, open, report};
 use crate::quorum::{Inner, Quorum, failure_of};
 use crate::retention::{Holds, RetentionPolicy};
-use crate::snapshot::{SnapshotFiles, SnapshotPlace, Snapshots};
+use crate::standing::{Standing, Voting};
 use crate::transfer::SnapshotSender;
 use crate::transport::{Transports, raft_id};
 
@@ -41,17 +39,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// been paused.
 const LOOKS: u32 = 3;
 
-/// What was found in the storage.
-struct Opened {
-    directory: Option<Directory>,
-    /// The path in error messages.
-    path: PathBuf,
-    backend: Watched,
-    log: RaftLog,
-    sync: futures::future::BoxFuture<'static, std::io::Result<()>>,
-    machine: Machine,
-    identity: Identity,
-}
+/// Requests the standings of the other controllers, each with its cluster.
+pub(crate) type Survey<'a> = BoxFuture<'a, Vec<(ClusterId, Standing)>>;
 
 impl Quorum {
     /// Opens the storage and starts the member.
@@ -71,63 +60,83 @@ impl Quorum {
         random: &'a Random,
         tasks: &'a TaskGroup,
     ) -> BoxFuture<'a, Result<Self, StartError>> {
-        // Boxed: otherwise each crate that starts a member has its own copy of raft's code.
-        Box::pin(Self::start_member(config, network, random, tasks))
+        Self::start_member(config, network, None, random, tasks)
     }
 
-    async fn start_member(
+    /// With a `survey`, a member that has a log is compared with the others, and does not vote before [`Self::set_voting`].
+    pub(crate) fn start_member<'a>(
         config: QuorumConfig,
         network: Arc<dyn Network>,
-        random: &Random,
+        survey: Option<Survey<'a>>,
+        random: &'a Random,
+        tasks: &'a TaskGroup,
+    ) -> BoxFuture<'a, Result<Self, StartError>> {
+        // Boxed: otherwise each crate that starts a member has its own copy of raft's code.
+        Box::pin(async move {
+            let report = |error: &StartError| aquifer_runtime::in_place(|| report(&config.storage, error));
+            check_formation(&config)?;
+            let settings = raft_config(&config)?;
+            // Drawn before the storage is opened, so that the identity can be written with it before raft begins.
+            let drawn = config.cluster_id.unwrap_or(ClusterId(random.uuid()));
+            let directory = draw_directory(&config.formation, random);
+            let opened = open(&config, (drawn, directory)).await.inspect_err(report)?;
+            let cluster = opened.identity.cluster.unwrap_or(drawn);
+            let quorum = Self::assemble(&config, settings, opened, network, tasks).await?;
+            if let Err(error) = quorum.begin(&config, survey, cluster, tasks).await.inspect_err(report) {
+                quorum.shutdown().await;
+                return Err(error);
+            }
+            Ok(quorum)
+        })
+    }
+
+    /// Starts Raft without elections.
+    async fn assemble(
+        config: &QuorumConfig,
+        settings: Config,
+        opened: Opened,
+        network: Arc<dyn Network>,
         tasks: &TaskGroup,
     ) -> Result<Self, StartError> {
-        check_formation(&config)?;
-        let settings = raft_config(&config)?;
-        // Drawn before the storage is opened, so that the identity can be written with it before raft begins.
-        let drawn = config.cluster_id.unwrap_or(ClusterId(random.uuid()));
-        let directory = draw_directory(&config.formation, random);
-        let opening = config.clone();
-        let opened = aquifer_runtime::blocking(move || open(&opening, drawn, directory)).await;
-        let opened = opened.unwrap_or_else(|panic| {
-            Err(StartError::Raft {
-                dir: place(&config.storage),
-                reason: format!("the log could not be opened: {panic}"),
-            })
-        })?;
-
-        let found = LogIndex(opened.log.last_index());
+        let OpenLog { backend, log: raft_log, sync } = opened.log;
         let group = tasks.child();
         // Its failure reaches raft through the callbacks, and from there the node.
-        group.spawn("metadata-log-sync", OnEnd::Continue, opened.sync);
+        group.spawn("metadata-log-sync", OnEnd::Continue, sync);
         let member = raft_id(config.node, opened.identity.directory);
-        let (log, holds) = (opened.log.view(), Holds::default());
+        let (log, holds) = (raft_log.view(), Holds::default());
         let snapshot_part_bytes = config.snapshot_part_bytes.max(1);
         let raft = Raft::new(
             member,
             Arc::new(settings),
             Transports::new(
                 network.clone(),
-                opened.log.term(),
+                raft_log.term(),
                 SnapshotSender::new(holds.clone(), snapshot_part_bytes),
             ),
-            opened.log,
+            raft_log,
             opened.machine.clone(),
         )
         .await;
         let raft = match raft {
             Ok(raft) => raft,
             Err(error) => {
-                opened.backend.close();
-                return Err(StartError::Raft { dir: opened.path, reason: error.to_string() });
+                backend.close();
+                return Err(StartError::Raft {
+                    dir: config.storage.path().to_owned(),
+                    reason: error.to_string(),
+                });
             }
         };
-        let quorum = Self::new(Inner {
+        if let Some(witness) = opened.witness {
+            group.spawn("metadata-witness", OnEnd::Continue, witness.keep_synced(group.stopping().clone()));
+        }
+        Ok(Self::new(Inner {
             node: config.node,
             member,
             raft,
             machine: opened.machine,
             network,
-            backend: opened.backend,
+            backend,
             log,
             holds,
             snapshot_part_bytes,
@@ -135,47 +144,75 @@ impl Quorum {
             directory: opened.directory,
             pending: Semaphore::new(MAX_PENDING_PROPOSALS),
             propose_limit: config.propose_limit,
-            tasks: group.clone(),
+            tasks: group,
             stopped: CancellationToken::new(),
             full_told: Mutex::default(),
             snapshot_bytes: Default::default(),
             heard: Mutex::new(Instant::now()),
             forgotten: CancellationToken::new(),
             observers: Observers::default(),
-        });
-        tasks.spawn(
-            "metadata-member",
-            OnEnd::StopGroup,
-            watch_member(quorum.clone(), tasks.stopping().clone()),
-        );
-        let retention = quorum.clone().enforce_retention(RetentionPolicy::new(&config));
-        group.spawn("metadata-retention", OnEnd::Continue, retention);
-        tasks.spawn(
-            "metadata-bootstrap",
-            OnEnd::StopGroup,
-            bootstrap(
-                quorum.clone(),
-                Bootstrap {
-                    cluster_id: opened.identity.cluster.unwrap_or(drawn),
-                    features: config.features.clone(),
-                    credentials: config.credentials.clone(),
-                },
-            ),
-        );
+            voting: Mutex::new(Voting::Suspended),
+            has_candidate: Default::default(),
+            exclusion: Default::default(),
+            exclusions: opened.exclusions,
+            excluded: Default::default(),
+        }))
+    }
 
-        let formed = quorum.form(&config, &opened.path, found).await;
-        let founded = formed.and_then(|()| match &quorum.inner().directory {
-            Some(directory) => directory.founded(config.node),
+    /// Checks the member against the others, and starts its tasks.
+    async fn begin(
+        &self,
+        config: &QuorumConfig,
+        survey: Option<Survey<'_>>,
+        cluster_id: ClusterId,
+        tasks: &TaskGroup,
+    ) -> Result<(), StartError> {
+        let (inner, path) = (self.inner(), config.storage.path());
+        let found = inner.log.last();
+        match survey.filter(|_| found.is_some()) {
+            Some(survey) => self.check_against(survey.await, path).await?,
+            None => self.set_voting(Voting::Confirmed),
+        }
+        let watch = watch_member(self.clone(), path.to_owned(), tasks.stopping().clone());
+        tasks.spawn("metadata-member", OnEnd::StopGroup, watch);
+        let retention = self.clone().enforce_retention(RetentionPolicy::new(config));
+        inner.tasks.spawn("metadata-retention", OnEnd::Continue, retention);
+        inner.tasks.spawn("metadata-comparison", OnEnd::Continue, self.clone().compare_with_leader());
+        let first = Bootstrap {
+            cluster_id,
+            features: config.features.clone(),
+            credentials: config.credentials.clone(),
+        };
+        tasks.spawn("metadata-bootstrap", OnEnd::StopGroup, bootstrap(self.clone(), first));
+
+        self.form(config, path, LogIndex(found.map_or(0, |last| last.index))).await?;
+        if let Some(directory) = &inner.directory {
+            directory.founded(config.node)?;
+            inner.tasks.spawn("metadata-room", OnEnd::Continue, self.clone().lead_with_room_only());
+        }
+        Ok(())
+    }
+
+    async fn check_against(&self, others: Vec<(ClusterId, Standing)>, path: &Path) -> Result<(), StartError> {
+        let (alone, _) = self.is_only_voter(path).await?;
+        let (own, cluster) = (self.standing(), self.image().cluster_id());
+        let mut others = others.iter().filter(|(theirs, _)| cluster.is_none_or(|own| own == *theirs));
+        match others.find_map(|(_, other)| own.check(self.inner().member, alone, other)) {
+            Some(exclusion) => {
+                self.exclude(exclusion.clone());
+                Err(exclusion.into_error(path))
+            }
             None => Ok(()),
+        }
+    }
+
+    /// Also returns the member's role. Queries Raft's core directly, because its metrics are empty until the core runs.
+    async fn is_only_voter(&self, path: &Path) -> Result<(bool, ServerState), StartError> {
+        let me = self.inner().member;
+        let state = self.inner().raft.with_raft_state(move |state| {
+            (state.membership_state.effective().voter_ids().eq([me]), state.server_state)
         });
-        if let Err(error) = founded {
-            quorum.shutdown().await;
-            return Err(error);
-        }
-        if quorum.inner().directory.is_some() {
-            group.spawn("metadata-room", OnEnd::Continue, quorum.clone().lead_with_room_only());
-        }
-        Ok(quorum)
+        state.await.map_err(|error| StartError::Raft { dir: path.to_owned(), reason: error.to_string() })
     }
 
     fn has_silent_disk(&self) -> bool {
@@ -201,13 +238,8 @@ impl Quorum {
                 Err(error) => return Err(failed(error.to_string())),
             }
         }
-        // Query Raft's core directly, because its metrics may be stale.
         let me = self.inner().member;
-        let state = raft.with_raft_state(move |state| {
-            let mut voters = state.membership_state.effective().voter_ids();
-            (voters.next() == Some(me) && voters.next().is_none(), state.server_state)
-        });
-        let (alone, role) = state.await.map_err(|error| failed(error.to_string()))?;
+        let (alone, role) = self.is_only_voter(path).await?;
         if !alone {
             return Ok(());
         }
@@ -247,87 +279,11 @@ impl Quorum {
 
 /// Generates the id that distinguishes this storage from its replacement after a wipe. Several initial voters
 /// must know each other's ids in advance, so their caller must guarantee that all their storages are empty.
-fn draw_directory(formation: &Formation, random: &Random) -> u32 {
+pub(crate) fn draw_directory(formation: &Formation, random: &Random) -> u32 {
     match formation {
         Formation::Bootstrap(voters) if voters.len() > 1 => 0,
         _ => u32::try_from(1 + random.below(u64::from(u32::MAX))).expect("drawn below 2^32"),
     }
-}
-
-/// Opens the storage. Blocks.
-fn open(config: &QuorumConfig, drawn: ClusterId, drawn_directory: u32) -> Result<Opened, StartError> {
-    let path = place(&config.storage);
-    match &config.storage {
-        Storage::Directory(dir) => {
-            let directory = Directory::open(dir)?;
-            let log_path = directory.log_path();
-            let mut found = directory.identity(config.node, config.cluster_id)?;
-            if found.is_some_and(|identity| identity.founding) {
-                // The bootstrap was interrupted before any node could join, so start from scratch.
-                fs::remove_dir_all(&log_path).or_else(absent).map_err(io_error("remove", &log_path))?;
-                found = None;
-            }
-            let fresh = !log_path.exists();
-            let cluster = found.and_then(|identity| identity.cluster).or(match config.formation {
-                // A sole voter chooses the cluster id. With several voters, the first leader chooses it.
-                Formation::Bootstrap(ref voters) if fresh && voters.len() == 1 => Some(drawn),
-                _ => config.cluster_id,
-            });
-            // Without a log, the storage is new, regardless of other files. A log without a directory id was
-            // written by a release that had no such ids.
-            let directory_id = match fresh {
-                true => drawn_directory,
-                false => found.map_or(0, |identity| identity.directory),
-            };
-            let mut identity = Identity::new(config.node, cluster, directory_id);
-            identity.founding = fresh && matches!(config.formation, Formation::Bootstrap(_));
-            if found != Some(identity) {
-                directory.set_identity(&identity)?;
-            }
-            let snapshots: Arc<dyn SnapshotPlace> = Arc::new(SnapshotFiles::new(dir));
-            let backend = open_on_disk(&log_path).map_err(|error| match error.kind() {
-                std::io::ErrorKind::InvalidData => {
-                    StartError::Damaged { path: log_path.clone(), reason: error.to_string() }
-                }
-                _ => io_error("open the log in", &log_path)(error),
-            })?;
-            open_log(Some(directory), path, identity, Arc::new(backend), snapshots, config.feed_bytes)
-        }
-        Storage::Memory(memory) => {
-            let opening = Arc::new(memory.open());
-            let identity = Identity::new(config.node, config.cluster_id, memory.directory(drawn_directory));
-            open_log(None, path, identity, opening.clone(), opening, config.feed_bytes)
-        }
-    }
-}
-
-fn open_log(
-    directory: Option<Directory>,
-    path: PathBuf,
-    identity: Identity,
-    backend: Arc<dyn LogBackend>,
-    snapshots: Arc<dyn SnapshotPlace>,
-    feed_bytes: usize,
-) -> Result<Opened, StartError> {
-    let log_path = directory.as_ref().map_or_else(|| path.clone(), Directory::log_path);
-    let (snapshots, image) = Snapshots::open(snapshots, &path)?;
-    if let (Some(expected), Some(found)) =
-        (identity.cluster, image.as_ref().and_then(|(_, image)| image.cluster_id()))
-        && expected != found
-    {
-        return Err(StartError::WrongCluster { dir: path, found, expected });
-    }
-    let backend = Watched::new(backend);
-    let (log, sync) = RaftLog::open(Arc::new(backend.clone())).map_err(|error| match error {
-        EntryError::LaterFormat { found } => StartError::LaterFormat {
-            path: log_path,
-            found: found.into(),
-            supported: crate::log::FORMAT.into(),
-        },
-        EntryError::Damaged(reason) => StartError::Damaged { path: log_path, reason },
-    })?;
-    let machine = Machine::new(snapshots, image, feed_bytes);
-    Ok(Opened { directory, path, backend, log, sync: Box::pin(sync), machine, identity })
 }
 
 /// The first leader gives the cluster its id; every member writes down the id that it learns.
@@ -360,7 +316,7 @@ async fn bootstrap(quorum: Quorum, mine: Bootstrap) -> Result<(), String> {
 }
 
 /// Shuts raft down with the node, and fails when raft stops by itself.
-async fn watch_member(quorum: Quorum, stopping: CancellationToken) -> Result<(), String> {
+async fn watch_member(quorum: Quorum, dir: PathBuf, stopping: CancellationToken) -> Result<(), String> {
     let inner = quorum.inner();
     let mut metrics = inner.raft.metrics();
     let (mut looks, mut silent) = (interval(LOOK_INTERVAL), 0);
@@ -375,6 +331,12 @@ async fn watch_member(quorum: Quorum, stopping: CancellationToken) -> Result<(),
                 return Ok(());
             }
             () = inner.stopped.cancelled() => return Ok(()),
+            () = inner.excluded.notified() => break match inner.exclusion.get().expect("it is set first") {
+                Exclusion::Damaged(reason) => {
+                    format!("{} is damaged: {reason}; the node repairs itself at its next start", dir.display())
+                }
+                diverged => diverged.clone().into_error(&dir).to_string(),
+            },
             _ = looks.tick() => {
                 silent = if quorum.has_silent_disk() { silent + 1 } else { 0 };
                 if silent < LOOKS {
@@ -412,6 +374,9 @@ fn raft_config(config: &QuorumConfig) -> Result<Config, StartError> {
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: config.snapshot_every.saturating_add(config.log_keep).min(NEW_VOTER_LAG),
+        enable_elect: false,
+        // `Transport` excludes a member that has lost entries. If its release is too old for that, the leader must continue.
+        allow_log_reversion: Some(true),
         enable_pre_vote: Some(true),
         // Entries are replicated concurrently with the leader's own sync, so a killed leader may lose entries
         // that followers have. If it continued its term, it would reuse their ids for other entries,
@@ -422,15 +387,4 @@ fn raft_config(config: &QuorumConfig) -> Result<Config, StartError> {
         ..Config::default()
     };
     settings.validate().map_err(|error| StartError::Formation(error.to_string()))
-}
-
-fn absent(error: io::Error) -> io::Result<()> {
-    if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
-}
-
-fn place(storage: &Storage) -> PathBuf {
-    match storage {
-        Storage::Directory(dir) => dir.clone(),
-        Storage::Memory(_) => PathBuf::from("(memory)"),
-    }
 }

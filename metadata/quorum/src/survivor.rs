@@ -9,8 +9,9 @@ use aquifer_image::Image;
 use aquifer_types::{LogIndex, NodeId};
 use openraft::EntryPayload;
 
-use crate::directory::{Directory, io_error, sync_directory};
+use crate::directory::{Directory, LOG, io_error, metadata_files, read_error, sync_directory};
 use crate::error::StartError;
+use crate::exclusion::Exclusion;
 use crate::import::create_from_image;
 use crate::log::{LogBackend as _, RaftLog, open_on_disk};
 use crate::snapshot::{SnapshotFiles, Snapshots};
@@ -22,7 +23,6 @@ const STAGED: &str = "forced.unfinished";
 pub(crate) const READY: &str = "forced.ready";
 /// The subdirectory that keeps the old files.
 const BACKUP: &str = "before-force";
-const LOG: &str = "log";
 
 /// The `metadata.dir` of a stopped controller. It stays locked while this exists.
 #[derive(Debug)]
@@ -33,13 +33,15 @@ pub struct Survivor {
     pub image: Image,
     /// The voters according to the log.
     pub voters: Vec<NodeId>,
+    /// Why the log may lack entries that this controller had acknowledged.
+    pub damage: Option<String>,
 }
 
 impl Survivor {
     /// Reads the snapshot and the whole log. Changes nothing. Blocks.
     ///
     /// # Errors
-    /// The directory is in use, damaged, empty or another node's.
+    /// The directory is in use, unreadable, empty or another node's.
     pub fn open(dir: &Path, node: NodeId) -> Result<Self, StartError> {
         let empty = || {
             StartError::Formation(format!("metadata.dir {} has no metadata of a controller", dir.display()))
@@ -49,12 +51,22 @@ impl Survivor {
         }
         let directory = Directory::open(dir)?;
         let log_path = directory.log_path();
-        directory.identity(node, None)?.filter(|_| log_path.exists()).ok_or_else(empty)?;
+        let witnessed = match directory
+            .identity(node, None)
+            .and_then(|it| it.map(|it| directory.witnessed(it)).transpose())
+        {
+            Ok(position) => position.ok_or_else(|| "identity.json is missing".to_owned()),
+            Err(StartError::Damaged { path, reason }) => Err(format!("{}: {reason}", path.display())),
+            Err(error) => return Err(error),
+        };
+        if !log_path.exists() {
+            return Err(empty());
+        }
         let (_, snapshot) = Snapshots::open(Arc::new(SnapshotFiles::new(dir)), dir)?;
         let (meta, mut image) = snapshot.unwrap_or_default();
         let mut voters: Vec<_> = meta.last_membership.voter_ids().map(node_id).collect();
 
-        let backend = Arc::new(open_on_disk(&log_path).map_err(io_error("open the log in", &log_path))?);
+        let backend = Arc::new(open_on_disk(&log_path).map_err(read_error(&log_path))?);
         let after = meta.last_log_id.map(|last| last.index);
         let replayed = RaftLog::replay(backend.clone(), after, |entry| match entry.payload {
             EntryPayload::Normal(proposal) => {
@@ -64,12 +76,17 @@ impl Survivor {
             EntryPayload::Blank => {}
         });
         backend.close();
-        replayed.map_err(|error| StartError::Damaged { path: log_path, reason: error.to_string() })?;
+        let position =
+            replayed.map_err(|error| StartError::Damaged { path: log_path, reason: error.to_string() })?;
         if image.cluster_id().is_none() {
             return Err(empty());
         }
         voters.sort_unstable();
-        Ok(Self { directory, node, image, voters })
+        let damage = match directory.exclusion()? {
+            Some(Exclusion::Damaged(reason)) => Some(reason),
+            _ => witnessed.map_or_else(Some, |witnessed| position.loss_since(witnessed)),
+        };
+        Ok(Self { directory, node, image, voters, damage })
     }
 
     /// Replaces the log with [`image`](Self::image), after [`Image::survive`], and makes this controller at `address` the only voter.
@@ -113,11 +130,8 @@ pub(crate) fn complete_force(dir: &Path) -> io::Result<()> {
 }
 
 fn move_metadata(from: &Path, to: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(from)? {
-        let name = entry?.file_name();
-        if name == LOG || name == "identity.json" || name.to_string_lossy().ends_with(".aqfsnap") {
-            fs::rename(from.join(&name), to.join(&name))?;
-        }
+    for name in metadata_files(from)? {
+        fs::rename(from.join(&name), to.join(&name))?;
     }
     sync_directory(to)?;
     sync_directory(from)

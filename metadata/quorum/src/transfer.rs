@@ -280,6 +280,7 @@ impl Quorum {
         meta: SnapshotMeta,
         image: EncodedImage,
     ) -> Result<Response, CallError> {
+        self.check_history(&vote, meta.last_log_id)?;
         let snapshot = Snapshot { meta, snapshot: image };
         let answer = self.inner().raft.install_full_snapshot(vote, snapshot).await.map_err(refused)?;
         self.inner().snapshot_bytes.store(0, Ordering::Relaxed);

@@ -1,5 +1,6 @@
 //! Adapts the [`Network`] trait to openraft's network interface.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +14,11 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, EntryPayload};
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::network::{CallError, Network, Peer, Request, Response};
-use crate::raft::{Entry, Snapshot, TypeConfig, Vote};
+use crate::raft::{Entry, LogId, Snapshot, TypeConfig, Vote};
 use crate::silence::Silences;
 use crate::snapshot::{EncodedImage, StoredSnapshot};
 use crate::transfer::SnapshotSender;
@@ -27,6 +29,9 @@ const SYNC_LIMIT: Duration = Duration::from_secs(5);
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
+/// The last entry that each member has acknowledged, with the term in which it did so.
+type Acknowledged = Arc<Mutex<BTreeMap<u64, (u64, Option<LogId>)>>>;
+
 /// Makes the [`Transport`]s: raft wants several per peer.
 pub(crate) struct Transports {
     network: Arc<dyn Network>,
@@ -34,11 +39,12 @@ pub(crate) struct Transports {
     term: Arc<AtomicU64>,
     silences: Silences,
     snapshots: SnapshotSender,
+    acknowledged: Acknowledged,
 }
 
 impl Transports {
     pub(crate) fn new(network: Arc<dyn Network>, term: Arc<AtomicU64>, snapshots: SnapshotSender) -> Self {
-        Self { network, term, snapshots, silences: Silences::default() }
+        Self { network, term, snapshots, silences: Silences::default(), acknowledged: Arc::default() }
     }
 }
 
@@ -48,6 +54,7 @@ pub(crate) struct Transport {
     term: Arc<AtomicU64>,
     silences: Silences,
     snapshots: SnapshotSender,
+    acknowledged: Acknowledged,
     id: u64,
     peer: Peer,
 }
@@ -63,6 +70,7 @@ impl RaftNetworkFactory<TypeConfig> for Transports {
             term: self.term.clone(),
             silences: self.silences.clone(),
             snapshots: self.snapshots.clone(),
+            acknowledged: self.acknowledged.clone(),
             id: target,
             peer: peer(target, node),
         }
@@ -113,6 +121,19 @@ impl Transport {
         }
         answer
     }
+
+    /// Notifies a member that it has lost an entry, so that it stops and repairs itself. A member of an earlier release declines, and
+    /// receives the entries again.
+    async fn report_loss(&self, index: u64) -> RpcResult<()> {
+        warn!(controller = %self.peer.node, index, "a controller has lost a metadata entry that it had acknowledged; check its disk");
+        match self.network.call(&self.peer, Request::Lost { member: self.id, index }, SYNC_LIMIT).await {
+            Err(CallError::NotDelivered(_)) => {
+                self.acknowledged.lock().remove(&self.id);
+                Ok(())
+            }
+            _ => Err(Unreachable::from_string("the controller has lost entries").into()),
+        }
+    }
 }
 
 fn rpc_error(error: CallError) -> RPCError<TypeConfig> {
@@ -154,10 +175,25 @@ impl RaftNetworkV2<TypeConfig> for Transport {
         let bytes: usize = rpc.entries.iter().map(encoded_bytes).sum();
         let sync_limit = if rpc.entries.is_empty() { Duration::ZERO } else { SYNC_LIMIT };
         let limit = option.soft_ttl() + Duration::from_micros(bytes as u64) + sync_limit;
-        match self.append(Request::Append(rpc), limit).await? {
-            Response::Append(response) => Ok(response),
-            _ => Err(mismatch("entries")),
+        let (term, previous) = (rpc.vote.leader_id.term, rpc.prev_log_id);
+        let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
+        // Only an acknowledgement from before the request counts, because calls may overtake each other.
+        let known = self.acknowledged.lock().get(&self.id).copied().unwrap_or_default();
+        let Response::Append(response) = self.append(Request::Append(rpc), limit).await? else {
+            return Err(mismatch("entries"));
+        };
+        match (&response, previous) {
+            (AppendEntriesResponse::Success, _) => {
+                let mut acknowledged = self.acknowledged.lock();
+                let newest = acknowledged.entry(self.id).or_default();
+                *newest = (term, last).max(*newest);
+            }
+            (AppendEntriesResponse::Conflict, Some(lost)) if known.0 == term && previous <= known.1 => {
+                self.report_loss(lost.index).await?;
+            }
+            _ => {}
         }
+        Ok(response)
     }
 
     async fn vote(

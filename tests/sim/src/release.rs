@@ -82,7 +82,7 @@ impl Watched {
     /// Why the first release cannot read a request.
     fn refusal(&self, peer: &Peer, request: &Request) -> Option<String> {
         let level = match request {
-            Request::Supported | Request::Observers => {
+            Request::Supported | Request::Observers | Request::Compare(_) | Request::Lost { .. } => {
                 return Some("it does not know the question".to_owned());
             }
             Request::Propose(proposal) => {

@@ -51,6 +51,8 @@ conditions! {
         "A node has no contact with the metadata quorum.";
     VOTER_LAGGING "voter-lagging": warning, tools, "docs/operate/troubleshooting.md#the-metadata-quorum-has-no-leader",
         "A voter has not caught up with the metadata log for 30 s.";
+    METADATA_DIFFERS "metadata-differs": critical, 0, "docs/operate/recovery.md#metadata-that-differs",
+        "A controller has committed metadata that the quorum lacks.";
     NODE_DOWN "node-down": warning, tools, "docs/operate/operations.md#replacing-a-dead-node",
         "A node was stopped or has failed.";
     NODE_UNREACHABLE "node-unreachable": warning, tools, "docs/operate/troubleshooting.md#a-client-cannot-connect",

@@ -171,8 +171,9 @@ pub enum UnusableStore {
     /// Another cluster, with different metadata, has used the store more recently.
     #[error(
         "the object store '{store}' has generation {found}, which this cluster did not write (its metadata \
-         is at generation {known}): metadata.dir is a copy or a backup, or a copy of it has taken over the \
-         store. To join a cluster that `aquifer restore` or `aquifer quorum force` has created, move the contents of this node's \
+         is at generation {known}): metadata.dir is an older copy or a backup, or a copy of it has taken over the \
+         store. If a controller is down, or reports that its metadata differs, it may have the newer metadata: change nothing, and see \
+         docs/operate/recovery.md#metadata-that-differs. To join a cluster that `aquifer restore` or `aquifer quorum force` has created, move the contents of this node's \
          metadata.dir away. Two clusters that share a store delete each other's objects. To test a backup, use a copy \
          of the store. To restore a backup or abandon a restore, keep metadata.dir, stop all nodes of the other cluster permanently, then start \
          once with store.accept.state={state}"

@@ -44,6 +44,7 @@ async fn force(arguments: &Force, controller: &Controller) -> Outcome {
     guards::check_cluster(settings, survivor.image.cluster_id().unwrap_or_default(), "metadata.dir")?;
 
     let mut report = ForceReport::new(settings.node, &survivor.image, survivor.voters.clone());
+    report.damage = survivor.damage.clone();
     report.dry_run = common.dry_run;
     report.reachable_controllers = reachable_controllers(controller).await;
     dialog::refuse(common, &report.find_refusals(arguments.accept_loss))?;

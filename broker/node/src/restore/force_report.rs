@@ -29,6 +29,8 @@ pub(super) struct ForceReport {
     spooled_elsewhere: usize,
     /// The nodes that have these objects.
     spool_nodes: BTreeSet<NodeId>,
+    /// Why the log may lack entries that this controller had acknowledged.
+    pub(super) damage: Option<String>,
     pub(super) reachable_controllers: Vec<String>,
     /// `None` if the store was not contacted.
     pub(super) generations_behind: Option<u64>,
@@ -125,7 +127,11 @@ impl ForceReport {
         } else if !gaps.is_empty() {
             "it needs objects that the store no longer has. `aquifer restore` may lose less.".to_owned()
         } else {
-            return self.generation_lag();
+            let damage = self
+                .damage
+                .as_ref()
+                .map(|damage| format!("the metadata of node {node} is damaged: {damage}."));
+            return self.generation_lag().or(damage);
         };
         Some(format!("the metadata of node {node} is out of date: {evidence}"))
     }

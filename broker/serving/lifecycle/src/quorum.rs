@@ -6,7 +6,7 @@ use std::time::Duration;
 use aquifer_client::Source;
 use aquifer_heartbeat::Port;
 use aquifer_quorum::{
-    Formation, Network, Quorum, QuorumConfig, RemoteQuorum, agree_on_formation, stay_joined,
+    Formation, Network, Quorum, QuorumConfig, RemoteQuorum, agree_on_formation, start_or_repair, stay_joined,
     succeed_dead_leaders,
 };
 use aquifer_rebalancing::{BalancerHandle, HandoverCheck};
@@ -37,7 +37,7 @@ pub fn formation<'a>(port: &'a Port, servers: &'a [String], has_log: bool) -> Bo
 /// Starts a controller's member of the quorum, and keeps it a member.
 ///
 /// # Errors
-/// The metadata log cannot be opened.
+/// The metadata log can be neither opened nor repaired.
 pub fn start_member<'a>(
     config: QuorumConfig,
     network: Arc<dyn Network>,
@@ -47,8 +47,8 @@ pub fn start_member<'a>(
     tasks: &'a TaskGroup,
 ) -> BoxFuture<'a, Result<Quorum>> {
     Box::pin(async move {
-        let quorum = Quorum::start(config, network, random, tasks).await?;
-        aquifer_quorum::serve(&quorum, &port.listener);
+        let quorum =
+            start_or_repair(config, network, (&port.peers, &port.listener), &servers, random, tasks).await?;
         let stopping = tasks.stopping();
         let joined =
             stay_joined(quorum.clone(), port.peers.clone(), port.address(), servers, stopping.clone());

@@ -33,6 +33,11 @@ pub(crate) enum EntryError {
     LaterFormat { found: u8 },
     #[error("{0}")]
     Damaged(String),
+    /// The entry's checksum is valid.
+    #[error("{0}")]
+    Undecodable(String),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
 }
 
 pub(super) fn encode(entry: &Entry) -> Vec<u8> {
@@ -98,10 +103,11 @@ pub(super) fn decode(index: u64, bytes: Vec<u8>) -> Result<Entry, EntryError> {
     let (log_id, kind, body) = split(index, bytes)?;
     let payload = match kind {
         BLANK => EntryPayload::Blank,
-        COMMAND => EntryPayload::Normal(
-            Proposal::decode(body)
-                .map_err(|error| damaged(&format!("contains a command that cannot be decoded: {error}")))?,
-        ),
+        COMMAND => EntryPayload::Normal(Proposal::decode(body).map_err(|error| {
+            EntryError::Undecodable(format!(
+                "entry {index} contains a command that cannot be decoded: {error}"
+            ))
+        })?),
         MEMBERSHIP => EntryPayload::Membership(rmp_serde::from_slice(&body).map_err(|error| {
             damaged(&format!("contains a quorum membership that cannot be decoded: {error}"))
         })?),

@@ -8,7 +8,9 @@ use aquifer_runtime::Random;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::backend::{LogBackend, StateKey, WriteBatch};
+use crate::exclusion::{Exclusion, ExclusionPlace};
 use crate::snapshot::{Contents, SnapshotPlace};
+use crate::witness::{Position, Witness};
 
 /// The number of synced writes that a lying disk keeps only in its cache.
 const LIE_WRITES: usize = 6;
@@ -27,7 +29,11 @@ pub(crate) struct Opening {
     opening: u64,
 }
 
-#[derive(Debug, Default)]
+/// An earlier state of a [`MemoryStorage`].
+#[derive(Clone, Debug)]
+pub struct StorageCopy(Disk);
+
+#[derive(Clone, Debug, Default)]
 struct Disk {
     now: Content,
     /// Writes since the last sync, to undo them: (key, value before).
@@ -35,6 +41,13 @@ struct Disk {
     snapshot: Option<(u64, Contents)>,
     /// The storage's id, as in `identity.json`.
     directory: Option<u32>,
+    witnessed: Position,
+    ignores_witness: bool,
+    exclusion: Option<Exclusion>,
+    /// How often the content was set aside.
+    repairs: u32,
+    /// The storage is empty because its content was set aside.
+    rejoins: bool,
     /// The random source and the maximum for the duration of a sync.
     sync_time: Option<(Random, Duration)>,
     /// Writes that the sync under way covers.
@@ -48,13 +61,13 @@ struct Disk {
     silent: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Content {
     entries: BTreeMap<u64, Vec<u8>>,
     state: BTreeMap<StateKey, Vec<u8>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Undo {
     Entry(u64, Option<Vec<u8>>),
     State(StateKey, Option<Vec<u8>>),
@@ -93,8 +106,65 @@ impl MemoryStorage {
 
     fn blank(&self, directory: Option<u32>) {
         let mut disk = self.lock();
-        let Disk { sync_time, unkept, openings, broken, .. } = std::mem::take(&mut *disk);
-        *disk = Disk { directory, sync_time, unkept, openings, broken, closed: true, ..Disk::default() };
+        let Disk { sync_time, unkept, openings, broken, ignores_witness, repairs, .. } =
+            std::mem::take(&mut *disk);
+        *disk = Disk {
+            directory,
+            sync_time,
+            unkept,
+            openings,
+            broken,
+            ignores_witness,
+            repairs,
+            closed: true,
+            ..Disk::default()
+        };
+    }
+
+    /// Copies what a crash would leave now.
+    pub fn copy(&self) -> StorageCopy {
+        let copy = Self(Arc::new(Mutex::new(self.lock().clone())));
+        copy.crash();
+        StorageCopy(std::mem::take(&mut *copy.lock()))
+    }
+
+    /// Crashes, and drops the writes to the log since `copy`, as sled does after a flipped bit.
+    pub fn revert_log(&self, copy: &StorageCopy) {
+        self.crash();
+        self.lock().now = copy.0.now.clone();
+    }
+
+    /// Crashes, and returns all files to the state of `copy`, like the snapshot of a virtual machine.
+    pub fn revert(&self, copy: &StorageCopy) {
+        let mut disk = self.lock();
+        *disk = Disk { openings: disk.openings, repairs: disk.repairs, ..copy.0.clone() };
+    }
+
+    /// A planted fault that tests must detect: the log is not compared with its witness.
+    pub fn ignore_witness(&self) {
+        self.lock().ignores_witness = true;
+    }
+
+    /// How often a member has found this storage damaged, and has replaced its content.
+    pub fn repairs(&self) -> u32 {
+        self.lock().repairs
+    }
+
+    /// Why the storage must not be used, if other members have shown that.
+    pub fn exclusion(&self) -> Option<Exclusion> {
+        self.lock().exclusion.clone()
+    }
+
+    pub(crate) fn witnessed(&self) -> Position {
+        let disk = self.lock();
+        // A disk that loses synced writes loses those of the witness too.
+        if disk.ignores_witness || disk.unkept > 0 { Position::default() } else { disk.witnessed }
+    }
+
+    pub(crate) fn set_aside(&self, directory: u32) {
+        self.blank(Some(directory));
+        let mut disk = self.lock();
+        (disk.repairs, disk.rejoins) = (disk.repairs + 1, true);
     }
 
     /// Makes each later sync take a random time of up to `most`. A crash during a sync discards the writes
@@ -121,7 +191,8 @@ impl MemoryStorage {
     /// Whether nothing was ever written, as in an empty directory.
     pub fn is_blank(&self) -> bool {
         let disk = self.lock();
-        disk.now.entries.is_empty() && disk.now.state.is_empty() && disk.snapshot.is_none()
+        let was_used = disk.rejoins || disk.witnessed != Position::default();
+        !was_used && disk.now.entries.is_empty() && disk.now.state.is_empty() && disk.snapshot.is_none()
     }
 
     /// A planted fault that tests must detect: later crashes also discard the last few synced writes.
@@ -224,6 +295,20 @@ impl LogBackend for Opening {
         if let Ok(mut disk) = self.opened() {
             disk.closed = true;
         }
+    }
+}
+
+impl Witness for Opening {
+    fn record(&self, position: Position) -> io::Result<()> {
+        self.writable()?.witnessed = position;
+        Ok(())
+    }
+}
+
+impl ExclusionPlace for Opening {
+    fn exclude(&self, exclusion: &Exclusion) -> io::Result<()> {
+        self.writable()?.exclusion = Some(exclusion.clone());
+        Ok(())
     }
 }
 

@@ -21,7 +21,7 @@ mod watched;
 pub(crate) use backend::LogBackend;
 pub(crate) use entry::{EntryError, FORMAT};
 pub(crate) use large::open_on_disk;
-pub use memory::MemoryStorage;
+pub use memory::{MemoryStorage, StorageCopy};
 pub(crate) use sizes::EntrySizes;
 pub(crate) use store::RaftLog;
 pub(crate) use view::LogView;

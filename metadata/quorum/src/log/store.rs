@@ -18,9 +18,10 @@ use tokio::sync::oneshot;
 use super::backend::{LogBackend, StateKey, WriteBatch};
 use super::entry::{self, EntryError};
 use super::sizes::EntrySizes;
-use super::sync::{self, SyncQueue, Waiter};
+use super::sync::{self, Progress, SyncQueue, Waiter};
 use super::view::LogView;
 use crate::raft::{Entry, LogId, TypeConfig, Vote};
+use crate::witness::{Position, Witness};
 
 /// The number of decoded entries in the cache, which serves nearly all reads for applying and replication.
 const CACHE_ENTRIES: usize = 4_096;
@@ -49,6 +50,7 @@ struct Shared {
     sizes: Arc<Mutex<EntrySizes>>,
     /// The term of the vote, readable without waiting for the disk.
     term: Arc<AtomicU64>,
+    progress: Arc<Progress>,
 }
 
 struct State {
@@ -70,7 +72,6 @@ impl RaftLog {
     pub(crate) fn open(
         backend: Arc<dyn LogBackend>,
     ) -> Result<(Self, impl Future<Output = io::Result<()>> + Send + 'static), EntryError> {
-        let damaged = |error: io::Error| EntryError::Damaged(error.to_string());
         let purged: Option<LogId> = read_state(&*backend, StateKey::Purged)?;
         let mut state = State {
             purged,
@@ -82,7 +83,7 @@ impl RaftLog {
             cache_bytes: 0,
         };
         let mut sizes = EntrySizes::default();
-        if let Some((first, last)) = backend.bounds().map_err(damaged)? {
+        if let Some((first, last)) = backend.bounds()? {
             let expected = purged.map_or(0, |purged| purged.index + 1);
             if first != expected {
                 return Err(EntryError::Damaged(format!(
@@ -92,7 +93,7 @@ impl RaftLog {
             state.first = Some(first);
             for start in (first..=last).step_by(READ_ENTRIES as usize) {
                 let end = (start + READ_ENTRIES).min(last + 1);
-                let entries = backend.entries(start..end).map_err(damaged)?;
+                let entries = backend.entries(start..end)?;
                 if entries.len() as u64 != end - start {
                     return Err(EntryError::Damaged(format!(
                         "entries are missing between {start} and {end}"
@@ -110,10 +111,28 @@ impl RaftLog {
             }
         }
         let (sync, waiting) = sync::queue();
-        let run = sync::run(backend.clone(), waiting);
+        let progress = Arc::new(Progress::default());
+        state.publish(&progress);
+        let run = sync::run(backend.clone(), progress.clone(), waiting);
         let term = Arc::new(AtomicU64::new(state.vote.map_or(0, |vote| vote.leader_id.term)));
         let (state, sizes) = (Mutex::new(state), Arc::new(Mutex::new(sizes)));
-        Ok((Self { shared: Arc::new(Shared { backend, sync, state, sizes, term }) }, run))
+        Ok((Self { shared: Arc::new(Shared { backend, sync, state, sizes, term, progress }) }, run))
+    }
+
+    /// From now on, each sync records its position in `witness`.
+    pub(crate) fn set_witness(&self, witness: Arc<dyn Witness>) {
+        assert!(self.shared.progress.witness.set(witness).is_ok(), "a log has one witness");
+    }
+
+    /// Why Raft cannot start from this log and a snapshot that ends with `snapshot`.
+    pub(crate) fn mismatch_with(&self, snapshot: Option<LogId>) -> Option<String> {
+        let State { purged, last, committed, .. } = *self.state();
+        if let Some(purged) = purged.filter(|_| purged > snapshot) {
+            return Some(format!("the snapshot with the entries up to {} is missing", purged.index));
+        }
+        let end = last.max(snapshot);
+        let lost = committed.filter(|id| end.is_none_or(|end| end < *id))?;
+        Some(format!("the log lacks the committed entry {}", lost.index))
     }
 
     /// Makes an empty store a log that is committed and purged through `last`. Blocks.
@@ -124,12 +143,12 @@ impl RaftLog {
         backend.sync()
     }
 
-    /// Passes all entries after `after` to `visit`, committed or not. Blocks.
+    /// Passes all entries after `after` to `visit`, committed or not, and returns the log's position. Blocks.
     pub(crate) fn replay(
         backend: Arc<dyn LogBackend>,
         after: Option<u64>,
         mut visit: impl FnMut(Entry),
-    ) -> io::Result<()> {
+    ) -> io::Result<Position> {
         let (log, _sync) = Self::open(backend).map_err(io::Error::other)?;
         let first = after.map_or(0, |after| after + 1);
         if log.state().purged.is_some_and(|purged| purged.index >= first) {
@@ -138,16 +157,16 @@ impl RaftLog {
         for start in (first..=log.last_index()).step_by(READ_ENTRIES as usize) {
             log.read(start..start + READ_ENTRIES)?.into_iter().for_each(&mut visit);
         }
-        Ok(())
+        Ok(log.view().position())
     }
 
     /// Read access for users other than Raft.
     pub(crate) fn view(&self) -> LogView {
-        LogView::new(self.shared.backend.clone(), self.shared.sizes.clone())
+        LogView::new(self.shared.backend.clone(), self.shared.sizes.clone(), self.shared.progress.clone())
     }
 
     /// The last entry present, or the last one purged.
-    pub(crate) fn last_index(&self) -> u64 {
+    fn last_index(&self) -> u64 {
         self.state().last.map_or(0, |last| last.index)
     }
 
@@ -197,6 +216,11 @@ impl RaftLog {
 }
 
 impl State {
+    /// Call it after the backend has taken a change, and before the change's sync is requested.
+    fn publish(&self, progress: &Progress) {
+        *progress.written.lock() = (Position::new(self.vote, self.last), self.last);
+    }
+
     fn push(&mut self, entry: Entry, size: usize) {
         self.first.get_or_insert(entry.log_id.index);
         self.last = Some(entry.log_id());
@@ -287,6 +311,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             self.shared.term.store(vote.leader_id.term, Ordering::SeqCst);
             self.shared.backend.write(state_write(StateKey::Vote, vote))?;
             state.vote = Some(*vote);
+            state.publish(&self.shared.progress);
         }
         let (sender, synced) = oneshot::channel();
         self.queue(Waiter::Vote(sender)).await?;
@@ -332,6 +357,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
                 self.shared.sizes.lock().push(entry.log_id.index, size);
                 state.push(entry, size);
             }
+            state.publish(&self.shared.progress);
         }
         self.queue(Waiter::Append(callback)).await
     }
@@ -354,6 +380,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             state.first = None;
         }
         state.last = last;
+        state.publish(&self.shared.progress);
         Ok(())
     }
 
@@ -366,8 +393,6 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         let mut batch = state_write(StateKey::Purged, &upto);
         batch.remove = start..upto.index + 1;
         self.shared.backend.write(batch)?;
-        // With a full queue, a sync follows anyway.
-        let _ = self.shared.sync.try_send(Waiter::Purge);
         self.shared.sizes.lock().purge(upto.index);
         while state.cache.front().is_some_and(|(entry, _)| entry.log_id.index <= upto.index) {
             state.drop_first();
@@ -379,6 +404,9 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         } else {
             state.first = state.first.map(|first| first.max(upto.index + 1));
         }
+        state.publish(&self.shared.progress);
+        // With a full queue, a sync follows anyway.
+        let _ = self.shared.sync.try_send(Waiter::Purge);
         Ok(())
     }
 }
@@ -404,7 +432,7 @@ fn state_write(key: StateKey, value: &impl Serialize) -> WriteBatch {
 }
 
 fn read_state<T: DeserializeOwned>(backend: &dyn LogBackend, key: StateKey) -> Result<Option<T>, EntryError> {
-    let value = backend.state(key).map_err(|error| EntryError::Damaged(error.to_string()))?;
+    let value = backend.state(key)?;
     let decode = |value: Vec<u8>| {
         rmp_serde::from_slice(&value)
             .map_err(|error| EntryError::Damaged(format!("the {key:?} cannot be read: {error}")))

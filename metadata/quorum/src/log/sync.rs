@@ -1,11 +1,13 @@
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use openraft::storage::IOFlushed;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::backend::LogBackend;
-use crate::raft::TypeConfig;
+use crate::raft::{LogId, TypeConfig};
+use crate::witness::{Position, Witness};
 
 /// Callbacks that may wait for a sync; raft waits when it is full, which is the back-pressure.
 const QUEUE: usize = 1_024;
@@ -16,6 +18,14 @@ pub(super) enum Waiter {
     Vote(oneshot::Sender<io::Result<()>>),
     /// Nothing waits for a purge, but its space is freed only when it is durable.
     Purge,
+}
+
+/// How far the log is written. Its readers never wait for the disk.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The position, and the last entry present or purged.
+    pub(super) written: Mutex<(Position, Option<LogId>)>,
+    pub(super) witness: OnceLock<Arc<dyn Witness>>,
 }
 
 pub(super) type SyncQueue = mpsc::Sender<Waiter>;
@@ -31,18 +41,24 @@ pub(super) fn queue() -> (SyncQueue, mpsc::Receiver<Waiter>) {
 /// success for lost data; every later waiter gets the first error.
 pub(super) async fn run(
     backend: Arc<dyn LogBackend>,
+    progress: Arc<Progress>,
     mut queue: mpsc::Receiver<Waiter>,
 ) -> Result<(), io::Error> {
     let mut waiters = Vec::with_capacity(QUEUE);
     let mut failure: Option<io::Error> = None;
     while queue.recv_many(&mut waiters, QUEUE).await > 0 {
         if failure.is_none() {
+            let (position, _) = *progress.written.lock();
             let pause = backend.begin_sync();
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;
             }
-            let backend = backend.clone();
-            let synced = aquifer_runtime::blocking(move || backend.sync()).await;
+            let (backend, witness) = (backend.clone(), progress.witness.get().cloned());
+            let synced = aquifer_runtime::blocking(move || {
+                backend.sync()?;
+                witness.map_or(Ok(()), |witness| witness.record(position))
+            })
+            .await;
             failure = synced.unwrap_or_else(|panic| Err(io::Error::other(panic))).err();
         }
         for waiter in waiters.drain(..) {

@@ -9,19 +9,36 @@ use parking_lot::Mutex;
 use super::backend::LogBackend;
 use super::entry;
 use super::sizes::EntrySizes;
+use super::sync::Progress;
 use crate::config::{FEED_CHUNK, FEED_CHUNK_BYTES};
 use crate::feed::Batch;
+use crate::raft::LogId;
+use crate::witness::Position;
 
 /// Reads the log without delaying Raft. Unlike a `RaftLog`, a view does not keep the sync task running.
 #[derive(Clone)]
 pub(crate) struct LogView {
     backend: Arc<dyn LogBackend>,
     sizes: Arc<Mutex<EntrySizes>>,
+    progress: Arc<Progress>,
 }
 
 impl LogView {
-    pub(super) fn new(backend: Arc<dyn LogBackend>, sizes: Arc<Mutex<EntrySizes>>) -> Self {
-        Self { backend, sizes }
+    pub(super) fn new(
+        backend: Arc<dyn LogBackend>,
+        sizes: Arc<Mutex<EntrySizes>>,
+        progress: Arc<Progress>,
+    ) -> Self {
+        Self { backend, sizes, progress }
+    }
+
+    pub(crate) fn position(&self) -> Position {
+        self.progress.written.lock().0
+    }
+
+    /// The last entry present, or the last one purged.
+    pub(crate) fn last(&self) -> Option<LogId> {
+        self.progress.written.lock().1
     }
 
     pub(crate) fn with_sizes<T>(&self, read: impl FnOnce(&EntrySizes) -> T) -> T {

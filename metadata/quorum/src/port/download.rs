@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::SMALL_BYTES;
 use super::feed::FeedReply;
 use crate::feed::FeedChunk;
+use crate::history::Checksums;
 use crate::transfer::{Assembly, SnapshotPart};
 
 /// The result of one answer of the feed.
@@ -26,6 +27,8 @@ pub(super) struct Download {
     parts: Assembly,
     /// An image that is still behind the controller's image.
     loaded: Option<Box<Image>>,
+    /// The checksums of the last entries received.
+    pub(super) checksums: Option<Checksums>,
 }
 
 impl Download {
@@ -48,7 +51,8 @@ impl Download {
         let applied = match reply {
             FeedReply::Refused(reason) => return Ok(Step::Refused(reason)),
             FeedReply::Nothing => None,
-            FeedReply::Entries { entries, through, applied } => {
+            FeedReply::Entries { entries, through, applied, checksums } => {
+                self.checksums = checksums;
                 let entries =
                     entries.into_iter().map(|(index, proposal)| (index, proposal.command().clone()));
                 let Some(image) = &mut self.loaded else {

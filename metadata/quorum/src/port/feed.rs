@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use super::MAX_WHOLE_IMAGE_BYTES;
 use super::network::upgrade;
 use crate::feed::Batch;
+use crate::history::Checksums;
 use crate::quorum::{Quorum, WeakQuorum};
 use crate::raft::Proposal;
 use crate::snapshot::StoredSnapshot;
@@ -21,6 +22,8 @@ use crate::transfer::SnapshotPart;
 
 /// How long a feed request waits for new entries.
 pub(super) const HOLD: Duration = Duration::from_secs(5);
+/// The number of entries by whose checksums a controller recognizes the history that a reader has followed.
+const COMPARED_ENTRIES: u64 = 16;
 
 /// Earlier releases ignore the fields that they do not know, in requests and in replies.
 #[derive(Serialize, Deserialize)]
@@ -35,6 +38,9 @@ pub(super) struct FeedRequest {
     /// The next part of the snapshot that the reader is downloading.
     #[serde(default)]
     pub(super) resume: Option<SnapshotPart>,
+    /// The checksums from the last reply that the reader has applied.
+    #[serde(default)]
+    pub(super) checksums: Option<Checksums>,
 }
 
 /// `applied` is the controller's own position, which earlier releases do not report.
@@ -50,8 +56,10 @@ pub(super) enum FeedReply<C = Proposal> {
         through: LogIndex,
         #[serde(default)]
         applied: Option<LogIndex>,
+        #[serde(default)]
+        checksums: Option<Checksums>,
     },
-    /// The reader's release could not follow the cluster.
+    /// The reader's release could not follow the cluster, or its metadata differs.
     Refused(Rejection),
     /// A part of an encoded image follows this head.
     SnapshotPart { part: SnapshotPart, applied: LogIndex },
@@ -79,9 +87,13 @@ pub(super) fn serve(quorum: &Quorum, listener: &Listener) {
 
 async fn answer(quorum: WeakQuorum, reader: NodeId, request: Bytes) -> Result<Bytes, Declined> {
     let quorum = upgrade(&quorum)?;
-    let (FeedRequest { after, supported, accepts_parts, resume }, _) =
+    let (FeedRequest { after, supported, accepts_parts, resume, checksums }, _) =
         decode_framed(request).map_err(Declined)?;
     quorum.inner().observers.asks(reader, after);
+    let is_ahead = quorum.inner().log.last().is_some_and(|last| last.index < after.get());
+    if is_ahead && quorum.read_index().await.is_ok_and(|committed| committed < after) {
+        return Ok(differs(reader, after.get()));
+    }
     let next_image = async {
         let machine = &quorum.inner().machine;
         if machine.is_near(after) {
@@ -110,12 +122,24 @@ async fn answer(quorum: WeakQuorum, reader: NodeId, request: Bytes) -> Result<By
         sleep(HOLD).await;
         return Err(Declined(too_old.to_string()));
     }
+    if let Some(Err(index)) = checksums.map(|checksums| quorum.compare(&checksums)) {
+        // Without a quorum, this controller may be the one that differs.
+        quorum.read_index().await.map_err(|error| Declined(error.to_string()))?;
+        return Ok(differs(reader, index));
+    }
     let snapshot = quorum.inner().machine.snapshots().current().filter(|stored| stored.index() > after);
     // A reader that has an image continues from the log if possible, because loading a second image doubles its memory.
     let may_read_log = after > LogIndex(0) || snapshot.is_none();
     if let Some(Batch { entries, through }) = commands(&quorum, reader, after, may_read_log).await {
         let entries = entries.into_iter().map(|(index, command)| (index, EncodedCommand(command))).collect();
-        return Ok(reply(&FeedReply::Entries { entries, through, applied: Some(applied) }, &Bytes::new()));
+        let end = through.get() + 1;
+        let checksums = Some(
+            quorum.inner().machine.with_checksums(|all| all.range(end.saturating_sub(COMPARED_ENTRIES), end)),
+        );
+        return Ok(reply(
+            &FeedReply::Entries { entries, through, applied: Some(applied), checksums },
+            &Bytes::new(),
+        ));
     }
     let Some(snapshot) = snapshot else {
         return Err(Declined(format!("this controller could not read the metadata log after entry {after}")));
@@ -124,6 +148,16 @@ async fn answer(quorum: WeakQuorum, reader: NodeId, request: Bytes) -> Result<By
         true => snapshot_part(&quorum, reader, snapshot, resume, applied).await,
         false => whole_snapshot(&quorum, reader, snapshot).await,
     }
+}
+
+/// Stops a reader that has applied an entry that the quorum does not have.
+fn differs(reader: NodeId, index: u64) -> Bytes {
+    let reason = format!(
+        "the metadata of node {reader} differs from the quorum's: the controllers no longer have the committed entry {index}; unless \
+         you have restored or forced the quorum, a metadata.dir is an older copy; see docs/operate/recovery.md#metadata-that-differs"
+    );
+    tracing::error!("{reason}");
+    reply(&FeedReply::Refused(Rejection::Precondition { reason }), &Bytes::new())
 }
 
 /// The next commands after entry `after`, from memory or else from the log. `None` if the reader needs a snapshot.

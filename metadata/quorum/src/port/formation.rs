@@ -12,6 +12,7 @@ use super::FORMATION;
 use crate::config::Formation;
 use crate::network::Peer;
 use crate::quorum::WeakQuorum;
+use crate::standing::Standing;
 
 /// Time limit of one request.
 const ASK_LIMIT: Duration = Duration::from_secs(2);
@@ -36,6 +37,9 @@ pub(super) enum FormationStatus {
         /// Its last applied entry, if it is a voter that can follow the log. Earlier releases do not report it.
         #[serde(default)]
         applied: Option<LogIndex>,
+        /// Earlier releases do not report it.
+        #[serde(default)]
+        standing: Option<Box<Standing>>,
     },
 }
 
@@ -47,6 +51,7 @@ pub(super) async fn standing(quorum: WeakQuorum) -> Result<FormationStatus, Decl
         cluster: image.cluster_id(),
         members,
         applied: follows.then(|| image.applied()),
+        standing: Some(Box::new(quorum.standing())),
     })
 }
 
@@ -102,7 +107,7 @@ pub fn agree_on_formation<'a>(
     })
 }
 
-async fn ask(peers: &Peers, server: &str) -> Option<(NodeId, FormationStatus)> {
+pub(super) async fn ask(peers: &Peers, server: &str) -> Option<(NodeId, FormationStatus)> {
     let node = peers.discover(server, ASK_LIMIT).await.ok()?;
     Some((node, FORMATION.call(peers, node, &(), ASK_LIMIT).await.ok()?))
 }

@@ -10,6 +10,7 @@ mod formation;
 mod join;
 mod network;
 mod remote;
+mod restart;
 mod succession;
 #[cfg(test)]
 mod wire;
@@ -25,6 +26,7 @@ pub use formation::agree_on_formation;
 pub use join::stay_joined;
 pub use network::{PeerNetwork, serve};
 pub use remote::RemoteQuorum;
+pub use restart::start_or_repair;
 pub use succession::succeed_dead_leaders;
 
 /// Requests up to this size share the connection of heartbeats.

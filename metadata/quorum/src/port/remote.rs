@@ -27,6 +27,7 @@ use super::{DESCRIBE, FORMATION, LeaderQuery, PROPOSE, READ_INDEX};
 use crate::describe::Described;
 use crate::error::{FeedEnded, ProposeError, ReadIndexError};
 use crate::feed::FeedChunk;
+use crate::history::Checksums;
 use crate::network::Peer;
 use crate::quorum::{Committed, WeakQuorum};
 use crate::raft::Proposal;
@@ -58,13 +59,15 @@ struct Inner {
     controllers: Mutex<Controllers>,
     /// The result of each comparison of the controllers.
     selected: watch::Sender<Option<NodeId>>,
+    /// The checksums of the last entries that were pulled.
+    pulled: Mutex<Option<Checksums>>,
 }
 
 impl RemoteQuorum {
     /// `servers` are the internal addresses of some controllers, through which the others are discovered.
     pub fn new(peers: Peers, servers: Vec<String>, propose_limit: Duration) -> Self {
-        let (controllers, selected) = Default::default();
-        Self { inner: Arc::new(Inner { peers, servers, propose_limit, controllers, selected }) }
+        let (controllers, selected, pulled) = Default::default();
+        Self { inner: Arc::new(Inner { peers, servers, propose_limit, controllers, selected, pulled }) }
     }
 
     /// Keeps this broker on a controller that is up to date, spreads the brokers over these controllers, and discovers new ones. It
@@ -119,7 +122,7 @@ impl RemoteQuorum {
     /// controller's snapshot have been applied to it.
     ///
     /// # Errors
-    /// The cluster is at a level that this release does not support.
+    /// The cluster is at a level that this release does not support, or the quorum has lost entries that were pulled.
     pub fn pull(&self, after: LogIndex) -> BoxFuture<'_, Result<FeedChunk, FeedEnded>> {
         Box::pin(async move {
             let mut download = Download::default();
@@ -138,6 +141,7 @@ impl RemoteQuorum {
                     supported: Supported::here(),
                     accepts_parts: true,
                     resume: download.next_part(),
+                    checksums: self.inner.pulled.lock().clone(),
                 };
                 let request = encode_framed(&request, &Bytes::new());
                 let answer = tokio::select! {
@@ -154,7 +158,10 @@ impl RemoteQuorum {
                         advancing = download.next_part().is_some();
                         source = (advancing || download.position().is_some()).then_some(node);
                     }
-                    Ok(Step::Done(chunk)) => return Ok(chunk),
+                    Ok(Step::Done(chunk)) => {
+                        *self.inner.pulled.lock() = download.checksums;
+                        return Ok(chunk);
+                    }
                     Ok(Step::Refused(reason)) => {
                         return Err(FeedEnded { node: self.inner.peers.node(), reason: reason.to_string() });
                     }
@@ -287,7 +294,7 @@ impl RemoteQuorum {
     /// The position of a controller, if it reports one, and the members that it knows.
     async fn status_of(&self, node: NodeId, limit: Duration) -> Option<(Option<LogIndex>, Vec<Peer>)> {
         match FORMATION.call(&self.inner.peers, node, &(), limit).await.ok()? {
-            FormationStatus::Member { cluster: Some(_), members, applied } => Some((applied, members)),
+            FormationStatus::Member { cluster: Some(_), members, applied, .. } => Some((applied, members)),
             _ => None,
         }
     }

@@ -3,13 +3,16 @@
 
 #![expect(clippy::unwrap_used, reason = "a failure here fails the test")]
 
+mod damaged_files;
 mod disk_full;
 mod killed;
 mod levels;
 mod port;
 mod refusals;
+mod reverted;
 mod simulated;
 mod single;
+mod site;
 mod stored;
 mod support;
 mod survivor;

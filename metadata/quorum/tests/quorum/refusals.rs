@@ -86,6 +86,8 @@ async fn files_of_a_later_release_are_refused() {
     let snapshot = snapshot_in(dir.path());
     let mut bytes = fs::read(&snapshot).unwrap();
     bytes[11] = 9;
+    let (content, crc) = bytes.split_last_chunk_mut().unwrap();
+    *crc = crc32c::crc32c(content).to_be_bytes();
     fs::write(&snapshot, bytes).unwrap();
     let error = error_of(&lab, single(dir.path())).await;
     assert!(matches!(&error, StartError::LaterFormat { found: 9, path, .. } if *path == snapshot), "{error}");
@@ -97,7 +99,7 @@ async fn every_damaged_byte_of_a_snapshot_is_found() {
     let dir = used(&lab).await;
     let snapshot = snapshot_in(dir.path());
     let good = fs::read(&snapshot).unwrap();
-    for at in (0..good.len()).filter(|at| !(8..12).contains(at)).step_by(7) {
+    for at in (0..good.len()).step_by(7).chain(8..12) {
         let mut bytes = good.clone();
         bytes[at] ^= 0x40;
         fs::write(&snapshot, &bytes).unwrap();

@@ -43,7 +43,7 @@ impl Monitor {
         Self { node, is_mirrored, directories, takeovers, suspect_disks, spool_repair, since }
     }
 
-    /// Checks which disks are suspect. Blocks.
+    /// Checks which disks are suspect, and whether the metadata was found to differ. Blocks.
     pub(crate) fn read_damage_reports(&self) {
         let suspect = self.directories.iter().filter_map(|directory| {
             let report = DamageReport::of(directory);
@@ -55,7 +55,10 @@ impl Monitor {
             );
             Some(Condition::DISK_SUSPECT.found_on(id(self.node), message))
         });
-        let suspect = suspect.collect();
+        let differs = self.directories.iter().find_map(|directory| aquifer_quorum::divergence(directory));
+        let differs =
+            differs.map(|error| Condition::METADATA_DIFFERS.found_on(id(self.node), error.to_string()));
+        let suspect = suspect.chain(differs).collect();
         *self.suspect_disks.lock() = suspect;
     }
 

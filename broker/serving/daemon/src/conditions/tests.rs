@@ -74,6 +74,15 @@ fn blocked(image: &Image) -> [Option<Vec<i32>>; 2] {
 }
 
 #[test]
+fn a_controller_reports_that_its_metadata_differs_while_it_does_not_start() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("excluded.json"), r#"{"Diverged": "entry 7"}"#).unwrap();
+    let monitor = Monitor::new(NODE, true, vec![dir.path().to_owned()], watch::channel(None).1);
+    monitor.read_damage_reports();
+    assert!(monitor.probe(None).iter().any(|finding| finding.is(Condition::METADATA_DIFFERS)));
+}
+
+#[test]
 fn copies_are_not_reduced_if_the_cluster_cannot_hold_more() {
     let mut drained = cluster(3, &[2]);
     apply(&mut drained, DrainBroker { node: NodeId(3), for_good: false });

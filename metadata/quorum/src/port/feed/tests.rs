@@ -51,7 +51,13 @@ async fn ask(quorum: &Quorum, request: &impl Serialize) -> Result<Bytes, Decline
 
 fn request(after: LogIndex, download: &Download) -> FeedRequest {
     let after = download.position().unwrap_or(after);
-    FeedRequest { after, supported: Supported::here(), accepts_parts: true, resume: download.next_part() }
+    FeedRequest {
+        after,
+        supported: Supported::here(),
+        accepts_parts: true,
+        resume: download.next_part(),
+        checksums: download.checksums.clone(),
+    }
 }
 
 async fn step(quorum: &Quorum, after: LogIndex, download: &mut Download) -> Option<FeedChunk> {

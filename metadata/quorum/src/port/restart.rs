@@ -1,0 +1,223 @@
+//! The start of a controller whose `metadata.dir` may be damaged or outdated.
+//!
+//! ```text
+//!   open, and compare with the others ── intact ──> take part; vote only for the most recent log until confirmed
+//!        │ damaged                │ diverged
+//!        v                        └──> wait for an operator
+//!   wait until the others have a leader and a majority ──> move the files aside ──> join as a new voter
+//! ```
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use aquifer_peer::{Listener, Peers};
+use aquifer_runtime::{OnEnd, Random, TaskGroup};
+use aquifer_types::{ClusterId, NodeId};
+use futures::future::{BoxFuture, join_all};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{error, info, warn};
+
+use super::formation::{FormationStatus, ask};
+use super::network::serve;
+use super::{FORMATION, READ_INDEX};
+use crate::config::{Formation, QuorumConfig};
+use crate::error::StartError;
+use crate::network::{Network, Peer};
+use crate::open::{HUNG, Unusable};
+use crate::quorum::{Quorum, Role};
+use crate::standing::{Standing, Voting};
+use crate::start::draw_directory;
+
+/// How long a restarted majority waits for the other voters before it elects a leader.
+const GRACE: Duration = Duration::from_secs(5);
+/// The same for a voter whose process is still opening its log. An outdated log is shorter, and opens sooner.
+const OPENING_GRACE: Duration = Duration::from_secs(30);
+/// How long only the most recent log may win. Its voter may be unable to reach a majority.
+const PREFERENCE: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_LIMIT: Duration = Duration::from_millis(500);
+/// The time limit for finding a controller, and for its query of the leader.
+const LEADER_LIMIT: Duration = Duration::from_secs(2);
+const LEADER_INTERVAL: Duration = Duration::from_millis(300);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Starts a controller's member, and serves it on `listener`. A damaged storage is replaced as soon as the other controllers at
+/// `servers` have a quorum. There is no time limit.
+///
+/// # Errors
+/// As [`Quorum::start`]. Damage is an error only if `servers` names no other controller.
+pub fn start_or_repair<'a>(
+    mut config: QuorumConfig,
+    network: Arc<dyn Network>,
+    (peers, listener): (&'a Peers, &'a Listener),
+    servers: &'a [String],
+    random: &'a Random,
+    tasks: &'a TaskGroup,
+) -> BoxFuture<'a, Result<Quorum, StartError>> {
+    Box::pin(async move {
+        let others = Some(Box::pin(survey(peers, servers)) as _);
+        let quorum = match Quorum::start_member(config.clone(), network.clone(), others, random, tasks).await
+        {
+            Err(damage @ StartError::Damaged { .. }) => {
+                config.cluster_id = Some(repair(&config, damage, (peers, listener), servers, random).await?);
+                config.formation = Formation::Join;
+                Quorum::start(config, network, random, tasks).await?
+            }
+            Err(diverged @ StartError::Diverged { .. }) => {
+                // The process keeps running, so that the tools can report the reason.
+                serve_without_log(listener);
+                loop {
+                    error!("{diverged}");
+                    sleep(LOG_INTERVAL).await;
+                }
+            }
+            started => started?,
+        };
+        serve(&quorum, listener);
+        let (member, peers) = (quorum.clone(), peers.clone());
+        quorum.inner().tasks.spawn("metadata-first-election", OnEnd::Continue, async move {
+            member.inner().stopped.run_until_cancelled(Box::pin(guard_election(&member, &peers))).await;
+            Ok::<_, Infallible>(())
+        });
+        Ok(quorum)
+    })
+}
+
+/// Keeps the other controllers from founding a cluster, and from waiting for this controller's log.
+fn serve_without_log(listener: &Listener) {
+    FORMATION.serve(listener, (), |(), _, ()| async {
+        Ok(FormationStatus::Member { cluster: None, members: Vec::new(), applied: None, standing: None })
+    });
+}
+
+/// The standings of the controllers that respond promptly. The leader's standing makes the remaining ones unnecessary.
+async fn survey(peers: &Peers, servers: &[String]) -> Vec<(ClusterId, Standing)> {
+    let mut answers: FuturesUnordered<_> =
+        servers.iter().map(|it| timeout(POLL_LIMIT, ask(peers, it))).collect();
+    let mut found: Vec<(_, Standing)> = Vec::new();
+    while !found.last().is_some_and(|(_, standing)| standing.leads)
+        && let Some(answer) = answers.next().await
+    {
+        if let Ok(Some((_, FormationStatus::Member { cluster, standing, .. }))) = answer {
+            found.extend(cluster.zip(standing.map(|standing| *standing)));
+        }
+    }
+    found
+}
+
+/// Moves the damaged files aside once the other voters have a quorum, which proves that they have every committed entry. Returns the
+/// cluster's id.
+async fn repair(
+    config: &QuorumConfig,
+    damage: StartError,
+    (peers, listener): (&Peers, &Listener),
+    servers: &[String],
+    random: &Random,
+) -> Result<ClusterId, StartError> {
+    let StartError::Damaged { path, reason } = &damage else { return Err(damage) };
+    let finding = format!("{} is damaged: {reason}", path.display());
+    let storage = aquifer_runtime::in_place(|| Unusable::lock(config))?;
+    serve_without_log(listener);
+    let mut log_at = Instant::now();
+    let cluster = loop {
+        let found = join_all(servers.iter().map(|server| peers.discover(server, LEADER_LIMIT))).await;
+        if found.iter().all(|node| node.as_ref().is_ok_and(|node| *node == peers.node())) {
+            return Err(damage);
+        }
+        let clusters = join_all(found.into_iter().flatten().map(|node| working_cluster(peers, node))).await;
+        if let Some(cluster) = clusters.into_iter().flatten().find(|cluster| storage.may_belong_to(*cluster))
+        {
+            break cluster;
+        }
+        if Instant::now() >= log_at {
+            log_at = Instant::now() + LOG_INTERVAL;
+            warn!(
+                "{finding}; this controller does not vote, and repairs itself when the other voters have a majority; start them, or \
+                 see docs/operate/recovery.md#damaged-metadata if too few of them are intact"
+            );
+        }
+        sleep(LEADER_INTERVAL).await;
+    };
+    aquifer_runtime::in_place(|| storage.set_aside(cluster, draw_directory(&Formation::Join, random)))?;
+    warn!(
+        "{finding}; moved the metadata to damaged/ in metadata.dir, and rejoining the quorum as a new voter; check the disk"
+    );
+    if reason == HUNG {
+        let reason = "a thread is still reading the damaged log; start the node again to complete the repair";
+        return Err(StartError::Raft { dir: path.clone(), reason: reason.to_owned() });
+    }
+    Ok(cluster)
+}
+
+/// The cluster of a controller whose leader has a majority.
+async fn working_cluster(peers: &Peers, node: NodeId) -> Option<ClusterId> {
+    READ_INDEX.call(peers, node, &(), LEADER_LIMIT).await.ok()?.ok()?;
+    match FORMATION.call(peers, node, &(), LEADER_LIMIT).await.ok()? {
+        FormationStatus::Member { cluster, .. } => cluster,
+        FormationStatus::Blank => None,
+    }
+}
+
+/// A voter's response to a restarted member.
+enum Presence {
+    Absent,
+    /// Its process runs, but does not serve the quorum yet.
+    Opening,
+    /// It has no usable log.
+    Empty,
+    /// An earlier release reports no standing.
+    Running(Option<Box<Standing>>),
+}
+
+async fn presence(peers: &Peers, voter: &Peer) -> Presence {
+    match FORMATION.call(peers, voter.node, &(), POLL_LIMIT).await {
+        Ok(FormationStatus::Blank) => Presence::Empty,
+        Ok(FormationStatus::Member { members, standing: None, .. }) if members.is_empty() => Presence::Empty,
+        Ok(FormationStatus::Member { standing, .. }) => Presence::Running(standing),
+        Err(_) => match peers.discover(&voter.address, POLL_LIMIT).await {
+            Ok(node) if node == voter.node => Presence::Opening,
+            _ => Presence::Absent,
+        },
+    }
+}
+
+/// Restricts the votes of a restarted member until it leads or has caught up with a leader. If its directory is an older copy, its
+/// vote could otherwise elect a voter that lacks committed entries.
+async fn guard_election(quorum: &Quorum, peers: &Peers) {
+    let (mut majority_since, mut voting_since) = (None, None);
+    while !quorum.is_confirmed() && quorum.role() != Role::Leader {
+        let others: Vec<_> = quorum.voters().into_iter().filter(|it| it.node != quorum.node()).collect();
+        let (mut running, mut confirmed, mut best, mut grace) = (0, 0, None, Duration::ZERO);
+        for presence in join_all(others.iter().map(|voter| presence(peers, voter))).await {
+            match presence {
+                Presence::Absent => grace = grace.max(GRACE),
+                Presence::Opening => grace = OPENING_GRACE,
+                Presence::Empty => {}
+                Presence::Running(standing) => {
+                    running += 1;
+                    confirmed += usize::from(standing.as_ref().is_none_or(|it| it.is_confirmed));
+                    best = best.max(standing.and_then(|it| it.last));
+                }
+            }
+        }
+        let (needed, now) = (others.len() / 2, Instant::now());
+        // A candidate may know of voters that this member does not know yet.
+        let has_majority = running >= needed || quorum.inner().has_candidate.load(Ordering::Relaxed);
+        // A grace begins with the majority, and does not end with a single missed response.
+        majority_since = majority_since.or(has_majority.then_some(now));
+        if confirmed >= needed.max(1) || majority_since.is_some_and(|since| now - since >= grace) {
+            voting_since.get_or_insert(now);
+        } else if majority_since == Some(now) {
+            info!(?grace, "waiting for the remaining voters before the first election");
+        }
+        quorum.set_voting(match voting_since {
+            None => Voting::Suspended,
+            Some(since) => Voting::From(best.filter(|_| now - since < PREFERENCE)),
+        });
+        sleep(POLL_INTERVAL).await;
+    }
+    quorum.set_voting(Voting::Confirmed);
+}
