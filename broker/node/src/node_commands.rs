@@ -128,6 +128,10 @@ fn loss_text(given_up: &LossReport) -> String {
     let gaps: String = given_up.gaps.iter().map(gap).collect();
     let gaps = format!("these offsets were stored only in lost spools, and their records are lost:{gaps}");
     match (given_up.given_up.is_empty(), given_up.gaps.is_empty()) {
+        (true, true) if given_up.unconfirmed => format!(
+            "node {} was taken over with a WAL copy that no other copy has confirmed; no loss is known",
+            given_up.node
+        ),
         (true, true) => format!("no data of node {} was discarded, because none was missing", given_up.node),
         (true, false) => gaps,
         (false, true) => wal_loss_text(given_up),
@@ -382,6 +386,7 @@ mod tests {
         let mut given_up = LossReport {
             node: NodeId(2),
             given_up: vec!["WAL segment 9".to_owned()],
+            unconfirmed: false,
             partitions: Vec::new(),
             gaps: Vec::new(),
         };

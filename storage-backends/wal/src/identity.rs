@@ -91,6 +91,11 @@ pub fn recorded_disk(directory: &Path) -> Option<u128> {
     content.chunks(BLOCK).find_map(decode).map(|(_, identity)| identity.disk)
 }
 
+/// Whether a log creates files with this name.
+pub fn belongs_to_log(name: &str) -> bool {
+    crate::is_log_file(name) || [FILE, BLANK, crate::witness::FILE].contains(&name)
+}
+
 /// Ends the time in which the directory counts as blank.
 pub(crate) async fn confirm(disk: &Arc<dyn Disk>) -> Result<(), OpenError> {
     Ok(disk.remove(BLANK).await?)

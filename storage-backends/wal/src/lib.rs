@@ -15,10 +15,10 @@
 //!
 //! The modules `frame`, `recovery`, `witness` and `repair` describe the format and the rules of recovery.
 
-mod absence;
 mod ack_timeout;
 mod assembler;
 mod config;
+mod damaged_start;
 mod delays;
 mod empty_frames;
 mod ensemble;
@@ -39,6 +39,7 @@ mod repair;
 mod ring;
 mod roll;
 mod rolling;
+mod salvage;
 mod scrub;
 mod shared;
 mod store;
@@ -50,12 +51,11 @@ mod watermark;
 mod witness;
 mod writer;
 
-pub use absence::Absence;
 pub use config::{Identity, LossPoint, WalConfig};
 pub use delays::{Delay, Host};
 pub use ensemble::{Ensemble, MirrorHealth};
 pub use error::{AppendError, Corruption, FullLimit, LostRange, OpenError, WalDead};
-pub use identity::recorded_disk;
+pub use identity::{belongs_to_log, recorded_disk};
 pub use mirror::{Member, Mirror, MirrorAcks};
 pub use needed::Needed;
 pub use opened::{Opened, open};
@@ -63,7 +63,8 @@ pub use record::{Lsn, Record, Recovered, RecoveredSegment, Verdict};
 pub use ring::is_log_file;
 pub use roll::Frozen;
 pub use rolling::{RollEvent, RollStep, Rolling};
+pub use salvage::{SalvagedCopy, salvage};
 pub use store::{CopyOf, MirrorCopy, MirrorError, MirrorStore, MirrorStoreConfig, Progress};
-pub use tail::{SealedTail, Undecided, choose, records};
+pub use tail::{Completeness, SealedTail, Undecided, choose, longest, records};
 pub use wal::{DiskWrites, Usage, Wal};
 pub use witness::Notes;

@@ -12,8 +12,7 @@ use crate::shared::Shared;
 use crate::witness::{Reached, Witness};
 use crate::writer::{NextFrame, Start, Writer};
 use crate::{
-    Absence, Ensemble, Identity, Lsn, Notes, OpenError, Recovered, RecoveredSegment, Wal, WalConfig,
-    identity, repair,
+    Ensemble, Identity, Lsn, Notes, OpenError, Recovered, RecoveredSegment, Wal, WalConfig, identity, repair,
 };
 
 /// A recovered WAL that does not write yet.
@@ -62,7 +61,7 @@ pub async fn open(config: WalConfig, disk: Arc<dyn Disk>, identity: Identity) ->
     let expected = Expected::new(disk.path(), reached, config.reached.filter(|_| !blank));
     let scanned = recovery::scan(ready.clone(), &identity, &expected, &config.needed).await;
     let damage = scanned.as_ref().err().or(bad_identity.as_ref()).map(OpenError::finding);
-    let Scan { segments, live, free, next_lsn, trimmed, checksum, newest, recovered_bytes, absence } =
+    let Scan { segments, live, free, next_lsn, trimmed, checksum, newest, recovered_bytes, incomplete } =
         match scanned {
             Err(OpenError::Corrupt(first)) if repairs => {
                 repair::scan(&ready, &identity, &config, &expected, *first).await?
@@ -86,8 +85,7 @@ pub async fn open(config: WalConfig, disk: Arc<dyn Disk>, identity: Identity) ->
         let RecoveredSegment { id, records, end, verdict } = segment;
         tracing::info!(segment = id, needed = records.len(), %end, ?verdict, "recovered a WAL segment");
     }
-    let absence = if blank || !has_logs { Absence::Unknown } else { absence };
-    let recovered = Recovered { segments, absence };
+    let recovered = Recovered { segments, incomplete: incomplete || blank || !has_logs };
     Ok(Opened {
         recovered,
         blank,
@@ -132,6 +130,11 @@ impl Opened {
     /// The id of the newest segment, or 0. The next one must be larger.
     pub fn newest_segment(&self) -> u64 {
         self.newest.unwrap_or(0)
+    }
+
+    /// The LSN below which all records were offloaded and trimmed.
+    pub fn trimmed(&self) -> Lsn {
+        Lsn(self.trimmed)
     }
 
     /// Drops all recovered records, as they are offloaded. The next LSN is `base`, or the end of the log if that is larger.

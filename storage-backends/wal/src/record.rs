@@ -2,7 +2,6 @@ use std::fmt;
 
 use aquifer_checksum::SummedBytes;
 
-use crate::Absence;
 use crate::frame::FRAGMENT;
 
 /// The log sequence number of a record: 0, 1, 2, … over all segments and restarts. Ends are exclusive.
@@ -47,8 +46,8 @@ impl fmt::Debug for Record {
 pub struct Recovered {
     /// The segments, oldest first. LSNs continue from one to the next.
     pub segments: Vec<RecoveredSegment>,
-    /// The reason why other segments are not among them.
-    pub absence: Absence,
+    /// Whether segments or records may be missing, because there was no log or a part of it is lost.
+    pub incomplete: bool,
 }
 
 /// A recovered segment. It is never appended to.

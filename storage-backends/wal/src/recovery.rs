@@ -19,7 +19,6 @@ use std::collections::VecDeque;
 use aquifer_disk::BLOCK;
 use bytes::Bytes;
 
-use crate::absence::Absence;
 use crate::assembler::Assembler;
 use crate::error::Corruption;
 use crate::expected::Expected;
@@ -48,8 +47,8 @@ pub(crate) struct Scan {
     pub(crate) newest: Option<u64>,
     /// Size of all records that are not trimmed, needed or not, within a few MiB.
     pub(crate) recovered_bytes: u64,
-    /// The reason why other segments were not found.
-    pub(crate) absence: Absence,
+    /// Whether a part of the log is lost.
+    pub(crate) incomplete: bool,
 }
 
 /// A file that begins with a whole header.
@@ -96,7 +95,7 @@ pub(crate) async fn scan(
         checksum: 0,
         previous_end: None,
         missing: Vec::new(),
-        absence: Absence::Certain,
+        incomplete: false,
     };
     if let Some(first) = chain.first() {
         scanner.spans.extend(headed.into_iter().map(|stale| (stale.file, first.header.end_before())));
@@ -139,7 +138,7 @@ pub(crate) struct Scanner<'a> {
     pub(crate) previous_end: Option<FrameLocation>,
     /// Missing parts that may have been trimmed, which is not known yet.
     missing: Vec<MissingPart>,
-    pub(crate) absence: Absence,
+    pub(crate) incomplete: bool,
 }
 
 /// A missing part. That is an error unless everything below the LSN `needed` was trimmed.
@@ -335,7 +334,7 @@ impl Scanner<'_> {
     }
 
     fn finish(self, newest: Option<u64>) -> Result<Scan, OpenError> {
-        let (mut segments, mut absence) = (self.segments, self.absence);
+        let mut segments = self.segments;
         for doubt in self.missing.into_iter().filter(|doubt| self.trimmed < doubt.needed) {
             match doubt.otherwise {
                 GapConsequence::TornStart(segment) => {
@@ -344,13 +343,6 @@ impl Scanner<'_> {
                 }
                 GapConsequence::Corrupt(corruption) => return Err(OpenError::Corrupt(Box::new(corruption))),
             }
-        }
-        for segment in &segments {
-            absence = absence.max(match segment.verdict {
-                Verdict::Clean => Absence::Certain,
-                Verdict::Torn | Verdict::DamagedLast => Absence::Doubtful,
-                Verdict::LossAccepted => Absence::Unknown,
-            });
         }
         let next_lsn = self.assembler.next_lsn().max(self.trimmed);
         for segment in &mut segments {
@@ -383,7 +375,7 @@ impl Scanner<'_> {
             checksum: self.checksum,
             newest,
             recovered_bytes,
-            absence,
+            incomplete: self.incomplete,
         })
     }
 }

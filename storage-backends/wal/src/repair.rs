@@ -18,9 +18,7 @@ use crate::reader::Reader;
 use crate::recovery::Scan;
 use crate::ring::{LiveFile, RingFile};
 use crate::verdict::FrameLocation;
-use crate::{
-    Absence, Corruption, Identity, LossPoint, Lsn, Needed, OpenError, RecoveredSegment, Verdict, WalConfig,
-};
+use crate::{Corruption, Identity, LossPoint, Lsn, Needed, OpenError, RecoveredSegment, Verdict, WalConfig};
 
 /// A frame whose header is intact.
 struct Frame<'a> {
@@ -213,6 +211,6 @@ pub(crate) async fn scan(
         checksum: chain.last.map_or(0, |last| last.checksum),
         newest: Some(newest.max(reached.segment)),
         recovered_bytes: chain.bytes,
-        absence: Absence::Unknown,
+        incomplete: true,
     })
 }

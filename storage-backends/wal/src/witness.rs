@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use crate::shared::Shared;
 use crate::{Identity, WalDead};
 
-const FILE: &str = "witness";
+pub(crate) const FILE: &str = "witness";
 const MAGIC: u64 = u64::from_le_bytes(*b"AquiferP");
 /// The witness is written when the log has not advanced for this long, so that the write rarely competes with a frame.
 const QUIET: Duration = Duration::from_millis(50);

@@ -10,12 +10,12 @@ use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSett
 use aquifer_objects::Store;
 use aquifer_partition::PartitionsConfig;
 use aquifer_recovery::JournalConfig;
-use aquifer_runtime::Random;
+use aquifer_runtime::{DamageReport, Random};
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::{Durability, StoreSet, StreamsConfig};
 use aquifer_transactions::TransactionConfig;
 use aquifer_types::DiskId;
-use aquifer_wal::{MirrorStoreConfig, OpenError, WalConfig};
+use aquifer_wal::{MirrorStoreConfig, WalConfig};
 use futures::future::BoxFuture;
 
 use crate::groups;
@@ -67,13 +67,25 @@ impl Host for SimulatedHost<'_> {
         }
     }
 
-    fn discarded_mirror(&self) -> Option<std::path::PathBuf> {
-        None
+    fn set_aside(&self, directory: Directory, _: Arc<dyn Disk>) -> Result<Arc<dyn Disk>> {
+        Ok(self.machine.set_aside(directory, self.random).attach()?)
     }
 
-    fn discard_mirror(&self, _: &OpenError) -> Result<()> {
-        self.machine.replace_mirror_disk(self.random);
-        Ok(())
+    fn open_set_aside(&self, directory: Directory) -> BoxFuture<'_, Result<Option<Arc<dyn Disk>>>> {
+        Box::pin(async move {
+            let Some(disk) = self.machine.set_aside.lock().get(&directory).cloned() else { return Ok(None) };
+            // The process that attached the disk before may not have released it.
+            disk.kill();
+            Ok(Some(disk.attach()?))
+        })
+    }
+
+    fn set_aside_paths(&self) -> Vec<std::path::PathBuf> {
+        Vec::new()
+    }
+
+    fn damage_report(&self) -> Option<DamageReport> {
+        None
     }
 
     fn opened(&self, layer: Opened<'_>) {

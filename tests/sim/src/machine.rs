@@ -1,12 +1,13 @@
 //! A simulated machine: the state that survives its processes, and the orders that act on it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
 use aquifer_image::{Endpoint, Image, SecurityProtocol};
-use aquifer_lifecycle::WalMode;
+use aquifer_lifecycle::{Directory, WalMode};
 use aquifer_mirror::{PeerCopies, Takeovers};
 use aquifer_objects::SimulatedStore;
 use aquifer_peer::SimulatedNetwork;
@@ -76,6 +77,8 @@ pub(crate) struct Machine {
     wal_disk: Mutex<Identified>,
     /// The disk with the copies of other brokers' segments.
     mirror_disk: Mutex<Identified>,
+    /// The damaged logs that a process has replaced.
+    pub(crate) set_aside: Mutex<BTreeMap<Directory, SimulatedDisk>>,
     spool_disk: Mutex<SpoolDisk>,
     pub(crate) spool_bytes: u64,
     pub(crate) wal_bytes: u64,
@@ -155,6 +158,7 @@ impl Machine {
             link_source: scenario.is_link.then(Arc::default),
             wal_disk: Mutex::new(blank(random, &faults)),
             mirror_disk: Mutex::new(blank(random, &faults)),
+            set_aside: Mutex::default(),
             spool_disk: Mutex::new(SpoolDisk::new(blank_spool(random, &faults, scenario.planted))),
             spool_bytes: scenario.spool_bytes * u64::from(1 + node.0 % 3),
             wal_bytes: if scenario.pattern.is_some() || scenario.lag.is_some() { 16 << 20 } else { 4 << 20 },
@@ -245,6 +249,14 @@ impl Machine {
         self.images.lock().iter().map(|images| images.borrow().clone()).max_by_key(|image| image.applied())
     }
 
+    /// Keeps the disk of a damaged log, and returns its empty replacement.
+    pub(crate) fn set_aside(&self, directory: Directory, random: &Random) -> SimulatedDisk {
+        let mut log = if directory == Directory::Wal { &self.wal_disk } else { &self.mirror_disk }.lock();
+        let (damaged, _) = std::mem::replace(&mut *log, blank(random, &self.faults));
+        self.set_aside.lock().insert(directory, damaged);
+        log.0.clone()
+    }
+
     /// Replaces the mirror disk with an empty one.
     pub(crate) fn replace_mirror_disk(&self, random: &Random) {
         let (disk, id) = blank(random, &self.faults);
@@ -257,6 +269,7 @@ impl Machine {
     pub(crate) fn replace_disks(&self, random: &Random) {
         *self.wal_disk.lock() = blank(random, &self.faults);
         self.replace_mirror_disk(random);
+        self.set_aside.lock().clear();
         self.spool().replace(blank_spool(random, &self.faults, self.planted));
     }
 

@@ -55,8 +55,8 @@ type Round = for<'a> fn(&'a Eraser, Arc<Image>) -> BoxFuture<'a, Result>;
 pub struct Eraser {
     streams: Streams,
     mirror: Option<MirrorStore>,
-    /// The directory in which the broker keeps a mirror log that was damaged.
-    discarded: Option<PathBuf>,
+    /// The directories in which the broker keeps damaged files with records.
+    set_aside: Vec<PathBuf>,
     listener: Arc<OnceLock<Listener>>,
 }
 
@@ -71,10 +71,10 @@ impl Eraser {
     pub fn start(
         streams: Streams,
         mirror: Option<MirrorStore>,
-        discarded: Option<PathBuf>,
+        set_aside: Vec<PathBuf>,
         tasks: &TaskGroup,
     ) -> Self {
-        let eraser = Self { streams, mirror, discarded, listener: Arc::default() };
+        let eraser = Self { streams, mirror, set_aside, listener: Arc::default() };
         let (task, stopping) = (eraser.clone(), tasks.stopping().clone());
         tasks.spawn("erasure", OnEnd::StopGroup, async move {
             let following = futures::future::join(Box::pin(delays::follow(&task)), Box::pin(task.erase()));

@@ -38,7 +38,7 @@ pub(crate) async fn scrub(eraser: &Eraser, image: Arc<Image>) -> Result {
     }
     let began = image.applied();
     drop(image);
-    if let Some(path) = eraser.discarded.clone() {
+    for path in eraser.set_aside.clone() {
         let removal = move || match path.exists() {
             true => fs::remove_dir_all(&path)
                 .map_err(|error| format!("cannot delete {}: {error}", path.display())),

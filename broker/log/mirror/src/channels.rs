@@ -5,7 +5,7 @@ use std::time::Duration;
 use aquifer_peer::codec::{Json, Raw};
 use aquifer_peer::{Rpc, channels};
 use aquifer_types::{DiskId, NodeId, SegmentId};
-use aquifer_wal::{CopyOf, Lsn, Progress, SealedTail};
+use aquifer_wal::{Completeness, CopyOf, Lsn, Progress, SealedTail};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
@@ -52,29 +52,39 @@ fn uuid_of(disk: u128) -> uuid::Uuid {
 pub(crate) struct Seal {
     pub(crate) copy: Copy,
     pub(crate) epoch: u64,
+    /// Another copy has shown that this one lacks records which it had synced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_short: bool,
 }
 
+/// An earlier release cannot decode `Damaged`, and therefore does not count that copy.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Sealed {
     Tail { end: u64, commit: u64, doubtful: bool },
+    Damaged { end: u64, commit: u64 },
     Abstains(String),
 }
 
 impl From<SealedTail> for Sealed {
-    fn from(tail: SealedTail) -> Self {
-        Self::Tail { end: tail.end.0, commit: tail.commit.0, doubtful: tail.doubtful }
+    fn from(SealedTail { end: Lsn(end), commit: Lsn(commit), completeness }: SealedTail) -> Self {
+        match completeness {
+            Completeness::Certain => Self::Tail { end, commit, doubtful: false },
+            Completeness::Recovered => Self::Tail { end, commit, doubtful: true },
+            Completeness::Damaged => Self::Damaged { end, commit },
+        }
     }
 }
 
 impl Sealed {
     /// The tail, or why the copy abstains.
     pub(crate) fn into_tail(self) -> Result<SealedTail, String> {
-        match self {
-            Self::Tail { end, commit, doubtful } => {
-                Ok(SealedTail { end: Lsn(end), commit: Lsn(commit), doubtful })
-            }
-            Self::Abstains(reason) => Err(reason),
-        }
+        let (end, commit, completeness) = match self {
+            Self::Tail { end, commit, doubtful: false } => (end, commit, Completeness::Certain),
+            Self::Tail { end, commit, doubtful: true } => (end, commit, Completeness::Recovered),
+            Self::Damaged { end, commit } => (end, commit, Completeness::Damaged),
+            Self::Abstains(reason) => return Err(reason),
+        };
+        Ok(SealedTail { end: Lsn(end), commit: Lsn(commit), completeness })
     }
 }
 
@@ -178,7 +188,7 @@ mod tests {
     #[test]
     fn a_copy_is_named_the_same_on_both_sides() {
         let of = CopyOf { segment: 1 << 60, owner: 3, disk: u128::MAX - 5 };
-        let seal = Seal { copy: of.into(), epoch: 9 };
+        let seal = Seal { copy: of.into(), epoch: 9, is_short: false };
         let arrived = Json::<Seal>::decode(WAL_SEAL.encode(&seal)).expect("as it was encoded");
         assert_eq!(CopyOf::from(arrived.copy), of);
     }

@@ -20,12 +20,16 @@
 
 mod channels;
 mod copies;
+mod damage;
 mod link;
+mod own_copies;
 mod server;
 mod stripes;
 mod takeovers;
 
-pub use copies::{OwnCopies, PeerCopies};
+pub use copies::PeerCopies;
+pub use damage::LogDamage;
 pub use link::Links;
+pub use own_copies::OwnCopies;
 pub use server::MirrorServer;
 pub use takeovers::{AcceptedLoss, Takeovers};

@@ -1,18 +1,19 @@
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
 use aquifer_image::{Image, Segment, SegmentState};
 use aquifer_peer::{Caller, Declined, Listener, Serve, StreamSender};
 use aquifer_runtime::{OnEnd, TaskGroup};
-use aquifer_types::{LogIndex, NodeId, SegmentId};
-use aquifer_wal::{MirrorCopy, MirrorStore};
+use aquifer_types::{BrokerEpoch, LogIndex, NodeId, SegmentId};
+use aquifer_wal::{Completeness, MirrorCopy, MirrorError, MirrorStore, SealedTail};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::time::timeout;
 use tracing::{debug, info};
 
+use crate::LogDamage;
 use crate::channels::{
     Copy, MirrorReply, READ_BYTES, Read, Seal, Sealed, WAL_MIRROR, WAL_READ, WAL_SEAL, join_frames,
 };
@@ -24,7 +25,11 @@ const KNOWN_LIMIT: Duration = Duration::from_secs(1);
 /// Serves copies of other brokers' WAL segments from this broker's disk.
 #[derive(Clone, Debug)]
 pub struct MirrorServer {
+    node: NodeId,
+    /// The registration of this process. No earlier process can have received a segment that was opened after it.
+    registered: Arc<OnceLock<BrokerEpoch>>,
     store: MirrorStore,
+    damage: LogDamage,
     metadata: MetadataClient,
     stripes: StripeServer,
 }
@@ -37,12 +42,21 @@ impl MirrorServer {
 
     /// Serves the channels of this crate from now on, and deletes copies of segments that the metadata has released.
     pub fn serve(
+        node: NodeId,
         store: MirrorStore,
+        damage: LogDamage,
         metadata: MetadataClient,
         listener: &Listener,
         tasks: &TaskGroup,
     ) -> Self {
-        let server = Self { store, metadata, stripes: StripeServer::serve(listener) };
+        let server = Self {
+            node,
+            registered: Arc::default(),
+            store,
+            damage,
+            metadata,
+            stripes: StripeServer::serve(listener),
+        };
         WAL_MIRROR.serve_streams(listener, server.clone(), Self::begin);
         WAL_SEAL.serve(listener, server.clone(), |server, _, request| server.seal(request));
         WAL_READ.serve(listener, server.clone(), |server, _, request| server.read(request));
@@ -57,13 +71,18 @@ impl MirrorServer {
         server
     }
 
-    /// Stops mirroring when this `node` shuts down. First waits up to `limit` for all owners to roll to
+    /// Notes the epoch with which this process has registered.
+    pub fn registered(&self, epoch: BrokerEpoch) {
+        self.registered.get_or_init(|| epoch);
+    }
+
+    /// Stops mirroring when this node shuts down. First waits up to `limit` for all owners to roll to
     /// segments without this mirror.
-    pub fn leave(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, ()> {
+    pub fn leave(&self, limit: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let mirrored_here = |segment: &Segment| {
                 segment.state == SegmentState::Open
-                    && segment.members.iter().any(|member| member.node == node)
+                    && segment.members.iter().any(|member| member.node == self.node)
             };
             let mut changes = self.metadata.changes();
             let left = changes.wait_for(|image| !image.segments().any(mirrored_here));
@@ -86,15 +105,23 @@ impl MirrorServer {
         }
         self.may_write(copy).await?;
         let kept = self.store.begin(copy.into()).map_err(|refusal| Declined(refusal.to_string()))?;
-        let stripes = self.stripes;
         Ok(Box::new(move |acks, main| {
-            Box::pin(store_frames(copy.segment, kept, acks, stripes.frames(copy.segment, main)))
+            let frames = self.stripes.frames(copy.segment, main);
+            Box::pin(async move {
+                store_frames(copy.segment, &kept, acks, frames).await;
+                if let Some(damage) = kept.damage() {
+                    self.damage.report(&damage.to_string());
+                }
+            })
         }))
     }
 
     /// Checks in the metadata that the segment is open and mirrored on this disk. This prevents a released
     /// segment from being started again, even if the disk has lost all record of it.
     async fn may_write(&self, copy: Copy) -> Result<(), Declined> {
+        if self.registered.get().is_none() {
+            return Err(Declined("this broker is starting, so its metadata may be outdated".to_owned()));
+        }
         let mut changes = self.metadata.changes();
         let opened_at = LogIndex(copy.segment.get());
         // The guard from `wait_for` holds a read lock on the image, so drop it here. A second read would
@@ -122,18 +149,38 @@ impl MirrorServer {
         }
     }
 
-    async fn seal(self, Seal { copy, epoch }: Seal) -> Result<Sealed, Declined> {
+    async fn seal(self, Seal { copy, epoch, is_short }: Seal) -> Result<Sealed, Declined> {
+        let segment = copy.segment.get();
+        if copy.owner == self.node {
+            return Ok(Sealed::Abstains("the owner is running, and only it can read its WAL".to_owned()));
+        }
+        // The copy of a released segment was deleted on purpose.
+        if is_short && may_be_needed(&self.metadata.image(), segment) {
+            self.damage.report_short(segment);
+        }
         let sealed = match self.store.seal(copy.into(), epoch).await {
-            Ok(tail) => Sealed::from(tail),
+            Ok(tail) if self.registered.get().is_some_and(|at| at.get() < segment) => {
+                SealedTail { completeness: Completeness::Certain, ..tail }.into()
+            }
+            Ok(tail) => tail.into(),
+            Err(MirrorError::OtherDisk { .. }) => self.damage.tail(segment).into(),
+            Err(MirrorError::Abstains { .. }) => SealedTail::LOST.into(),
             Err(refusal) => Sealed::Abstains(refusal.to_string()),
         };
-        debug!(segment = %copy.segment, owner = %copy.owner, epoch, ?sealed, "sealed a mirrored WAL segment");
+        debug!(segment, owner = %copy.owner, epoch, ?sealed, "sealed a mirrored WAL segment");
         Ok(sealed)
     }
 
     async fn read(self, Read { copy, from }: Read) -> Result<Bytes, Declined> {
-        let frames = self.store.read(copy.into(), from, READ_BYTES).await;
-        frames.map(|frames| join_frames(&frames)).map_err(|refusal| Declined(refusal.to_string()))
+        let frames = match self.store.read(copy.into(), from, READ_BYTES).await {
+            Err(MirrorError::OtherDisk { .. }) => self.damage.frames(copy.segment.get(), from, READ_BYTES),
+            Err(damage @ MirrorError::Abstains { .. }) => {
+                self.damage.report(&damage.to_string());
+                Err(damage.to_string())
+            }
+            read => read.map_err(|refusal| refusal.to_string()),
+        };
+        frames.map(|frames| join_frames(&frames)).map_err(Declined)
     }
 
     async fn forget_released(&self) {
@@ -141,6 +188,7 @@ impl MirrorServer {
         loop {
             let image = changes.borrow_and_update().clone();
             self.store.retain(|segment| may_be_needed(&image, segment));
+            self.damage.retain(|segment| may_be_needed(&image, segment));
             if changes.changed().await.is_err() {
                 return;
             }
@@ -154,7 +202,7 @@ fn may_be_needed(image: &Image, segment: u64) -> bool {
 }
 
 /// Stores an owner's frames and acknowledges them, until either side ends the link.
-async fn store_frames(segment: SegmentId, copy: MirrorCopy, mut acks: StreamSender, mut frames: Frames) {
+async fn store_frames(segment: SegmentId, copy: &MirrorCopy, mut acks: StreamSender, mut frames: Frames) {
     let owner = frames.owner();
     let mut progress = copy.progress();
     let refused = loop {

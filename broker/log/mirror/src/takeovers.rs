@@ -14,6 +14,7 @@ use aquifer_image::{Broker, Image};
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_stream::{Copies, Loss, Recoverer, TakeOverError, TakeoverOutcome};
 use aquifer_types::NodeId;
+use aquifer_wal::Undecided;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -32,6 +33,38 @@ const FIRST: u32 = 8;
 const RETRY: Duration = Duration::from_millis(500);
 /// How often the log repeats that a takeover is blocked.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a takeover waits for a confirmation that it can do without. Hosts do not return together after a power failure.
+const CONFIRMATION_WAIT: Duration = Duration::from_secs(20);
+
+/// The failed attempts of one takeover.
+#[derive(Debug, Default)]
+struct Attempts {
+    logged: Option<Instant>,
+    /// When the takeover first lacked only a dispensable confirmation.
+    unconfirmed_since: Option<Instant>,
+}
+
+impl Attempts {
+    /// Notes a failure, and returns whether to log it.
+    fn failed(&mut self, error: &TakeOverError) -> bool {
+        if let TakeOverError::Blocked(blocked) = error
+            && blocked.undecided == (Undecided::Unconfirmed { dispensable: true })
+        {
+            self.unconfirmed_since.get_or_insert_with(Instant::now);
+        }
+        let due = self.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL);
+        if due {
+            self.logged = Some(Instant::now());
+        }
+        due
+    }
+
+    /// The rule for the next attempt.
+    fn loss(&self) -> Loss {
+        let has_waited = self.unconfirmed_since.is_some_and(|since| since.elapsed() >= CONFIRMATION_WAIT);
+        if has_waited { Loss::RefusedAfterWait } else { Loss::Refused }
+    }
+}
 
 /// The takeovers of this broker.
 #[derive(Debug)]
@@ -61,8 +94,7 @@ struct Task<C> {
     /// When each dead broker's takeover may begin again; `None` while one runs.
     not_before: BTreeMap<NodeId, Option<Instant>>,
     blocked: watch::Sender<BTreeMap<NodeId, String>>,
-    /// When a blocked takeover was last logged.
-    logged: BTreeMap<NodeId, Instant>,
+    attempts: BTreeMap<NodeId, Attempts>,
 }
 
 impl<C: Copies + 'static> Takeovers<C> {
@@ -75,7 +107,7 @@ impl<C: Copies + 'static> Takeovers<C> {
             under_way: FuturesUnordered::new(),
             not_before: BTreeMap::new(),
             blocked: blocked.clone(),
-            logged: BTreeMap::new(),
+            attempts: BTreeMap::new(),
         };
         let stopping = tasks.stopping().clone();
         tasks.spawn("takeovers", OnEnd::StopGroup, async move {
@@ -116,7 +148,7 @@ impl<C: Copies + 'static> Takeovers<C> {
                 Some((image.topic(topic)?.name.to_string(), index, end))
             };
             let goes_on_at: Vec<_> = led.into_iter().filter_map(goes_on).collect();
-            if !taken.given_up.is_empty() {
+            if taken.given_up.iter().any(|tail| !tail.is_only_unconfirmed()) {
                 for (topic, partition, offset) in &goes_on_at {
                     warn!(
                         topic,
@@ -142,9 +174,9 @@ impl<C: Copies + 'static> Takeovers<C> {
     /// [`TakeOverError::NotOurs`]: the store belongs to another cluster.
     pub fn recover_own(&self) -> BoxFuture<'_, Result<(), TakeOverError>> {
         Box::pin(async move {
-            let (owner, mut logged) = (self.recoverer.node, None::<Instant>);
+            let (owner, mut attempts) = (self.recoverer.node, Attempts::default());
             while self.recoverer.metadata.image().segments_left_by(owner).next().is_some() {
-                match self.recoverer.take_over(owner, Loss::Refused).await {
+                match self.recoverer.take_over(owner, attempts.loss()).await {
                     Ok(TakeoverOutcome { segments, records, .. }) => {
                         info!(
                             ?segments,
@@ -153,8 +185,7 @@ impl<C: Copies + 'static> Takeovers<C> {
                     }
                     Err(error @ TakeOverError::NotOurs(_)) => return Err(error),
                     Err(error) => {
-                        if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
-                            logged = Some(Instant::now());
+                        if attempts.failed(&error) {
                             warn!(%error, "could not recover the WAL segments from a previous run of this node yet; retrying");
                         }
                         self.blocked.send_modify(|blocked| _ = blocked.insert(owner, error.to_string()));
@@ -195,6 +226,7 @@ impl<C: Copies + 'static> Task<C> {
         let (me, now) = (self.recoverer.node, Instant::now());
         let dead: Vec<_> = dead(image).filter(|owner| *owner != me).collect();
         self.not_before.retain(|owner, begin| begin.is_none() || dead.contains(owner));
+        self.attempts.retain(|owner, _| dead.contains(owner));
         self.blocked.send_if_modified(|blocked| {
             let before = blocked.len();
             blocked.retain(|owner, _| *owner == me || dead.contains(owner));
@@ -206,7 +238,8 @@ impl<C: Copies + 'static> Task<C> {
             }
             let first = !self.not_before.contains_key(&owner);
             self.not_before.insert(owner, None);
-            let recoverer = Arc::clone(&self.recoverer);
+            let (recoverer, loss) =
+                (Arc::clone(&self.recoverer), self.attempts.entry(owner).or_default().loss());
             self.under_way.push(Box::pin(async move {
                 if first {
                     wait_for_turn(&recoverer.metadata, owner, me).await;
@@ -214,7 +247,7 @@ impl<C: Copies + 'static> Task<C> {
                 if !dead_now(&recoverer.metadata.image(), owner) {
                     return (owner, Ok(TakeoverOutcome::default()));
                 }
-                (owner, recoverer.take_over(owner, Loss::Refused).await)
+                (owner, recoverer.take_over(owner, loss).await)
             }));
         }
     }
@@ -222,21 +255,20 @@ impl<C: Copies + 'static> Task<C> {
     fn ended(&mut self, owner: NodeId, result: Result<TakeoverOutcome, TakeOverError>) {
         let late = rank(&self.recoverer.metadata.image(), owner, self.recoverer.node) >= FIRST;
         self.not_before.insert(owner, Some(Instant::now() + if late { LATE_STAGGER } else { RETRY }));
-        let reason = match result {
+        let error = match result {
             Ok(_) => {
-                self.logged.remove(&owner);
+                self.attempts.remove(&owner);
                 self.blocked.send_if_modified(|blocked| blocked.remove(&owner).is_some());
                 return;
             }
             Err(TakeOverError::Overtaken { reason, .. }) => {
                 return info!(%owner, reason, "abandoned the takeover: another broker is performing it, or the WAL segments have changed");
             }
-            Err(error) => error.to_string(),
+            Err(error) => error,
         };
-        let due = self.logged.get(&owner).is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL);
-        if due {
+        let reason = error.to_string();
+        if self.attempts.entry(owner).or_default().failed(&error) {
             warn!(%owner, reason, "could not take over the partitions of a failed broker yet; retrying");
-            self.logged.insert(owner, Instant::now());
         }
         self.blocked.send_modify(|blocked| _ = blocked.insert(owner, reason));
     }

@@ -37,6 +37,9 @@ pub struct LossReport {
     pub node: NodeId,
     /// One sentence for each WAL segment that was truncated to its longest copy.
     pub given_up: Vec<String>,
+    /// Whether a segment was recovered from a copy that looked complete, but that no other copy confirmed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed: bool,
     /// The offset at which each of its partitions continues.
     pub partitions: Vec<ResumeOffset>,
     /// The offsets that were stored only in lost spools.
@@ -128,16 +131,25 @@ pub(crate) async fn accept_loss(
     if let Some(lost) = operations.quorum_lost().await {
         return Err(format!("{lost}. No records were discarded: --accept-loss cannot restore a lost quorum"));
     }
+    let takeovers = takeovers(takeover_watch, node)?;
+    if takeovers.recovers_itself(node) {
+        return Err(format!(
+            "no records were discarded: node {node} is running, and its own WAL may have records that the other copies lack; run this command on that node"
+        ));
+    }
     let AcceptedLoss { taken, goes_on_at } =
-        takeovers(takeover_watch, node)?.accept_loss(node).await.map_err(|error| error.to_string())?;
+        takeovers.accept_loss(node).await.map_err(|error| error.to_string())?;
     let lost = match operations.store.streams() {
         Some(streams) => streams.give_up(LostSpool::Of(node), aquifer_partition::filler).await?,
         None => Vec::new(),
     };
     let goes_on = |(topic, partition, offset)| ResumeOffset { topic, partition, offset };
+    let (unconfirmed, given_up): (Vec<_>, Vec<_>) =
+        taken.given_up.iter().partition(|tail| tail.is_only_unconfirmed());
     Ok(LossReport {
         node,
-        given_up: taken.given_up.iter().map(ToString::to_string).collect(),
+        given_up: given_up.iter().map(ToString::to_string).collect(),
+        unconfirmed: !unconfirmed.is_empty(),
         partitions: goes_on_at.into_iter().map(goes_on).collect(),
         gaps: lost.into_iter().map(Gap::from).collect(),
     })

@@ -8,21 +8,22 @@ use aquifer_disk::{DeviceInfo, Disk, DiskOptions};
 use aquifer_image::{Endpoint, Image};
 use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSettings};
 use aquifer_mirror::{PeerCopies, Takeovers};
-use aquifer_runtime::{Clock, Random};
+use aquifer_runtime::{Clock, DamageReport, Random};
 use aquifer_settings::{Settings, StorageSettings};
 use aquifer_shares::SharesConfig;
 use aquifer_stream::StoreSet;
 use aquifer_types::DiskId;
-use aquifer_wal::{MirrorStoreConfig, OpenError};
+use aquifer_wal::MirrorStoreConfig;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
-use tracing::{error, warn};
+use tracing::warn;
 
 use crate::disk_id;
+use crate::set_aside::SetAside;
 
 /// The directory of the mirror log below `wal.dir`.
 pub(crate) const MIRROR: &str = "mirror";
-/// The directory below `wal.dir` in which a damaged mirror is kept for inspection.
+/// The directory below `wal.dir` in which earlier releases kept a damaged mirror log.
 const DAMAGED_MIRROR: &str = "mirror.damaged";
 
 /// Opens the stores of `store.url` and `store.secondary.url`, without waiting for them to respond.
@@ -110,6 +111,18 @@ impl Machine<'_> {
         }
     }
 
+    fn aside(&self, directory: Directory) -> SetAside {
+        let name = match directory {
+            Directory::Wal => "wal",
+            Directory::Mirror => MIRROR,
+            Directory::Spool => "spool",
+        };
+        SetAside {
+            from: self.path(directory),
+            to: self.storage.wal_dir.join(DamageReport::DIRECTORY).join(name),
+        }
+    }
+
     /// Warns of each user in `cluster.first.users` who cannot log in, because the cluster was founded without that user.
     fn warn_of_missing_users(&self, image: &Image) {
         let scram = &image.security().scram;
@@ -138,6 +151,7 @@ impl Host for Machine<'_> {
         Box::pin(async move {
             let options = DiskOptions { engine: self.storage.engine };
             let disk = aquifer_disk::open(&self.path(directory), &options).await?;
+            self.aside(directory).complete()?;
             if matches!(directory, Directory::Wal) {
                 self.wal_device.get_or_init(|| disk.info().clone());
             }
@@ -149,17 +163,26 @@ impl Host for Machine<'_> {
         Ok(disk_id::of(&self.path(directory), &self.storage.wal_dir, self.random)?)
     }
 
-    fn discard_mirror(&self, damage: &OpenError) -> Result<()> {
-        let kept = self.storage.wal_dir.join(DAMAGED_MIRROR);
-        error!(error = %damage, kept = %kept.display(), "discarding this node's damaged copies of other brokers' WAL segments");
-        if kept.exists() {
-            std::fs::remove_dir_all(&kept)?;
-        }
-        Ok(std::fs::rename(self.path(Directory::Mirror), kept)?)
+    fn set_aside(&self, directory: Directory, disk: Arc<dyn Disk>) -> Result<Arc<dyn Disk>> {
+        self.aside(directory).run()?;
+        Ok(disk)
     }
 
-    fn discarded_mirror(&self) -> Option<PathBuf> {
-        Some(self.storage.wal_dir.join(DAMAGED_MIRROR))
+    fn open_set_aside(&self, directory: Directory) -> BoxFuture<'_, Result<Option<Arc<dyn Disk>>>> {
+        Box::pin(async move {
+            let (path, options) = (self.aside(directory).to, DiskOptions { engine: self.storage.engine });
+            Ok(if path.exists() { Some(aquifer_disk::open(&path, &options).await?) } else { None })
+        })
+    }
+
+    fn set_aside_paths(&self) -> Vec<PathBuf> {
+        let paths =
+            [Directory::Wal, Directory::Mirror, Directory::Spool].map(|directory| self.aside(directory).to);
+        paths.into_iter().chain([self.storage.wal_dir.join(DAMAGED_MIRROR)]).collect()
+    }
+
+    fn damage_report(&self) -> Option<DamageReport> {
+        Some(DamageReport::of(&self.storage.wal_dir))
     }
 
     fn opened(&self, layer: Opened<'_>) {

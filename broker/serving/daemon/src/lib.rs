@@ -33,6 +33,7 @@ pub mod process_use;
 mod readiness;
 mod resources;
 mod sampling;
+mod set_aside;
 
 pub use aquifer_lifecycle::Stop;
 pub use host::open_stores;

@@ -7,9 +7,10 @@ use aquifer_client::MetadataClient;
 use aquifer_disk::Disk;
 use aquifer_image::RegisterBroker;
 use aquifer_mirror::{PeerCopies, Takeovers};
+use aquifer_runtime::DamageReport;
 use aquifer_stream::{StoreSet, Streams};
 use aquifer_types::{ClusterId, DiskId, NodeId};
-use aquifer_wal::{Identity, OpenError};
+use aquifer_wal::Identity;
 use futures::future::BoxFuture;
 
 use crate::Result;
@@ -28,11 +29,18 @@ pub trait Host: Sync {
     /// The id of an open directory of WAL files. An empty or replaced directory has a new id.
     fn disk_id(&self, directory: Directory) -> Result<DiskId>;
 
-    /// Replaces a damaged [`Directory::Mirror`] with an empty one.
-    fn discard_mirror(&self, damage: &OpenError) -> Result<()>;
+    /// Moves the damaged WAL files in `directory`, which is open as `disk`, aside. They replace the files of an earlier call.
+    /// Returns the directory, which is now empty.
+    fn set_aside(&self, directory: Directory, disk: Arc<dyn Disk>) -> Result<Arc<dyn Disk>>;
 
-    /// The directory in which [`discard_mirror`](Self::discard_mirror) keeps the damaged files, if it keeps them.
-    fn discarded_mirror(&self) -> Option<PathBuf>;
+    /// Opens the files that any process has [set aside](Self::set_aside), if they still exist.
+    fn open_set_aside(&self, directory: Directory) -> BoxFuture<'_, Result<Option<Arc<dyn Disk>>>>;
+
+    /// The directories in which damaged files with records may be kept.
+    fn set_aside_paths(&self) -> Vec<PathBuf>;
+
+    /// The report about the disk of `wal.dir`, if the host keeps one.
+    fn damage_report(&self) -> Option<DamageReport>;
 
     /// Reports a layer as soon as it is open. The rest of the start can take long, and operators need answers meanwhile.
     fn opened(&self, layer: Opened<'_>);
@@ -44,7 +52,7 @@ pub trait Host: Sync {
 }
 
 /// A directory of a broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Directory {
     /// The broker's own WAL.
     Wal,

@@ -13,6 +13,7 @@ mod load_meter;
 mod mirrors;
 mod progress;
 pub mod quorum;
+mod repair;
 mod restored;
 mod start;
 mod stop;

@@ -34,7 +34,7 @@ use aquifer_stream::{LostSpool, Mirroring, Recoverer, StoreSet, Streams, Streams
 use aquifer_tier::generation::accept_store_state;
 use aquifer_tier::marker::{until_answered, until_answered_or_missed};
 use aquifer_transactions::Transactions;
-use aquifer_types::{BrokerEpoch, ClusterId, DiskId, NodeId};
+use aquifer_types::{BrokerEpoch, ClusterId, NodeId};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -42,10 +42,11 @@ use tracing::warn;
 use uuid::Uuid;
 
 use crate::config::{BrokerConfig, WalMode};
-use crate::host::{Directory, Host, Opened, identity};
+use crate::host::{Directory, Host, Opened};
 use crate::load_meter::LoadMeter;
 use crate::mirrors::Mirror;
 use crate::progress::logging_waits;
+use crate::repair::{LogDirectory, OpenLog};
 use crate::tasks::Tasks;
 use crate::{Result, quorum, restored, unmirrored};
 
@@ -169,20 +170,17 @@ struct Recovered {
     stores: StoreSet,
     spool: Option<SpoolFiles>,
     disk: Arc<dyn Disk>,
-    disk_id: DiskId,
     /// `None` if acknowledged records do not depend on the WAL. It is then opened once the metadata shows whether it is needed.
-    wal: Option<aquifer_wal::Opened>,
+    wal: Option<OpenLog<aquifer_wal::Opened>>,
 }
 
 struct Registered {
     joined: Joined,
     stores: StoreSet,
     spool: Option<SpoolFiles>,
-    disk: Arc<dyn Disk>,
-    disk_id: DiskId,
     epoch: BrokerEpoch,
     heartbeats: Option<TaskGroup>,
-    wal: aquifer_wal::Opened,
+    wal: OpenLog<aquifer_wal::Opened>,
 }
 
 struct Writable {
@@ -208,7 +206,7 @@ impl Start<'_> {
         self.host.opened(Opened::Metadata(&metadata));
         let mirror = match port {
             Some(port) => {
-                let opening = Mirror::open(self.deps, self.host, port, cluster, &metadata);
+                let opening = Mirror::open(self.deps, self.host, port, &metadata);
                 logging_waits("the recovery of the WAL mirror", String::new, opening).await?
             }
             None => None,
@@ -223,28 +221,27 @@ impl Start<'_> {
         stores.identify(&image).await;
         self.host.opened(Opened::Stores(&stores));
         let disk = self.host.open_disk(Directory::Wal).await?;
-        let disk_id = self.host.disk_id(Directory::Wal)?;
         let wal = match config.mode {
             WalMode::Local | WalMode::Mirror | WalMode::MirrorFast => {
-                let opening = self.open_wal(&joined, disk.clone(), disk_id, false);
+                let opening = self.open_wal(&joined, disk.clone(), false);
                 Some(logging_waits("the recovery of the WAL", String::new, opening).await?)
             }
             WalMode::Object => None,
         };
         // The WAL comes first, because it rejects the directory of another node or cluster.
         let spool = self.open_spool(joined.cluster).await?;
-        if wal.as_ref().is_none_or(|wal| wal.blank) {
+        if wal.as_ref().is_none_or(|wal| wal.log.blank) {
             let (store, limit) = (stores.current(&image), config.streams.store_wait);
             match spool.as_ref().is_some_and(|files| files.limit_bytes() > 0) {
                 true => _ = until_answered_or_missed(store, &joined.metadata, limit).await?,
                 false => until_answered(store, limit).await?,
             }
         }
-        Ok(Recovered { joined, stores, spool, disk, disk_id, wal })
+        Ok(Recovered { joined, stores, spool, disk, wal })
     }
 
     async fn register(&self, recovered: Recovered) -> Result<Registered> {
-        let Recovered { joined, stores, spool, disk, disk_id, wal } = recovered;
+        let Recovered { joined, stores, spool, disk, wal } = recovered;
         let BrokerDeps { config, port, source, tasks, .. } = self.deps;
         let metadata = &joined.metadata;
         // A standalone node has no peer that could send clients here too early.
@@ -265,14 +262,15 @@ impl Start<'_> {
             None => {
                 // An earlier process may have run in another mode, and acknowledged the records of the segments that it listed.
                 let disposable = metadata.image().segments_of(config.node).next().is_none();
-                self.open_wal(&joined, disk.clone(), disk_id, disposable).await?
+                self.open_wal(&joined, disk, disposable).await?
             }
         };
-        Ok(Registered { joined, stores, spool, disk, disk_id, epoch, heartbeats, wal })
+        Ok(Registered { joined, stores, spool, epoch, heartbeats, wal })
     }
 
     async fn open_streams(&self, registered: Registered) -> Result<Writable> {
-        let Registered { joined, stores, spool, disk, disk_id, epoch, heartbeats, wal } = registered;
+        let Registered { joined, stores, spool, epoch, heartbeats, wal } = registered;
+        let OpenLog { log: wal, disk, disk_id, damage } = wal;
         let BrokerDeps { config, clock, port, tasks, .. } = self.deps;
         let (node, metadata) = (config.node, &joined.metadata);
         accept_store_state(&config.streams, &stores, metadata, (node, epoch)).await;
@@ -280,9 +278,9 @@ impl Start<'_> {
         let (mut takeovers, digests) = (None, watch::Sender::default());
         if let Some(port) = port {
             self.offer_mirror(&joined, epoch).await?;
-            let left = OwnCopies::new(node, disk_id, &wal.recovered);
+            let left = OwnCopies::new(node, disk_id, &wal, damage);
             let recoverer = Recoverer {
-                copies: PeerCopies::new(port.peers.clone(), Some(left.clone())),
+                copies: PeerCopies::new(port.peers.clone(), left.clone()),
                 metadata: metadata.clone(),
                 stores: stores.clone(),
                 // A single spool replica would make the records of mirrored segments less durable than they were.
@@ -383,7 +381,7 @@ impl Start<'_> {
         };
         let recovery = Recovery::start(recovery, &tasks.serving);
         let copies = mirror.as_ref().map(|mirror| mirror.server.store().clone());
-        let eraser = Eraser::start(streams.clone(), copies, self.host.discarded_mirror(), &tasks.serving);
+        let eraser = Eraser::start(streams.clone(), copies, self.host.set_aside_paths(), &tasks.serving);
         Broker {
             node,
             epoch,
@@ -445,13 +443,18 @@ impl Start<'_> {
         &self,
         joined: &Joined,
         disk: Arc<dyn Disk>,
-        disk_id: DiskId,
         disposable: bool,
-    ) -> Result<aquifer_wal::Opened> {
-        let config = unmirrored::wal_config(self.deps, &joined.metadata, disposable).await?;
-        let identity = identity(joined.cluster, disk_id, self.deps.config.node);
-        let mut wal = Box::pin(aquifer_wal::open(config, disk, identity)).await?;
-        unmirrored::check(self.deps, &joined.metadata, &mut wal)?;
+    ) -> Result<OpenLog<aquifer_wal::Opened>> {
+        let (deps, host, metadata) = (self.deps, self.host, &joined.metadata);
+        let config = unmirrored::wal_config(deps, metadata, disposable).await?;
+        let directory = LogDirectory { directory: Directory::Wal, deps, host, metadata };
+        let mut wal = directory
+            .open(disk, |disk, identity| Box::pin(aquifer_wal::open(config.clone(), disk, identity)))
+            .await?;
+        unmirrored::check(deps, metadata, &mut wal.log)?;
+        if let Some(finding) = &wal.log.damage {
+            wal.damage.report(finding);
+        }
         Ok(wal)
     }
 
@@ -500,6 +503,7 @@ impl Start<'_> {
         if let Some(mirror) = &joined.mirror
             && config.mode != WalMode::Object
         {
+            mirror.server.registered(broker_epoch);
             let offer = OfferMirror { node: config.node, broker_epoch, disk: mirror.disk };
             joined
                 .metadata

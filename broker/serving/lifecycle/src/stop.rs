@@ -165,7 +165,7 @@ impl Broker {
         until_others_have_stopped(&self.metadata, self.node).await;
         // The copies stay available until their owners have switched to other mirrors.
         if let Some(mirror) = &self.mirror {
-            mirror.server.leave(self.node, LEAVING_LIMIT).await;
+            mirror.server.leave(LEAVING_LIMIT).await;
         }
     }
 }

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 use super::Progress;
 use super::copy_table::LogEntry;
 use super::entry::Frame;
-use crate::{Lsn, SealedTail};
+use crate::{Completeness, Lsn, SealedTail};
 
 /// This mirror's copy of a segment: consecutive frames.
 #[derive(Debug)]
@@ -24,8 +24,7 @@ pub(crate) struct Copy {
     pub(crate) damage: Option<String>,
     /// A frame could not be read back from the store's log, so the copy's frames are not rewritten.
     pub(crate) unreadable: bool,
-    /// The copy may have been longer, as the log's last bytes were damaged when this mirror started.
-    doubtful: bool,
+    completeness: Completeness,
     commit: u64,
     whole_end: u64,
     trimmed: u64,
@@ -66,8 +65,8 @@ impl StoredFrame {
 }
 
 impl Copy {
-    /// An empty copy.
-    pub(crate) fn new(owner: u32, open: bool, doubtful: bool) -> Self {
+    /// An empty copy. It is `open` if this process receives the segment from its first frame on.
+    pub(crate) fn new(owner: u32, open: bool) -> Self {
         Self {
             owner,
             frames: VecDeque::new(),
@@ -77,7 +76,7 @@ impl Copy {
             seal: None,
             damage: None,
             unreadable: false,
-            doubtful,
+            completeness: if open { Completeness::Certain } else { Completeness::Recovered },
             commit: 0,
             whole_end: 0,
             trimmed: 0,
@@ -188,7 +187,7 @@ impl Copy {
 
     /// The answer to a seal.
     pub(crate) fn tail(&self) -> SealedTail {
-        SealedTail { end: Lsn(self.whole_end), commit: Lsn(self.commit), doubtful: self.doubtful }
+        SealedTail { end: Lsn(self.whole_end), commit: Lsn(self.commit), completeness: self.completeness }
     }
 
     /// Stored frames from index `from` on, until they exceed `max_bytes`. At least one, if there is any.
@@ -219,10 +218,10 @@ impl RecoveredFrames {
     ///
     /// The store's log is trimmed only of entries that no copy needs. So missing frames were trimmed by their owner, or the whole segment
     /// was released, unless a part of the log is `lost`.
-    pub(crate) fn copy(self, doubtful: bool, lost: bool) -> Copy {
+    pub(crate) fn copy(self, lost: bool) -> Copy {
         let owner = self.frames.values().next().map(|(_, frame)| frame.header.identity.owner);
         let owner = owner.or(self.seal.map(|(owner, _)| owner)).unwrap_or_default();
-        let mut copy = Copy::new(owner, false, doubtful);
+        let mut copy = Copy::new(owner, false);
         copy.seal = self.seal.map(|(_, seal)| seal);
         let last = self.frames.keys().next_back().copied();
         let mut first = last.unwrap_or_default();
@@ -262,15 +261,15 @@ mod tests {
     fn missing_frames_are_damage_only_if_a_part_of_the_log_is_lost() {
         let fourth = Frame::empty(3, 5, 3, 0);
         let frames = [fourth.clone(), Frame::empty(3, 5, 4, fourth.checksum)];
-        assert_eq!(found(&frames).copy(false, false).damage, None, "the log was trimmed");
-        let damage = found(&frames).copy(false, true).damage;
+        assert_eq!(found(&frames).copy(false).damage, None, "the log was trimmed");
+        let damage = found(&frames).copy(true).damage;
         assert_eq!(damage.as_deref(), Some("frame 2 and all earlier frames are missing"));
     }
 
     #[test]
     fn a_frame_that_does_not_follow_the_one_before_is_damage() {
         let frames = [Frame::empty(3, 5, 0, 0), Frame::empty(3, 5, 1, 7)];
-        let damage = found(&frames).copy(false, false).damage;
+        let damage = found(&frames).copy(false).damage;
         assert_eq!(damage.as_deref(), Some("frame 1 does not follow the previous frame"));
     }
 }

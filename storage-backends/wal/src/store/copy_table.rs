@@ -6,7 +6,7 @@ use tokio::sync::watch;
 use super::copy::{Copy, RecoveredFrames, Seal, StoredFrame};
 use super::entry::{Entry, Frame};
 use super::{MirrorError, MirrorStoreConfig, Progress};
-use crate::{Absence, Lsn, Recovered, Verdict};
+use crate::{Lsn, Recovered};
 
 /// The epoch and the owner of the seal that marks a copy as discarded. A release that takes it for an ordinary seal also rejects every
 /// recovery from the copy, and fences no real owner.
@@ -22,8 +22,6 @@ pub(crate) struct CopyTable {
     needed: BTreeMap<Lsn, LogEntry>,
     /// The newest epoch that has fenced each owner.
     fenced: BTreeMap<u32, u64>,
-    /// Copies may be missing, as the log's last bytes were damaged when this mirror started.
-    doubtful: bool,
 }
 
 /// An entry of the log.
@@ -38,11 +36,9 @@ pub(crate) enum LogEntry {
 impl CopyTable {
     /// Restores the copies from the recovered log. They take no more frames, as their owners have rolled to other segments.
     pub(crate) fn recover(config: MirrorStoreConfig, recovered: Recovered) -> Result<Self, String> {
-        // Damage in any earlier run counts, because a copy that was truncated then is still truncated.
-        let doubtful = recovered.segments.iter().any(|run| run.verdict == Verdict::DamagedLast);
-        let lost = recovered.absence == Absence::Unknown;
+        let lost = recovered.incomplete;
         let (copies, needed, fenced) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        let mut table = Self { config, copies, needed, fenced, doubtful };
+        let mut table = Self { config, copies, needed, fenced };
         let mut found = BTreeMap::<u64, RecoveredFrames>::new();
         for (place, record) in recovered.segments.into_iter().flat_map(|segment| segment.records) {
             match Entry::read(place, record)? {
@@ -57,7 +53,7 @@ impl CopyTable {
             }
         }
         for (segment, found) in found {
-            let mut copy = found.copy(doubtful, lost);
+            let mut copy = found.copy(lost);
             copy.trim();
             if copy.seal.is_some_and(|seal| seal.epoch == DISCARDED_EPOCH) {
                 let damage = "a frame could not be read from the mirror log".to_owned();
@@ -107,7 +103,7 @@ impl CopyTable {
         if taken + window > limit {
             return Err(MirrorError::NoRoom { segment, owner, taken, limit });
         }
-        let copy = Copy::new(owner, true, false);
+        let copy = Copy::new(owner, true);
         copy.grant(window);
         self.copies.insert(segment, copy);
         Ok(())
@@ -171,7 +167,7 @@ impl CopyTable {
         epoch: u64,
         append: impl FnOnce(Entry) -> Result<Lsn, MirrorError>,
     ) -> Result<Lsn, MirrorError> {
-        let copy = self.copies.entry(segment).or_insert_with(|| Copy::new(owner, false, self.doubtful));
+        let copy = self.copies.entry(segment).or_insert_with(|| Copy::new(owner, false));
         if let Some(discarded) = copy.seal.filter(|seal| seal.epoch == DISCARDED_EPOCH) {
             self.fence(owner, epoch);
             return Ok(discarded.place);
@@ -200,7 +196,7 @@ impl CopyTable {
         }
         match self.copies.get(&segment) {
             Some(copy) if copy.seal.is_some() => Ok(copy),
-            _ => Err(MirrorError::Abstains { segment, reason: "the copy was not sealed".to_owned() }),
+            _ => Err(MirrorError::NotSealed { segment }),
         }
     }
 
@@ -344,7 +340,7 @@ fn log_damage(segment: u64, damage: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::RecoveredSegment;
+    use crate::{RecoveredSegment, Verdict};
 
     /// The mirror's log is trimmed up to the first entry that is still needed, of whatever segment.
     #[test]
@@ -370,7 +366,7 @@ mod tests {
         assert_eq!(records.len(), 2);
 
         let run = RecoveredSegment { id: 1, records, end: Lsn(3), verdict: Verdict::Clean };
-        let recovered = Recovered { segments: vec![run], absence: Absence::Certain };
+        let recovered = Recovered { segments: vec![run], incomplete: false };
         let mut table = CopyTable::recover(MirrorStoreConfig::default(), recovered).expect("readable");
         for (owner, segment) in [(2, 10), (3, 11)] {
             table.seal(owner, segment, 20, |_| Ok(Lsn(3))).expect("sealed");

@@ -25,6 +25,12 @@ pub enum MirrorError {
         /// The segment.
         segment: u64,
     },
+    /// The copy cannot be read, because it is not sealed or was released.
+    #[error("this mirror has no sealed copy of segment {segment}")]
+    NotSealed {
+        /// The segment.
+        segment: u64,
+    },
     /// A frame is missing before this one.
     #[error("received frame {found} of segment {segment}, but expected frame {expected}")]
     NotNext {

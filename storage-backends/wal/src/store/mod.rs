@@ -34,8 +34,7 @@ use tokio::sync::{Notify, watch};
 
 use self::copy::StoredFrame;
 use self::copy_table::CopyTable;
-use self::entry::Entry;
-pub(crate) use self::entry::Frame;
+pub(crate) use self::entry::{Entry, Frame};
 pub use self::error::MirrorError;
 use self::read_back::{FrameReader, ReadError};
 use crate::{Identity, Lsn, OpenError, SealedTail, Usage, Wal, WalConfig, WalDead};
@@ -144,8 +143,8 @@ impl MirrorStore {
     /// Opens the store, and recovers the copies of an earlier process.
     ///
     /// # Errors
-    /// As for an owner's log. After [`OpenError::Corrupt`] the mirror must continue with an empty directory and another disk uuid, as
-    /// copies are damaged.
+    /// As for an owner's log. After [damage](OpenError::is_damage), the mirror must continue with an empty directory and another
+    /// disk uuid.
     pub async fn open(
         config: MirrorStoreConfig,
         disk: Arc<dyn Disk>,

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use aquifer_disk::DiskError;
-use aquifer_wal::{Absence, Corruption, LossPoint, LostRange, Lsn, Needed, OpenError, Verdict};
+use aquifer_wal::{Corruption, LossPoint, LostRange, Lsn, Needed, OpenError, Verdict};
 
 use crate::machine::{Machine, flat, record, tag, tags};
 use tokio::time::{sleep, timeout};
@@ -67,7 +67,7 @@ async fn only_what_is_needed_is_brought_back_and_all_of_it_counts() {
 #[tokio::test(start_paused = true)]
 async fn a_segment_whose_beginning_is_damaged_is_not_taken_for_one_that_never_was() {
     let mut machine = ten_frames().await;
-    assert_eq!(machine.open().await.expect("whole").recovered.absence, Absence::Certain);
+    assert!(!machine.open().await.expect("whole").recovered.incomplete);
     machine.disk.rot(FIRST_FILE, 60, 1);
     let corruption = corruption(&machine).await;
     assert_eq!((corruption.position, corruption.at), (0, LossPoint { segment: 10, sequence: 0 }));

@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use aquifer_image::{Broker, Image, Segment, SegmentEnd, SegmentState};
 use aquifer_types::{LogIndex, NodeId};
-use aquifer_wal::{CopyOf, Lsn, Member, Record, SealedTail, Undecided, choose};
+use aquifer_wal::{Completeness, CopyOf, Lsn, Member, Record, SealedTail, Undecided, choose, longest};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
+use tracing::warn;
 
 use super::{Blocked, Copies, DiscardedTail, Loss, TakeOverError};
 
-/// How long to wait for the other copies once enough have answered. A disk that has lost synced writes has a shorter copy that looks
-/// intact. A broker that counts as dead may be restarting, and answer too.
+/// How long to wait for the other copies once enough have answered. They can have records that were acknowledged with `acks=1`,
+/// and the comparison reveals bad disks. A broker that counts as dead may be restarting, and answer too.
 const OTHER_ANSWERS: Duration = Duration::from_millis(50);
 /// The wait that applies while a live broker has not responded. That broker must first sync the seal to its
 /// disk.
@@ -30,6 +31,8 @@ pub(super) struct Tail {
 struct CopyResponses {
     sealed: Vec<(Member, SealedTail)>,
     silent: Vec<(Member, String)>,
+    /// The largest committed end that any copy has reported, even one that could not be read afterwards.
+    commit: Lsn,
 }
 
 /// Seals all copies, and reads the longest one.
@@ -42,19 +45,19 @@ pub(super) async fn find<C: Copies>(
     let mut answers = CopyResponses::default();
     answers.ask_missing(copies, image, segment).await;
     loop {
-        let decided = decide(segment, &answers.sealed);
-        let (chosen, given_up) = match decided {
-            Ok(chosen) => (Some(chosen), None),
-            Err(undecided) if loss == Loss::Refused => {
-                return Err(Blocked::error(image, segment, undecided, answers.silent));
+        let chosen = longest(&answers.sealed).filter(|(_, tail)| tail.end > Lsn(0));
+        let given_up = match (answers.decide(segment), loss) {
+            (Ok(()), _) => None,
+            (Err(Undecided::Unconfirmed { dispensable: true }), Loss::RefusedAfterWait) => {
+                warn!(owner = %segment.owner, segment = %segment.id, "continuing a takeover without the WAL copies that have not responded; no loss is known");
+                None
             }
-            Err(undecided) => {
-                (answers.sealed.iter().max_by_key(|(_, tail)| tail.end).copied(), Some(undecided))
-            }
+            (Err(undecided), Loss::Accepted) => Some(undecided),
+            (Err(undecided), _) => return Err(Blocked::error(image, segment, undecided, answers.unusable())),
         };
         let records = match chosen {
             None => Vec::new(),
-            Some((member, _)) => match copies.records(member, copy(segment, member)).await {
+            Some((member, tail)) => match copies.records(member, copy(segment, member), tail.end).await {
                 Ok(records) => records,
                 // A copy that cannot be read does not count: ask the others, and choose again.
                 Err(error) => {
@@ -65,6 +68,10 @@ pub(super) async fn find<C: Copies>(
                 }
             },
         };
+        for member in answers.short_copies(segment, &records) {
+            warn!(node = member.node, segment = %segment.id, "the disk of a node has an outdated or truncated copy of a WAL segment; using a longer copy");
+            copies.report_short(member, copy(segment, member), epoch(image, segment)).await;
+        }
         let end = chosen.map_or(Lsn(0), |(_, tail)| tail.end);
         return Ok(tail(segment, end, records, given_up));
     }
@@ -86,26 +93,6 @@ fn tail(segment: &Segment, end: Lsn, mut records: Vec<(Lsn, Record)>, undecided:
     Tail { end: SegmentEnd { segment: segment.id, sealed_at, end_lsn }, records, given_up }
 }
 
-/// Chooses the copy that determines the segment's end.
-fn decide(segment: &Segment, sealed: &[(Member, SealedTail)]) -> Result<(Member, SealedTail), Undecided> {
-    let (member, tail) = choose(segment.copies(), segment.needed_copies(), sealed)?;
-    match segment.state {
-        SegmentState::Closed { end_lsn }
-            if tail.end.0 < end_lsn && !without_frames(segment, end_lsn, tail) =>
-        {
-            Err(Undecided::Short { end: tail.end, commit: Lsn(end_lsn) })
-        }
-        _ => Ok((member, tail)),
-    }
-}
-
-/// Whether the copy shows that nothing was acknowledged in the segment, as it has no frames. A doubtful copy may have lost some: it counts
-/// only if the segment ends where it begins.
-fn without_frames(segment: &Segment, end_lsn: u64, tail: SealedTail) -> bool {
-    let is_empty = segment.continues.is_some_and(|(_, base)| base == end_lsn);
-    SealedTail { doubtful: false, ..tail } == SealedTail::default() && (is_empty || !tail.doubtful)
-}
-
 /// The epoch of the seals.
 fn epoch(image: &Image, segment: &Segment) -> u64 {
     match segment.state {
@@ -118,6 +105,51 @@ fn epoch(image: &Image, segment: &Segment) -> u64 {
 }
 
 impl CopyResponses {
+    /// Checks that the longest copy has all acknowledged records.
+    fn decide(&self, segment: &Segment) -> Result<(), Undecided> {
+        let base = segment.continues.map(|(_, base)| Lsn(base));
+        let end = longest(&self.sealed).map(|(_, tail)| tail.end).max(base).unwrap_or_default();
+        let commit = self.committed(segment);
+        // The metadata proves where a closed segment ends.
+        if matches!(segment.state, SegmentState::Closed { .. }) && end >= commit {
+            return Ok(());
+        }
+        // The metadata does not show where the first segment of a process begins, so it may have ended without a frame.
+        let may_be_empty = base.is_none() && end.max(self.commit) == Lsn(0);
+        match choose(segment.copies(), segment.needed_copies(), &self.sealed) {
+            Err(too_few @ Undecided::TooFew { .. }) => Err(too_few),
+            _ if end < commit && !may_be_empty => Err(Undecided::Short { end, commit }),
+            chosen => chosen.map(drop),
+        }
+    }
+
+    /// The LSN below which records are known to have been committed.
+    fn committed(&self, segment: &Segment) -> Lsn {
+        match segment.state {
+            SegmentState::Closed { end_lsn } => Lsn(end_lsn),
+            SegmentState::Open | SegmentState::Sealing { .. } => self.commit,
+        }
+    }
+
+    /// The copies that look intact, but lack one of `records` that they had synced before its commit.
+    fn short_copies(&self, segment: &Segment, records: &[(Lsn, Record)]) -> Vec<Member> {
+        let last = records.iter().map(|(lsn, _)| *lsn).rfind(|lsn| *lsn < self.committed(segment));
+        let is_short = |(member, tail): &&(Member, SealedTail)| {
+            let had_synced =
+                segment.needed_copies() == segment.copies() || member.node == segment.owner.get();
+            had_synced && tail.completeness == Completeness::Recovered && Some(tail.end) <= last
+        };
+        self.sealed.iter().filter(is_short).map(|(member, _)| *member).collect()
+    }
+
+    /// The copies that do not count, each with the reason.
+    fn unusable(mut self) -> Vec<(Member, String)> {
+        let damaged = self.sealed.iter().filter(|(_, tail)| tail.completeness == Completeness::Damaged);
+        let reason = "its copy is damaged, or its disk was replaced";
+        self.silent.extend(damaged.map(|(member, _)| (*member, reason.to_owned())));
+        self.silent
+    }
+
     /// Concurrently queries all copies that have not responded yet. After enough responses, it waits a little
     /// longer to include late ones.
     async fn ask_missing<C: Copies>(&mut self, copies: &C, image: &Image, segment: &Segment) {
@@ -138,11 +170,13 @@ impl CopyResponses {
             let Some((member, answer)) = answer else { break };
             missing.retain(|other| *other != member);
             match answer {
-                Ok(tail) => self.sealed.push((member, tail)),
+                Ok(tail) => {
+                    self.commit = self.commit.max(tail.commit);
+                    self.sealed.push((member, tail));
+                }
                 Err(error) => self.silent.push((member, error.to_string())),
             }
-            let doubtful = self.sealed.iter().any(|(_, tail)| tail.doubtful);
-            decided = match !doubtful && decide(segment, &self.sealed).is_ok() {
+            decided = match self.decide(segment).is_ok() {
                 true => decided.or_else(|| Some(Instant::now())),
                 false => None,
             };
@@ -176,79 +210,4 @@ fn copy(segment: &Segment, member: Member) -> CopyOf {
 }
 
 #[cfg(test)]
-mod tests {
-    use aquifer_image::{
-        Bootstrap, Command, Endpoint, FenceBroker, RegisterBroker, SecurityProtocol, SegmentMember,
-    };
-    use aquifer_types::{BrokerEpoch, ClusterId, DiskId, SegmentId};
-    use uuid::Uuid;
-
-    use super::*;
-    use crate::takeover::CopyError;
-
-    /// Copies without records. The copy on node `n` reports its end after `n - 1` times 20 ms.
-    struct Ends([Option<u64>; 3]);
-
-    impl Copies for Ends {
-        async fn seal(&self, member: Member, _: CopyOf, _: u64) -> Result<SealedTail, CopyError> {
-            tokio::time::sleep(Duration::from_millis(20) * (member.node - 1)).await;
-            match self.0[member.node as usize - 1] {
-                Some(end) => Ok(SealedTail { end: Lsn(end), ..SealedTail::default() }),
-                None => std::future::pending().await,
-            }
-        }
-
-        async fn records(&self, _: Member, _: CopyOf) -> Result<Vec<(Lsn, Record)>, CopyError> {
-            Ok(Vec::new())
-        }
-    }
-
-    /// Finds the end of a segment whose acknowledgements need all three copies. Also returns the time taken.
-    async fn end(ends: [Option<u64>; 3]) -> (u64, Duration) {
-        let member = |node| SegmentMember { node: NodeId(node), disk: DiskId::ZERO };
-        let segment = Segment {
-            id: SegmentId(9),
-            owner: NodeId(1),
-            broker_epoch: BrokerEpoch(8),
-            disk: DiskId::ZERO,
-            members: vec![member(2), member(3)],
-            state: SegmentState::Sealing { at: LogIndex(10) },
-            needed: 0,
-            continues: None,
-            reached_lsn: 0,
-        };
-        let mut image = Image::new();
-        image.apply(LogIndex(1), &Bootstrap::new(ClusterId(Uuid::nil())).into()).expect("new");
-        for node in 1..=3 {
-            image.apply(LogIndex(1 + u64::from(node)), &register(node)).expect("registers");
-        }
-        // The broker with the last copy is dead.
-        let fence = FenceBroker { node: NodeId(3), broker_epoch: BrokerEpoch(4) };
-        image.apply(LogIndex(5), &fence.into()).expect("fenced");
-        let start = Instant::now();
-        let tail = find(&Ends(ends), &image, &segment, Loss::Refused).await.expect("one is enough");
-        (tail.end.end_lsn, start.elapsed())
-    }
-
-    fn register(node: u32) -> Command {
-        let endpoint = Endpoint {
-            listener: "PLAINTEXT".to_owned(),
-            host: "localhost".to_owned(),
-            port: 9092,
-            security: SecurityProtocol::Plaintext,
-        };
-        let incarnation = Uuid::from_u128(node.into());
-        RegisterBroker::new(NodeId(node), incarnation, vec![endpoint], None).into()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_short_copy_is_not_chosen_before_the_others_could_answer() {
-        assert_eq!(end([Some(3), Some(7), Some(9)]).await, (9, Duration::from_millis(40)));
-        assert_eq!(
-            end([Some(7), Some(7), None]).await,
-            (7, OTHER_ANSWERS),
-            "a dead broker is not waited for as long"
-        );
-        assert_eq!(end([Some(7), None, None]).await, (7, LIVE_ANSWERS));
-    }
-}
+mod tests;

@@ -65,12 +65,16 @@ pub trait Copies: Send + Sync {
         epoch: u64,
     ) -> impl Future<Output = Result<SealedTail, CopyError>> + Send;
 
-    /// Reads the records of a sealed copy, in order. Offloaded ones may be missing.
+    /// Reads the records of a sealed copy, in order. Offloaded ones may be missing. Fails if the copy no longer reaches `end`.
     fn records(
         &self,
         member: Member,
         of: CopyOf,
+        end: Lsn,
     ) -> impl Future<Output = Result<Vec<(Lsn, Record)>, CopyError>> + Send;
+
+    /// Reports to a member that its sealed copy lacks records which it had synced, so that it marks its disk as suspect.
+    fn report_short(&self, member: Member, of: CopyOf, epoch: u64) -> impl Future<Output = ()> + Send;
 }
 
 /// Why a copy gave no usable response. The text is for the operator.
@@ -79,7 +83,7 @@ pub enum CopyError {
     /// The copy may respond later. Implementations must apply a timeout.
     #[error("no response: {0}")]
     Unreachable(String),
-    /// The copy is lost, damaged or on another disk.
+    /// The member has rejected the request, or its response is invalid.
     #[error("its copy cannot be used for recovery: {0}")]
     Abstains(String),
 }
@@ -119,6 +123,8 @@ impl<C> fmt::Debug for Recoverer<C> {
 pub enum Loss {
     /// No loss is allowed, so too few copies are an error.
     Refused,
+    /// The same, but the takeover has waited long enough for a [dispensable](aquifer_wal::Undecided::Unconfirmed) confirmation.
+    RefusedAfterWait,
     /// An operator accepts the loss. Use the longest copy that responds.
     Accepted,
 }
@@ -178,7 +184,11 @@ impl<C: Copies> Recoverer<C> {
         let object = command.objects.first().map(|recovered| recovered.object);
         self.propose(owner, command.into(), object).await?;
         for lost in &given_up {
-            warn!(%owner, %lost, "accepted data loss: discarded records that no reachable WAL copy contains");
+            if lost.is_only_unconfirmed() {
+                warn!(%owner, segment = %lost.segment, "an operator continued a takeover with an unconfirmed WAL copy; no loss is known");
+            } else {
+                warn!(%owner, %lost, "accepted data loss: discarded records that no reachable WAL copy contains");
+            }
         }
         let partitions = first_assigned + self.assign_remaining(owner).await;
         info!(%owner, ?segments, records, partitions, "completed the takeover of a broker's WAL segments");
@@ -229,7 +239,7 @@ impl<C: Copies> Recoverer<C> {
             segments.sort_by_key(|(id, _)| *id);
         }
         let gaps = match loss {
-            Loss::Refused => Gaps::Refused,
+            Loss::Refused | Loss::RefusedAfterWait => Gaps::Refused,
             Loss::Accepted => Gaps::GivenUp,
         };
         let records = segments.into_iter().flat_map(|(_, records)| records);
@@ -246,7 +256,7 @@ impl<C: Copies> Recoverer<C> {
             let (own, copy) = ends::own_copy(segment);
             // The current segment has no copy yet, and neither does a segment on a wiped disk. Missing
             // records are detected later as a gap.
-            if let Ok(records) = self.copies.records(own, copy).await {
+            if let Ok(records) = self.copies.records(own, copy, Lsn(0)).await {
                 segments.push((segment.id, records));
             }
         }

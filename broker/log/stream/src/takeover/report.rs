@@ -94,6 +94,18 @@ impl fmt::Display for Blocked {
         for (member, reason) in silent {
             write!(f, "; {member}: {reason}")?;
         }
+        match undecided {
+            Undecided::Unconfirmed { dispensable: true } => {
+                return f.write_str(". If no other copy responds, the takeover soon continues automatically");
+            }
+            Undecided::Unconfirmed { dispensable: false } => {
+                return write!(
+                    f,
+                    ". Start one of these nodes. If they are lost permanently, continue with the available copy by running `aquifer recover {owner} --accept-loss`"
+                );
+            }
+            Undecided::TooFew { .. } | Undecided::Short { .. } => {}
+        }
         f.write_str(". The affected records are in")?;
         for (topic, partition, offset) in from.iter().take(NAMED) {
             write!(f, " {topic}-{partition} from offset {offset},")?;
@@ -134,6 +146,13 @@ pub struct DiscardedTail {
     pub end: Lsn,
     /// Why its true end is not known.
     pub undecided: Undecided,
+}
+
+impl DiscardedTail {
+    /// Whether the copies looked complete, so that records are lost only if a disk has lost them unnoticed.
+    pub fn is_only_unconfirmed(&self) -> bool {
+        matches!(self.undecided, Undecided::Unconfirmed { .. })
+    }
 }
 
 impl fmt::Display for DiscardedTail {

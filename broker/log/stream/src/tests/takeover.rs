@@ -51,7 +51,7 @@ impl Copies for Stores {
         self.of(member)?.seal(of, epoch).await.map_err(said)
     }
 
-    async fn records(&self, member: Member, of: CopyOf) -> Result<Vec<(Lsn, Record)>, CopyError> {
+    async fn records(&self, member: Member, of: CopyOf, end: Lsn) -> Result<Vec<(Lsn, Record)>, CopyError> {
         if member.node == OWNER.get() {
             let own = self.1.get(&of.segment).cloned();
             return own.ok_or_else(|| CopyError::Abstains("nothing of it".to_owned()));
@@ -60,10 +60,14 @@ impl Copies for Stores {
         loop {
             let part = self.of(member)?.read(of, frames.len(), 1 << 16).await.map_err(said)?;
             if part.is_empty() {
-                return aquifer_wal::records(of.segment, frames).map_err(CopyError::Abstains);
+                return aquifer_wal::records(of.segment, frames, end).map_err(CopyError::Abstains);
             }
             frames.extend(part);
         }
+    }
+
+    async fn report_short(&self, member: Member, _: CopyOf, _: u64) {
+        panic!("the intact copy of {member} was reported");
     }
 }
 

@@ -7,7 +7,7 @@ use aquifer_disk::{SimulatedDisk, SimulatedFaults};
 use aquifer_runtime::TaskGroup;
 use aquifer_wal::{
     CopyOf, Ensemble, Identity, Lsn, Member, MirrorError, MirrorStore, MirrorStoreConfig, OpenError, Record,
-    SealedTail, Undecided, Wal, WalConfig, choose, open, records,
+    SealedTail, Undecided, Wal, WalConfig, choose, longest, open, records,
 };
 
 use super::link::{Link, Wire};
@@ -193,7 +193,11 @@ impl Cluster {
                     Err(other) => panic!("{other}"),
                 }
             }
-            let (chosen, _) = choose(listed.members.len() + 1, listed.needed, &answers)?;
+            let (chosen, tail) = match choose(listed.members.len() + 1, listed.needed, &answers) {
+                // These disks lose nothing, so even an unconfirmed copy must be complete.
+                Err(Undecided::Unconfirmed { .. }) => longest(&answers).expect("a copy has answered"),
+                chosen => chosen?,
+            };
             let host = self.hosts.iter().find(|host| host.member() == chosen).expect("it answered");
             let store = host.store.as_ref().expect("it answered");
             let of = CopyOf { segment, owner: IDENTITY.owner, disk: chosen.disk };
@@ -206,7 +210,7 @@ impl Cluster {
                 frames.extend(part);
             }
             let end = listed.end.unwrap_or(Lsn(u64::MAX));
-            let records = records(segment, frames).expect("a clean copy");
+            let records = records(segment, frames, tail.end).expect("a clean copy");
             found.extend(records.into_iter().filter(|(lsn, _)| *lsn < end).map(|(lsn, r)| (lsn.0, r)));
         }
         Ok(found)

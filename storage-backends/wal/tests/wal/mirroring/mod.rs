@@ -7,3 +7,4 @@ mod link;
 mod read_back;
 mod reservations;
 mod rolls;
+mod salvage;

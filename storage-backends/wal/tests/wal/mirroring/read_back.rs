@@ -35,12 +35,12 @@ fn large() -> WalConfig {
 }
 
 /// Each owner of these tests has one segment, whose id is the owner's.
-fn copy_of(owner: u32) -> CopyOf {
+pub(super) fn copy_of(owner: u32) -> CopyOf {
     CopyOf { segment: owner.into(), owner, disk: DISK }
 }
 
 /// The frames of an owner that commits `count` records of `bytes` bytes one after the other.
-async fn frames_of(owner: u32, count: u64, bytes: usize) -> Vec<Bytes> {
+pub(super) async fn frames_of(owner: u32, count: u64, bytes: usize) -> Vec<Bytes> {
     let (frames, tasks) = (Arc::new(Mutex::new(Vec::new())), TaskGroup::new());
     let disk = SimulatedDisk::new(1, SimulatedFaults::default()).attach().expect("free");
     let opened = open(large(), disk, Identity { owner, ..IDENTITY }).await.expect("opens");
@@ -59,22 +59,22 @@ async fn frames_of(owner: u32, count: u64, bytes: usize) -> Vec<Bytes> {
 }
 
 /// The frames that a copy keeps. The first frame of a segment has no records, so it is trimmed immediately.
-fn untrimmed(frames: &[Bytes]) -> &[Bytes] {
+pub(super) fn untrimmed(frames: &[Bytes]) -> &[Bytes] {
     &frames[1..]
 }
 
-struct Host {
-    disk: SimulatedDisk,
-    store: MirrorStore,
+pub(super) struct Host {
+    pub(super) disk: SimulatedDisk,
+    pub(super) store: MirrorStore,
     _tasks: TaskGroup,
 }
 
 impl Host {
-    async fn new(wal: WalConfig) -> Self {
+    pub(super) async fn new(wal: WalConfig) -> Self {
         Self::on(SimulatedDisk::new(2, SimulatedFaults::default()), wal).await
     }
 
-    async fn on(disk: SimulatedDisk, wal: WalConfig) -> Self {
+    pub(super) async fn on(disk: SimulatedDisk, wal: WalConfig) -> Self {
         let (config, tasks) = (MirrorStoreConfig { wal, segments: 2 }, TaskGroup::new());
         let identity = Identity { disk: DISK, owner: 100, ..IDENTITY };
         let store = MirrorStore::open(config, disk.attach().expect("free"), identity, &tasks).await;
@@ -82,7 +82,7 @@ impl Host {
     }
 
     /// Stores a whole copy, one frame of the log for each frame.
-    async fn store(&self, owner: u32, frames: &[Bytes]) -> MirrorCopy {
+    pub(super) async fn store(&self, owner: u32, frames: &[Bytes]) -> MirrorCopy {
         let copy = self.store.begin(copy_of(owner)).expect("begun");
         for frame in frames {
             copy.append(frame.clone()).expect("accepted");

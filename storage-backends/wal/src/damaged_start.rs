@@ -1,4 +1,4 @@
-//! Determines why a recovered log lacks a segment.
+//! Finds a segment whose first frame is damaged.
 
 use aquifer_disk::BLOCK;
 
@@ -8,18 +8,6 @@ use crate::recovery::Scanner;
 use crate::ring::RingFile;
 use crate::verdict::FrameLocation;
 use crate::{LossPoint, OpenError};
-
-/// The reason why a log does not have a segment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Absence {
-    /// Nothing of it ever became durable here, or all of it was trimmed.
-    Certain,
-    /// Probably the same. But there are damaged bytes, which may have belonged to it.
-    Doubtful,
-    /// Unknown, as there was no log, or a part of it is lost.
-    #[default]
-    Unknown,
-}
 
 /// Whole frames in a file that begins with a damaged one.
 #[derive(Debug)]
@@ -40,12 +28,11 @@ impl Scanner<'_> {
             if start.iter().all(|byte| *byte == 0) {
                 continue;
             }
-            self.absence = self.absence.max(Absence::Doubtful);
             let Some(found) = damaged_start(&file, newest).await? else { continue };
             if found.end <= self.trimmed {
                 continue;
             }
-            self.absence = Absence::Unknown;
+            self.incomplete = true;
             if found.oldest_in_flight > 0 {
                 let at = LossPoint { segment: found.segment, sequence: 0 };
                 let spot = FrameLocation { path: file.file.path(), position: 0, at };
