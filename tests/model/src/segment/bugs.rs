@@ -19,6 +19,14 @@ pub enum Bug {
     ClosesUncompared,
     /// A recovery decides with one trustworthy response fewer than required.
     TooFewAnswers,
+    /// A copy that was read from its disk after a restart counts like a copy whose process has kept running.
+    TrustsRestarted,
+    /// A node that rejects a request for a reason other than damage counts as abstaining.
+    RefusalAbstains,
+    /// The records that a recovery reads are not compared with the end that their copy has reported.
+    ReadsUncompared,
+    /// A mirror whose disk was reverted starts a copy on the word of its outdated metadata.
+    ReopensReverted,
     /// The shortest reported copy determines the end.
     TakesShortest,
     /// Acknowledgements continue while the proposal to close the segment is pending.

@@ -16,7 +16,7 @@ mod step;
 use stateright::{Model, Property};
 
 pub use self::bugs::Bug;
-pub use self::runs::{holding, limit_of_a_damaged_last_frame, planted};
+pub use self::runs::{holding, limit_of_a_damaged_last_frame, limits_of_two_acknowledging_copies, planted};
 pub use self::state::{Answer, Copy, Meta, Roll, Segment, Standing};
 pub use self::step::Action;
 
@@ -43,6 +43,12 @@ pub struct SegmentModel {
     /// Whether a copy's last frame may be corrupted before the idle WAL appends an empty frame after it. Such
     /// damage looks like a torn write.
     pub last_frame_rots: bool,
+    /// Whether one node's copy may be shortened, reverted or forgotten without any evidence, while its process is down.
+    pub shortens: bool,
+    /// Whether a node may stay unavailable until a recovery stops waiting for it.
+    pub times_out: bool,
+    /// The number of recoveries, at most [`RECOVERIES`].
+    pub recoveries: u8,
     /// Whether the owner may roll.
     pub rolls: bool,
     /// The planted bug, if any.
@@ -80,6 +86,6 @@ impl Model for SegmentModel {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        rules::properties()
+        rules::properties(self)
     }
 }

@@ -5,8 +5,8 @@ use stateright::Property;
 use super::SegmentModel;
 use super::state::{Meta, Roll, Segment};
 
-pub(super) fn properties() -> Vec<Property<SegmentModel>> {
-    vec![
+pub(super) fn properties(model: &SegmentModel) -> Vec<Property<SegmentModel>> {
+    let mut properties = vec![
         Property::always("P: every copy is a prefix of one writer's sequence", |_, state: &Segment| {
             state.copies.iter().all(|copy| copy.synced & (copy.synced + 1) == 0)
         }),
@@ -20,9 +20,12 @@ pub(super) fn properties() -> Vec<Property<SegmentModel>> {
         Property::always("F: a copy that answered never grows", |_, state: &Segment| {
             answers(state).all(|(copy, had, _)| state.copies[copy].reached == had)
         }),
-        Property::always("V: a copy never answers with less than it had", |_, state: &Segment| {
-            answers(state).all(|(_, had, said)| said == had)
-        }),
+        Property::always(
+            "V: only a silently shortened copy answers with less than it had",
+            |_, state: &Segment| {
+                answers(state).all(|(copy, had, said)| said == had || state.copies[copy].shortened)
+            },
+        ),
         Property::always("E: an end is decided once", |_, state: &Segment| {
             match (state.meta, state.decided) {
                 (Meta::Closed(end), Some(first)) => end == first,
@@ -40,7 +43,22 @@ pub(super) fn properties() -> Vec<Property<SegmentModel>> {
             "an owner that is only suspected runs on after the end was decided",
             |_, state: &Segment| state.owner_runs && recovered(state),
         ),
-    ]
+    ];
+    if model.shortens {
+        properties.push(Property::sometimes("a shortened copy is outvoted", |_, state: &Segment| {
+            recovered(state) && answers(state).any(|(_, _, said)| said < state.commit)
+        }));
+    }
+    if model.times_out && usize::from(model.crashes) >= model.copies {
+        properties.push(Property::sometimes(
+            "after a crash of all nodes, records are recovered without one mirror",
+            |_, state: &Segment| {
+                let all_restarted = state.answers.iter().flatten().flatten().all(|answer| answer.restarted);
+                recovered(state) && all_restarted && answers(state).all(|(copy, ..)| copy != 1)
+            },
+        ));
+    }
+    properties
 }
 
 /// For each response: the copy, the end that it had synced, and the end that it reported.

@@ -39,6 +39,8 @@ pub struct Copy {
     pub lost: bool,
     /// A record that is corrupted on the disk. The process detects it when it restarts.
     pub rot: Option<u8>,
+    /// The disk has silently lost synced frames or a seal.
+    pub shortened: bool,
     /// The process restarted since the segment began: it answers from its disk.
     pub reread: bool,
     /// The length of the prefix that the owner has seen acknowledged.
@@ -66,6 +68,8 @@ pub struct Answer {
     pub said: u8,
     /// Whether the copy may have been longer, because its last bytes are damaged.
     pub doubtful: bool,
+    /// Whether the copy was read from its disk, so that no process knows that it is complete.
+    pub restarted: bool,
     /// History: the prefix that the copy had synced by then.
     pub had: u8,
 }
@@ -121,6 +125,7 @@ impl Segment {
             sealed: 0,
             lost: false,
             rot: None,
+            shortened: false,
             reread: false,
             acknowledged: 0,
             reached: 0,

@@ -1,7 +1,7 @@
 //! The enabled actions in each state, and their effects.
 
-use super::state::{Answer, Meta, Roll, Segment, Standing, prefix};
-use super::{Bug, RECOVERIES, SegmentModel};
+use super::state::{Answer, Copy, Meta, Roll, Segment, Standing, prefix};
+use super::{Bug, SegmentModel};
 
 /// One step of any participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -38,6 +38,8 @@ pub enum Action {
     Lose(usize),
     /// This record becomes corrupted on this copy's disk.
     Rot(usize, u8),
+    /// This copy's disk keeps only this many records, and no seal. With 0, the node has forgotten the segment.
+    Shorten(usize, u8),
 }
 
 pub(super) fn possible(model: &SegmentModel, state: &Segment, actions: &mut Vec<Action>) {
@@ -45,7 +47,7 @@ pub(super) fn possible(model: &SegmentModel, state: &Segment, actions: &mut Vec<
     for copy in 0..model.copies {
         copies(model, state, copy, actions);
     }
-    if !matches!(state.meta, Meta::Closed(_)) && usize::from(state.recoveries) < RECOVERIES {
+    if !matches!(state.meta, Meta::Closed(_)) && state.recoveries < model.recoveries {
         actions.push(Action::Fence);
     }
     for by in 0..usize::from(state.recoveries) {
@@ -100,15 +102,24 @@ fn copies(model: &SegmentModel, state: &Segment, copy: usize, actions: &mut Vec<
     if !it.up {
         actions.push(Action::Restart(copy));
     }
-    if !it.lost && state.losses < model.losses {
+    // A shortened copy is covered only if no other node has a faulty disk.
+    let may_fail = it.shortened || !state.copies.iter().any(|other| other.shortened);
+    if may_fail && !it.lost && state.losses < model.losses {
         actions.push(Action::Lose(copy));
     }
-    if it.rot.is_none() && state.rots < model.rots {
+    if model.shortens && !it.up && (it.shortened || !state.copies.iter().any(is_faulty)) {
+        actions.extend((0..=it.prefix()).map(|records| Action::Shorten(copy, records)));
+    }
+    if may_fail && it.rot.is_none() && state.rots < model.rots {
         // A later frame proves that a frame was synced. The last frame gets such a successor after a short
         // idle time.
         let end = if model.last_frame_rots { it.prefix() } else { it.prefix().saturating_sub(1) };
         actions.extend((0..end).map(|record| Action::Rot(copy, record)));
     }
+}
+
+fn is_faulty(copy: &Copy) -> bool {
+    copy.shortened || copy.lost || copy.rot.is_some()
 }
 
 pub(super) fn after(model: &SegmentModel, state: &Segment, action: Action) -> Option<Segment> {
@@ -149,11 +160,8 @@ pub(super) fn after(model: &SegmentModel, state: &Segment, action: Action) -> Op
             close(&mut next, Some(end).filter(|_| fits)?);
         }
         Action::Crash(copy) => crash(model, &mut next, copy),
-        Action::Restart(copy) => {
-            let it = &mut next.copies[copy];
-            it.up = true;
-            it.reread = true;
-        }
+        Action::Restart(copy) => restart(model, &mut next, copy),
+        Action::Shorten(copy, records) => shorten(&mut next.copies[copy], records),
         Action::Lose(copy) => lose(&mut next, copy),
         Action::Rot(copy, record) => {
             next.copies[copy].rot = Some(record);
@@ -212,36 +220,48 @@ fn seal(model: &SegmentModel, next: &mut Segment, by: usize, copy: usize) -> Opt
 /// A copy's response to a recovery, or `None` if the copy is not trustworthy.
 fn answer(model: &SegmentModel, state: &Segment, copy: usize) -> Option<Answer> {
     let it = &state.copies[copy];
-    let had = it.reached;
+    let restarted = (it.reread || copy == 0) && !model.has(Bug::TrustsRestarted);
+    let ends_at = |said| Answer { said, doubtful: false, restarted, had: it.reached };
     if it.lost {
-        return model.has(Bug::BlankAnswers).then_some(Answer { said: 0, doubtful: false, had });
+        return model.has(Bug::BlankAnswers).then_some(ends_at(0));
     }
     match it.rot.filter(|_| it.reread) {
-        None => Some(Answer { said: it.prefix(), doubtful: false, had }),
+        None => Some(ends_at(it.prefix())),
         // No frame follows the damaged one, so the damage is indistinguishable from a torn write.
         Some(record) if model.last_frame_rots && record + 1 == it.prefix() => {
-            Some(Answer { said: record, doubtful: true, had })
+            Some(Answer { doubtful: true, ..ends_at(record) })
         }
-        Some(record) => {
-            model.has(Bug::DamageAnswers).then_some(Answer { said: record, doubtful: false, had })
-        }
+        Some(record) => model.has(Bug::DamageAnswers).then_some(ends_at(record)),
     }
 }
 
 /// The end that a recovery chooses: the longest among enough responses. If a response is doubtful, all other
 /// copies are queried.
 fn found(model: &SegmentModel, state: &Segment, by: usize) -> Option<u8> {
-    let heard: Vec<Answer> = state.answers[by].iter().flatten().copied().collect();
-    if heard.len() < model.answers() {
-        return None;
-    }
+    let heard = || state.answers[by].iter().enumerate().filter_map(|(copy, it)| Some((copy, (*it)?)));
     let asked = |copy: usize| state.answers[by][copy].is_some() || answer(model, state, copy).is_none();
-    let all_asked = (0..model.copies).all(|copy| asked(copy) || !state.copies[copy].up);
-    if heard.iter().any(|answer| answer.doubtful) && !all_asked {
+    let all_asked = || (0..model.copies).all(|copy| asked(copy) || !state.copies[copy].up);
+    if !has_enough(model, state, by) || heard().any(|(_, answer)| answer.doubtful) && !all_asked() {
         return None;
     }
-    let ends = heard.iter().map(|answer| answer.said);
-    if model.has(Bug::TakesShortest) { ends.min() } else { ends.max() }
+    let ends = heard().map(|(copy, answer)| (answer.said, copy));
+    let (end, copy) = if model.has(Bug::TakesShortest) { ends.min() } else { ends.max() }?;
+    Some(if model.has(Bug::ReadsUncompared) { end.min(state.copies[copy].prefix()) } else { end })
+}
+
+/// Whether a recovery may proceed with the responses that it has.
+fn has_enough(model: &SegmentModel, state: &Segment, by: usize) -> bool {
+    let heard = || state.answers[by].iter().flatten();
+    let abstains = |&copy: &usize| {
+        let refuses = model.has(Bug::RefusalAbstains) && state.copies[copy].up;
+        state.answers[by][copy].is_none() && (refuses || answer(model, state, copy).is_none())
+    };
+    let (needed, intact) = (model.answers(), heard().count());
+    let responses = intact + (0..model.copies).filter(abstains).count();
+    let waited = model.times_out && (responses > needed || model.needed < 3);
+    heard().filter(|answer| !answer.restarted).count() >= needed
+        || intact > needed
+        || intact == needed && (responses == model.copies || waited)
 }
 
 fn crash(model: &SegmentModel, next: &mut Segment, copy: usize) {
@@ -258,6 +278,24 @@ fn crash(model: &SegmentModel, next: &mut Segment, copy: usize) {
     if model.has(Bug::ForgetsSeals) {
         it.sealed = 0;
     }
+}
+
+fn restart(model: &SegmentModel, next: &mut Segment, copy: usize) {
+    let it = &mut next.copies[copy];
+    it.up = true;
+    it.reread = true;
+    // A starting node fetches the current metadata, which stands in for a lost seal.
+    if it.shortened && next.meta != Meta::Open && !model.has(Bug::ReopensReverted) {
+        it.standing = Standing::Shut;
+    }
+}
+
+fn shorten(copy: &mut Copy, records: u8) {
+    copy.shortened = true;
+    copy.synced &= (1 << records) - 1;
+    copy.received = copy.synced;
+    copy.sealed = 0;
+    copy.standing = if records == 0 { Standing::Absent } else { Standing::Shut };
 }
 
 fn lose(next: &mut Segment, copy: usize) {

@@ -89,6 +89,15 @@ fn a_damaged_last_frame_that_nobody_else_can_tell_of_is_the_known_limit() {
     assert!(history.iter().any(|step| step.starts_with("Rot")), "{history:?}");
 }
 
+#[test]
+fn two_acknowledging_copies_do_not_cover_a_bad_disk_together_with_an_unavailable_node() {
+    for model in segment::limits_of_two_acknowledging_copies() {
+        let verdict = check_for(model, 'N');
+        let history = verdict.history('N').expect("the limit is still there");
+        assert!(history.iter().any(|step| step.starts_with("Shorten")), "{history:?}");
+    }
+}
+
 /// Another known limit: the metadata counts listed holders, and cannot know that one has just lost its copy.
 #[test]
 fn forgetting_a_dead_holder_before_a_loss_is_noticed_is_the_known_limit() {
