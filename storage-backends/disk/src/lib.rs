@@ -32,7 +32,7 @@ pub use disk::{BlockFile, Disk, FileEntry, Pending};
 pub use error::{DeviceFailure, DiskError};
 pub use info::{BlockDevice, DeviceInfo, SyncStrategy};
 pub use open::{DiskOptions, Engine, open};
-pub use sim::{SimulatedDisk, SimulatedFaults};
+pub use sim::{SimulatedDisk, SimulatedFaults, SimulatedFile};
 
 /// The unit of all positions and lengths, in bytes: no common device has larger sectors, and no page is smaller.
 pub const BLOCK: usize = 4096;

@@ -3,6 +3,7 @@
 mod engine;
 mod state;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use engine::Attachment;
@@ -28,6 +29,15 @@ impl Default for SimulatedFaults {
     fn default() -> Self {
         Self { latency_ms: 3, write_errors_per_mille: 0, lies: false, capacity_bytes: u64::MAX }
     }
+}
+
+/// The durable content of a file on a [`SimulatedDisk`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SimulatedFile {
+    /// The length in bytes.
+    pub length: u64,
+    /// The blocks that are not all zeros, by number.
+    pub blocks: BTreeMap<u64, Box<[u8]>>,
 }
 
 /// A simulated disk, which outlives the processes that [`attach`](Self::attach) to it.
@@ -113,6 +123,16 @@ impl SimulatedDisk {
     /// If the file is not there or shorter.
     pub fn overwrite(&self, name: &str, position: u64, bytes: &[u8]) {
         self.state().overwrite(name, position, bytes);
+    }
+
+    /// A copy of a file, if it exists.
+    pub fn file(&self, name: &str) -> Option<SimulatedFile> {
+        self.state().file(name)
+    }
+
+    /// Creates or replaces a file directly, or deletes it if `content` is `None`.
+    pub fn set_file(&self, name: &str, content: Option<SimulatedFile>) {
+        self.state().set_file(name, content);
     }
 
     /// Names and lengths of all files.

@@ -10,6 +10,7 @@
 //!                           ├── SimulatedNetwork <──────────────>┤
 //!                           ├── SimulatedStore   <──────────────>┘
 //!                           ├── nemesis: kills, cuts, outages, moves …
+//!                           ├── damage: one node's files are damaged or reverted, also while all nodes are down
 //!                           ├── outage: the store is unavailable for most of a run, and the cluster must keep serving
 //!                           ├── operator: drains, joins, replaces, decommissions; upgrade: a new release, node by node
 //!                           ├── balancing: in runs of their own, the traffic changes and the load must follow
@@ -27,6 +28,7 @@
 mod balancing;
 mod checkers;
 mod clients;
+mod damage;
 mod drills;
 mod forwarding;
 mod groups;

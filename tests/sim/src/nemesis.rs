@@ -1,6 +1,7 @@
 //! Injects faults, which may overlap in time.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_image::{FenceBroker, MovePartition, MovePartitions};
@@ -34,7 +35,8 @@ pub(crate) async fn run(world: Arc<World>, enough: watch::Receiver<bool>) {
         if *enough.borrow() {
             break;
         }
-        if let Some(fault) = pick(&world, &faults).filter(|_| !world.outage().is_calm) {
+        let pauses = world.outage().is_calm || world.spared.load(Ordering::Relaxed);
+        if let Some(fault) = pick(&world, &faults).filter(|_| !pauses) {
             begin(&world, fault);
         }
     }

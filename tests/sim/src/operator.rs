@@ -164,7 +164,7 @@ async fn join(world: &World) {
 }
 
 /// Starts a machine that is off, and waits until it is active in all its roles.
-async fn start(world: &World, machine: &Machine) {
+pub(crate) async fn start(world: &World, machine: &Machine) {
     eventually(world, || {
         if machine.is_off() {
             machine.order(Order::Start);
@@ -254,8 +254,7 @@ pub(crate) fn all_serve(world: &World) -> bool {
 /// Damages files in a spool, always on the same machine within a run. The damage may stay undetected, so it
 /// counts as a permanent loss.
 fn rot(world: &World) {
-    let node =
-        NodeId(1 + u32::try_from(world.scenario.seed % u64::from(world.scenario.nodes())).expect("a few"));
+    let node = world.scenario.bad_node();
     if world.scenario.min_copies() > 1 && parked_have_their_copies(world) {
         event!(world.trace, "the spool of node {node} rots");
         world.machines[&node].spool().rot(&world.random);
@@ -345,7 +344,7 @@ pub(crate) async fn propose(world: &World, command: impl Into<Command>) -> bool 
 }
 
 /// Waits for a condition that must hold once the faults have ended.
-async fn eventually(world: &World, mut condition: impl FnMut() -> bool) {
+pub(crate) async fn eventually(world: &World, mut condition: impl FnMut() -> bool) {
     let mut patience = Patience::default();
     while !condition() {
         if patience.is_over(world) {

@@ -23,6 +23,8 @@ pub enum Planted {
     UndetectedSubstitute,
     /// A mirror's disk is replaced by an empty disk with the same id.
     BlankMirror,
+    /// A takeover trusts one copy that was read from its disk after a restart.
+    TrustedRestart,
     /// Produce is answered before the records are durable.
     EarlyAnswer,
     /// Uncommitted objects are deleted from the store immediately.
@@ -115,13 +117,14 @@ pub enum Planted {
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 50] = [
+    pub const ALL: [Planted; 51] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
         Planted::RottingStore,
         Planted::UndetectedSubstitute,
         Planted::BlankMirror,
+        Planted::TrustedRestart,
         Planted::EarlyAnswer,
         Planted::EagerSweeper,
         Planted::IdleSweeper,
@@ -181,6 +184,11 @@ impl Planted {
         )
     }
 
+    /// Whether the bug takes effect when a node's files are damaged.
+    pub(crate) fn needs_damage(self) -> bool {
+        matches!(self, Self::TrustedRestart)
+    }
+
     /// Whether only a [restore scenario](crate::Scenario::restore) can find it.
     pub fn needs_restore(self) -> bool {
         matches!(
@@ -222,6 +230,7 @@ impl Planted {
             Self::RottingStore => "rotting-store",
             Self::UndetectedSubstitute => "undetected-substitute",
             Self::BlankMirror => "blank-mirror",
+            Self::TrustedRestart => "trusted-restart",
             Self::EarlyAnswer => "early-answer",
             Self::EagerSweeper => "eager-sweeper",
             Self::IdleSweeper => "idle-sweeper",

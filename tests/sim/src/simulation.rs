@@ -19,6 +19,7 @@ use crate::clients::{
     TransactionalProducer, Upserter, audit, check_expired, offsets_topic, prices_topic, read_all,
     read_offsets, read_prices, topic_id, transaction_topics,
 };
+use crate::damage;
 use crate::drills;
 use crate::event;
 use crate::forwarding;
@@ -113,6 +114,9 @@ async fn phases(world: &Arc<World>) {
     groups::start(world);
     liveness::start(world);
     world.spawn("nemesis", nemesis::run(world.clone(), told));
+    if world.scenario.has_damage() {
+        world.spawn("damage", damage::run(world.clone()));
+    }
     if world.scenario.steered {
         world.spawn("steering", steering::run(world.clone()));
     }

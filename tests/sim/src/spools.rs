@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use aquifer_disk::{FileEntry, SimulatedDisk};
+use aquifer_disk::{FileEntry, SimulatedDisk, SimulatedFile};
 use aquifer_image::{Image, ObjectState};
 use aquifer_runtime::Random;
 use aquifer_types::{NodeId, ObjectId};
 use tokio::time::Instant;
+
+use crate::damage::Files;
 
 /// File name suffixes.
 const WHOLE: &str = ".object";
@@ -21,7 +23,7 @@ const COMMIT_LIMIT: Duration = Duration::from_secs(15);
 pub(crate) struct Copies {
     /// Whole objects, including corrupted ones.
     pub(crate) whole: BTreeSet<ObjectId>,
-    /// The objects in which the test has flipped a bit.
+    /// The objects whose files the test has damaged.
     pub(crate) rotten: BTreeSet<ObjectId>,
     pub(crate) excerpts: BTreeSet<ObjectId>,
     /// Objects of which the test has ever destroyed a copy here, and when.
@@ -46,8 +48,8 @@ pub(crate) type Spools = BTreeMap<NodeId, Copies>;
 #[derive(Debug)]
 pub(crate) struct SpoolDisk {
     pub(crate) disk: SimulatedDisk,
-    /// The position and the value of the corrupted byte. A rewritten copy has a different value there.
-    rotten: BTreeMap<ObjectId, (u64, Vec<u8>)>,
+    /// The damaged contents of each copy. A rewritten copy has none of them.
+    rotten: BTreeMap<ObjectId, Vec<SimulatedFile>>,
     destroyed: BTreeMap<ObjectId, Instant>,
 }
 
@@ -65,8 +67,8 @@ impl SpoolDisk {
     pub(crate) fn copies(&self) -> Copies {
         let whole = self.files(WHOLE);
         let is_rotten = |object: &ObjectId| {
-            let (position, value) = &self.rotten[object];
-            whole.get(object).is_some_and(|file| self.disk.bytes(&file.name, *position, 1) == *value)
+            let content = whole.get(object).and_then(|file| self.disk.file(&file.name));
+            content.is_some_and(|content| self.rotten[object].contains(&content))
         };
         Copies {
             rotten: self.rotten.keys().copied().filter(is_rotten).collect(),
@@ -79,16 +81,27 @@ impl SpoolDisk {
     /// Silently flips a bit in about half of the files. Each file is corrupted only once, because a second
     /// flip could undo the first.
     pub(crate) fn rot(&mut self, random: &Random) {
-        for (object, file) in self.files(WHOLE) {
+        for (object, file) in self.files(WHOLE).into_iter().filter(|(_, file)| file.length > 0) {
             if random.below(2) == 0 && !self.rotten.contains_key(&object) {
                 self.destroyed.insert(object, Instant::now());
                 let position = random.below(file.length);
                 self.disk.rot(&file.name, position, 1);
-                self.rotten.insert(object, (position, self.disk.bytes(&file.name, position, 1)));
+                self.rotten.entry(object).or_default().extend(self.disk.file(&file.name));
             }
         }
-        for file in self.files(EXCERPT).into_values().filter(|_| random.below(2) == 0) {
+        for file in self.files(EXCERPT).into_values().filter(|file| file.length > 0 && random.below(2) == 0) {
             self.disk.rot(&file.name, random.below(file.length), 1);
+        }
+    }
+
+    /// Records which copies differ from the files `before` some damage.
+    pub(crate) fn note_damage(&mut self, before: &Files) {
+        for (name, file) in before {
+            let now = self.disk.file(name);
+            if let Some(object) = object_of(name, WHOLE).filter(|_| now.as_ref() != Some(file)) {
+                self.destroyed.insert(object, Instant::now());
+                self.rotten.entry(object).or_default().extend(now);
+            }
         }
     }
 
@@ -101,10 +114,13 @@ impl SpoolDisk {
     }
 
     fn files(&self, ending: &str) -> BTreeMap<ObjectId, FileEntry> {
-        let numbered =
-            |file: FileEntry| Some((ObjectId(file.name.strip_suffix(ending)?.parse().ok()?), file));
+        let numbered = |file: FileEntry| Some((object_of(&file.name, ending)?, file));
         self.disk.files().into_iter().filter_map(numbered).collect()
     }
+}
+
+fn object_of(name: &str, ending: &str) -> Option<ObjectId> {
+    name.strip_suffix(ending)?.parse().ok().map(ObjectId)
 }
 
 /// Whether `node` has an excerpt of an object of which no other spool has anything.

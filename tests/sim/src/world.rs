@@ -54,6 +54,8 @@ pub(crate) struct World {
     unreachable: Mutex<BTreeSet<NodeId>>,
     /// Whether an operator action is in progress.
     pub(crate) operated: AtomicBool,
+    /// Whether the nemesis pauses, because another fault would exceed the fault model.
+    pub(crate) spared: AtomicBool,
     /// Cancelled when all faults have ended.
     pub(crate) mended: CancellationToken,
     outage: Mutex<Outage>,
@@ -135,6 +137,7 @@ impl World {
             unreachable: Mutex::default(),
             outage: Mutex::default(),
             operated: AtomicBool::new(false),
+            spared: AtomicBool::new(false),
             mended: CancellationToken::new(),
         });
         for (machine, orders) in inboxes {

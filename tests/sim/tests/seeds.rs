@@ -118,6 +118,12 @@ fn the_store_is_away_for_long_in_a_quarter_of_the_runs_with_mirrors() {
 }
 
 #[test]
+fn the_first_seeds_damage_a_disk_under_transactions_and_group_offsets() {
+    let damaged = (0..50).map(|seed| Scenario::new(seed, None)).filter(Scenario::has_damage);
+    assert!(damaged.filter(|scenario| scenario.transactional > 0 && scenario.members > 0).count() >= 2);
+}
+
+#[test]
 fn a_few_runs_have_large_clusters_with_uneven_racks() {
     let scenarios = (0..2_000).map(|seed| Scenario::new(seed, None));
     let large: Vec<_> = scenarios.filter(|scenario| scenario.nodes() > 5).collect();

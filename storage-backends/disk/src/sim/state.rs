@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aquifer_runtime::Random;
 use tokio::time::{Duration, Instant};
 
-use super::SimulatedFaults;
+use super::{SimulatedFaults, SimulatedFile};
 use crate::{AlignedBuf, BLOCK, DeviceFailure, DiskError, FileEntry};
 
 /// The size of an atomic write, in bytes.
@@ -289,6 +289,19 @@ impl State {
         for (index, byte) in bytes.iter().enumerate() {
             file.put(position + index as u64, std::slice::from_ref(byte));
         }
+    }
+
+    pub(super) fn file(&self, name: &str) -> Option<SimulatedFile> {
+        let File { length, blocks, .. } = &self.files[self.names.get(name)?];
+        Some(SimulatedFile { length: *length, blocks: blocks.clone().into_iter().collect() })
+    }
+
+    pub(super) fn set_file(&mut self, name: &str, content: Option<SimulatedFile>) {
+        self.names.remove(name);
+        let Some(SimulatedFile { length, blocks }) = content else { return };
+        let number = self.number();
+        self.names.insert(name.to_owned(), number);
+        self.files.insert(number, File { length, blocks: blocks.into_iter().collect(), ..File::default() });
     }
 
     pub(super) fn writes_in_flight(&self) -> usize {
