@@ -4,6 +4,7 @@ mod balancing;
 mod clients;
 mod clock;
 mod copies;
+mod damage;
 mod disk;
 mod hdfs;
 mod hosts;
