@@ -14,7 +14,7 @@ use aquifer_runtime::{DamageReport, Random};
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::{Durability, StoreSet, StreamsConfig};
 use aquifer_transactions::TransactionConfig;
-use aquifer_types::DiskId;
+use aquifer_types::{BrokerEpoch, DiskId};
 use aquifer_wal::{MirrorStoreConfig, WalConfig};
 use futures::future::BoxFuture;
 
@@ -92,6 +92,10 @@ impl Host for SimulatedHost<'_> {
         match (layer, &self.machine.takeovers) {
             (Opened::Metadata(metadata), _) => self.machine.follows(metadata.changes()),
             (Opened::Takeovers(takeovers), Some(last)) => *last.lock() = Some(takeovers.clone()),
+            (Opened::Mirror(server), _) if self.machine.planted == Some(Planted::TrustedRestart) => {
+                // The mirror then claims to have run since before every segment.
+                server.registered(BrokerEpoch(0));
+            }
             _ => {}
         }
     }

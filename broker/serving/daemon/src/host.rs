@@ -191,6 +191,7 @@ impl Host for Machine<'_> {
                 self.warn_of_missing_users(&metadata.image());
                 self.open.metadata.set(metadata.clone());
             }
+            Opened::Mirror(_) => {}
             Opened::Stores(stores) => {
                 let secret = self.storage.journal.secret.clone();
                 self.open.store.set(stores.clone(), self.open.metadata.clone(), secret);

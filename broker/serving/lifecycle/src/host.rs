@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aquifer_client::MetadataClient;
 use aquifer_disk::Disk;
 use aquifer_image::RegisterBroker;
-use aquifer_mirror::{PeerCopies, Takeovers};
+use aquifer_mirror::{MirrorServer, PeerCopies, Takeovers};
 use aquifer_runtime::DamageReport;
 use aquifer_stream::{StoreSet, Streams};
 use aquifer_types::{ClusterId, DiskId, NodeId};
@@ -67,6 +67,8 @@ pub enum Directory {
 pub enum Opened<'a> {
     /// The broker has the current metadata.
     Metadata(&'a MetadataClient),
+    /// The broker serves its copies of other brokers' WAL segments.
+    Mirror(&'a MirrorServer),
     /// The object stores, which may not have responded yet.
     Stores(&'a StoreSet),
     /// Takeovers run. The first one recovers what the previous process of this node left.

@@ -8,7 +8,7 @@ use aquifer_wal::MirrorStore;
 
 use crate::Result;
 use crate::config::WalMode;
-use crate::host::{Directory, Host};
+use crate::host::{Directory, Host, Opened};
 use crate::repair::{LogDirectory, OpenLog};
 use crate::start::BrokerDeps;
 
@@ -39,6 +39,7 @@ impl Mirror {
         let OpenLog { log, disk_id, damage, .. } = opening.await?;
         let server =
             MirrorServer::serve(deps.config.node, log, damage, metadata.clone(), &port.listener, tasks);
+        host.opened(Opened::Mirror(&server));
         Ok(Some(Self { server, disk: disk_id }))
     }
 }
