@@ -19,7 +19,7 @@ use futures::future::join_all;
 use tokio::time::sleep;
 
 use crate::event;
-use crate::machine::Machine;
+use crate::machine::{Machine, Order};
 use crate::nemesis::a_while;
 use crate::operator::{eventually, parked_have_their_copies, start, switch_off};
 use crate::planted::Planted;
@@ -31,6 +31,8 @@ use crate::world::World;
 const ONE_IN: u64 = 3;
 /// Longer than a takeover waits for an unavailable copy.
 const LONG_ABSENCE: Duration = Duration::from_secs(28);
+/// How long the mirror log of a node that starts slowly has a high latency, and that latency.
+const SLOW_START: (Duration, u64) = (Duration::from_secs(6), 400);
 /// The longest time before a round of damage, in milliseconds.
 const PAUSE_MS: u64 = 4_000;
 
@@ -100,9 +102,13 @@ async fn round(world: &World, victim: &Machine) {
     // A record that only two copies have acknowledged is safe only if the intact one responds in time.
     let needs_all = exposed.iter().any(|segment| segment.needed_copies() < 3);
     world.spared.store(needs_all, Ordering::Relaxed);
+    let victim_leads = world.random.below(2) == 0;
     let absent = (!needs_all && world.random.below(4) == 0).then(|| world.any_node());
     join_all(crashed.iter().map(async |machine| {
         sleep(if absent == Some(machine.node) { LONG_ABSENCE } else { a_while(world) }).await;
+        if victim_leads && machine.node != victim.node {
+            start_slowly(world, machine).await;
+        }
         start(world, machine).await;
     }))
     .await;
@@ -111,6 +117,15 @@ async fn round(world: &World, victim: &Machine) {
     eventually(world, || exposed.iter().all(is_released)).await;
     world.spared.store(false, Ordering::Relaxed);
     event!(world.trace, "no segment depends on the damaged files of node {}", victim.node);
+}
+
+/// The node completes the quorum long before its copies respond.
+async fn start_slowly(world: &World, machine: &Machine) {
+    let disk = machine.mirror_disk().0;
+    disk.set_latency_ms(SLOW_START.1);
+    machine.order(Order::Start);
+    sleep(SLOW_START.0).await;
+    disk.set_latency_ms(world.scenario.disk_latency_ms);
 }
 
 /// The segments that have a copy on `node`.
@@ -137,7 +152,8 @@ fn files(disk: &SimulatedDisk) -> Files {
 fn damage_disks(world: &World, victim: &Machine, older: &[Files; 3]) {
     const NAMES: [&str; 3] = ["WAL", "mirror log", "spool"];
     let (random, node) = (&world.random, victim.node);
-    let damage = pick(random, Damage::ALL).expect("there are several");
+    // An older disk is the only damage that its node can never notice.
+    let damage = pick(random, Damage::ALL).filter(|_| random.below(4) > 0).unwrap_or(Damage::OlderDisk);
     let only = pick(random, NAMES).filter(|_| random.below(2) == 0);
     let spool_is_needed = !parked_have_their_copies(world)
         || world.scenario.outage.is_some() && has_sole_excerpt(&world.spools(), node);
