@@ -157,11 +157,20 @@ impl Ensemble {
 
     /// Frames below this number need no further acknowledgement. The owner's disk must have them too before they are committed.
     pub(crate) fn durable(&self) -> u64 {
-        if self.needed == 0 {
+        self.durable_on(self.needed)
+    }
+
+    /// The same for frames that every member must acknowledge.
+    pub(crate) fn durable_on_all(&self) -> u64 {
+        self.durable_on(self.replicas.len())
+    }
+
+    fn durable_on(&self, members: usize) -> u64 {
+        if members == 0 {
             return u64::MAX;
         }
         let counts = self.replicas.iter().map(|replica| replica.frames);
-        let is_reached = |count: &u64| counts.clone().filter(|other| other >= count).count() >= self.needed;
+        let is_reached = |count: &u64| counts.clone().filter(|other| other >= count).count() >= members;
         let durable = counts.clone().filter(is_reached).max().unwrap_or(0);
         durable + u64::from(self.deferred.is_some() && durable == self.issued)
     }

@@ -16,6 +16,7 @@
 //! The modules `frame`, `recovery`, `witness` and `repair` describe the format and the rules of recovery.
 
 mod ack_timeout;
+mod all_copies;
 mod assembler;
 mod config;
 mod damaged_start;

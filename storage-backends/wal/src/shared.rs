@@ -7,6 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::all_copies::AllCopies;
 use crate::config::WalConfig;
 use crate::delays::Delays;
 use crate::frame::{FRAGMENT, MAX_FRAME};
@@ -70,6 +71,7 @@ pub(crate) struct Shared<T> {
     /// The next content of the witness, and the notification of its changes.
     pub(crate) reached: Mutex<Reached>,
     pub(crate) advanced: Notify,
+    pub(crate) all_copies: AllCopies,
     dead: OnceLock<WalDead>,
     /// Cancelled when the writer has ended.
     pub(crate) ended: CancellationToken,
@@ -161,6 +163,7 @@ impl<T> Shared<T> {
             delays: Mutex::default(),
             reached: Mutex::default(),
             advanced: Notify::new(),
+            all_copies: AllCopies::default(),
             dead: OnceLock::new(),
             ended: CancellationToken::new(),
             control,

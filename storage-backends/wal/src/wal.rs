@@ -102,6 +102,11 @@ impl<T: Send + 'static> Wal<T> {
         self.shared.append(record, tag, reserved_bytes)
     }
 
+    /// Runs an append whose record is committed only when every copy of its segment has it.
+    pub fn with_all_copies<E>(&self, append: impl FnOnce() -> Result<Lsn, E>) -> Result<Lsn, E> {
+        self.shared.all_copies.include(append)
+    }
+
     /// Reserves space until [`release`](Self::release) is called. Returns false if the log is full.
     ///
     /// The reservation stays valid if the free space shrinks, as it does in a new segment until a mirror grants its window.

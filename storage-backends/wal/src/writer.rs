@@ -449,7 +449,8 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         if self.frozen {
             return self.free_announced();
         }
-        let mirrored = self.ensemble.durable();
+        let needs_all = self.shared.all_copies.reaches(self.shared.committed_end());
+        let mirrored = if needs_all { self.ensemble.durable_on_all() } else { self.ensemble.durable() };
         let mut committed = None;
         while self.in_flight.front().is_some_and(|oldest| oldest.synced && oldest.sequence < mirrored) {
             let mut flight = self.in_flight.pop_front().expect("it is there");

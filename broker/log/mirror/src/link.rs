@@ -1,10 +1,11 @@
 use std::convert::Infallible;
 
-use aquifer_peer::{Peers, StreamReceiver};
+use aquifer_peer::{Peers, Probe, StreamReceiver};
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_types::{NodeId, SegmentId};
 use aquifer_wal::{CopyOf, Member, Mirror, MirrorAcks};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
 use crate::channels::{Copy, MirrorReply, OPEN_LIMIT, WAL_MIRROR};
@@ -54,6 +55,15 @@ impl Links {
             Ok::<_, Infallible>(())
         });
         Box::new(Link { frames })
+    }
+
+    /// Whether the process of `member` responds to a new connection.
+    pub fn responds(&self, member: Member) -> BoxFuture<'static, bool> {
+        let (peers, node) = (self.peers.clone(), NodeId(member.node));
+        Box::pin(async move {
+            let Some(address) = peers.address(node) else { return false };
+            matches!(peers.probe(node, &address, OPEN_LIMIT).await, Probe::Alive { .. })
+        })
     }
 }
 

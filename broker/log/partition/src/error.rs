@@ -214,7 +214,7 @@ impl AppendError {
     }
 }
 
-/// The outcome of an append is unknown, because the WAL failed before it confirmed the write.
+/// The outcome of an append is unknown, because the WAL failed before it confirmed the write, or committed it with too few copies.
 ///
 /// The records may be in the next leader's log. The code is NOT_ENOUGH_REPLICAS_AFTER_APPEND, which clients
 /// retry knowing that the write may have succeeded. They interpret KAFKA_STORAGE_ERROR as "nothing was
@@ -222,7 +222,7 @@ impl AppendError {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the records were appended, but it is unknown whether they are durable: {reason}")]
 pub struct Unsettled {
-    /// Why the WAL died.
+    /// The cause.
     pub reason: String,
 }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use aquifer_record::{BatchHeader, EndMarker, Origin, Validated, Validator, empty_batch};
-use aquifer_stream::{Description, Durability, Stream, StreamOwner};
+use aquifer_stream::{Description, Durability, Lsn, Stream, StreamOwner};
 use aquifer_types::{NodeId, StreamId, TopicId};
 use bytes::BytesMut;
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -334,6 +334,8 @@ impl Partition {
             if request.reserved_bytes == 0 {
                 self.stream.check_merge_backlog().map_err(AppendError::Full)?;
             }
+        } else if let wanted @ 1.. = self.copies_at_commit(request.acks) {
+            self.check_copies(request.acks, wanted)?;
         }
         let now_ms = self.shared.clock.wall_ms();
         let validator = Validator {
@@ -364,6 +366,15 @@ impl Partition {
             wanted = wanted.min(self.replicas()).max(1);
         }
         if is_enough(wanted) { Ok(()) } else { Err(AppendError::NotEnoughReplicas { wanted, copies }) }
+    }
+
+    /// The number of copies that the commit of an append must have, or 0 if any commit has enough.
+    pub(crate) fn copies_at_commit(&self, acks: Acks) -> i32 {
+        if acks == Acks::Leader {
+            return 0;
+        }
+        let wanted = self.stream.uncertain_copies(self.config.read().min_insync_replicas);
+        wanted.and_then(|wanted| self.stream.uncertain_copies(wanted.min(self.replicas()))).unwrap_or(0)
     }
 
     /// The replica count that the user has configured for the partition.
@@ -401,9 +412,12 @@ impl Partition {
 
     /// Builds the result for a duplicate batch.
     pub(crate) fn duplicate(&self, state: &State, old: &BatchMetadata, acks: Acks) -> Appended {
-        // The original batch may not be durable yet. Waiting for the latest append also covers it.
-        let pending = state.last_lsn().filter(|_| self.high_watermark() <= old.last_offset);
-        let ticket = |lsn| CommitTicket::new(&self.stream, lsn, stream_offset(old.last_offset + 1), acks);
+        // The original batch may not be durable yet, or may have too few copies. Its LSN is unknown, so the ticket
+        // covers all appends up to the latest one.
+        let (end, copies) = (stream_offset(old.last_offset + 1), self.copies_at_commit(acks));
+        let safe_end = if copies > 0 { self.stream.offloaded_end() } else { self.stream.committed_end() };
+        let pending = state.last_lsn().filter(|_| safe_end < end);
+        let ticket = |lsn| CommitTicket::new(&self.stream, Lsn(0)..=lsn, end, acks, copies);
         Appended {
             base_offset: old.base_offset,
             last_offset: old.last_offset,
@@ -491,7 +505,7 @@ impl Partition {
             (state.last_lsn(), stream_offset(state.end()))
         };
         match last {
-            Some(lsn) => CommitTicket::new(&self.stream, lsn, end, Acks::All).wait().await,
+            Some(lsn) => CommitTicket::new(&self.stream, lsn..=lsn, end, Acks::All, 0).wait().await,
             None => Ok(()),
         }
     }

@@ -42,12 +42,9 @@ impl Partition {
         header.base_offset = base_offset;
         header.partition_leader_epoch = leader_epoch;
         patch_offset_and_epoch(&mut bytes, base_offset, leader_epoch);
-        let lsn = self.write(
-            &mut state,
-            StampedBatch { header, marker, turn, bytes: bytes.freeze() },
-            request,
-            now_ms,
-        )?;
+        let batch = StampedBatch { header, marker, turn, bytes: bytes.freeze() };
+        let copies = self.copies_at_commit(request.acks);
+        let lsn = self.stream().with_copies(copies, || self.write(&mut state, batch, request, now_ms))?;
         drop(state);
         Ok(Appended {
             base_offset,
@@ -55,7 +52,13 @@ impl Partition {
             log_append_time_ms: append_time(header.timestamp_type(), header.max_timestamp),
             log_start_offset: self.log_start_offset(),
             duplicate: false,
-            ticket: CommitTicket::new(self.stream(), lsn, stream_offset(header.end_offset()), request.acks),
+            ticket: CommitTicket::new(
+                self.stream(),
+                lsn..=lsn,
+                stream_offset(header.end_offset()),
+                request.acks,
+                copies,
+            ),
         })
     }
 

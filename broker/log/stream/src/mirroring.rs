@@ -15,18 +15,19 @@ use std::time::Duration;
 
 use aquifer_client::MetadataClient;
 use aquifer_image::{Image, Outcome, RollSegment, SegmentMember};
-use aquifer_runtime::Backoff;
 use aquifer_tier::Context;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
 use aquifer_wal::{
     Ensemble, Lsn, Member, Mirror, MirrorAcks, MirrorHealth, RollEvent, RollStep, Rolling, Usage, Wal,
 };
+use futures::future::{Fuse, FutureExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, info, warn};
 use uuid::Uuid;
 
 use crate::failed_mirrors::FailedMirrors;
+use crate::growth_delay::{GrowthDelay, Responds};
 use crate::mirror_replacement::{FailedReplacements, Replacement};
 use crate::roll_backoff::{self, Cause};
 use crate::segment::Segments;
@@ -35,11 +36,6 @@ use crate::signals::Signals;
 
 /// Interval between two attempts to choose mirrors while too few are available, if the metadata does not change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The initial delay before the log rolls to a segment with more copies. Several mirrors may return together,
-/// and a mirror that fails repeatedly must not stall the log each time.
-const GROW_AFTER: Duration = Duration::from_secs(3);
-/// The longest such delay. It doubles with each lost mirror.
-const GROW_AFTER_MAX: Duration = Duration::from_secs(60);
 /// The time after which failed mirrors in other racks are retried.
 const SPREAD_AGAIN: Duration = Duration::from_secs(3600);
 /// Delay between two brokers' rolls to a new rack. Each broker then sees the mirror slots that the previous one has taken.
@@ -61,6 +57,8 @@ pub struct Mirroring {
     pub needed: Option<usize>,
     /// Connects to the members.
     pub connect: Connect,
+    /// Lets a mirror return early after a pause.
+    pub responds: Option<Responds>,
 }
 
 impl fmt::Debug for Mirroring {
@@ -181,8 +179,7 @@ pub(crate) struct Roller {
     rolling: Rolling,
     /// Mirrors of the present segment.
     members: Vec<Member>,
-    /// Mirror failures in quick succession. Each doubles the delay before more mirrors are added.
-    grow_retries: u32,
+    growth_delay: GrowthDelay,
     /// The earliest time at which the log may roll to a segment with more copies.
     grow_at: Instant,
     frozen_at: Option<Instant>,
@@ -234,8 +231,8 @@ impl Roller {
             disk,
             rolling: Rolling::new(segment.get()),
             members,
-            grow_retries: 0,
-            grow_at: Instant::now() + GROW_AFTER,
+            growth_delay: GrowthDelay::default(),
+            grow_at: Instant::now() + GrowthDelay::default().get(),
             frozen_at: None,
             rolled_at: None,
             began: Instant::now(),
@@ -260,6 +257,7 @@ impl Roller {
         let mut images = self.handles.context.metadata.changes();
         let mut replacements = self.handles.signals.replacement.subscribe();
         let mut request = *replacements.borrow_and_update();
+        let mut shortcut = Fuse::terminated();
         loop {
             let requested = request.take();
             let present = health.borrow_and_update().clone();
@@ -268,10 +266,9 @@ impl Roller {
             let may_roll_at = self.may_roll_at(&present, &image);
             let delayed = Instant::now() < may_roll_at;
             if !delayed && let Some(without) = self.failed_members(&present, &image) {
-                self.grow_retries = match self.began.elapsed() > GROW_AFTER_MAX {
-                    true => 0,
-                    false => self.grow_retries.saturating_add(1),
-                };
+                self.growth_delay.failed(self.began.elapsed());
+                shortcut =
+                    self.growth_delay.shortcut(self.mirroring.responds.clone(), without.clone()).fuse();
                 let has_failed = |joined: &NodeId| without.iter().any(|member| member.node == joined.get());
                 if let Some(joined) = self.joined.filter(has_failed) {
                     self.failed_replacements.add(&image, joined, self.began);
@@ -303,6 +300,7 @@ impl Roller {
                 },
                 () = changed(&mut images) => {}
                 () = sleep_until(grow_at.unwrap_or(self.grow_at)), if grow_at.is_some() => {}
+                () = &mut shortcut => self.grow_at = Instant::now(),
                 () = sleep_until(may_roll_at), if delayed => {}
                 Ok(()) = replacements.changed() => request = *replacements.borrow_and_update(),
             }
@@ -534,16 +532,17 @@ impl Roller {
         let (id, copies) = (SegmentId(segment), members.len() + 1);
         let end = self.handles.wal.usage().committed;
         let ensemble = self.mirroring.ensemble(id, &members);
+        // The segment's copies must be known before its first commit is acknowledged.
+        self.handles.segments.rolled(end.0, id, copies);
         // A log that has ended cannot resume. Its users get the reason.
         if self.handles.wal.resume(segment, ensemble).await.is_err() {
             return Ok(Log::Ended);
         }
-        self.handles.segments.rolled(end.0, id, copies);
         (self.rolled_at, self.began) = (Some(end), Instant::now());
         let frozen = self.frozen_at.take().map(|since| since.elapsed());
         info!(segment, copies, ?frozen, "rolled the WAL to a new segment");
         (self.members, self.spread_since) = (members, None);
-        self.grow_at = Instant::now() + Backoff::new(GROW_AFTER, GROW_AFTER_MAX).nth_delay(self.grow_retries);
+        self.grow_at = Instant::now() + self.growth_delay.get();
         // The old segment may have too few copies. Upload its records immediately instead of copying them to
         // the new mirrors.
         self.handles.signals.ask_flush();

@@ -22,7 +22,7 @@ use crate::mirroring::{self, Mirroring, Roller, RollerHandles};
 use crate::moved_tails::MovedTails;
 use crate::progress::{self, MetadataNotes};
 use crate::recovery::{self, Gaps, Tails};
-use crate::segment::{self, Segments};
+use crate::segment::{self, CopyLimits, Segments};
 use crate::shared::{Committed, EVICTABLE_LIMIT, Shared};
 use crate::signals::Signals;
 use crate::stream::StreamInner;
@@ -165,7 +165,7 @@ impl Streams {
             readers: Readers::new(context.config.block_cache_bytes),
             context,
             wal,
-            segments: Arc::new(Segments::new(segment, members.len() + 1)),
+            segments: Arc::new(Segments::new(segment, members.len() + 1, CopyLimits::of(mirroring.as_ref()))),
             moved_tails: MovedTails::default(),
             streams: Mutex::new(HashMap::new()),
             dirty: Mutex::new(BTreeMap::new()),

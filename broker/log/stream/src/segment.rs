@@ -1,5 +1,6 @@
 //! WAL segments in the metadata.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,11 +10,13 @@ use aquifer_image::{CloseSegment, OpenSegment, Outcome, ReleaseSegment, SegmentM
 use aquifer_runtime::OnEnd;
 use aquifer_tier::Context;
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, SegmentId};
+use aquifer_wal::Lsn;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use crate::OpenError;
+use crate::{Mirroring, OpenError};
 
 /// Pause between two attempts of the background release.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -24,22 +27,66 @@ pub(crate) struct Segments {
     listed: Mutex<RegisteredSegments>,
     copies: AtomicI32,
     rolls: AtomicU64,
+    pub(crate) limits: CopyLimits,
+    /// Signals a roll, and the upload of a closed segment.
+    pub(crate) changed: Notify,
+}
+
+/// The numbers of copies that the WAL's configuration allows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CopyLimits {
+    /// No record is committed with fewer copies.
+    pub(crate) least: i32,
+    /// A commit normally waits for no more copies.
+    pub(crate) awaited: i32,
+    pub(crate) most: i32,
+}
+
+impl CopyLimits {
+    pub(crate) fn of(mirroring: Option<&Mirroring>) -> Self {
+        let Some(mirroring) = mirroring else { return Self { least: 1, awaited: 1, most: 1 } };
+        let awaited = count(mirroring.needed(mirroring.copies - 1));
+        Self { least: count(mirroring.min_copies).min(awaited), awaited, most: count(mirroring.copies) }
+    }
+}
+
+fn count(copies: usize) -> i32 {
+    i32::try_from(copies).unwrap_or(i32::MAX)
 }
 
 #[derive(Debug)]
 struct RegisteredSegments {
     present: SegmentId,
-    /// The closed segments and their ends, oldest first. Each stays listed until it is fully offloaded.
-    closed: Vec<(SegmentId, u64)>,
+    present_copies: i32,
+    /// Oldest first. Each stays listed until it is fully offloaded.
+    closed: Vec<ClosedSegment>,
+    /// Since when the WAL has had fewer copies than its mode provides, and the sum of the earlier such periods.
+    reduced_since: Option<Instant>,
+    reduced_before: Duration,
+}
+
+#[derive(Debug)]
+struct ClosedSegment {
+    id: SegmentId,
+    end_lsn: u64,
+    copies: i32,
 }
 
 impl Segments {
     /// Begins with the first segment, which has this many copies.
-    pub(crate) fn new(present: SegmentId, copies: usize) -> Self {
+    pub(crate) fn new(present: SegmentId, copies: usize, limits: CopyLimits) -> Self {
         let segments = Self {
-            listed: Mutex::new(RegisteredSegments { present, closed: Vec::new() }),
+            listed: Mutex::new(RegisteredSegments {
+                present,
+                present_copies: count(copies),
+                closed: Vec::new(),
+                reduced_since: None,
+                reduced_before: Duration::ZERO,
+            }),
             copies: AtomicI32::new(0),
             rolls: AtomicU64::new(0),
+            limits,
+            changed: Notify::new(),
         };
         segments.set_copies(copies);
         segments
@@ -48,15 +95,41 @@ impl Segments {
     /// Notes a roll: the present segment ended at `end_lsn`, and `next` has this many copies.
     pub(crate) fn rolled(&self, end_lsn: u64, next: SegmentId, copies: usize) {
         let mut listed = self.listed.lock();
-        let before = std::mem::replace(&mut listed.present, next);
-        listed.closed.push((before, end_lsn));
+        let closed = ClosedSegment { id: listed.present, end_lsn, copies: listed.present_copies };
+        listed.closed.push(closed);
+        (listed.present, listed.present_copies) = (next, count(copies));
         drop(listed);
         self.rolls.fetch_add(1, Ordering::Relaxed);
         self.set_copies(copies);
     }
 
     pub(crate) fn set_copies(&self, copies: usize) {
-        self.copies.store(i32::try_from(copies).unwrap_or(i32::MAX), Ordering::Release);
+        self.copies.store(count(copies), Ordering::Release);
+        let mut listed = self.listed.lock();
+        if let Some(since) = listed.reduced_since {
+            listed.reduced_before += since.elapsed();
+        }
+        listed.reduced_since = (count(copies) < self.limits.most).then(Instant::now);
+        drop(listed);
+        self.changed.notify_waiters();
+    }
+
+    /// For how long in all the WAL has had fewer copies than its mode provides.
+    pub(crate) fn reduced_time(&self) -> Duration {
+        let listed = self.listed.lock();
+        listed.reduced_before + listed.reduced_since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// The fewest copies among the segments of these committed records. Those of an offloaded segment count for the next segment.
+    pub(crate) fn copies_of(&self, records: &RangeInclusive<Lsn>) -> i32 {
+        let (listed, mut fewest) = (self.listed.lock(), i32::MAX);
+        for closed in listed.closed.iter().filter(|closed| closed.end_lsn > records.start().0) {
+            fewest = fewest.min(closed.copies);
+            if closed.end_lsn > records.end().0 {
+                return fewest;
+            }
+        }
+        fewest.min(listed.present_copies)
     }
 
     pub(crate) fn copies(&self) -> i32 {
@@ -76,14 +149,21 @@ impl Segments {
     /// needed.
     pub(crate) fn take_closed(&self, floor: u64) -> impl Iterator<Item = (SegmentId, u64)> + use<> {
         let mut listed = self.listed.lock();
-        let done: Vec<_> = listed.closed.extract_if(.., |(_, end_lsn)| *end_lsn <= floor).collect();
-        done.into_iter()
+        let done: Vec<_> = listed.closed.extract_if(.., |closed| closed.end_lsn <= floor).collect();
+        drop(listed);
+        self.changed.notify_waiters();
+        done.into_iter().map(|closed| (closed.id, closed.end_lsn))
     }
 
     /// All segments with their ends. The present one ends at `end_lsn`.
     pub(crate) fn all(&self, end_lsn: u64) -> Vec<(SegmentId, u64)> {
         let listed = self.listed.lock();
-        listed.closed.iter().copied().chain([(listed.present, end_lsn)]).collect()
+        listed
+            .closed
+            .iter()
+            .map(|closed| (closed.id, closed.end_lsn))
+            .chain([(listed.present, end_lsn)])
+            .collect()
     }
 }
 

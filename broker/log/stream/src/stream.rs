@@ -1,3 +1,4 @@
+mod copies;
 mod coverage;
 mod cut;
 mod hand_over;
@@ -395,11 +396,6 @@ impl Stream {
     /// When its records count as durable.
     pub fn durability(&self) -> Durability {
         self.0.shared.context.config.durability
-    }
-
-    /// Number of copies of the WAL's present segment, the one on this broker's disk included. 0 while too few brokers can mirror.
-    pub fn copies(&self) -> i32 {
-        self.0.shared.segments.copies()
     }
 
     /// Waits until the record at `lsn`, and all before it, are durable by [`Durability::Wal`].

@@ -46,6 +46,8 @@ pub struct StreamStats {
     pub wal_copies: u64,
     /// Segment rolls since the start, after changes of the mirrors.
     pub wal_rolls: u64,
+    /// For how long since the start the WAL has had fewer copies than its mode provides.
+    pub wal_reduced_seconds: u64,
     /// For how long a commit has been due without one happening; 0 while writes are acknowledged.
     pub wal_stalled_seconds: u64,
     /// Memory of the log caches, including the tails that are retained after handovers.
@@ -449,6 +451,7 @@ impl Streams {
             upload_target_bytes: gauges.pace().bytes,
             wal_copies: u64::try_from(shared.segments.copies()).unwrap_or(0),
             wal_rolls: shared.segments.rolls(),
+            wal_reduced_seconds: shared.segments.reduced_time().as_secs(),
             wal_stalled_seconds: shared.gauges.stall.lock().duration.as_secs(),
             tail_cache_bytes: read(&gauges.tail_cache_bytes) + shared.moved_tails.bytes(),
             block_cache_bytes,

@@ -518,8 +518,10 @@ impl Start<'_> {
         let BrokerDeps { config, port, tasks, .. } = self.deps;
         let (copies, needed) = config.mode.copies_and_needed()?;
         let links = Links::new(port.as_ref()?.peers.clone(), tasks.storing.clone());
+        let probes = links.clone();
         let connect = Arc::new(move |segment, member, acks| links.connect(segment, member, acks));
-        Some(Mirroring { copies, min_copies: config.min_copies, needed, connect })
+        let responds = Arc::new(move |member| probes.responds(member));
+        Some(Mirroring { copies, min_copies: config.min_copies, needed, connect, responds: Some(responds) })
     }
 }
 

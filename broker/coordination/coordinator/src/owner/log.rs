@@ -182,10 +182,11 @@ impl<R> Log<R> {
         }
     }
 
-    /// Sends the replies whose records are below the high watermark.
+    /// Sends the replies whose records are below the high watermark, and have enough copies.
     pub(super) fn release(&mut self) {
         let high_watermark = self.partition.high_watermark();
-        while let Some(oldest) = self.in_flight.pop_front_if(|oldest| oldest.end_offset <= high_watermark) {
+        let is_durable = |it: &mut InFlight<R>| it.end_offset <= high_watermark && !it.ticket.lacks_copies();
+        while let Some(oldest) = self.in_flight.pop_front_if(is_durable) {
             oldest.replies.into_iter().for_each(|(reply, response)| send(reply, response));
         }
     }

@@ -4,11 +4,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aquifer_image::{MovePartition, MovePartitions};
-use aquifer_partition::{AppendError, Appended, CommitTicket, PartitionId, Unsettled};
+use aquifer_objects::StoreFaults;
+use aquifer_partition::{AppendError, AppendRequest, Appended, CommitTicket, PartitionId, Unsettled};
 use aquifer_stream::{Connect, Mirroring};
 use aquifer_wal::{Mirror, MirrorAcks};
 use bytes::Bytes;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::batches::{batch, consume, leader_request, numbered, request};
 use crate::machine::{Machine, NODE, PATIENCE};
@@ -36,10 +37,14 @@ struct Link {
 impl Reticent {
     /// A machine whose WAL has this mirror.
     async fn machine(&self, seed: u64) -> Machine {
+        self.machine_with(seed, 2, None).await
+    }
+
+    async fn machine_with(&self, seed: u64, min_copies: usize, needed: Option<usize>) -> Machine {
         let mirror = self.clone();
         let connect: Connect = Arc::new(move |_, _, acks| mirror.connect(acks));
         let mut machine = Machine::new(seed).await;
-        machine.mirroring = Some(Mirroring { copies: 2, min_copies: 2, needed: None, connect });
+        machine.mirroring = Some(Mirroring { copies: 2, min_copies, needed, connect, responds: None });
         machine
     }
 
@@ -146,4 +151,55 @@ async fn a_topic_with_fewer_replicas_than_min_insync_replicas_takes_acks_all() {
     let moves = vec![MovePartition { topic, index, to: None, replicas }];
     node.metadata.propose(MovePartitions { moves }).await.unwrap();
     answered(three.append(batch(&["a"]), &request()).unwrap().ticket).await.unwrap();
+}
+
+const TWO_COPIES: &[(&str, &str)] = &[("min.insync.replicas", "2")];
+
+/// With `needed`, the mode does not wait for the slowest copy, like `mirror-fast`.
+#[tokio::test(start_paused = true)]
+async fn a_commit_with_too_few_copies_fails_only_the_appends_that_require_more() {
+    for needed in [None, Some(1)] {
+        let mirror = Reticent::default();
+        mirror.speak();
+        let machine = mirror.machine_with(84, 1, needed).await;
+        let node = machine.start().await;
+        let strict = node.create_replicated("strict", 1, 3, TWO_COPIES).await;
+        let capped = node.create("capped", 1, TWO_COPIES).await;
+        answered(strict.append(batch(&["a"]), &request()).unwrap().ticket).await.unwrap();
+        mirror.0.lock().unwrap().speaks = false;
+        let requests = [request(), AppendRequest::coordinator()];
+        let tickets = requests.map(|request| strict.append(batch(&["b"]), &request).unwrap().ticket);
+        let other = capped.append(batch(&["c"]), &request()).unwrap().ticket;
+        for ticket in tickets {
+            let error = answered(other.clone().join(ticket.clone())).await.unwrap_err();
+            assert!(error.reason.contains("min.insync.replicas=2"), "{error}");
+            assert!(ticket.lacks_copies() && !ticket.is_met() && other.is_met());
+        }
+        for request in requests {
+            let refused = strict.append(batch(&["d"]), &request).unwrap_err();
+            assert!(matches!(refused, AppendError::NotEnoughReplicas { wanted: 2, copies: 1 }), "{refused}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retry_of_a_batch_with_too_few_copies_waits_for_its_upload() {
+    let mirror = Reticent::default();
+    let (mut machine, store) = Machine::with_simulated_store(85).await;
+    machine.mirroring = mirror.machine_with(85, 1, None).await.mirroring;
+    mirror.speak();
+    let node = machine.start().await;
+    let partition = node.create_replicated("t", 1, 3, TWO_COPIES).await;
+    store.set_faults(StoreFaults { refused_per_mille: 1_000, ..StoreFaults::default() });
+    mirror.0.lock().unwrap().speaks = false;
+    let send = || partition.append(numbered(7, 0, 0, &["once"]), &request()).unwrap();
+    answered(send().ticket).await.unwrap_err();
+    mirror.speak();
+    sleep(Duration::from_secs(10)).await;
+    let retry = send();
+    assert!(retry.duplicate);
+    waits(retry.ticket.clone()).await;
+    store.set_faults(StoreFaults::default());
+    answered(retry.ticket).await.unwrap();
+    assert_eq!(partition.offloaded_end_offset(), 1);
 }

@@ -58,7 +58,7 @@ impl Mirror for Nowhere {
 async fn while_nobody_mirrors_the_wal_no_kind_of_acks_is_taken() {
     let mut machine = Machine::new(22).await;
     let connect = Arc::new(|_, _, acks| Box::new(Nowhere(acks)) as Box<dyn Mirror>);
-    machine.mirroring = Some(Mirroring { copies: 2, min_copies: 2, needed: None, connect });
+    machine.mirroring = Some(Mirroring { copies: 2, min_copies: 2, needed: None, connect, responds: None });
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;
     let broker_epoch = node.metadata.image().broker_epoch(OTHER).unwrap();

@@ -51,7 +51,7 @@ impl Site {
             acks.granted(64 << 20);
             Box::new(Link { node: member.node, acks, frames: 0 }) as Box<dyn Mirror>
         });
-        world.mirroring = Some(Mirroring { copies: 3, min_copies: 2, needed, connect });
+        world.mirroring = Some(Mirroring { copies: 3, min_copies: 2, needed, connect, responds: None });
         let node = world.start().await;
         let owner = node.open(node.create_topic("orders", 1).await, 0).await;
         for other in (4..=9).map(NodeId) {

@@ -39,7 +39,7 @@ async fn switched(seed: u64) -> (World, Arc<AtomicBool>) {
         acks.granted(64 << 20);
         Box::new(Way { acks, frames: 0, there: there.clone() }) as Box<dyn Mirror>
     });
-    world.mirroring = Some(Mirroring { copies: 3, min_copies: 2, needed: None, connect });
+    world.mirroring = Some(Mirroring { copies: 3, min_copies: 2, needed: None, connect, responds: None });
     (world, switch)
 }
 
@@ -195,7 +195,7 @@ async fn a_log_falls_back_to_its_own_rack_when_all_mirrors_of_another_rack_refus
             let there = Arc::new(AtomicBool::new(OTHERS.contains(&NodeId(member.node))));
             Box::new(Way { acks, frames: 0, there }) as Box<dyn Mirror>
         });
-        world.mirroring = Some(Mirroring { copies: 3, min_copies: 2, needed, connect });
+        world.mirroring = Some(Mirroring { copies: 3, min_copies: 2, needed, connect, responds: None });
         let node = world.start().await;
         let owner = node.open(node.create_topic("orders", 1).await, 0).await;
         for far in [4, 5, 6].map(NodeId) {
@@ -262,4 +262,54 @@ fn a_roll_whose_quorum_has_stopped_hears_that_the_node_stops() {
     // A task that never yields would keep its thread.
     runtime.shutdown_timeout(Duration::from_secs(1));
     assert_eq!(stopped, Ok(()), "tasks that run on");
+}
+
+/// A link that stops acknowledging when it meets a pause. The log never returns to such a link.
+#[derive(Debug)]
+struct Pausing(Way);
+
+impl Mirror for Pausing {
+    fn send(&mut self, frame: Bytes) {
+        if self.0.there.load(Ordering::Relaxed) {
+            self.0.send(frame);
+        }
+    }
+}
+
+/// Writes for 200 s, while one mirror pauses for `pause_ms` in every `period_ms`. Returns the seconds with two copies, and the rolls.
+async fn with_pauses(pause_ms: u64, period_ms: u64, responds: bool) -> (u64, u64) {
+    let (mut world, running) = (World::new(10).await, Arc::new(AtomicBool::new(true)));
+    let switch = running.clone();
+    let connect = Arc::new(move |_, member: Member, acks: MirrorAcks| {
+        acks.granted(64 << 20);
+        let there = if NodeId(member.node) == OTHERS[0] { switch.clone() } else { Arc::new(true.into()) };
+        Box::new(Pausing(Way { acks, frames: 0, there })) as Box<dyn Mirror>
+    });
+    let responds: crate::Responds = Arc::new(move |_| Box::pin(std::future::ready(responds)));
+    world.mirroring =
+        Some(Mirroring { copies: 3, min_copies: 2, needed: None, connect, responds: Some(responds) });
+    let node = world.start().await;
+    let owner = node.open(node.create_topic("orders", 1).await, 0).await;
+    for ms in (0..200_000).step_by(100) {
+        running.store(ms % period_ms >= pause_ms, Ordering::Relaxed);
+        owner.append(1, 100).expect("there is room");
+        sleep(Duration::from_millis(100)).await;
+    }
+    let stats = node.streams.stats();
+    world.kill(node).await;
+    (stats.wal_reduced_seconds, stats.wal_rolls)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_that_paused_returns_quickly_if_it_responds() {
+    assert_eq!(with_pauses(700, 20_000, true).await, (10, 20));
+    assert_eq!(with_pauses(700, 20_000, false).await, (30, 20));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_that_responds_and_keeps_failing_causes_few_rolls() {
+    for (pause_ms, period_ms) in [(700, 700), (700, 5_000)] {
+        let (_, rolls) = with_pauses(pause_ms, period_ms, true).await;
+        assert!(rolls <= 16, "{rolls} rolls with a period of {period_ms} ms");
+    }
 }

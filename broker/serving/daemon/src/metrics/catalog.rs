@@ -125,6 +125,8 @@ catalog! {
             "Current size of a full upload. It follows the load unless store.offload.bytes is set.";
         WAL_COPIES: Gauge "aquifer_wal_copies"
             "Copies of the current WAL segment, including this broker's own. 0 while there are too few copies to accept writes.";
+        WAL_REDUCED_COPIES: Counter "aquifer_wal_reduced_copies_seconds_total"
+            "Time during which the WAL had fewer copies than `wal.mode` provides. Its rate is the share of such time.";
         WAL_ROLLS: Counter "aquifer_wal_rolls_total" "WAL segments started because a WAL mirror was added or removed.";
         WAL_IO_ENGINE: Gauge "aquifer_wal_io_engine" [engine, fallback]
             "Always 1. `engine` is `io_uring` or `threads`. `fallback` is `true` if `wal.io.engine=auto` could not use io_uring.";

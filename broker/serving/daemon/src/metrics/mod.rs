@@ -237,6 +237,7 @@ impl BrokerLayers {
             (catalog::WAL_UNOFFLOADED_LIMIT, stats.unoffloaded_limit_bytes),
             (catalog::WAL_UPLOAD_TARGET, stats.upload_target_bytes),
             (catalog::WAL_COPIES, stats.wal_copies),
+            (catalog::WAL_REDUCED_COPIES, stats.wal_reduced_seconds),
             (catalog::WAL_ROLLS, stats.wal_rolls),
             (catalog::WAL_STALLED, stats.wal_stalled_seconds),
             (catalog::CACHE_LOG, stats.tail_cache_bytes),
