@@ -2,7 +2,7 @@
 //!
 //! | Task | Work |
 //! |---|---|
-//! | `sweeper` | Deletes unreferenced objects, orphaned objects and incomplete uploads |
+//! | `sweeper` | Deletes unreferenced objects, orphaned objects and incomplete uploads, and reports missing objects |
 //! | `merger` | Merges small ranges, rewrites sparse objects, and seals old ranges into manifests |
 //! | `releaser` | Releases the sealed ranges of trimmed and deleted streams |
 //! | `deleted-topics` | Purges deleted topics |
@@ -13,6 +13,7 @@
 
 mod contents;
 mod merge;
+mod missing;
 mod purge;
 mod reclaim;
 mod release;

@@ -18,6 +18,8 @@ use futures::StreamExt;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
+use crate::missing;
+
 /// The maximum number of concurrent deletions.
 const DELETES_IN_FLIGHT: usize = 8;
 /// How long the previous store may take for a deletion during a change of the store.
@@ -36,7 +38,7 @@ pub(crate) async fn run(sweeper: Sweeper) -> Result<(), String> {
     let stop = sweeper.context.stop.clone();
     let sweeping = async {
         let mut next_leftovers = Instant::now() + sweeper.context.config.leftover_interval;
-        let mut warnings = Vec::new();
+        let (mut warnings, mut next_missing) = (Vec::new(), ObjectId(0));
         warn_of_settings(sweeper.access.store(), &mut warnings).await;
         loop {
             sleep(sweeper.context.config.sweep_interval).await;
@@ -50,6 +52,7 @@ pub(crate) async fn run(sweeper: Sweeper) -> Result<(), String> {
                 continue;
             }
             round(&sweeper).await;
+            next_missing = missing::recheck(&sweeper, next_missing).await;
             if Instant::now() >= next_leftovers {
                 next_leftovers = Instant::now() + sweeper.context.config.leftover_interval;
                 warn_of_settings(sweeper.access.store(), &mut warnings).await;
@@ -176,6 +179,7 @@ pub(crate) async fn remove_orphans(sweeper: &Sweeper) -> Result<bool, StoreError
     let (mut empty, mut is_complete) = (BTreeSet::new(), true);
     for folder in folders {
         let stored = sweeper.access.store().list(&folder.key()).await?;
+        Box::pin(missing::compare(sweeper, &image, folder, &stored)).await;
         let ids = stored.iter().filter_map(|object| object_of(&object.key));
         let strays: Vec<_> = ids.filter(|id| id.get() < known && image.object(*id).is_none()).collect();
         if !strays.is_empty() {

@@ -1,4 +1,5 @@
 use aquifer_options::{Kind, options, ours};
+use aquifer_runtime::DamageReport;
 use serde::{Deserialize, Serialize};
 
 /// The upper limit of a spool's default size.
@@ -32,6 +33,8 @@ options! {
         pub free_bytes: u64 = 1 << 30,
         /// Objects with [`Quota::Reserve`] may exceed the size by this much.
         pub reserve_bytes: u64 = 1 << 30,
+        /// Marks the disk as suspect when damage is found.
+        pub damage_report: Option<DamageReport> = None,
     }
 }
 

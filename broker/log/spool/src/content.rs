@@ -138,6 +138,11 @@ impl Extents {
         Self(table[HEAD_BYTES as usize..].chunks_exact(EXTENT_BYTES as usize).map(extent).collect())
     }
 
+    /// The length of the content.
+    pub(crate) fn content_bytes(&self) -> u64 {
+        self.0.last().map_or(HEAD_BYTES, |(extent, begins)| begins.saturating_add(extent.end - extent.start))
+    }
+
     /// The position of a range of the object within the content, if the copy has the whole range.
     pub(crate) fn find(&self, range: &Range<u64>) -> Option<Range<u64>> {
         let (extent, begins) = self.0.get(self.0.partition_point(|(extent, _)| extent.end <= range.start))?;

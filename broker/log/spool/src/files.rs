@@ -23,12 +23,17 @@ use crate::{Quota, SpoolConfig};
 
 /// The suffix of a temporary file name.
 const PART: &str = ".part";
+/// The errors of a damaged inode, which have no `io::ErrorKind`: `EIO`, `EBADMSG` and `EUCLEAN`.
+const UNREADABLE: [&str; 3] = ["(os error 5)", "(os error 74)", "(os error 117)"];
 /// Number of files that stay open after their use.
 const OPEN_FILES: usize = 16;
 /// Excerpts are small and needed at all times: they leave only this fraction of [`SpoolConfig::free_bytes`] free.
 const EXCERPTS_LEAVE_ONE_IN: u64 = 16;
 /// The fraction of that space that objects with [`Quota::Reserve`] must leave free.
 const RESERVE_LEAVES_ONE_IN: u64 = 4;
+
+/// Selects the range of a copy's content that is to be read.
+type Locate<'a> = &'a (dyn Fn(&Extents) -> Option<Range<u64>> + Sync);
 
 /// Why a copy cannot be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -254,9 +259,13 @@ impl SpoolFiles {
 
     /// Reads a range of the object, if the copy has it.
     pub(crate) async fn read(&self, key: Key, range: &Range<u64>) -> Result<Bytes, FileError> {
-        let read = match self.read_once(key, range).await {
+        self.read_part(key, &|extents| extents.find(range)).await
+    }
+
+    async fn read_part(&self, key: Key, locate: Locate<'_>) -> Result<Bytes, FileError> {
+        let read = match self.read_once(key, locate).await {
             // The data may have been corrupted during the read rather than on the disk.
-            Err(FileError::Damaged(_)) => self.read_once(key, range).await,
+            Err(FileError::Damaged(_)) => self.read_once(key, locate).await,
             read => read,
         };
         if let Err(FileError::Damaged(reason)) = &read
@@ -264,11 +273,12 @@ impl SpoolFiles {
         {
             let path = self.path().join(key.to_string());
             error!(path = %path.display(), reason, "a spool replica is damaged; check the disk of wal.dir");
+            self.report_disk("has damaged files").await;
         }
         read
     }
 
-    async fn read_once(&self, key: Key, range: &Range<u64>) -> Result<Bytes, FileError> {
+    async fn read_once(&self, key: Key, locate: Locate<'_>) -> Result<Bytes, FileError> {
         let entry = self.entry(key).ok_or(FileError::Missing)?;
         let (file, pages) = (self.file(key).await?, Pages::of(self.0.cluster, key));
         let extents = match entry.extents {
@@ -285,7 +295,7 @@ impl SpoolFiles {
                 extents
             }
         };
-        read_content(&*file, pages, extents.find(range).ok_or(FileError::Missing)?).await
+        read_content(&*file, pages, locate(&extents).ok_or(FileError::Missing)?).await
     }
 
     async fn file(&self, key: Key) -> Result<Arc<dyn BlockFile>, FileError> {
@@ -298,6 +308,9 @@ impl SpoolFiles {
         }
         let file = self.0.disk.open(&key.to_string()).await.map_err(|error| match error {
             DiskError::NotFound { .. } => FileError::Damaged("the file is missing".to_owned()),
+            DiskError::Io { ref cause, .. } if UNREADABLE.iter().any(|code| cause.ends_with(code)) => {
+                FileError::Damaged(error.to_string())
+            }
             error => error.into(),
         })?;
         let mut state = self.state();
@@ -435,5 +448,6 @@ impl Drop for NewFile {
     }
 }
 
+mod check;
 #[cfg(test)]
 mod tests;

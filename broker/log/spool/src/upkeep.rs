@@ -47,6 +47,11 @@ pub(crate) fn start(spool: &Spool, status: watch::Sender<SpoolStatus>) {
         stopping.run_until_cancelled(look_after(looking, &updated, status)).await.map_or(Ok(()), Err)
     });
     if let Some(files) = spool.parts.files.clone() {
+        let (checked, stopping) = (files.clone(), tasks.stopping().clone());
+        tasks.spawn("spool-check", OnEnd::StopGroup, async move {
+            stopping.run_until_cancelled(checked.keep_checking()).await;
+            Ok::<_, Infallible>(())
+        });
         let (repairing, stopping) = (spool.clone(), tasks.stopping().clone());
         tasks.spawn("spool-repair", OnEnd::StopGroup, async move {
             stopping.run_until_cancelled(repair(repairing, files, &inventory)).await;

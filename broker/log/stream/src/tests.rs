@@ -14,6 +14,7 @@ mod merge_backlog;
 mod merging;
 mod mirror_replacement;
 mod mirrored;
+mod missing;
 mod older_copies;
 mod outages;
 mod pressure;

@@ -1,10 +1,12 @@
 //! All handles of the object tier, and its view of the streams above it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use aquifer_spool::Spool;
-use aquifer_types::StreamId;
+use aquifer_types::{ObjectId, StreamId};
+use parking_lot::Mutex;
 
 use crate::cold::ColdReader;
 use crate::outage::Outage;
@@ -64,6 +66,8 @@ pub struct MaintenanceCounters {
     pub merge_failures: AtomicU64,
     /// Ranges that were moved from the metadata to manifests.
     pub ranges_sealed: AtomicU64,
+    /// The objects that the metadata needs, and that the store currently lacks or has with a wrong size.
+    pub missing_objects: Mutex<BTreeSet<ObjectId>>,
 }
 
 /// The only access of the maintenance tasks to a broker's open streams. No method waits.

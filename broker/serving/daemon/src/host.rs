@@ -75,7 +75,8 @@ impl Machine<'_> {
     /// The configuration of a broker whose clients connect to `endpoints`.
     pub(crate) fn config(&self, endpoints: Vec<Endpoint>) -> BrokerConfig {
         let Self { settings, storage, .. } = self;
-        let files = storage.spool.clone().with_reserve_for(storage.streams.unoffloaded_max_bytes);
+        let mut files = storage.spool.clone().with_reserve_for(storage.streams.unoffloaded_max_bytes);
+        files.damage_report = Some(DamageReport::of(&storage.wal_dir));
         BrokerConfig {
             node: settings.node,
             rack: settings.rack.clone(),

@@ -236,6 +236,8 @@ impl Start<'_> {
                 true => _ = until_answered_or_missed(store, &joined.metadata, limit).await?,
                 false => until_answered(store, limit).await?,
             }
+        } else if let Some(files) = &spool {
+            files.report_lost(&image, config.node).await;
         }
         Ok(Recovered { joined, stores, spool, disk, wal })
     }

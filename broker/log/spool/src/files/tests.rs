@@ -137,3 +137,27 @@ async fn excerpts_are_listed_in_pages() {
     assert_eq!(files.excerpts(ObjectId(0), 2), [ObjectId(2), ObjectId(5)]);
     assert_eq!(files.excerpts(ObjectId(5), 2), [ObjectId(6)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_background_check_finds_damage_that_no_read_has_met_and_reports_the_disk() {
+    let (disk, directory) = (disk(1), tempfile::tempdir().unwrap());
+    let report = aquifer_runtime::DamageReport::of(directory.path());
+    let config = SpoolConfig { damage_report: Some(report.clone()), ..SpoolConfig::default() };
+    let files = SpoolFiles::open(&config, disk.attach().unwrap(), ClusterId(Uuid::nil())).await.unwrap();
+    let keys = [FIRST, SECOND, Key::Excerpt(ObjectId(1)), Key::Excerpt(ObjectId(2))];
+    for key in keys {
+        put(&files, key, object(MIB)).await.unwrap();
+    }
+    let checked = files.clone();
+    tokio::spawn(async move { checked.keep_checking().await });
+    let hour = std::time::Duration::from_secs(3_600);
+    tokio::time::sleep(hour).await;
+    assert_eq!((keys.map(|key| files.has(key)), report.latest()), ([true; 4], None));
+
+    disk.rot(&FIRST.to_string(), MIB + 80, 1);
+    files.0.disk.remove(&SECOND.to_string()).await.unwrap();
+    disk.rot(&keys[2].to_string(), 9, 1);
+    tokio::time::sleep(hour).await;
+    assert_eq!(keys.map(|key| files.has(key)), [false, false, false, true]);
+    assert!(report.latest().unwrap().ends_with("has damaged files"));
+}
