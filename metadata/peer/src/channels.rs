@@ -53,6 +53,8 @@ channels! {
     7 DESCRIBE_QUORUM "describe-quorum": Control, Empty => Framed, 64 * KIB, 64 * KIB, 4;
     /// A broker's heartbeat to the active controller.
     16 HEARTBEAT "heartbeat": Control, Json => Json, 4 * KIB, 64 * KIB, 16;
+    /// The time of a node's host.
+    17 CLOCK "clock": Control, Empty => Json, KIB, 64 * KIB, 16;
     /// A stream of WAL frames to a mirror, and of its acknowledgements.
     20 WAL_MIRROR "wal-mirror": Wal, Json => Raw, 2 * MIB, 8 * MIB, 64;
     /// Seals a mirror's copy of a WAL segment.
@@ -139,6 +141,7 @@ mod tests {
         "6 read-index Control Empty Framed 4096 65536 64",
         "7 describe-quorum Control Empty Framed 65536 65536 4",
         "16 heartbeat Control Json Json 4096 65536 16",
+        "17 clock Control Empty Json 1024 65536 16",
         "20 wal-mirror Wal Json Raw 2097152 8388608 64",
         "21 wal-seal Wal Json Json 4096 262144 256",
         "22 wal-read Wal Json Raw 16777216 67108864 16",

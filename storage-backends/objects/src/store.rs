@@ -440,7 +440,7 @@ impl Store {
         is_ours: impl Fn(&str) -> bool,
     ) -> Result<Swept, StoreError> {
         let age_ms = i64::try_from(older_than.as_millis()).unwrap_or(i64::MAX);
-        let before_ms = self.inner.clock.wall_ms().saturating_sub(age_ms);
+        let before_ms = self.inner.clock.expiry_ms().saturating_sub(age_ms);
         let call = Call { operation: Operation::Sweep, key: "", bytes: 0, repeat: RetryPolicy::Idempotent };
         let orphans = self.inner.attempts.run(call, |_| self.inner.backend.orphans(None, before_ms)).await?;
         let mut swept = Swept::default();

@@ -2,6 +2,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use crate::ClockGuard;
+
 /// Wall-clock time as milliseconds since the Unix epoch, the unit of Kafka's timestamps.
 ///
 /// Cheap to clone. Wall time may jump in either direction: use it for what is shown, stored or
@@ -13,6 +15,7 @@ pub struct Clock(Source);
 enum Source {
     System,
     Simulated(Arc<AtomicI64>),
+    Guarded(Arc<ClockGuard>),
 }
 
 /// Controls a simulated [`Clock`].
@@ -31,7 +34,27 @@ impl Clock {
         (Self(Source::Simulated(now.clone())), SimulatedClock(now))
     }
 
-    /// Milliseconds since the Unix epoch; 0 if the machine's clock is set before the epoch.
+    /// A clock that follows this one only as far as its [`ClockGuard`] allows.
+    #[must_use]
+    pub fn guarded(&self) -> Self {
+        Self(Source::Guarded(Arc::new(ClockGuard::new(self.clone()))))
+    }
+
+    /// The guard of a [guarded](Self::guarded) clock.
+    pub fn guard(&self) -> Option<&Arc<ClockGuard>> {
+        match &self.0 {
+            Source::Guarded(guard) => Some(guard),
+            Source::System | Source::Simulated(_) => None,
+        }
+    }
+
+    /// The time by which data may be deleted: while the time is uncertain, the earliest that it may be.
+    pub fn expiry_ms(&self) -> i64 {
+        self.guard().map_or_else(|| self.wall_ms(), |guard| guard.earliest_ms())
+    }
+
+    /// Milliseconds since the Unix epoch; 0 if the machine's clock is set before the epoch. While the time is uncertain, this is
+    /// the latest that it may be, so that nothing with this timestamp expires early.
     pub fn wall_ms(&self) -> i64 {
         match &self.0 {
             #[expect(clippy::disallowed_methods, reason = "this is the seam itself")]
@@ -39,6 +62,7 @@ impl Clock {
                 .duration_since(UNIX_EPOCH)
                 .map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX)),
             Source::Simulated(now) => now.load(Ordering::Acquire),
+            Source::Guarded(guard) => guard.latest_ms(),
         }
     }
 }

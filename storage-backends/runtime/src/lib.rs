@@ -22,6 +22,7 @@
 mod backoff;
 mod blocking;
 mod clock;
+mod clock_guard;
 mod damage_report;
 mod forward_writes;
 mod low_water;
@@ -37,6 +38,7 @@ pub use aquifer_boxed::boxed;
 pub use backoff::Backoff;
 pub use blocking::{Unfinished, blocking, in_place};
 pub use clock::{Clock, SimulatedClock};
+pub use clock_guard::{ClockGuard, TimeBounds};
 pub use damage_report::DamageReport;
 pub use low_water::{ExpectedBytes, LowWater};
 pub use pending::{BusyGuard, PendingConnections, PendingSlot};

@@ -128,6 +128,7 @@ impl SimulatedHost<'_> {
             weight: machine.weight,
             endpoints: vec![client_endpoint(machine)],
             heartbeat_interval: HEARTBEAT_INTERVAL,
+            clock_hold: Duration::from_secs(3),
             mode: machine.wal_mode,
             min_copies: machine.min_copies,
             wal: WalConfig { capacity_bytes: machine.wal_bytes, ..WalConfig::default() },

@@ -82,6 +82,8 @@ pub(crate) async fn start(
     machine.releases.started(node, first_release);
     let (incarnation, tasks) = (random.uuid(), body.tasks.clone());
     let port = open_port(machine, aquifer_heartbeat::instance(incarnation), &tasks.deciding);
+    let clock = if first_release { machine.clock.clone() } else { machine.clock.guarded() };
+    aquifer_lifecycle::clocks::serve(&port, &clock);
     let quorum = match machine.controller {
         true => Some(start_controller(machine, servers, &port, &random, &tasks.deciding).await?),
         false => None,
@@ -90,7 +92,7 @@ pub(crate) async fn start(
     let host = SimulatedHost { machine, store: &body.store, random: &random, first_release };
     let deps = BrokerDeps {
         config: host.config(),
-        clock: machine.clock.clone(),
+        clock,
         random: random.clone(),
         incarnation,
         port: Some(port.clone()),
@@ -135,7 +137,9 @@ impl Process {
 
 fn open_port(machine: &Machine, instance: u64, tasks: &TaskGroup) -> Port {
     let transport = machine.network.transport(machine.node, &machine.address());
-    let lacks = |channel: &Channel| machine.runs_first_release() && channel.name.starts_with("spool-");
+    let lacks = |channel: &Channel| {
+        machine.runs_first_release() && (channel.name.starts_with("spool-") || channel.name == "clock")
+    };
     let channels: Vec<_> = channels::ALL.iter().copied().filter(|channel| !lacks(channel)).collect();
     let peers = Peers::new(machine.node, instance, &channels, transport, tasks);
     let listener = Listener::start(&peers);

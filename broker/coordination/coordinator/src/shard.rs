@@ -156,6 +156,8 @@ pub struct ReplyId(pub u64);
 pub struct Now {
     /// Milliseconds since 1970.
     pub wall_ms: i64,
+    /// The time by which state may be deleted. It is before `wall_ms` while the time is uncertain.
+    pub expiry_ms: i64,
     /// Milliseconds since the owner began.
     pub timer_ms: i64,
     /// All records below this offset are durable.

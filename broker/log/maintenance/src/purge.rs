@@ -25,7 +25,7 @@ async fn purge(purger: &Purger) {
     let mut topics_seen = None;
     loop {
         sleep(purger.context.config.sweep_interval).await;
-        let (image, now_ms) = (purger.context.metadata.image(), purger.context.clock.wall_ms());
+        let (image, now_ms) = (purger.context.metadata.image(), purger.context.clock.expiry_ms());
         let is_ours = is_responsible(&image, purger.context.node, 0);
         for deleted in image.deleted_topics().filter(|deleted| is_ours && deleted.purge_ms <= now_ms) {
             if propose_purge(purger, deleted).await {

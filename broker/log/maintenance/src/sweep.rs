@@ -106,7 +106,7 @@ fn duties(sweeper: &Sweeper) -> Vec<Duty> {
         removal_delay_ms: sweeper.context.config.removal_delay_ms,
         keeps_restore_point: !sweeper.access.is_store_full(),
     };
-    due(&sweeper.context.metadata.image(), &policy, sweeper.context.node, sweeper.context.clock.wall_ms())
+    due(&sweeper.context.metadata.image(), &policy, sweeper.context.node, sweeper.context.clock.expiry_ms())
 }
 
 /// Performs this broker's share of the deletions that are due, until none is left or the store fails.

@@ -269,7 +269,7 @@ async fn open(inner: &Arc<Inner>, key: (TopicId, i32)) -> Result<(), OpenError> 
 impl Inner {
     /// Raises the start of each of these logs that exceeds its retention limits. Returns the number of such logs.
     pub(crate) async fn apply_retention(&self, mut open: Vec<Arc<Partition>>) -> usize {
-        let (image, now_ms) = (self.metadata.image(), self.shared.clock.wall_ms());
+        let (image, now_ms) = (self.metadata.image(), self.shared.clock.expiry_ms());
         let (mut trims, mut sealed, mut concerned) = (Vec::new(), Vec::new(), Vec::new());
         open.sort_unstable_by_key(|partition| partition.stream_id());
         for partition in open {
@@ -299,7 +299,7 @@ impl Inner {
     }
 
     fn expire_producers(&self) {
-        let now_ms = self.shared.clock.wall_ms();
+        let now_ms = self.shared.clock.expiry_ms();
         let image = self.metadata.image();
         let options = ConfigSources::new(&image, self.config.node, &self.config.options, None);
         // Stored values were validated when they were set.

@@ -83,6 +83,7 @@ impl Machine<'_> {
             weight: settings.weight,
             endpoints,
             heartbeat_interval: settings.cluster.heartbeat,
+            clock_hold: aquifer_lifecycle::clocks::JUMP_HOLD,
             mode: storage.mode,
             min_copies: storage.min_copies,
             wal: storage.wal.clone(),

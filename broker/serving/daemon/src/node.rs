@@ -13,6 +13,7 @@ use aquifer_client::{MetadataClient, Source};
 use aquifer_group_apis::{GROUP_APIS, SHARE_APIS, ShareSessions};
 use aquifer_heartbeat::Port;
 use aquifer_ldap::Directory;
+use aquifer_lifecycle::clocks::{self, ClockWatch};
 use aquifer_lifecycle::{Broker, BrokerDeps, Layers, Result, Tasks, logging_waits, open_broker, quorum};
 use aquifer_link::{ConfigDirectory, LinkConfig, LinkParts, Links};
 use aquifer_runtime::{Clock, OnEnd, Pool, Random, TaskGroup, boxed};
@@ -95,6 +96,8 @@ impl Node {
             .transpose()?;
         let (port, internal_tls) = port::open(settings, incarnation, deciding).await?;
         port.iter().for_each(|port| aquifer_admin::serve_conditions(port, health.clone()));
+        let clock = clock.guarded();
+        port.iter().for_each(|port| clocks::serve(port, &clock));
         let internal_name = port.as_ref().map(|port| port.endpoint.listener.clone());
         certificates.extend(internal_name.zip(internal_tls.map(Certificate::Internal)));
 
@@ -143,6 +146,10 @@ impl Node {
             let (started, layers) = Box::pin(start_broker(&deps, &machine, clients, server)).await?;
             measured = Some(layers);
             broker = Some(started);
+        } else if let Some(quorum) = quorum.clone() {
+            let (clock, port, image) =
+                (clock.clone(), port.clone(), Box::new(move || Arc::new(quorum.image())));
+            ClockWatch { clock, port, source, image, hold: clocks::JUMP_HOLD }.start(serving).await;
         }
         let scraped = broker.as_ref().filter(|_| http.is_some());
         let lags = scraped.map(|broker| lag_monitor(broker, port).start(serving));
@@ -155,6 +162,7 @@ impl Node {
                 balancer,
                 certificates,
                 lags,
+                clock,
                 options,
             }),
             broker: broker.as_ref().map(|broker| BrokerHealth {

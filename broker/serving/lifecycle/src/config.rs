@@ -26,6 +26,8 @@ pub struct BrokerConfig {
     pub endpoints: Vec<Endpoint>,
     /// `broker.heartbeat.interval.ms`
     pub heartbeat_interval: Duration,
+    /// See [`JUMP_HOLD`](crate::clocks::JUMP_HOLD).
+    pub clock_hold: Duration,
     /// `wal.mode`
     pub mode: WalMode,
     /// `wal.min.copies`

@@ -7,6 +7,7 @@
 //!   quorum::start_member ──> open_broker ──> OpenBroker::announce ──> Layers::stop
 //! ```
 
+pub mod clocks;
 mod config;
 mod host;
 mod load_meter;

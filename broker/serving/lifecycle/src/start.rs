@@ -41,6 +41,7 @@ use tokio::time::timeout;
 use tracing::warn;
 use uuid::Uuid;
 
+use crate::clocks::ClockWatch;
 use crate::config::{BrokerConfig, WalMode};
 use crate::host::{Directory, Host, Opened};
 use crate::load_meter::LoadMeter;
@@ -211,6 +212,7 @@ impl Start<'_> {
             }
             None => None,
         };
+        self.watch_clock(metadata.clone()).await;
         Ok(Joined { metadata, cluster, mirror })
     }
 
@@ -409,6 +411,14 @@ impl Start<'_> {
 impl Start<'_> {
     async fn waiting_for_quorum<F: Future>(&self, what: &str, step: F) -> F::Output {
         logging_waits(what, || quorum::describe(&self.deps.source), step).await
+    }
+
+    /// No layer may read the clock before it has been compared with those of other nodes.
+    async fn watch_clock(&self, metadata: MetadataClient) {
+        let BrokerDeps { config, clock, port, source, tasks, .. } = self.deps;
+        let (clock, port, source) = (clock.clone(), port.clone(), source.clone());
+        let image = Box::new(move || metadata.image());
+        ClockWatch { clock, port, source, image, hold: config.clock_hold }.start(&tasks.storing).await;
     }
 
     fn registration(&self, endpoints: Vec<Endpoint>) -> RegisterBroker {

@@ -67,7 +67,7 @@ impl Tokens {
         let sweeping = async {
             loop {
                 sleep(self.check_interval).await;
-                let (image, now_ms) = (services.metadata.image(), services.clock.wall_ms());
+                let (image, now_ms) = (services.metadata.image(), services.clock.expiry_ms());
                 let ended = image.security().tokens.iter().filter(|(_, token)| has_ended(token, now_ms));
                 let changes: Vec<_> = ended
                     .take(REMOVED_AT_ONCE)

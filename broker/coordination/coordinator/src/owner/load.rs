@@ -164,7 +164,13 @@ impl<S: Shard> Loading<'_, S> {
 
     fn now(&self) -> Now {
         // The position of the last checkpoint is unknown.
-        Now { wall_ms: self.clock.wall_ms(), timer_ms: 0, durable: self.offset, checkpoint: 1 }
+        Now {
+            wall_ms: self.clock.wall_ms(),
+            expiry_ms: self.clock.expiry_ms(),
+            timer_ms: 0,
+            durable: self.offset,
+            checkpoint: 1,
+        }
     }
 
     /// Replays the records of a batch, which may be part of a producer's transaction.

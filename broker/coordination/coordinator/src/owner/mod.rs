@@ -354,6 +354,7 @@ impl<S: Shard> Owner<S> {
         let elapsed_ms = self.started.elapsed().as_millis();
         Now {
             wall_ms: self.clock.wall_ms(),
+            expiry_ms: self.clock.expiry_ms(),
             timer_ms: i64::try_from(elapsed_ms).unwrap_or(i64::MAX),
             durable: self.log.partition().high_watermark(),
             checkpoint: self.checkpoint.turns(),

@@ -22,7 +22,7 @@ impl GroupShard {
             if group.membership.epochs().is_some_and(|group| !group.has_offsets()) {
                 continue;
             }
-            let expired: Vec<_> = group.expired(now.wall_ms, retention_ms).collect();
+            let expired: Vec<_> = group.expired(now.expiry_ms, retention_ms).collect();
             let nothing_left = expired.len() == group.offsets.len();
             let is_used =
                 group.classic().is_some_and(GroupState::has_pending_members) || group.offsets.has_open();

@@ -76,7 +76,7 @@ impl Scene {
     pub(crate) fn now(&self) -> Now {
         let durable = self.durable.unwrap_or(i64::MAX);
         let (wall_ms, timer_ms) = (START_MS + self.now_ms, self.now_ms);
-        Now { wall_ms, timer_ms, durable, checkpoint: self.checkpoint }
+        Now { wall_ms, expiry_ms: wall_ms, timer_ms, durable, checkpoint: self.checkpoint }
     }
 
     /// Posts a request; the answer may come later.

@@ -16,7 +16,7 @@ use crate::ShareStateError::{
 use crate::batches::tests::{any_batch, batch};
 use crate::{ShareState, StateBatch};
 
-const NOW: Now = Now { wall_ms: 1_000, timer_ms: 0, durable: 0, checkpoint: 0 };
+const NOW: Now = Now { wall_ms: 1_000, expiry_ms: 1_000, timer_ms: 0, durable: 0, checkpoint: 0 };
 const TOPIC: TopicId = TopicId(Uuid::from_u128(7));
 
 fn apply(image: &mut Image, command: impl Into<Command>) {

@@ -417,7 +417,7 @@ impl TransactionShard {
 
     fn expire(&self, now: Now) -> Vec<Effect> {
         let expiration_ms = self.config.id_expiration_ms;
-        let expired = self.transactions.iter().filter(|(_, it)| it.is_expired(now.wall_ms, expiration_ms));
+        let expired = self.transactions.iter().filter(|(_, it)| it.is_expired(now.expiry_ms, expiration_ms));
         let expired: Vec<_> = expired.map(|(id, _)| id.clone()).collect();
         let forget = |ids: &[String]| Effect::Write {
             records: ids.iter().map(|id| schema::record(id, None)).collect(),

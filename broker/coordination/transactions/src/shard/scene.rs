@@ -57,7 +57,8 @@ impl Scene {
     }
 
     fn now(&self) -> Now {
-        Now { wall_ms: START_MS + self.now_ms, timer_ms: self.now_ms, durable: self.durable, checkpoint: 0 }
+        let wall_ms = START_MS + self.now_ms;
+        Now { wall_ms, expiry_ms: wall_ms, timer_ms: self.now_ms, durable: self.durable, checkpoint: 0 }
     }
 
     /// A new coordinator that reads the log from its start.

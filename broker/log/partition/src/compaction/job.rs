@@ -140,7 +140,7 @@ impl Job {
             keys: Arc::new(keys),
             end,
             stable: stream_offset(self.partition.last_stable_offset()),
-            now_ms,
+            now_ms: self.partition.shared.clock.expiry_ms(),
             horizon_ms: now_ms.saturating_add(self.partition.config().compaction.delete_retention_ms),
             aborts: Aborts::default(),
             stored_aborts: self.stored_aborts.clone(),

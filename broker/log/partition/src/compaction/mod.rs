@@ -145,7 +145,7 @@ impl Inner {
         if !config.enable || config.threads == 0 || self.metadata.image().level() < Level::TRANSACTIONS {
             return 0;
         }
-        if self.streams.outage().is_some() {
+        if self.streams.outage().is_some() || self.shared.clock.guard().is_some_and(|it| it.is_uncertain()) {
             return 0;
         }
         let checked = self.roll_scheduled().await;
@@ -233,7 +233,7 @@ impl Inner {
 
     /// The dirty range of a partition if it is still due. Its size or configuration may have changed during the round.
     fn still_due(&self, image: &Image, partition: &Partition) -> Option<DirtyRange> {
-        partition.dirty_range(image, self.shared.clock.wall_ms()).filter(|dirty| dirty.is_due)
+        partition.dirty_range(image, self.shared.clock.expiry_ms()).filter(|dirty| dirty.is_due)
     }
 
     /// Takes as many small partitions as fit into memory and into one object.

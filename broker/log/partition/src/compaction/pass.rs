@@ -45,7 +45,7 @@ pub(super) async fn compact(
         *partition.compaction.examined.lock() = Examined { end, tolerance };
         (from, left_out) = (end, pass.left_out);
         // Each pass reads the clean part. As in Kafka, the rest waits unless it is due by itself.
-        let rest = partition.dirty_range(&context.metadata.image(), partition.now_ms());
+        let rest = partition.dirty_range(&context.metadata.image(), partition.shared.clock.expiry_ms());
         if end == job.to || !rest.is_some_and(|rest| rest.is_due) {
             return Ok(CompactionOutcome { left_out, end });
         }

@@ -39,7 +39,7 @@ pub(crate) struct Machine {
     /// The stream settings of all brokers.
     pub(crate) streams: StreamsConfig,
     metadata: MemoryStorage,
-    clock: Clock,
+    pub(crate) clock: Clock,
     /// Moves the wall clock.
     pub(crate) hand: SimulatedClock,
     /// How the WAL is mirrored. If set, [`OTHER`] registers as a mirror.

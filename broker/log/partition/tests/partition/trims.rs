@@ -1,7 +1,9 @@
 //! DeleteRecords and retention.
 
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
+use aquifer_image::SoftDeleteTopic;
 use aquifer_partition::{DeleteError, ReadError, ReadRequest};
+use aquifer_runtime::TimeBounds;
 
 use crate::batches::{batch, consume, produce, timed};
 use crate::machine::{Machine, START_MS};
@@ -95,4 +97,27 @@ async fn a_log_that_lost_its_deleted_records_goes_on_behind_them() {
 
     let node = machine.start().await;
     assert_eq!(consume(&node.get("t"), 2, 4096).await, [(2, "d".to_owned())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clock_that_jumps_deletes_nothing_until_the_new_time_is_certain() {
+    const LATER_MS: i64 = START_MS + 30 * 86_400_000;
+    let mut machine = Machine::new(59).await;
+    machine.clock = machine.clock.guarded();
+    let node = machine.start().await;
+    let partition = node.create("t", 1, &[]).await;
+    produce(&partition, timed(Compression::None, &[START_MS])).await.unwrap();
+    node.streams.flush().await.unwrap();
+    let id = node.create("mistake", 1, &[]).await.id().topic_id;
+    node.metadata.propose(SoftDeleteTopic { id, now_ms: START_MS, grace_ms: 3_600_000 }).await.unwrap();
+    machine.hand.set(LATER_MS);
+    for (earliest_ms, latest_ms, deleted) in
+        [(START_MS, START_MS, 0), (START_MS, LATER_MS, 0), (LATER_MS, LATER_MS, 1)]
+    {
+        machine.clock.guard().unwrap().set(TimeBounds { earliest_ms, latest_ms }, 0);
+        assert!(machine.clock.wall_ms().abs_diff(latest_ms) < 100_000);
+        tokio::time::sleep(2 * machine.streams.sweep_interval).await;
+        assert_eq!(node.partitions.apply_retention().await, deleted);
+        assert_eq!(node.metadata.image().deleted_topics().count(), 1 - deleted);
+    }
 }

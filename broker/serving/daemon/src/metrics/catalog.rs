@@ -39,6 +39,8 @@ catalog! {
             "1 if `/readyz` returns 200, and 0 while the node is starting, shutting down or unable to serve clients.";
         CONDITION: Gauge "aquifer_condition" [condition, severity]
             "1 while this node observes a health condition, on itself or elsewhere in the cluster, and otherwise 0.";
+        CLOCK_SKEW: Gauge "aquifer_clock_skew_seconds"
+            "How far this host's clock is ahead of the other nodes, or on a single node, of its time before a jump. Negative if it is behind.";
         BUILD_INFO: Gauge "aquifer_build_info" [version, commit]
             "Always 1. The labels give the version of the running binary and the commit that it was built from.";
         CERTIFICATE_END: Gauge "aquifer_certificate_end_timestamp_seconds" [listener]

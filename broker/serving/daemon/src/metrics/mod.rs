@@ -53,6 +53,7 @@ pub(crate) struct Page {
     pub(crate) certificates: Vec<(String, Certificate)>,
     /// Absent on a node that is only a controller.
     pub(crate) lags: Option<watch::Receiver<Arc<Lags>>>,
+    pub(crate) clock: aquifer_runtime::Clock,
     pub(crate) options: MetricsOptions,
 }
 
@@ -141,6 +142,9 @@ impl Page {
             erasure::write(out, &broker.metadata.image(), broker.streams.tier().context.clock.wall_ms())?;
             links::write(out, &broker.links)?;
             balance::write_recorded(out, &broker.metadata.image())?;
+        }
+        if let Some(guard) = self.clock.guard() {
+            out.single(catalog::CLOCK_SKEW, guard.skew_ms() as f64 / 1e3)?;
         }
         if let Some(device) = &self.wal_device {
             let fallback = device.fallback.is_some().to_string();
