@@ -77,6 +77,8 @@ conditions! {
         "Spooled objects have no replica on a live broker.";
     DISK_SUSPECT "disk-suspect": warning, 0, "docs/operate/monitoring.md#a-suspect-disk",
         "A node has found damaged or outdated files on one of its disks.";
+    CLOCK_SKEW "clock-skew": warning, 0, "docs/operate/monitoring.md#clock-skew",
+        "The clock of a host has jumped, or differs from the other nodes, by more than 30 s.";
     STORE_UNAVAILABLE "store-unavailable": warning, 0, "docs/operate/stores.md#object-store-outages",
         "A broker cannot use the object store.";
     STORE_MISMATCH "store-mismatch": critical, 0, "docs/operate/stores.md#store-identity-checks",
@@ -87,6 +89,8 @@ conditions! {
         "The merge backlog throttles producers.";
     OBJECT_DAMAGED "object-damaged": critical, 0, "docs/operate/recovery.md#verifying-the-store",
         "A read or a verification has found a damaged object in the store.";
+    OBJECT_MISSING "object-missing": critical, 0, "docs/operate/recovery.md#verifying-the-store",
+        "A listing or a verification has found that the store lacks a needed object.";
     RESTORE_POINT_OVERDUE "restore-point-overdue": warning, 10, "docs/operate/recovery.md#restore-points",
         "No restore point has been written for three intervals.";
     LINK_STOPPED "link-stopped": critical, 0, "docs/start/migration.md#problems",

@@ -5,15 +5,13 @@ use std::time::Duration;
 
 use aquifer_image::{Image, ObjectState};
 use aquifer_objects::{ErrorKind, ObjectInfo};
-use aquifer_tier::{ObjectFolder, fence, object_key, object_of};
+use aquifer_tier::{MaintenanceCounters, ObjectFolder, fence, object_key, object_of};
 use aquifer_types::ObjectId;
 use futures::{StreamExt as _, stream};
 use tracing::{error, info};
 
 use crate::sweep::Sweeper;
 
-/// A broker tracks no more missing objects. `aquifer store verify` lists all of them.
-const MAX_MISSING: usize = 1_000;
 /// The number of missing objects that one round of the sweeper looks for again.
 const RECHECKS_PER_ROUND: usize = 64;
 const REQUESTS_IN_FLIGHT: usize = 8;
@@ -69,7 +67,7 @@ fn unlisted(
         .take_while(|object| object.get() < folder.ids().end)
         .filter(|object| stored_size(image, *object).is_some_and(|size| !listed.contains(&(*object, size))))
         .filter(|object| !known.contains(object))
-        .take(MAX_MISSING.saturating_sub(known.len()))
+        .take(MaintenanceCounters::MAX_MISSING.saturating_sub(known.len()))
         .collect()
 }
 

@@ -23,8 +23,6 @@ use crate::{Quota, SpoolConfig};
 
 /// The suffix of a temporary file name.
 const PART: &str = ".part";
-/// The errors of a damaged inode, which have no `io::ErrorKind`: `EIO`, `EBADMSG` and `EUCLEAN`.
-const UNREADABLE: [&str; 3] = ["(os error 5)", "(os error 74)", "(os error 117)"];
 /// Number of files that stay open after their use.
 const OPEN_FILES: usize = 16;
 /// Excerpts are small and needed at all times: they leave only this fraction of [`SpoolConfig::free_bytes`] free.
@@ -308,9 +306,7 @@ impl SpoolFiles {
         }
         let file = self.0.disk.open(&key.to_string()).await.map_err(|error| match error {
             DiskError::NotFound { .. } => FileError::Damaged("the file is missing".to_owned()),
-            DiskError::Io { ref cause, .. } if UNREADABLE.iter().any(|code| cause.ends_with(code)) => {
-                FileError::Damaged(error.to_string())
-            }
+            error if Self::is_damage(&error) => FileError::Damaged(error.to_string()),
             error => error.into(),
         })?;
         let mut state = self.state();

@@ -36,6 +36,18 @@ impl Tier {
         Self { context, access, cold, merging: Arc::default(), counters: Arc::default() }
     }
 
+    /// The objects that were found missing from the store, and that the cluster still needs.
+    pub fn missing_objects(&self) -> Vec<ObjectId> {
+        let image = self.context.metadata.image();
+        self.counters
+            .missing_objects
+            .lock()
+            .iter()
+            .copied()
+            .filter(|object| image.is_stored(*object))
+            .collect()
+    }
+
     /// Records that an upload has added a range of this size to a data stream.
     pub fn note_uploaded(&self, stream: StreamId, bytes: u64) {
         self.merging.note([stream]);
@@ -68,6 +80,21 @@ pub struct MaintenanceCounters {
     pub ranges_sealed: AtomicU64,
     /// The objects that the metadata needs, and that the store currently lacks or has with a wrong size.
     pub missing_objects: Mutex<BTreeSet<ObjectId>>,
+}
+
+impl MaintenanceCounters {
+    /// A broker tracks no more missing objects. `aquifer store verify` finds all of them.
+    pub const MAX_MISSING: usize = 1_000;
+
+    /// Records that an object is missing, or that it is back.
+    pub fn set_missing(&self, object: ObjectId, is_missing: bool) {
+        let mut missing = self.missing_objects.lock();
+        if !is_missing {
+            missing.remove(&object);
+        } else if missing.len() < Self::MAX_MISSING {
+            missing.insert(object);
+        }
+    }
 }
 
 /// The only access of the maintenance tasks to a broker's open streams. No method waits.

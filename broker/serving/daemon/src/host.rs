@@ -75,8 +75,7 @@ impl Machine<'_> {
     /// The configuration of a broker whose clients connect to `endpoints`.
     pub(crate) fn config(&self, endpoints: Vec<Endpoint>) -> BrokerConfig {
         let Self { settings, storage, .. } = self;
-        let mut files = storage.spool.clone().with_reserve_for(storage.streams.unoffloaded_max_bytes);
-        files.damage_report = Some(DamageReport::of(&storage.wal_dir));
+        let files = storage.spool.clone().with_reserve_for(storage.streams.unoffloaded_max_bytes);
         BrokerConfig {
             node: settings.node,
             rack: settings.rack.clone(),
@@ -143,6 +142,26 @@ impl Machine<'_> {
 impl Host for Machine<'_> {
     fn open_stores(&self) -> BoxFuture<'_, Result<StoreSet>> {
         Box::pin(async move { Ok(open_stores(self.storage, self.clock.clone(), self.random.clone()).await?) })
+    }
+
+    fn set_spool_aside(&self, damage: &str) -> Result<()> {
+        let report = DamageReport::of(&self.storage.wal_dir);
+        let kept = report.directory().join("spool");
+        let moved = report.add(damage).and_then(|()| {
+            if kept.exists() {
+                std::fs::remove_dir_all(&kept)?;
+            }
+            // The spool may have become a file, and an erasure expects a directory here.
+            std::fs::create_dir(&kept)?;
+            std::fs::rename(self.path(Directory::Spool), kept.join("files"))
+        });
+        let failed = |error| {
+            format!(
+                "cannot move the damaged spool to {}: {error}; repair or replace the disk",
+                kept.display()
+            )
+        };
+        Ok(moved.map_err(failed)?)
     }
 
     fn exists(&self, directory: Directory) -> bool {

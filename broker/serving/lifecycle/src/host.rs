@@ -45,6 +45,11 @@ pub trait Host: Sync {
     /// Reports a layer as soon as it is open. The rest of the start can take long, and operators need answers meanwhile.
     fn opened(&self, layer: Opened<'_>);
 
+    /// Moves a spool directory that cannot be opened out of the way, and reports the disk.
+    fn set_spool_aside(&self, damage: &str) -> Result<()> {
+        Err(damage.into())
+    }
+
     /// The registration to propose. The simulation changes it to imitate an earlier release.
     fn registration(&self, registration: RegisterBroker) -> RegisterBroker {
         registration

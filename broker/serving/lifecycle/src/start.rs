@@ -231,7 +231,7 @@ impl Start<'_> {
             WalMode::Object => None,
         };
         // The WAL comes first, because it rejects the directory of another node or cluster.
-        let spool = self.open_spool(joined.cluster).await?;
+        let spool = crate::spool::open(self.deps, self.host, joined.cluster, &image).await?;
         if wal.as_ref().is_none_or(|wal| wal.log.blank) {
             let (store, limit) = (stores.current(&image), config.streams.store_wait);
             match spool.as_ref().is_some_and(|files| files.limit_bytes() > 0) {
@@ -468,24 +468,6 @@ impl Start<'_> {
             wal.damage.report(finding);
         }
         Ok(wal)
-    }
-
-    /// Opens the spool's directory, and serves it to other brokers. A broker whose disk may be lost accepts no new objects, and has
-    /// a spool only if an earlier process created one, in another mode.
-    async fn open_spool(&self, cluster: ClusterId) -> Result<Option<SpoolFiles>> {
-        let Some(settings) = &self.deps.config.spool else { return Ok(None) };
-        let mut config = settings.files.clone();
-        if self.deps.config.mode == WalMode::Object {
-            if !self.host.exists(Directory::Spool) {
-                return Ok(None);
-            }
-            config.size_bytes = Some(0);
-        }
-        let files = SpoolFiles::open(&config, self.host.open_disk(Directory::Spool).await?, cluster).await?;
-        if let Some(port) = &self.deps.port {
-            aquifer_spool::serve(&files, &port.listener);
-        }
-        Ok(Some(files))
     }
 
     async fn start_spool(

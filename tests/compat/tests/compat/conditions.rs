@@ -94,3 +94,16 @@ async fn reduced_copies_and_a_slow_start_are_reported_until_they_end() {
     cluster.start_nodes(&[1, 2]).await;
     cluster.until_healthy().await;
 }
+
+#[tokio::test]
+#[ignore = "needs the aquifer binary"]
+async fn a_broker_replaces_a_spool_directory_that_cannot_be_opened() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = start(dir.path()).await;
+    cluster.stop(3).await;
+    let spool = cluster.node(3).dir().join("wal/spool");
+    fs::remove_dir_all(&spool).expect("removed");
+    fs::write(&spool, "no directory").expect("written");
+    cluster.start_nodes(&[3]).await;
+    cluster.until_condition("disk-suspect", Some(3)).await;
+}

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use aquifer_faults::{FalseClock, Kept, Load, Scale, measured, settled};
-use aquifer_harness::{Node, Script};
+use aquifer_harness::{ClusterBuilder, Node, Script};
 use tokio::time::sleep;
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -51,4 +51,31 @@ async fn a_clock_that_jumps_deletes_nothing_early_and_ends_no_session() {
         "clock: jumps by up to 30 h back and forth; {} records acknowledged and there, {steady}",
         history.acknowledged()
     ));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs libfaketime"]
+async fn one_wrong_clock_in_a_cluster_is_reported_and_shortens_no_grace_period() {
+    const MONTH_HOURS: i64 = 720;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let url = format!("file://{}", dir.path().join("store").display());
+    let settings = [("store.url", &*url), ("broker.session.timeout.ms", "6000")];
+    let mut cluster = ClusterBuilder::with_product_defaults(dir.path())
+        .settings(&settings)
+        .settings(&[("wal.size", "64MiB"), ("wal.mirror.size", "64MiB")])
+        .nodes(&[1, 2, 3])
+        .build();
+    // The first broker purges deleted topics.
+    let clock = FalseClock::under(cluster.node_mut(1));
+    clock.set(-MONTH_HOURS);
+    cluster.start_all().await;
+    cluster.until_condition("clock-skew", Some(1)).await;
+    cluster.client("topic create mistake").await;
+    cluster.client("topic delete mistake").await;
+    clock.set(MONTH_HOURS);
+    // Longer than the interval between two purges.
+    sleep(Duration::from_secs(12)).await;
+    cluster.run(2, "topic undelete mistake").await.success();
+    clock.set(0);
+    cluster.until_healthy().await;
 }

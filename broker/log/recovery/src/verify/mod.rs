@@ -193,6 +193,9 @@ impl Recovery {
         if listed.is_some() && (problem.is_some() || limiter.is_some()) {
             self.parts.streams.tier().cold.set_damaged(object, problem.is_some());
         }
+        if listed.is_none() || problem.is_none() {
+            self.parts.streams.tier().counters.set_missing(object, problem.is_some());
+        }
         Ok((object, size, problem))
     }
 

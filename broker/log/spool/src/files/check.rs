@@ -1,9 +1,11 @@
 //! Finds damaged copies before they are needed. The upkeep then replaces them, as it does after any read that finds damage.
 
+use std::io::ErrorKind;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_disk::DiskError;
 use aquifer_image::Image;
 use aquifer_runtime::{blocking, boxed};
 use aquifer_types::NodeId;
@@ -19,8 +21,20 @@ const PAUSE_BETWEEN_PASSES: Duration = Duration::from_secs(3_600);
 /// These two limit the reads to 8 MiB/s, because the WAL shares the disk.
 const READ_BYTES: u64 = 512 << 10;
 const PAUSE_BETWEEN_READS: Duration = Duration::from_micros(62_500);
+/// The errors of a damaged inode, which have no `io::ErrorKind`: `EIO`, `EBADMSG` and `EUCLEAN`.
+const UNREADABLE: [&str; 3] = ["(os error 5)", "(os error 74)", "(os error 117)"];
 
 impl SpoolFiles {
+    /// Whether a file or the directory cannot be opened because of damage, as opposed to permissions or a lack of resources.
+    pub fn is_damage(error: &DiskError) -> bool {
+        match error {
+            DiskError::AlreadyExists { .. }
+            | DiskError::Io { kind: ErrorKind::IsADirectory | ErrorKind::NotADirectory, .. } => true,
+            DiskError::Io { cause, .. } => UNREADABLE.iter().any(|code| cause.ends_with(code)),
+            _ => false,
+        }
+    }
+
     /// Verifies the checksums of all copies, again and again.
     pub(crate) async fn keep_checking(&self) {
         sleep(FIRST_PASS_AFTER).await;

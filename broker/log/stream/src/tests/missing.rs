@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_objects::StoreFaults;
+use aquifer_objects::{StoreFaults, StoreLatency};
 use aquifer_tier::object_key;
 use tokio::time::sleep;
 
@@ -54,6 +54,7 @@ async fn objects_that_are_spooled_uploaded_or_deleted_during_a_listing_are_not_m
         outages::until_stored(&world, &node).await;
     }
     // The search takes its image, and is then suspended while the objects change.
+    store.set_latency(StoreLatency { get: Duration::from_millis(1), ..StoreLatency::default() });
     let mut search = Box::pin(aquifer_maintenance::delete_orphans(node.streams.tier()));
     assert!(futures::FutureExt::now_or_never(&mut search).is_none());
     owner.write(10, 1_000).await;

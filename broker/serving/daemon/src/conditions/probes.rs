@@ -22,11 +22,13 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
     found.extend(
         page.certificates.iter().filter_map(|(listener, it)| unusable_crl(node, listener, it, now_ms)),
     );
+    found.extend(clock_skew(node, &page.clock));
     let image = page.broker.as_ref().map(|broker| broker.metadata.image());
     let Some(image) = image.or_else(|| Some(Arc::new(page.quorum.as_ref()?.image()))) else { return found };
     if let Some(broker) = &page.broker {
         found.extend(uploads(node, &broker.streams));
         found.extend(damaged_objects(node, &broker.streams));
+        found.extend(missing_objects(node, &broker.streams));
         found.extend(overdue_restore_point(broker, &image));
         found.extend(stopped_links(node, broker));
         found.extend(unavailable_directory(node, broker));
@@ -35,7 +37,7 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
     found.extend(offline_partitions(&image));
     found.extend(copies::of_wals(&image, monitor.is_mirrored.then_some(monitor.node)));
     found.extend(copies::of_spools(&image, &monitor.spool_repair));
-    found.extend(late_erasures(image.pending_erasures().map(|(_, erasure)| erasure), now_ms));
+    found.extend(late_erasures(image.pending_erasures().map(|(_, erasure)| erasure), page.clock.wall_ms()));
     found
 }
 
@@ -85,6 +87,30 @@ fn damaged_objects(node: i32, streams: &Streams) -> Option<Finding> {
         object_key(*objects.first()?)
     );
     Some(Condition::OBJECT_DAMAGED.found_on(node, message))
+}
+
+fn missing_objects(node: i32, streams: &Streams) -> Option<Finding> {
+    let objects = streams.tier().missing_objects();
+    let message = format!(
+        "the store lacks {}, starting with '{}'; run `aquifer store verify`, and copy the objects back from a \
+         replica of the store",
+        Counted(objects.len(), "needed object"),
+        object_key(*objects.first()?)
+    );
+    Some(Condition::OBJECT_MISSING.found_on(node, message))
+}
+
+fn clock_skew(node: i32, clock: &Clock) -> Option<Finding> {
+    let guard = clock.guard().filter(|guard| guard.is_skewed())?;
+    let (seconds, direction) =
+        (guard.skew_ms().unsigned_abs() / 1_000, if guard.skew_ms() > 0 { "ahead of" } else { "behind" });
+    let rest = match guard.is_uncertain() {
+        true => {
+            "another node or its own earlier time, so deletions by age and log compaction wait; check NTP on all hosts"
+        }
+        false => "the other nodes, whose time the node uses instead; check NTP on that host",
+    };
+    Some(Condition::CLOCK_SKEW.found_on(node, format!("the host's clock is {seconds} s {direction} {rest}")))
 }
 
 fn overdue_restore_point(broker: &BrokerLayers, image: &Image) -> Option<Finding> {

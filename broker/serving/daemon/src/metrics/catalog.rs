@@ -145,7 +145,7 @@ catalog! {
             "Total size of the objects that this broker committed to the metadata.";
         OBJECTS_DELETED: Counter "aquifer_objects_deleted_total" "Objects deleted because they are no longer referenced.";
         OBJECTS_MISSING: Gauge "aquifer_objects_missing"
-            "Needed objects that this broker's hourly listings found missing from the store, or with a wrong size. At most 1 000 are counted.";
+            "Needed objects that this broker's hourly listings or a verification found missing from the store, or with a wrong size. At most 1 000 are counted.";
         OBJECTS_DAMAGED: Counter "aquifer_objects_damaged_total"
             "Blocks, indexes and footers of objects that were found corrupt when they were read.";
         RANGES_MERGED: Counter "aquifer_ranges_merged_total"

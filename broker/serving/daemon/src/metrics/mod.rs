@@ -262,7 +262,7 @@ impl BrokerLayers {
             (catalog::CACHE_BLOCK_MISSES, stats.block_misses),
             (catalog::COLD_FETCHES, stats.fetches),
             (catalog::COLD_FETCHED_BYTES, stats.fetched_bytes),
-            (catalog::OBJECTS_MISSING, self.streams.tier().counters.missing_objects.lock().len() as u64),
+            (catalog::OBJECTS_MISSING, self.streams.tier().missing_objects().len() as u64),
             (catalog::OBJECTS_DAMAGED, stats.damaged),
         ] {
             out.single(metric, value)?;
