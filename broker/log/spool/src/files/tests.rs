@@ -148,16 +148,15 @@ async fn the_background_check_finds_damage_that_no_read_has_met_and_reports_the_
     for key in keys {
         put(&files, key, object(MIB)).await.unwrap();
     }
-    let checked = files.clone();
-    tokio::spawn(async move { checked.keep_checking().await });
+    let mut checking = pin!(files.keep_checking());
     let hour = std::time::Duration::from_secs(3_600);
-    tokio::time::sleep(hour).await;
+    tokio::time::timeout(hour, &mut checking).await.unwrap_err();
     assert_eq!((keys.map(|key| files.has(key)), report.latest()), ([true; 4], None));
 
     disk.rot(&FIRST.to_string(), MIB + 80, 1);
     files.0.disk.remove(&SECOND.to_string()).await.unwrap();
     disk.rot(&keys[2].to_string(), 9, 1);
-    tokio::time::sleep(hour).await;
+    tokio::time::timeout(hour, &mut checking).await.unwrap_err();
     assert_eq!(keys.map(|key| files.has(key)), [false, false, false, true]);
     assert!(report.latest().unwrap().ends_with("has damaged files"));
 }
