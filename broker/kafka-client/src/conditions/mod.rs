@@ -135,7 +135,7 @@ impl Findings {
 }
 
 pub(crate) fn node_list(nodes: &[i32]) -> String {
-    let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+    let ids: Vec<_> = BTreeSet::from_iter(nodes).iter().map(ToString::to_string).collect();
     format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
 }
 

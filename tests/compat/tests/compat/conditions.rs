@@ -31,7 +31,7 @@ async fn start(dir: &Path) -> Cluster {
 
 /// Whether `aquifer node conditions` on the controller's host reports a condition of a node.
 async fn is_listed(cluster: &Cluster, condition: &str, node: u16) -> bool {
-    let report = cluster.run(CONTROLLER, "node conditions --json").await.json(3);
+    let report = cluster.run(CONTROLLER, "node conditions --format json").await.json(3);
     let mut conditions = report["conditions"].as_array().expect("a list").iter();
     conditions.any(|it| it["condition"] == condition && it["node"] == node)
 }
@@ -65,9 +65,9 @@ async fn reduced_copies_and_a_slow_start_are_reported_until_they_end() {
     let mut cluster = start(dir.path()).await;
     let [store, elsewhere, records] = ["store", "elsewhere", "records"].map(|name| dir.path().join(name));
     cluster.stop(3).await;
-    let verdict = cluster.run(CONTROLLER, "node safe-to-stop 1 --json").await.json(3);
-    assert!(verdict["reasons"].to_string().contains("node 2: the WAL has only 2 of 3 copies"), "{verdict}");
     cluster.until_condition("node-down", Some(3)).await;
+    let verdict = cluster.run(CONTROLLER, "node safe-to-stop 1 --format json").await.json(3);
+    assert!(verdict["reasons"].to_string().contains("node 2: the WAL has only 2 of 3 copies"), "{verdict}");
 
     fs::rename(&store, &elsewhere).expect("moved");
     fs::write(&records, "record\n").expect("written");

@@ -97,7 +97,7 @@ impl Cluster {
         let is_meant = |it: &Value| it["condition"] == condition && it["node"] == Value::from(node);
         let reported = async || {
             let status =
-                Output::of("cluster status --json", &["--bootstrap-server", &self.bootstrap()]).await;
+                Output::of("cluster status --format json", &["--bootstrap-server", &self.bootstrap()]).await;
             let status = (status.code == Some(3)).then(|| status.json(3))?;
             status["conditions"].as_array()?.iter().any(is_meant).then_some(status)
         };
