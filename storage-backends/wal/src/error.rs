@@ -134,8 +134,8 @@ pub enum OpenError {
     #[error(
         "the WAL contains segment {newest}, which the metadata does not know, so the metadata is older than the WAL; \
          restore the latest metadata.dir, or use `aquifer restore`. To continue with this metadata and lose all later \
-         changes and records, move the files in wal.dir elsewhere, keep its subdirectories, and start once with \
-         wal.accept.blank=true"
+         changes and all records in the WAL, move the files in wal.dir elsewhere, keep its subdirectories, and start \
+         once with wal.accept.blank=true"
     )]
     StaleSegment {
         /// The newest on disk.

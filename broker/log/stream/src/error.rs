@@ -81,7 +81,8 @@ pub enum OpenError {
     },
     /// The metadata lacks changes from the time of the WAL's newest segment.
     #[error(
-        "this node has seen changes that the metadata lacks, so the metadata is older than the WAL; restore the \
+        "metadata.dir is damaged or outdated: it lacks changes that this node has seen, \
+         so the metadata is older than the WAL; restore the \
          latest metadata.dir, or use `aquifer restore`. To continue without these changes, start once with \
          wal.accept.loss={value} (this keeps the records in the WAL that continue a known partition)"
     )]

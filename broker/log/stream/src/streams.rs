@@ -375,7 +375,14 @@ impl Streams {
                 self.left_over("records of partitions that are not open cannot be uploaded".to_owned())
             );
         }
-        let segments = shared.segments.all(shared.wal.usage().appended.0);
+        let end_lsn = shared.wal.usage().appended.0;
+        let mut segments = shared.segments.all(end_lsn);
+        // The stop has cancelled the background release. A segment that stays listed makes the next start depend on this WAL.
+        let (image, context) = (shared.context.metadata.image(), &shared.context);
+        let earlier = image
+            .segments_of(context.node)
+            .filter(|it| it.broker_epoch < context.broker_epoch && it.members.is_empty());
+        segments.extend(earlier.map(|segment| (segment.id, end_lsn)));
         let objects = shared
             .tier
             .access

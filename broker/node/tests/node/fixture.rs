@@ -131,6 +131,13 @@ impl Process {
         self.until("the node is ready", || is_ready(http)).await;
     }
 
+    /// Waits until the process exits with an error, and returns its output.
+    pub(crate) async fn until_refused(&mut self) -> String {
+        let status = until("it exits", async || self.child.try_wait().expect("a child")).await;
+        assert!(!status.success());
+        fs::read_to_string(self.log.path()).expect("readable")
+    }
+
     fn terminate(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
             let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);

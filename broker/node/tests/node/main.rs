@@ -3,6 +3,7 @@
 mod client;
 mod cluster;
 mod console_sign_in;
+mod damage;
 mod demo;
 mod durability;
 mod fixture;

@@ -119,3 +119,15 @@ async fn damage_to_uploaded_records_that_the_wal_retains_does_not_prevent_a_star
     assert_eq!(node.open(topic, 0).await.stream.end(), 2);
     world.stop(node).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_graceful_stop_right_after_a_recovery_leaves_nothing_that_needs_the_wal() {
+    let (world, node, topic) = begun().await;
+    world.kill(node).await;
+    world.storage.set_sync_time(&aquifer_runtime::Random::seeded(1), Duration::from_millis(100));
+    let node = world.start().await;
+    node.open(topic, 0).await;
+    let metadata = node.metadata.clone();
+    world.stop(node).await;
+    assert_eq!(metadata.image().segments().count(), 0);
+}

@@ -34,7 +34,7 @@ pub(super) const NOON_MS: i64 = 1_700_000_000_000;
 /// The state that survives a process restart: the disk, the stored metadata and the store.
 pub(super) struct World {
     pub(super) disk: SimulatedDisk,
-    storage: MemoryStorage,
+    pub(super) storage: MemoryStorage,
     pub(super) store: Store,
     pub(super) clock: Clock,
     pub(super) hand: SimulatedClock,
