@@ -70,6 +70,12 @@ impl Scenario {
         self.wal_mode.copies_and_needed().is_some() && self.planted.map_or(is_drawn, Planted::needs_damage)
     }
 
+    /// Whether every round is the hardest case, which independent draws rarely produce: all nodes crash, and the node that starts
+    /// fastest has older disks, which it cannot notice.
+    fn reverts_disks(&self) -> bool {
+        self.seed % 7 < 2 || self.planted == Some(Planted::TrustedRestart)
+    }
+
     /// The only node whose files are damaged silently. Such damage may stay undetected for the whole run.
     pub(crate) fn bad_node(&self) -> NodeId {
         NodeId(1 + u32::try_from(self.seed % u64::from(self.nodes())).expect("a few"))
@@ -91,7 +97,7 @@ pub(crate) async fn run(world: Arc<World>) {
 async fn round(world: &World, victim: &Machine) {
     let older = disks(victim).map(|disk| files(&disk));
     sleep(a_while(world)).await;
-    let all_crash = world.random.below(3) > 0;
+    let all_crash = world.scenario.reverts_disks() || world.random.below(3) > 0;
     let crashes = |machine: &&Arc<Machine>| machine.node == victim.node || all_crash && !machine.is_off();
     let crashed: Vec<_> = world.machines.values().filter(crashes).collect();
     join_all(crashed.iter().map(|machine| switch_off(world, machine))).await;
@@ -102,7 +108,7 @@ async fn round(world: &World, victim: &Machine) {
     // A record that only two copies have acknowledged is safe only if the intact one responds in time.
     let needs_all = exposed.iter().any(|segment| segment.needed_copies() < 3);
     world.spared.store(needs_all, Ordering::Relaxed);
-    let victim_leads = world.random.below(2) == 0;
+    let victim_leads = world.scenario.reverts_disks() || world.random.below(2) == 0;
     let absent = (!needs_all && world.random.below(4) == 0).then(|| world.any_node());
     join_all(crashed.iter().map(async |machine| {
         sleep(if absent == Some(machine.node) { LONG_ABSENCE } else { a_while(world) }).await;
@@ -152,9 +158,9 @@ fn files(disk: &SimulatedDisk) -> Files {
 fn damage_disks(world: &World, victim: &Machine, older: &[Files; 3]) {
     const NAMES: [&str; 3] = ["WAL", "mirror log", "spool"];
     let (random, node) = (&world.random, victim.node);
-    // An older disk is the only damage that its node can never notice.
-    let damage = pick(random, Damage::ALL).filter(|_| random.below(4) > 0).unwrap_or(Damage::OlderDisk);
-    let only = pick(random, NAMES).filter(|_| random.below(2) == 0);
+    let is_drawn = !world.scenario.reverts_disks();
+    let damage = pick(random, Damage::ALL).filter(|_| is_drawn).unwrap_or(Damage::OlderDisk);
+    let only = pick(random, NAMES).filter(|_| is_drawn && random.below(2) == 0);
     let spool_is_needed = !parked_have_their_copies(world)
         || world.scenario.outage.is_some() && has_sole_excerpt(&world.spools(), node);
     for ((name, disk), older) in NAMES.into_iter().zip(disks(victim)).zip(older) {
