@@ -43,12 +43,14 @@ const POLL_LIMIT: Duration = Duration::from_millis(500);
 const LEADER_LIMIT: Duration = Duration::from_secs(2);
 const LEADER_INTERVAL: Duration = Duration::from_millis(300);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a controller whose log was not read in time waits for a quorum. The disks of a majority may only have stalled.
+const HUNG_WAIT: Duration = Duration::from_secs(10);
 
 /// Starts a controller's member, and serves it on `listener`. A damaged storage is replaced as soon as the other controllers at
 /// `servers` have a quorum. There is no time limit.
 ///
 /// # Errors
-/// As [`Quorum::start`]. Damage is an error only if `servers` names no other controller.
+/// As [`Quorum::start`]. Damage is an error only if `servers` names no other controller, or if reading the log has timed out.
 pub fn start_or_repair<'a>(
     mut config: QuorumConfig,
     network: Arc<dyn Network>,
@@ -121,7 +123,7 @@ async fn repair(
     let finding = format!("{} is damaged: {reason}", path.display());
     let storage = aquifer_runtime::in_place(|| Unusable::lock(config))?;
     serve_without_log(listener);
-    let mut log_at = Instant::now();
+    let (mut log_at, began) = (Instant::now(), Instant::now());
     let cluster = loop {
         let found = join_all(servers.iter().map(|server| peers.discover(server, LEADER_LIMIT))).await;
         if found.iter().all(|node| node.as_ref().is_ok_and(|node| *node == peers.node())) {
@@ -131,6 +133,10 @@ async fn repair(
         if let Some(cluster) = clusters.into_iter().flatten().find(|cluster| storage.may_belong_to(*cluster))
         {
             break cluster;
+        }
+        if reason == HUNG && began.elapsed() >= HUNG_WAIT {
+            let reason = "reading the log has timed out, and the other voters have no majority; check the disk, and start the node again";
+            return Err(StartError::Raft { dir: path.clone(), reason: reason.to_owned() });
         }
         if Instant::now() >= log_at {
             log_at = Instant::now() + LOG_INTERVAL;
@@ -220,4 +226,25 @@ async fn guard_election(quorum: &Quorum, peers: &Peers) {
         sleep(POLL_INTERVAL).await;
     }
     quorum.set_voting(Voting::Confirmed);
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_peer::{SimulatedNetwork, channels};
+
+    use super::*;
+    use crate::{MemoryStorage, Storage};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_controller_whose_disk_has_stalled_keeps_its_log_and_exits_without_a_quorum() {
+        let (random, tasks, disk) = (Random::seeded(1), TaskGroup::new(), MemoryStorage::new());
+        let network = SimulatedNetwork::new(random.clone());
+        let peers = Peers::new(NodeId(1), 1, channels::ALL, network.transport(NodeId(1), "1"), &tasks);
+        let (listener, servers) = (Listener::start(&peers), ["2".to_owned()]);
+        let config = QuorumConfig::new(NodeId(1), Storage::Memory(disk.clone()), Formation::Join);
+        let damage = StartError::Damaged { path: "log".into(), reason: HUNG.to_owned() };
+        let repairing = Box::pin(repair(&config, damage, (&peers, &listener), &servers, &random));
+        assert!(matches!(timeout(2 * HUNG_WAIT, repairing).await, Ok(Err(StartError::Raft { .. }))));
+        assert_eq!(disk.repairs(), 0);
+    }
 }
