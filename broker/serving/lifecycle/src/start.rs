@@ -238,8 +238,6 @@ impl Start<'_> {
                 true => _ = until_answered_or_missed(store, &joined.metadata, limit).await?,
                 false => until_answered(store, limit).await?,
             }
-        } else if let Some(files) = &spool {
-            files.report_lost(&image, config.node).await;
         }
         Ok(Recovered { joined, stores, spool, disk, wal })
     }
@@ -261,6 +259,12 @@ impl Start<'_> {
             propagate_failure(&heartbeats, &tasks.storing);
             heartbeats
         });
+        // Before the registration, the image may still list replicas that were deleted after their upload.
+        if let Some(files) = &spool
+            && wal.as_ref().is_some_and(|wal| !wal.log.blank)
+        {
+            files.report_lost(&metadata.image(), config.node).await;
+        }
         let wal = match wal {
             Some(wal) => wal,
             None => {

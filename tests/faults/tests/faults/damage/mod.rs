@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use aquifer_faults::{Scale, asked, measured};
-use aquifer_harness::LIMIT;
+use aquifer_harness::{LIMIT, until};
+use aquifer_runtime::DamageReport;
 use aquifer_services::{evidence, test_name};
 use tokio::time::{Instant, timeout};
 
@@ -50,6 +51,26 @@ fn one_bad_disk_loses_nothing() {
     let failed: Vec<_> =
         failed.map(|(case, Verdict(outcome, text))| format!("{case}: {outcome:?}: {text}")).collect();
     assert!(failed.is_empty(), "repeat a case with AQUIFER_DAMAGE_CASES=NAME:\n{}", failed.join("\n"));
+}
+
+#[tokio::test]
+#[ignore = "needs the binary, setpriv and GNU cp"]
+async fn a_crash_after_the_upload_of_the_spool_reports_no_disk() {
+    let mut site = Box::pin(Site::prepare(Situation::Outage)).await.expect("the ledger is written");
+    let (ids, wal) = (site.ids(), site.data(site.brokers[0]).join("wal"));
+    site.cluster.start_all().await;
+    site.end_outage();
+    let is_uploaded = async || {
+        let mut files = std::fs::read_dir(wal.join("spool")).expect("the spool exists").flatten();
+        files.all(|file| file.path().extension().is_none_or(|it| it != "object")).then_some(())
+    };
+    until("the spool is uploaded", is_uploaded).await;
+    // The commit of the last upload is not durable yet, so the nodes start with an earlier image.
+    site.cluster.kill(&ids);
+    site.cluster.start_all().await;
+    for id in ids {
+        assert_eq!(DamageReport::of(&site.data(id).join("wal")).latest(), None);
+    }
 }
 
 #[expect(clippy::print_stderr, reason = "shows the progress of a long test")]
