@@ -23,8 +23,9 @@ impl Scanner<'_> {
     /// Looks for a segment that is newer than all others, and was not found because all of its files begin with a damaged frame.
     pub(crate) async fn find_damaged_starts(&mut self, newest: u64) -> Result<(), OpenError> {
         for file in self.blank.clone() {
-            // The second frame cannot begin before the second block.
-            let start = file.file.read(0, 2 * BLOCK).await?;
+            // The second frame cannot begin before the second block, which a truncated file may lack.
+            let blocks = if file.length() > BLOCK as u64 { 2 } else { 1 };
+            let start = file.file.read(0, blocks * BLOCK).await?;
             if start.iter().all(|byte| *byte == 0) {
                 continue;
             }

@@ -158,3 +158,10 @@ async fn the_identity_of_the_only_copy_is_restored_from_its_frames() {
         assert_eq!(kept(&machine).await.len(), 10);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unused_file_that_is_truncated_to_one_block_loses_nothing() {
+    let machine = crashed(0).await;
+    machine.disk.attach().expect("free").create("ring-00000099.wal", FRAME).await.expect("created");
+    assert_eq!(kept(&machine).await, (0..10).collect::<Vec<_>>());
+}
