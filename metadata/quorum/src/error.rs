@@ -86,7 +86,7 @@ pub enum StartError {
     },
     /// A file is damaged, missing or outdated.
     #[error(
-        "{} is damaged: {reason}; a controller can repair itself only from a majority of other voters; without them, keep the files, and use `aquifer quorum force` or `aquifer restore` as docs/operate/recovery.md#damaged-metadata describes",
+        "{} is damaged: {reason}; a controller can repair itself only from a majority of other voters; without them, keep the files, and use `aquifer quorum force`, or `aquifer restore` if that command cannot read them; see docs/operate/recovery.md#damaged-metadata",
         path.display()
     )]
     Damaged {

@@ -22,7 +22,7 @@ use crate::snapshot::{SnapshotFiles, SnapshotPlace, Snapshots};
 use crate::transport::raft_id;
 use crate::witness::{Position, WITNESS, WitnessFile};
 
-/// sled loops forever on some damage. The log must be read within this many seconds, plus one for each MiB.
+/// sled retries some failed lookups without a limit. The log must be read within this many seconds, plus one for each MiB.
 const READ_SECONDS: u64 = 20;
 /// The reason of [`StartError::Damaged`] after that time. The thread that reads the log cannot be stopped.
 pub(crate) const HUNG: &str = "reading it does not finish";

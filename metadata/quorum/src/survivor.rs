@@ -43,6 +43,13 @@ impl Survivor {
     /// # Errors
     /// The directory is in use, unreadable, empty or another node's.
     pub fn open(dir: &Path, node: NodeId) -> Result<Self, StartError> {
+        // sled panics on some damage.
+        std::panic::catch_unwind(|| Self::read(dir, node)).unwrap_or_else(|_| {
+            Err(StartError::Damaged { path: dir.join(LOG), reason: "it cannot be read".to_owned() })
+        })
+    }
+
+    fn read(dir: &Path, node: NodeId) -> Result<Self, StartError> {
         let empty = || {
             StartError::Formation(format!("metadata.dir {} has no metadata of a controller", dir.display()))
         };
