@@ -50,6 +50,11 @@ impl Position {
         (self.term, self.leader) > (vote.leader_id.term, vote.leader_id.node_id)
     }
 
+    /// Whether a member at this position certainly has the vote and the entries of a member at `other`.
+    pub(crate) fn covers(self, other: Self) -> bool {
+        (self.term, self.leader) == (other.term, other.leader) && (1..=self.end).contains(&other.end)
+    }
+
     /// Describes the loss if a log at this position is behind its witness.
     pub(crate) fn loss_since(self, witnessed: Self) -> Option<String> {
         (self < witnessed)

@@ -18,6 +18,7 @@ use aquifer_types::NodeId;
 use futures::future::join_all;
 use tokio::time::sleep;
 
+use crate::damaged_metadata::OlderMetadata;
 use crate::event;
 use crate::machine::{Machine, Order};
 use crate::nemesis::a_while;
@@ -95,6 +96,12 @@ pub(crate) async fn run(world: Arc<World>) {
 }
 
 async fn round(world: &World, victim: &Machine) {
+    // A node that repairs its metadata starts last, which would hide a bug in the takeover.
+    let may_start_last = world.scenario.planted != Some(Planted::TrustedRestart);
+    let metadata = OlderMetadata::of(world, victim).filter(|_| may_start_last && world.random.below(3) > 0);
+    if let Some(metadata) = metadata.as_ref().filter(|_| world.random.below(4) == 0) {
+        return metadata.damage_during_maintenance(world).await;
+    }
     let older = disks(victim).map(|disk| files(&disk));
     sleep(a_while(world)).await;
     let all_crash = world.scenario.reverts_disks() || world.random.below(3) > 0;
@@ -105,6 +112,9 @@ async fn round(world: &World, victim: &Machine) {
 
     let exposed = segments_on(world, victim.node);
     damage_disks(world, victim, &older);
+    if let Some(metadata) = metadata {
+        metadata.damage(world);
+    }
     // A record that only two copies have acknowledged is safe only if the intact one responds in time.
     let needs_all = exposed.iter().any(|segment| segment.needed_copies() < 3);
     world.spared.store(needs_all, Ordering::Relaxed);

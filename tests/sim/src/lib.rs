@@ -29,6 +29,7 @@ mod balancing;
 mod checkers;
 mod clients;
 mod damage;
+mod damaged_metadata;
 mod drills;
 mod forwarding;
 mod groups;

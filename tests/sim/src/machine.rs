@@ -112,6 +112,8 @@ pub(crate) struct Machine {
     pub(crate) releases: Releases,
     /// The number of ordered disk losses.
     losses: AtomicU64,
+    /// Whether its metadata was ever shortened or reverted.
+    pub(crate) has_damaged_metadata: AtomicBool,
     /// The random source for the sync latency of the quorum's log.
     log_random: Random,
     orders: mpsc::Sender<Order>,
@@ -185,6 +187,7 @@ impl Machine {
             first_release: AtomicBool::new(scenario.upgrade && !off),
             releases: releases.clone(),
             losses: AtomicU64::new(0),
+            has_damaged_metadata: AtomicBool::new(false),
             log_random: Random::seeded(random.next_u64()),
             orders,
             last_end: Mutex::new("nothing".to_owned()),
@@ -193,6 +196,9 @@ impl Machine {
         };
         if scenario.planted == Some(Planted::ForgetfulLog) {
             machine.storage.lie();
+        }
+        if machine.planted == Some(Planted::NoWitness) {
+            machine.storage.ignore_witness();
         }
         machine.set_log_sync(scenario.log_sync);
         (Arc::new(machine), inbox)

@@ -43,6 +43,8 @@ pub enum Planted {
     LeadsOn,
     /// A controller whose disk was replaced returns with its old voter identity.
     BlankVoter,
+    /// A controller does not notice that its log was shortened, and votes.
+    NoWitness,
     /// The active controller does nothing about brokers that leave.
     IdleController,
     /// The leader of a group gives a partition to two members.
@@ -117,7 +119,7 @@ pub enum Planted {
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 51] = [
+    pub const ALL: [Planted; 52] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -134,6 +136,7 @@ impl Planted {
         Planted::SharedProducerId,
         Planted::LeadsOn,
         Planted::BlankVoter,
+        Planted::NoWitness,
         Planted::IdleController,
         Planted::CarelessAssignor,
         Planted::ExpiringOffsets,
@@ -186,7 +189,7 @@ impl Planted {
 
     /// Whether the bug takes effect when a node's files are damaged.
     pub(crate) fn needs_damage(self) -> bool {
-        matches!(self, Self::TrustedRestart)
+        matches!(self, Self::BlankVoter | Self::NoWitness | Self::TrustedRestart)
     }
 
     /// Whether only a [restore scenario](crate::Scenario::restore) can find it.
@@ -240,6 +243,7 @@ impl Planted {
             Self::SharedProducerId => "shared-producer-id",
             Self::LeadsOn => "leads-on",
             Self::BlankVoter => "blank-voter",
+            Self::NoWitness => "no-witness",
             Self::IdleController => "idle-controller",
             Self::CarelessAssignor => "careless-assignor",
             Self::ExpiringOffsets => "expiring-offsets",

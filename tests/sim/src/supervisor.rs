@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, info_span};
 
+use crate::damaged_metadata::check_alarms;
 use crate::event;
 use crate::machine::{Loss, Machine, Order};
 use crate::planted::Planted;
@@ -111,6 +112,7 @@ impl Supervisor {
             Err(order) => return self.carry_out(order, &body, None).await,
         };
         event!(self.trace, "node {node}: serves as broker epoch {}", process.epoch);
+        check_alarms(&machine, &self.trace);
         machine.set_running(Some(process.clone()));
         tokio::select! {
             biased;
@@ -195,6 +197,7 @@ impl Supervisor {
     /// and have no external effect.
     fn end(&self, body: &Body, process: Option<Arc<Process>>, end: End) {
         let machine = &self.machine;
+        check_alarms(machine, &self.trace);
         machine.set_running(None);
         body.dead.cancel();
         machine.network.kill(&machine.address());

@@ -140,6 +140,11 @@ impl MemoryStorage {
         *disk = Disk { openings: disk.openings, repairs: disk.repairs, ..copy.0.clone() };
     }
 
+    /// Whether this storage has synced everything that `other` has synced.
+    pub fn covers(&self, other: &Self) -> bool {
+        self.witnessed().covers(other.witnessed())
+    }
+
     /// A planted fault that tests must detect: the log is not compared with its witness.
     pub fn ignore_witness(&self) {
         self.lock().ignores_witness = true;
