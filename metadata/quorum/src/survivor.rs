@@ -51,7 +51,10 @@ impl Survivor {
 
     fn read(dir: &Path, node: NodeId) -> Result<Self, StartError> {
         let empty = || {
-            StartError::Formation(format!("metadata.dir {} has no metadata of a controller", dir.display()))
+            StartError::Formation(format!(
+                "metadata.dir {} has no metadata of a controller; if no controller has any, use `aquifer restore`",
+                dir.display()
+            ))
         };
         if !dir.is_dir() {
             return Err(empty());

@@ -5,7 +5,7 @@ use std::error::Error;
 use aquifer_cli::Outcome;
 use aquifer_daemon::runtime;
 use aquifer_image::Image;
-use aquifer_quorum::{Survivor, has_begun, is_in_use};
+use aquifer_quorum::{Survivor, divergence, has_begun, is_in_use};
 use aquifer_recovery::ForcePlan;
 use aquifer_runtime::{Clock, Random};
 use futures::future::join_all;
@@ -45,6 +45,7 @@ async fn force(arguments: &Force, controller: &Controller) -> Outcome {
 
     let mut report = ForceReport::new(settings.node, &survivor.image, survivor.voters.clone());
     report.damage = survivor.damage.clone();
+    report.differs = divergence(&settings.metadata_dir).is_some();
     report.dry_run = common.dry_run;
     report.reachable_controllers = reachable_controllers(controller).await;
     dialog::refuse(common, &report.find_refusals(arguments.accept_loss))?;

@@ -31,6 +31,8 @@ pub(super) struct ForceReport {
     spool_nodes: BTreeSet<NodeId>,
     /// Why the log may lack entries that this controller had acknowledged.
     pub(super) damage: Option<String>,
+    /// Whether this controller has committed changes that the other voters have lost.
+    pub(super) differs: bool,
     pub(super) reachable_controllers: Vec<String>,
     /// `None` if the store was not contacted.
     pub(super) generations_behind: Option<u64>,
@@ -85,9 +87,12 @@ impl ForceReport {
             ));
         }
         if let Some(lag) = self.lag().filter(|_| !accept_loss) {
-            refusals.push(format!(
-                "{lag} Use a controller with newer metadata if one survives, or add --accept-loss"
-            ));
+            refusals.push(match self.differs || self.voters == [self.node] {
+                true => format!("{lag} To continue with this metadata, add --accept-loss"),
+                false => format!(
+                    "{lag} Use a controller with newer metadata if one survives, or add --accept-loss"
+                ),
+            });
         }
         refusals
     }
@@ -114,6 +119,13 @@ impl ForceReport {
     fn lag(&self) -> Option<String> {
         let (node, Comparison { newer_points, unreadable_point, has_left_store, gaps, .. }) =
             (self.node, &self.comparison);
+        if self.differs {
+            return Some(format!(
+                "the metadata of node {node} differs from the other voters'. ONLY this node has changes that they have lost, and \
+                 acknowledged records may depend on these changes. It lacks what they have committed since, so it loses least \
+                 unless clients have used them meanwhile."
+            ));
+        }
         let evidence = if let Some(newer) = newer_points.iter().find(|it| !it.ahead.is_empty()) {
             let (point, offsets) = (newer.point, Counted(Ranges(&newer.ahead).offsets() as usize, "offset"));
             format!(
@@ -207,7 +219,7 @@ impl ForceReport {
         )?;
         write!(f, "{}", Ranges(lost))?;
         match newer_points.first() {
-            _ if *has_left_store || unreadable_point.is_some() => Ok(()),
+            _ if self.differs || *has_left_store || unreadable_point.is_some() => Ok(()),
             Some(newer) => writeln!(
                 f,
                 "\nRecommended: `aquifer restore --point {}`, which is newer than this node.",
@@ -258,7 +270,7 @@ impl fmt::Display for ForceReport {
         writeln!(f, "Survivor:        node {}", self.node)?;
         writeln!(
             f,
-            "Last log entry:  {} (if several controllers survive, use the one with the highest)",
+            "Last log entry:  {} (if several controllers survive, use the one with the highest, unless one reports that its metadata differs)",
             self.last_entry
         )?;
         writeln!(f, "Voters:          {}", listed(&self.voters))?;
@@ -311,6 +323,15 @@ mod tests {
         }
         assert!(outdated.find_refusals(true).is_empty());
         assert!(outdated.to_string().contains("Warning: the metadata of node 1 is about 20 seconds behind"));
+    }
+
+    #[test]
+    fn differing_metadata_is_not_described_as_outdated() {
+        let refusal = ForceReport { differs: true, ..report(3, 0, 3) }.find_refusals(false).concat();
+        assert!(
+            refusal.contains("ONLY this node has changes") && !refusal.contains("newer metadata"),
+            "{refusal}"
+        );
     }
 
     #[test]
