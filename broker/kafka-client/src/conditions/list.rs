@@ -71,6 +71,8 @@ conditions! {
         "The WAL of a failed broker cannot be recovered yet.";
     WAL_COPIES_REDUCED "wal-copies-reduced": warning, 8, "docs/operate/monitoring.md#reduced-copies",
         "A broker writes fewer copies of its WAL than the cluster can hold.";
+    BELOW_MIN_INSYNC "below-min-insync-replicas": critical, 5, "docs/operate/monitoring.md#reduced-copies",
+        "Partitions have fewer WAL copies than `min.insync.replicas`, and reject writes.";
     SPOOL_COPIES_REDUCED "spool-copies-reduced": warning, 8, "docs/operate/monitoring.md#reduced-copies",
         "Spooled objects have fewer replicas than the cluster can hold.";
     SPOOL_UNREADABLE "spool-unreadable": critical, 0, "docs/operate/recovery.md#disk-loss-during-an-outage",
@@ -90,7 +92,7 @@ conditions! {
     OBJECT_DAMAGED "object-damaged": critical, 0, "docs/operate/recovery.md#verifying-the-store",
         "A read or a verification has found a damaged object in the store.";
     OBJECT_MISSING "object-missing": critical, 0, "docs/operate/recovery.md#verifying-the-store",
-        "A listing or a verification has found that the store lacks a needed object.";
+        "A read, a listing or a verification has found that the store lacks a needed object.";
     RESTORE_POINT_OVERDUE "restore-point-overdue": warning, 10, "docs/operate/recovery.md#restore-points",
         "No restore point has been written for three intervals.";
     LINK_STOPPED "link-stopped": critical, 0, "docs/start/migration.md#problems",

@@ -368,6 +368,11 @@ impl Partition {
         if is_enough(wanted) { Ok(()) } else { Err(AppendError::NotEnoughReplicas { wanted, copies }) }
     }
 
+    /// Whether writes with `acks=all` are rejected, because the WAL has too few copies.
+    pub fn is_below_min_insync_replicas(&self) -> bool {
+        self.check_copies(Acks::All, self.config().min_insync_replicas).is_err()
+    }
+
     /// The number of copies that the commit of an append must have, or 0 if any commit has enough.
     pub(crate) fn copies_at_commit(&self, acks: Acks) -> i32 {
         if acks == Acks::Leader {

@@ -33,7 +33,8 @@ impl Tier {
         let cold = Arc::new(ColdReader::new(&context, stores.clone(), spool.clone()));
         let (outage, fence) = (Outage::new(), Fence::new());
         let access = Arc::new(StoreAccess { context: Arc::clone(&context), stores, spool, outage, fence });
-        Self { context, access, cold, merging: Arc::default(), counters: Arc::default() }
+        let counters = Arc::clone(&cold.maintenance);
+        Self { context, access, cold, merging: Arc::default(), counters }
     }
 
     /// The objects that were found missing from the store, and that the cluster still needs.

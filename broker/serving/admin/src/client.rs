@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub enum AdminError {
     /// The admin socket cannot be reached.
     #[error(
-        "{0}; check that the node is running (the socket of any node in the cluster will do), and run this command as the \
+        "{0}; check that the node is running and has opened its metadata (the socket of any node in the cluster will do), and run this command as the \
          node's user or as root. From another host, use --bootstrap-server or --profile"
     )]
     Socket(#[from] SocketError),

@@ -102,6 +102,7 @@ async fn a_missing_object_is_named() {
     world.store.delete(&key).await.expect("deleted");
     let error = owner.read_from(0, 100_000).await.expect_err("missing");
     assert!(matches!(&error, ReadError::Missing { key: found, .. } if *found == key), "{error}");
+    assert_eq!(node.streams.tier().missing_objects().len(), 1);
     world.stop(node).await;
 }
 

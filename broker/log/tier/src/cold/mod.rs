@@ -68,6 +68,8 @@ pub struct ColdReader {
     state_slots: Semaphore,
     opening: OpeningCache,
     damaged: Mutex<BTreeSet<ObjectId>>,
+    /// Receives the objects that a read finds missing.
+    pub(crate) maintenance: Arc<crate::MaintenanceCounters>,
     /// The counters since the start.
     pub counters: Counters,
 }
@@ -103,6 +105,7 @@ impl ColdReader {
             state_slots: Semaphore::new(Semaphore::MAX_PERMITS),
             opening: OpeningCache::default(),
             damaged: Mutex::default(),
+            maintenance: Arc::default(),
             counters: Counters::default(),
         }
     }
@@ -179,6 +182,11 @@ impl ColdReader {
             && let Some(object) = object_of(&damage.key)
         {
             self.set_damaged(object, true);
+        }
+        if let ReadError::Missing { key, .. } = &error
+            && let Some(object) = object_of(key).filter(|it| self.context.metadata.image().is_stored(*it))
+        {
+            self.maintenance.set_missing(object, true);
         }
         if is_damage {
             self.counters.damaged.fetch_add(1, Ordering::Relaxed);

@@ -27,6 +27,7 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
     let Some(image) = image.or_else(|| Some(Arc::new(page.quorum.as_ref()?.image()))) else { return found };
     if let Some(broker) = &page.broker {
         found.extend(uploads(node, &broker.streams));
+        found.extend(below_min_insync_replicas(node, broker));
         found.extend(damaged_objects(node, &broker.streams));
         found.extend(missing_objects(node, &broker.streams));
         found.extend(overdue_restore_point(broker, &image));
@@ -76,6 +77,17 @@ fn uploads(node: i32, streams: &Streams) -> Vec<Finding> {
     found.extend(streams.merge_concern().map(|reason| Condition::MERGES_BEHIND.found_on(node, reason)));
     found.extend(backlog_finding(Some(node), stats.unoffloaded_bytes, stats.unoffloaded_limit_bytes));
     found
+}
+
+fn below_min_insync_replicas(node: i32, broker: &BrokerLayers) -> Option<Finding> {
+    let count = broker.partitions.open().iter().filter(|it| it.is_below_min_insync_replicas()).count();
+    (count > 0).then(|| {
+        let message = format!(
+            "writes with acks=all fail in {}; start or resume brokers, or lower min.insync.replicas",
+            Counted(count, "partition")
+        );
+        Condition::BELOW_MIN_INSYNC.found_on(node, message)
+    })
 }
 
 fn damaged_objects(node: i32, streams: &Streams) -> Option<Finding> {
