@@ -186,7 +186,8 @@ pub(crate) async fn scan(
     let is_cut = written > kept && chain.last.map(Frame::key) != last.map(Frame::key);
     let loss = match expected.shortfall(written, last.map(Frame::next), last.map(|last| last.file)) {
         None if !is_cut && kept >= reached.end => None,
-        Some(shortfall) if !is_cut => Some(shortfall),
+        // The damage before a missing segment may be one whose loss was accepted already.
+        Some(shortfall) if !is_cut || shortfall.at.segment > newest => Some(shortfall),
         _ => Some(chain.obstacle(damage)),
     };
     let mut next_lsn = kept;

@@ -165,3 +165,20 @@ async fn an_unused_file_that_is_truncated_to_one_block_loses_nothing() {
     machine.disk.attach().expect("free").create("ring-00000099.wal", FRAME).await.expect("created");
     assert_eq!(kept(&machine).await, (0..10).collect::<Vec<_>>());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_acceptance_does_not_cover_the_loss_of_a_later_segment() {
+    let mut machine = ten_frames().await;
+    machine.disk.rot(FIRST_FILE, 4 * FRAME + 500, 3);
+    machine.config.accept_loss = Some(corruption(&machine).await.at);
+    let (_, node) = machine.start().await;
+    node.write(20, 1_000).await;
+    sleep(QUIET).await;
+    machine.disk.crash();
+    for file in machine.disk.files() {
+        if aquifer_wal::is_log_file(&file.name) && file.name != FIRST_FILE {
+            replace(&machine, &file.name, &[]).await;
+        }
+    }
+    assert_eq!(corruption(&machine).await.at.segment, machine.segment);
+}

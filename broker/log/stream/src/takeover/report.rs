@@ -115,7 +115,7 @@ impl fmt::Display for Blocked {
         }
         write!(
             f,
-            " at most. Restart one of these nodes with its disk, or accept the loss of these records with `aquifer recover {owner} --accept-loss`"
+            " at most. Start a node that has not responded, restore the disk of one of these nodes, or accept the loss of these records with `aquifer recover {owner} --accept-loss`"
         )
     }
 }
