@@ -19,6 +19,7 @@ pub use self::bugs::Bug;
 pub use self::runs::{holding, limit_of_a_damaged_last_frame, limits_of_two_acknowledging_copies, planted};
 pub use self::state::{Answer, Copy, Meta, Roll, Segment, Standing};
 pub use self::step::Action;
+use crate::check::{Verdict, check_all};
 
 /// The maximum number of copies of a segment.
 pub const MOST_COPIES: usize = 3;
@@ -56,6 +57,12 @@ pub struct SegmentModel {
 }
 
 impl SegmentModel {
+    /// Explores all states. Test programs are not optimized, so their own instance of the checker is much slower.
+    #[inline(never)]
+    pub fn check(self) -> Verdict {
+        check_all(self)
+    }
+
     fn has(&self, bug: Bug) -> bool {
         self.bug == Some(bug)
     }

@@ -40,8 +40,11 @@ pub fn holding(large: bool) -> Vec<(&'static str, SegmentModel)> {
     if large {
         runs.extend([
             ("mirror, large", ALL),
-            ("mirror with a bad disk, large", SegmentModel { records: 2, ..BAD_DISK }),
-            ("mirror with a bad disk and two recoveries, large", SegmentModel { recoveries: 2, ..BAD_DISK }),
+            ("mirror with a bad disk, large", SegmentModel { records: 2, losses: 0, ..BAD_DISK }),
+            (
+                "mirror with a bad disk and two recoveries, large",
+                SegmentModel { recoveries: 2, losses: 0, crashes: 2, ..BAD_DISK },
+            ),
             ("mirror-fast, large", TWO_OF_THREE),
             ("mirror-fast that rolls, large", SegmentModel { rolls: true, ..TWO_OF_THREE }),
             ("mirror whose disks rot, large", SegmentModel { rots: 1, losses: 0, crashes: 2, ..ALL }),

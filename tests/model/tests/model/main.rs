@@ -12,7 +12,7 @@ fn assert_holds(name: &str, verdict: &Verdict) {
 #[test]
 fn a_segments_end_covers_what_was_acknowledged() {
     for (name, model) in segment::holding(false) {
-        assert_holds(name, &check_all(model));
+        assert_holds(name, &model.check());
     }
 }
 
