@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use aquifer_kafka_client::{
-    Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource, Client, accepted,
+    Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource, Client, ClientError,
+    TransactionFilter, accepted,
 };
 use futures::future::try_join_all;
 use kafka_protocol::ResponseError as Code;
@@ -25,6 +26,21 @@ pub(crate) fn acl(topic: &str) -> Acl {
         operation: AclOperation::Write,
         permission: AclPermission::Deny,
     }
+}
+
+/// The topics to which a coordinator of the source will still write a transaction marker, in spite of the fence. The copy does not
+/// show a transaction that has added a partition without writing a record to it.
+pub(crate) async fn awaiting_markers(client: &Client) -> Result<BTreeSet<String>> {
+    let states = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(str::to_owned).into();
+    let listed =
+        match client.transactions(&TransactionFilter { states, ..TransactionFilter::default() }).await {
+            // Kafka 2.8 cannot list transactions.
+            Err(ClientError::Unsupported { .. }) => Vec::new(),
+            listed => listed.map_err(text)?,
+        };
+    let ids: Vec<_> = listed.into_iter().map(|it| it.id).collect();
+    let unfinished = client.describe_transactions(&ids).await.map_err(text)?;
+    Ok(unfinished.into_iter().flat_map(|it| it.partitions).map(|it| it.topic).collect())
 }
 
 /// Fences the topics, and returns those whose fence every broker of the source has applied. `None` if it has no authorizer.

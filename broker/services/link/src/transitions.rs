@@ -155,6 +155,8 @@ impl Round<'_> {
                 .get(&*topic.name)
                 .is_some_and(|it| it.leaders.len() <= topic.partition_count.unsigned_abs() as usize)
         });
+        let unfinished = fence::awaiting_markers(&view.client).await?;
+        ready.retain(|(topic, _)| !unfinished.contains(&*topic.name));
         let progress = self.gather(&ready).await?;
         let is_ready = |it: &crate::progress::PartitionProgress| it.is_current && it.open_producer.is_none();
         ready.retain(|(topic, link)| {
