@@ -151,7 +151,7 @@ impl OpenLog {
         // A pause of the whole process counts as one second.
         for _ in 0..READ_SECONDS + (bytes >> 20) {
             if let Ok(result) = timeout(Duration::from_secs(1), &mut reading).await {
-                return result.unwrap_or_else(|panic| Err(damaged(panic.to_string())));
+                return result.unwrap_or_else(|_| Err(damaged("it cannot be read".to_owned())));
             }
         }
         Err(damaged(HUNG.to_owned()))

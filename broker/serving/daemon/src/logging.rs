@@ -32,6 +32,7 @@ pub fn start(level: &str) -> LogLevels {
             FoldedLines::new(std::env::var_os("JOURNAL_STREAM").is_none()).keeping(levels.recent.clone()),
         );
     registry().with(filter).with(layer).init();
+    log_panics_of_sled();
     levels
 }
 
@@ -51,7 +52,21 @@ pub fn start_with_file(level: &str, file: File) -> LogLevels {
         .event_format(FoldedLines::new(true).keeping(levels.recent.clone()))
         .with_filter(adjustable);
     registry().with(kept).with(terminal).init();
+    log_panics_of_sled();
     levels
+}
+
+/// sled panics on some damaged files. The quorum handles that as damage, so the log must not present it as a crash.
+fn log_panics_of_sled() {
+    let default = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        match panic.location().filter(|at| at.file().contains("/sled-")) {
+            Some(at) => {
+                tracing::error!(%at, reason = panic.payload_as_str(), "sled has failed on the metadata log")
+            }
+            None => default(panic),
+        }
+    }));
 }
 
 fn filter(level: &str) -> EnvFilter {

@@ -265,6 +265,7 @@ fn sync_directory(dir: &Path) -> io::Result<()> {
 fn to_io(error: sled::Error) -> io::Error {
     match error {
         sled::Error::Io(error) => error,
+        sled::Error::Corruption { .. } => damaged("it contains corrupt data".to_owned()),
         // All stores have the same parameters, so those that sled calls unsupported are damaged too.
         other => io::Error::new(io::ErrorKind::InvalidData, other),
     }
