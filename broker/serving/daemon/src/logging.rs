@@ -62,7 +62,7 @@ fn log_panics_of_sled() {
     std::panic::set_hook(Box::new(move |panic| {
         match panic.location().filter(|at| at.file().contains("/sled-")) {
             Some(at) => {
-                tracing::error!(%at, reason = panic.payload_as_str(), "sled has failed on the metadata log")
+                tracing::error!(%at, reason = panic.payload_as_str(), "sled has failed on the metadata log");
             }
             None => default(panic),
         }
