@@ -16,7 +16,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 CACHE = Path(os.environ.get("AQUIFER_TEST_CACHE", Path.home() / ".cache/aquifer-tests"))
 AQUIFER = os.environ.get("AQUIFER_BIN", "target/debug/aquifer")
@@ -88,10 +88,12 @@ def kill_all() -> None:
         process.wait()
 
 
-def finish() -> None:
+def finish() -> NoReturn:
     kill_all()
     shutil.rmtree(ROOT)
     say("done")
+    # An ordinary exit frees OpenSSL's state, which crashes a thread of librdkafka that is reconnecting.
+    os._exit(0)
 
 
 def write_properties(path: Path, options: dict[str, object]) -> Path:
