@@ -21,7 +21,7 @@ impl StreamInner {
     ) -> Result<Option<Bytes>, ReadError> {
         for _ in 1..ATTEMPTS {
             match self.read_attachment(meta, entry).await {
-                Err(ReadError::Missing { .. }) => {}
+                Err(ReadError::Missing { key, .. }) if self.was_released(&key).await => {}
                 result => return result,
             }
         }

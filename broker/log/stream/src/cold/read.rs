@@ -52,7 +52,7 @@ impl StreamInner {
     }
 
     /// Whether the cluster no longer needs a missing object. This broker's image may lag by more than `store.delete.delay.ms`.
-    async fn was_released(&self, key: &str) -> bool {
+    pub(super) async fn was_released(&self, key: &str) -> bool {
         let Some(object) = object_of(key) else { return false };
         let metadata = &self.shared.context.metadata;
         let is_released = || !matches!(metadata.image().object(object), Some(ObjectState::Committed { .. }));

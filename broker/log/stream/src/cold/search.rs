@@ -26,9 +26,11 @@ impl StreamInner {
             match found {
                 Ok(Ok(found)) => return Ok(found),
                 Ok(Err(Evicted)) => {}
-                // The object was deleted meanwhile, as its records were trimmed or merged into another one: try again.
-                Err(error @ ReadError::Missing { .. }) => last = Some(error),
-                Err(error) => return Err(error),
+                Err(error) => match &error {
+                    // The object was deleted meanwhile, as its records were trimmed or merged into another one: try again.
+                    ReadError::Missing { key, .. } if self.was_released(key).await => last = Some(error),
+                    _ => return Err(error),
+                },
             }
         }
         let reason = "the log moves to objects faster than it can be searched".to_owned();
