@@ -440,23 +440,30 @@ impl Spool {
             .map(drop)
     }
 
-    /// Sends an object's excerpt to the brokers that should have it, with a short timeout.
+    /// Sends an object's excerpt to the brokers that should have it, with a short timeout. If none of them confirms it,
+    /// this broker keeps it, so that they can fetch it even if the store fails first.
     pub fn keep(&self, object: ObjectId, excerpt: Excerpt) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if excerpt.is_empty() {
                 return;
             }
             let content = &excerpt.into_content();
-            let sends = self.keepers(&self.image(), object).into_iter().map(|to| async move {
-                if let Err(reason) =
-                    self.send(to, Key::Excerpt(object), content, Quota::Ordinary, ready(())).await
-                {
-                    debug!(%object, %to, reason, "could not send an object excerpt to a broker");
-                }
-            });
             let limit =
                 EXCERPT_LIMIT + Duration::from_secs_f64(content.length as f64 / EXCERPT_BYTES_PER_SECOND);
-            let _ = timeout(limit, join_all(sends)).await;
+            let send = |to| async move {
+                let sending = self.send(to, Key::Excerpt(object), content, Quota::Ordinary, ready(()));
+                let sent = timeout(limit, sending).await;
+                if let Ok(Err(reason)) = &sent {
+                    debug!(%object, %to, reason, "could not send an object excerpt to a broker");
+                }
+                matches!(sent, Ok(Ok(())))
+            };
+            let keepers = self.keepers(&self.image(), object);
+            let is_remote = !keepers.is_empty() && !keepers.contains(&self.parts.node);
+            let is_kept = join_all(keepers.into_iter().map(send)).await.contains(&true);
+            if is_remote && !is_kept {
+                send(self.parts.node).await;
+            }
         })
     }
 
