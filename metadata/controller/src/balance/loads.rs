@@ -118,8 +118,12 @@ impl Track {
     }
 
     /// Adds a sample. Without a measurement, the partition is assumed to continue as before.
-    fn push(&mut self, measured: Option<Sample>, average_weight: f64) {
-        let sample = measured.filter(|_| self.to_skip == 0).unwrap_or(self.recent);
+    /// `averaged` is the number of samples in the average, including this one.
+    fn push(&mut self, measured: Option<Sample>, averaged: u32) {
+        // On a new controller, the recent load still includes zeros for the samples that have not been taken.
+        let before = if averaged as usize <= RECENT { self.average } else { self.recent };
+        let sample = measured.filter(|_| self.to_skip == 0).unwrap_or(before);
+        let average_weight = 1.0 / f64::from(averaged);
         self.to_skip = self.to_skip.saturating_sub(1);
         self.samples.copy_within(..SAMPLES - 1, 1);
         self.samples[0] = sample;
@@ -195,13 +199,12 @@ impl Loads {
         self.totals.clear();
         self.taken += 1;
         self.averaged = (self.averaged + 1).min(AVERAGED_SAMPLES);
-        let average_weight = 1.0 / f64::from(self.averaged);
 
         for node in image.brokers().map(|broker| broker.node) {
             let tracks = self.tracks.entry(node).or_default();
             let is_usable = |report: &&LoadReport| (1..=LONGEST_INTERVAL_MS).contains(&report.interval_ms);
             let Some(measured) = reports.get(&node).filter(is_usable).map(samples) else {
-                tracks.values_mut().for_each(|track| track.push(None, average_weight));
+                tracks.values_mut().for_each(|track| track.push(None, self.averaged));
                 continue;
             };
             self.heard.insert(node, self.taken);
@@ -212,12 +215,12 @@ impl Loads {
                     untracked.push(earlier);
                 }
                 let sample = measured.next_if(|(next, _)| next == key).map(|(_, sample)| sample);
-                track.push(Some(sample.unwrap_or_default()), average_weight);
+                track.push(Some(sample.unwrap_or_default()), self.averaged);
                 !track.is_idle()
             });
             for ((topic, index), sample) in untracked.into_iter().chain(measured) {
                 if image.partition(topic, index).is_some_and(|partition| partition.leader == Some(node)) {
-                    tracks.entry((topic, index)).or_default().push(Some(sample), average_weight);
+                    tracks.entry((topic, index)).or_default().push(Some(sample), self.averaged);
                 }
             }
             self.totals.insert(node, tracks.values().fold(Totals::default(), Totals::with));

@@ -2,7 +2,7 @@
 
 use std::f64::consts::TAU;
 
-use aquifer_image::{DEFAULT_WEIGHT, DrainBroker, PauseBalancing, UnpinPartitions};
+use aquifer_image::{DEFAULT_WEIGHT, DrainBroker, MovePartition, PauseBalancing, UnpinPartitions};
 
 use super::*;
 use crate::placement::tests::{pin, register};
@@ -64,6 +64,21 @@ fn a_small_imbalance_is_corrected_only_after_it_has_lasted() {
     let moves = world.run(1_800, |_, index| traffic(index));
     assert!(!moves.is_empty() && moves.iter().all(|at| (90..400).contains(at)), "{moves:?}");
     assert!(world.peak(traffic) < 1.15);
+}
+
+#[test]
+fn a_new_controller_knows_the_load_of_partitions_that_move_during_its_first_samples() {
+    let mut world = World::spread(3, 12);
+    world.run(2, |_, _| 100.0);
+    let to =
+        |index, node| MovePartition { topic: world.topic, index, to: Some(NodeId(node)), replicas: None };
+    let moves = vec![to(0, 2), to(1, 1)];
+    apply(&mut world.image, MovePartitions { moves });
+    world.hand_over();
+    assert_eq!(world.run(10, |_, _| 100.0), NEVER);
+    for broker in world.balancer.status(&world.image, world.now_ms).brokers {
+        assert!((broker.ratio.unwrap() - 1.0).abs() < 0.001, "{broker:?}");
+    }
 }
 
 #[test]
