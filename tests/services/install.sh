@@ -7,7 +7,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 for file in environment conda distribution libraries deployment; do . "$here/install/$file.sh"; done
 
 released=(26b5416 e404473 cb0ca156 9a409390)
-defaults=(nextest deny glibc openssl system minio hdfs kms kafka streams applications python clients matrix linters
+defaults=(nextest deny glibc openssl system minio mc hdfs kms kafka streams applications python clients matrix linters
   librdkafka kcat kerberos slapd samba logins prometheus faketime uml ansible hosts rpmhosts containers nfpm browser)
 
 # The components that are installed before a component.
@@ -41,6 +41,7 @@ To use their programs, put its directory tools/bin first on the PATH.
   deny          cargo-deny $deny_version
   glibc         glibc 2.28, against which the binary under test is linked
   minio         MinIO $minio_version, a real S3 store
+  mc            MinIO's client $mc_version, which creates users and policies
   hdfs          Apache Hadoop ${jars[hdfs]}, NameNode and DataNode
   kms           Hadoop's key management server, for HDFS encryption zones
   kafka         Apache Kafka ${jars[kafka]}, broker and tools
@@ -56,7 +57,7 @@ To use their programs, put its directory tools/bin first on the PATH.
   logins        clients that log in: franz-go, kafkajs $kafkajs_version, and kafka-python with the component 'gssapi'
   linters       ruff, mypy, shellcheck, prettier, TypeScript and google-java-format, for tests/lint-scripts
   prometheus    Prometheus and promtool, unpacked from the distribution's package
-  ansible       a virtual environment with ansible-core $ansible_core_version and ansible-lint
+  ansible       a virtual environment with ansible-core $ansible_core_version and ansible-lint, and one with $oldest_ansible_version
   released      the aquifer binaries of the commits ${released[*]}, for the rolling upgrade
   released-COMMIT
                 one of these binaries

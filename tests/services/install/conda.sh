@@ -4,6 +4,7 @@
 nextest_version=0.9.132
 deny_version=0.19.0
 minio_version=2025.01.20.14.49.07
+mc_version=2025.08.13.08.35.41
 micromamba_version=2.9.0
 rattler_version=0.28.0
 
@@ -30,7 +31,7 @@ declare -A linked=(
   [openssl]="openssl"
 )
 
-needs_conda() { [[ " ${!environments[*]} nextest deny minio glibc containers " == *" $1 "* ]]; }
+needs_conda() { [[ " ${!environments[*]} nextest deny minio mc glibc containers " == *" $1 "* ]]; }
 conda_client() { type -P micromamba || type -P mamba || type -P conda; }
 has_module() { python3 -c "import $1" 2>/dev/null; }
 can_get_conda() { conda_client >/dev/null || has_module pip || has_module ensurepip || has_apt; }
@@ -86,6 +87,9 @@ install_deny() { extract_program cargo-deny "$deny_version" "$cache/tools/bin/ca
 
 has_minio() { [ -x "$cache/minio/minio-$minio_version" ]; }
 install_minio() { extract_program minio-server "$minio_version" "$cache/minio/minio"; }
+
+has_mc() { [ -x "$cache/minio/mc-$mc_version" ]; }
+install_mc() { extract_program minio-client "$mc_version" "$cache/minio/mc"; }
 
 has_glibc() { [ -f "$cache/glibc/complete" ]; }
 install_glibc() { "$here/../../deploy/bare-metal/packages/sysroot" "$cache/glibc" >/dev/null; }

@@ -2,14 +2,18 @@
 # The tools that test the Ansible collection, the packages, the container image and the Helm chart.
 
 ansible_core_version=2.19.14
+# The release in Debian 12. It needs Python 3.9 to 3.11, which the component cpython provides on every host.
+oldest_ansible_version=2.14.18
 ansible_lint_version=26.10.1
 nfpm_version=v2.43.0
 kubernetes_packages=(kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16)
 
-has_ansible() { venv_exists ansible "$ansible_core_version-$ansible_lint_version"; }
+has_newest_ansible() { venv_exists ansible "$ansible_core_version-$ansible_lint_version"; }
+has_ansible() { has_newest_ansible && venv_exists oldest-ansible "$oldest_ansible_version"; }
 install_ansible() {
-  create_venv ansible "$ansible_core_version-$ansible_lint_version" "ansible-core==$ansible_core_version" \
-    "ansible-lint==$ansible_lint_version"
+  has_newest_ansible || create_venv ansible "$ansible_core_version-$ansible_lint_version" \
+    "ansible-core==$ansible_core_version" "ansible-lint==$ansible_lint_version"
+  create_venv oldest-ansible "$oldest_ansible_version" "ansible-core==$oldest_ansible_version"
 }
 
 has_nfpm() { [ -x "$cache/nfpm/nfpm-$nfpm_version" ]; }

@@ -35,6 +35,8 @@ pub const QUICK_JVM: [&str; 5] = [
 pub enum Artifact {
     /// The MinIO server.
     Minio,
+    /// MinIO's client.
+    Mc,
     /// The jars of HDFS.
     Hdfs,
     /// The jars that Hadoop's KMS needs in addition to those of HDFS.
@@ -61,6 +63,8 @@ pub enum Artifact {
     UserModeLinux,
     /// A Python with Ansible and ansible-lint.
     Ansible,
+    /// A Python with the oldest ansible-core that the collection supports.
+    OldestAnsible,
     /// The Debian root that systemd-nspawn boots, and systemd-nspawn itself.
     Hosts,
     /// A Python with kafka-python and aiokafka.
@@ -97,6 +101,7 @@ impl fmt::Display for Artifact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Artifact::Minio => "MinIO",
+            Artifact::Mc => "MinIO's client",
             Artifact::Hdfs => "HDFS",
             Artifact::Kms => "Hadoop's KMS",
             Artifact::Kafka => "Apache Kafka",
@@ -110,6 +115,7 @@ impl fmt::Display for Artifact {
             Artifact::Faketime => "libfaketime",
             Artifact::UserModeLinux => "User Mode Linux",
             Artifact::Ansible => "Ansible",
+            Artifact::OldestAnsible => "the oldest supported Ansible",
             Artifact::Hosts => "a Debian root for systemd-nspawn",
             Artifact::Clients => "Python with kafka-python and aiokafka",
             Artifact::Matrix => "the client matrix",
@@ -134,6 +140,7 @@ impl Artifact {
     fn part(self) -> &'static str {
         match self {
             Artifact::Minio => "minio",
+            Artifact::Mc => "mc",
             Artifact::Hdfs => "hdfs",
             Artifact::Kms => "kms",
             Artifact::Kafka => "kafka",
@@ -146,7 +153,7 @@ impl Artifact {
             Artifact::Kcat => "kcat",
             Artifact::Faketime => "faketime",
             Artifact::UserModeLinux => "uml",
-            Artifact::Ansible => "ansible",
+            Artifact::Ansible | Artifact::OldestAnsible => "ansible",
             Artifact::Hosts => "hosts",
             Artifact::Clients => "clients",
             Artifact::Matrix => "matrix",
@@ -172,6 +179,7 @@ impl Artifact {
         let cache = cache();
         let found = match self {
             Artifact::Minio => file(cache.join(MINIO)),
+            Artifact::Mc => file(cache.join("minio/mc")),
             Artifact::Hdfs => jars(&cache.join(HDFS)),
             Artifact::Kms => jars(&cache.join(KMS)),
             Artifact::Kafka => jars(&cache.join(KAFKA)),
@@ -185,6 +193,7 @@ impl Artifact {
             Artifact::Faketime => FAKETIME.iter().find_map(|path| file(path.into())),
             Artifact::UserModeLinux => on_path("linux.uml"),
             Artifact::Ansible => file(cache.join("ansible/bin/python")),
+            Artifact::OldestAnsible => file(cache.join("oldest-ansible/bin/python")),
             Artifact::Hosts => on_path("systemd-nspawn")
                 .and_then(|_| file(cache.join("hosts/complete")))
                 .map(|complete| complete.with_file_name("root")),

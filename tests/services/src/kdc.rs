@@ -1,5 +1,6 @@
 use std::ffi::OsStr;
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -39,12 +40,13 @@ impl Protection {
     }
 }
 
-/// A Kerberos KDC of its own on loopback, which knows Hadoop's services and one user.
+/// A Kerberos KDC of its own, which knows Hadoop's services and one user.
 #[derive(Debug)]
 pub struct Kdc {
     process: Process,
     directory: TempDir,
     config: PathBuf,
+    pub(crate) address: Ipv4Addr,
     port: u16,
 }
 
@@ -52,19 +54,27 @@ impl Kdc {
     /// The user's principal.
     pub const USER: &str = "alice@AQUIFER.TEST";
 
-    /// Starts one and waits until it answers.
+    /// Starts one on loopback and waits until it answers.
     ///
     /// # Errors
     /// If it does not start.
     pub async fn start() -> Result<Self, ServiceError> {
+        Self::start_at(Ipv4Addr::LOCALHOST).await
+    }
+
+    /// Starts one that hosts in the test's own network reach at this address, as they do an HDFS cluster that uses it.
+    ///
+    /// # Errors
+    /// If it does not start.
+    pub async fn start_at(address: Ipv4Addr) -> Result<Self, ServiceError> {
         Artifact::Kerberos.path();
         let directory = tempfile::tempdir().map_err(ServiceError::io("create a directory for the KDC"))?;
         let port = free_port();
         let config = directory.path().join("krb5.conf");
-        configure(directory.path(), port).map_err(ServiceError::io("configure the KDC"))?;
+        configure(directory.path(), address, port).map_err(ServiceError::io("configure the KDC"))?;
         let run = |program: &str, arguments: &[&str]| run(directory.path(), program, arguments);
         run("kdb5_util", &["create", "-s", "-r", REALM, "-P", "throwaway"])?;
-        let services = SERVICES.map(|service| format!("{service}/localhost"));
+        let services = SERVICES.map(|service| format!("{service}/{}", host(address)));
         let keytab = |name: &str| directory.path().join(name).display().to_string();
         for principal in services.iter().map(String::as_str).chain(["alice"]) {
             run("kadmin.local", &["-q", &format!("addprinc -randkey {principal}")])?;
@@ -75,14 +85,14 @@ impl Kdc {
             &["-q", &format!("ktadd -norandkey -k {} {services}", keytab("services.keytab"))],
         )?;
         run("kadmin.local", &["-q", &format!("ktadd -norandkey -k {} alice", keytab("alice.keytab"))])?;
-        let mut kdc = Self { process: serve(directory.path())?, directory, config, port };
+        let mut kdc = Self { process: serve(directory.path())?, directory, config, address, port };
         kdc.ready().await?;
         Ok(kdc)
     }
 
     async fn ready(&mut self) -> Result<(), ServiceError> {
-        let port = self.port;
-        let listens = async || TcpStream::connect(("127.0.0.1", port)).await.is_ok();
+        let address = (self.address, self.port);
+        let listens = async || TcpStream::connect(address).await.is_ok();
         ready::wait(&mut self.process, READY, listens).await
     }
 
@@ -184,7 +194,7 @@ impl Kdc {
         hdfs: &mut Vec<(String, String)>,
     ) {
         let keytab = self.directory.path().join("services.keytab").display().to_string();
-        let principal = |service: &str| format!("{service}/localhost@{REALM}");
+        let principal = |service: &str| format!("{service}/{}@{REALM}", host(self.address));
         let mut set = |name: &str, value: &str| core.push((name.to_owned(), value.to_owned()));
         set("hadoop.security.authentication", "kerberos");
         set("hadoop.security.authorization", "true");
@@ -201,13 +211,23 @@ impl Kdc {
         set("dfs.namenode.kerberos.internal.spnego.principal", &principal("HTTP"));
         set("dfs.web.authentication.kerberos.principal", &principal("HTTP"));
         set("dfs.web.authentication.kerberos.keytab", &keytab);
+        if self.address != Ipv4Addr::LOCALHOST {
+            // The test's own network has no DNS.
+            set("dfs.namenode.datanode.registration.ip-hostname-check", "false");
+        }
         if protection == Protection::Privacy {
             set("dfs.encrypt.data.transfer.cipher.suites", "AES/CTR/NoPadding");
         }
     }
 }
 
-fn configure(directory: &Path, port: u16) -> std::io::Result<()> {
+/// The host in Hadoop's addresses and principals. They must agree, because a DataNode connects from the host of its
+/// principal, and the NameNode directs clients to that address.
+pub(crate) fn host(address: Ipv4Addr) -> String {
+    if address == Ipv4Addr::LOCALHOST { "localhost".to_owned() } else { address.to_string() }
+}
+
+fn configure(directory: &Path, address: Ipv4Addr, port: u16) -> std::io::Result<()> {
     let here = directory.display();
     // The skew is how long an expired ticket is still accepted: the tests do not wait five minutes.
     let client = format!(
@@ -220,14 +240,14 @@ fn configure(directory: &Path, port: u16) -> std::io::Result<()> {
          udp_preference_limit = 1\n\
          clockskew = 1\n\
          [realms]\n\
-         {REALM} = {{\n kdc = 127.0.0.1:{port}\n}}\n\
+         {REALM} = {{\n kdc = {address}:{port}\n}}\n\
          [domain_realm]\n\
          localhost = {REALM}\n"
     );
     let kdc = format!(
         "[kdcdefaults]\n\
-         kdc_listen = 127.0.0.1:{port}\n\
-         kdc_tcp_listen = 127.0.0.1:{port}\n\
+         kdc_listen = {address}:{port}\n\
+         kdc_tcp_listen = {address}:{port}\n\
          [realms]\n\
          {REALM} = {{\n\
          database_name = {here}/database\n\

@@ -69,7 +69,15 @@ impl Minio {
     /// # Errors
     /// If it does not start.
     pub async fn start_with_tls(ca: &PrivateCa) -> Result<Self, ServiceError> {
-        Self::start_with(Ipv4Addr::LOCALHOST, Some(ca), None).await
+        Self::start_with_tls_at(Ipv4Addr::LOCALHOST, ca).await
+    }
+
+    /// As [`Self::start_with_tls`], at an address that the certificate names.
+    ///
+    /// # Errors
+    /// If it does not start.
+    pub async fn start_with_tls_at(address: Ipv4Addr, ca: &PrivateCa) -> Result<Self, ServiceError> {
+        Self::start_with(address, Some(ca), None).await
     }
 
     async fn start_with(
@@ -125,6 +133,37 @@ impl Minio {
     /// If the directory cannot be created.
     pub fn create_bucket(&self, name: &str) {
         fs::create_dir(self.directory.path().join("drive").join(name)).expect("a bucket can be created");
+    }
+
+    /// Creates a user with this policy, or replaces the user's secret key and policy.
+    ///
+    /// # Panics
+    /// If MinIO rejects the policy or a key. A secret key has at least 8 characters.
+    pub fn add_user(&self, access_key: &str, secret_key: &str, policy_json: &str) {
+        fs::write(self.directory.path().join("policy.json"), policy_json).expect("the policy can be written");
+        // With TLS, the start does not wait for the server's initialization.
+        self.mc(&["ready", "store"]);
+        self.mc(&["admin", "policy", "create", "store", access_key, "policy.json"]);
+        self.mc(&["admin", "user", "add", "--", "store", access_key, secret_key]);
+        self.mc(&["admin", "policy", "attach", "store", access_key, "--user", access_key]);
+    }
+
+    /// Runs MinIO's client as the root user, with the alias `store` for this server.
+    fn mc(&self, arguments: &[&str]) {
+        let directory = self.directory.path();
+        let output = Command::new("timeout")
+            .arg(READY.as_secs().to_string())
+            .arg(Artifact::Mc.path())
+            .args(arguments)
+            .current_dir(directory)
+            .env_clear()
+            .env("HOME", directory)
+            .env("MC_UPDATE", "off")
+            .env("MC_HOST_store", self.endpoint().replace("//", &format!("//{0}:{0}@", Self::ACCESS_KEY)))
+            .env("SSL_CERT_DIR", CERTIFICATES)
+            .output()
+            .expect("mc starts");
+        assert!(output.status.success(), "mc {arguments:?}: {output:?}");
     }
 
     /// The directory in which it stores its buckets.

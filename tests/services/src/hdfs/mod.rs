@@ -9,7 +9,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::kdc::{Kdc, Protection};
+use crate::kdc::{Kdc, Protection, host};
 use crate::process::Process;
 use crate::{ServiceError, free_ports, http, ready};
 use kms::Kms;
@@ -30,7 +30,7 @@ enum Purpose {
     Benchmark,
 }
 
-/// An HDFS cluster on loopback: a NameNode and some DataNodes.
+/// An HDFS cluster on loopback, or at the address of its KDC: a NameNode and some DataNodes.
 #[derive(Debug)]
 pub struct Hdfs {
     namenode: Process,
@@ -133,9 +133,10 @@ impl Hdfs {
         site.is_measured = purpose == Purpose::Benchmark;
         let with_kms = purpose == Purpose::TestWithKms;
         let [rpc_port, http_port, kms_port] = free_ports();
-        let mut core = vec![property("fs.defaultFS", format!("hdfs://localhost:{rpc_port}"))];
+        let address = format!("{}:{rpc_port}", host(site.address));
+        let mut core = vec![property("fs.defaultFS", format!("hdfs://{address}"))];
         let mut hdfs = vec![
-            property("dfs.namenode.rpc-address", format!("localhost:{rpc_port}")),
+            property("dfs.namenode.rpc-address", address),
             property("dfs.namenode.http-address", format!("localhost:{http_port}")),
             property("dfs.namenode.name.dir", site.path("namenode").display()),
             property("dfs.replication", datanodes.min(3)),
@@ -166,9 +167,9 @@ impl Hdfs {
         Ok(hdfs)
     }
 
-    /// `localhost:PORT` of the NameNode.
+    /// `HOST:PORT` of the NameNode.
     pub fn address(&self) -> String {
-        format!("localhost:{}", self.rpc_port)
+        format!("{}:{}", host(self.site.address), self.rpc_port)
     }
 
     /// The directory with `core-site.xml` and `hdfs-site.xml`, for `HADOOP_CONF_DIR`.

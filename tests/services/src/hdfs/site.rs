@@ -1,4 +1,5 @@
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -26,6 +27,8 @@ pub(super) struct Site {
     pub(super) classes: ClassArchive,
     /// Where the JVM's Kerberos is configured, if it has one.
     kerberos: Option<PathBuf>,
+    /// The address at which clients reach the NameNode and the DataNodes.
+    pub(super) address: Ipv4Addr,
     /// Whether the JVMs optimize their code as on a server, instead of starting quickly.
     pub(super) is_measured: bool,
 }
@@ -41,6 +44,7 @@ impl Site {
             directory,
             classes,
             kerberos: kdc.map(|kdc| kdc.config().to_owned()),
+            address: kdc.map_or(Ipv4Addr::LOCALHOST, |kdc| kdc.address),
             is_measured: false,
         })
     }
@@ -145,7 +149,7 @@ impl Site {
         let mut command = self.java("-Xmx96m", DATANODE);
         command
             .arg(setting("dfs.datanode.data.dir", &blocks))
-            .arg(format!("-Ddfs.datanode.address=127.0.0.1:{data}"))
+            .arg(format!("-Ddfs.datanode.address={}:{data}", self.address))
             .arg(format!("-Ddfs.datanode.http.address=127.0.0.1:{http}"))
             .arg(format!("-Ddfs.datanode.ipc.address=127.0.0.1:{ipc}"));
         self.start(&name, &command)
