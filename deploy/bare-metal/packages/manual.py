@@ -32,7 +32,9 @@ def reachable(repository: Path) -> set[Path]:
     while pending:
         path = pending.pop()
         if path.is_dir():
-            pending.extend(child for child in path.iterdir() if not child.name.startswith("."))
+            pending.extend(
+                child for child in path.iterdir() if not child.name.startswith((".", "__pycache__"))
+            )
         elif path not in files:
             files.add(path)
             for link in links(path) if path.suffix == ".md" else ():

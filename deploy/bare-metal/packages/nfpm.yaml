@@ -34,6 +34,19 @@ contents:
     dst: /usr/share/doc/aquifer/manual
     type: tree
 
+  # Ansible searches this directory by default.
+  - src: ${AQUIFER_STAGE}/ansible_collections/aquifer
+    expand: true
+    dst: /usr/share/ansible/collections/ansible_collections/aquifer
+    type: tree
+  # The examples are not in /usr/share/doc, which minimal systems exclude.
+  - dst: /usr/share/aquifer
+    type: dir
+  - src: ${AQUIFER_STAGE}/ansible
+    expand: true
+    dst: /usr/share/aquifer/ansible
+    type: tree
+
   - src: ${AQUIFER_STAGE}/man/*.1.gz
     expand: true
     dst: /usr/share/man/man1/

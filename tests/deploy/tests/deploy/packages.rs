@@ -24,7 +24,8 @@ fn build_command(version: &str, output: &Path, nfpm: &Path) -> Command {
     let mut path = OsString::from(nfpm.parent().expect("it is in a directory"));
     path.push(":");
     path.push(env::var_os("PATH").unwrap_or_default());
-    let mut build = Command::new(Path::new(PACKAGES).join("build"));
+    let mut build = Command::new("sh");
+    build.args(["-c", r#"umask 077 && exec "$0" "$@""#]).arg(Path::new(PACKAGES).join("build"));
     build.env("PATH", path).args(["--version", version]).arg("--binary").arg(aquifer());
     build.arg("--output").arg(output);
     build
@@ -44,6 +45,33 @@ fn assert_has_manual(host: &Host) {
         "README.md docs/start/install.md docs/reference/production.svg docs/../deploy/bare-metal/README.md";
     let modes = host.shell(&format!("cd /usr/share/doc/aquifer/manual && stat -c %a . docs {files}"));
     assert_eq!(modes.lines().collect::<Vec<_>>(), ["755", "755", "644", "644", "644", "644"]);
+}
+
+/// Runs a script, which must succeed, and returns its output.
+fn shell_in(dir: &Path, script: &str) -> String {
+    let output = Command::new("sh").args(["-ec", script]).current_dir(dir).output().expect("sh starts");
+    assert!(output.status.success(), "{script}: {output:?}");
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}
+
+/// The unpacked examples and collection are complete, and Ansible accepts them. `collections` is relative to `examples`.
+fn assert_has_collection(dir: &Path, examples: &str, collections: &str) {
+    let ansible = Artifact::Ansible.path().with_file_name("ansible");
+    let script = format!(
+        r#"exec 2>&1
+        export ANSIBLE_HOME="$PWD/home" ANSIBLE_CONFIG=ansible.cfg
+        cd {examples}
+        [ -d ansible_collections ] || export ANSIBLE_COLLECTIONS_PATH={collections}
+        source='{PACKAGES}/..'
+        for file in "$source"/ansible.cfg "$source"/s3-policy.json "$source"/inventory*.example.yml; do diff "$file" .; done
+        diff -r -x '.*' -x __pycache__ "$source"/ansible_collections/aquifer {collections}/ansible_collections/aquifer
+        '{ansible}-playbook' -i inventory.example.yml --syntax-check aquifer.bare_metal.site
+        '{ansible}-galaxy' collection list --format yaml"#,
+        ansible = ansible.display()
+    );
+    let output = shell_in(dir, &script);
+    let has_version = output.contains(concat!("version: ", env!("CARGO_PKG_VERSION")));
+    assert!(has_version && !output.contains("WARNING"), "{examples}: {output}");
 }
 
 /// Checks readiness as a load balancer would.
@@ -100,7 +128,9 @@ async fn a_debian_host_installs_upgrades_and_removes_the_package() {
     shell("rm /etc/aquifer/aquifer.properties && dpkg -i /srv/store/packages/aquifer_0.1.1_*.deb");
     assert_eq!(shell("dpkg-query --show --showformat '${db:Status-Abbrev}' aquifer"), "ii");
 
+    shell("python3 -m compileall -q /usr/share/ansible/collections/ansible_collections/aquifer/*/plugins");
     let said = shell("dpkg -r aquifer");
+    assert_eq!(shell("find /usr/share -name ansible"), "");
     assert!(said.contains("stay in /var/lib/aquifer"), "{said}");
     assert_eq!(shell("systemctl is-active aquifer || true"), "inactive");
     assert_eq!(shell("ls /usr/bin/aquifer 2>/dev/null || echo gone"), "gone");
@@ -234,8 +264,8 @@ fn a_binary_that_needs_a_newer_glibc_than_declared_is_not_packed() {
 }
 
 #[test]
-#[ignore = "needs the aquifer binary and nfpm"]
-fn the_rpm_and_the_archive_hold_the_same_program() {
+#[ignore = "needs the aquifer binary, Ansible and nfpm"]
+fn the_packages_and_the_archive_hold_the_same_program_and_collection() {
     let nfpm = Artifact::Nfpm.path();
     let dir = tempfile::tempdir().expect("a temporary directory");
     build("0.1.0", dir.path(), &nfpm);
@@ -268,6 +298,23 @@ fn the_rpm_and_the_archive_hold_the_same_program() {
         String::from_utf8_lossy(&parts).contains("\"pkg:cargo/tokio@"),
         "the list of contents names tokio"
     );
+
+    let shell = |script: &str| shell_in(dir.path(), script);
+    shell(
+        "umask 022; mkdir -p root/deb root/rpm root/archive
+         for file in *.deb symbols/*.deb; do dpkg-deb -x $file root/deb; done
+         for file in *.rpm symbols/*.rpm; do bsdtar -xpf $file -C root/rpm; done
+         tar -xpf *.tar.gz -C root/archive",
+    );
+    assert_eq!(shell("find root -name __pycache__ -o ! -perm 755 ! '(' -type f -perm 644 ')'"), "");
+    assert_has_collection(dir.path(), "root/archive/*/ansible", ".");
+    for root in ["root/deb", "root/rpm"] {
+        assert_has_collection(
+            dir.path(),
+            &format!("{root}/usr/share/aquifer/ansible"),
+            "../../ansible/collections",
+        );
+    }
 }
 
 #[test]
@@ -276,12 +323,7 @@ fn the_unpacked_binary_runs_the_demo_and_its_symbols_are_in_another_package() {
     let nfpm = Artifact::Nfpm.path();
     let dir = tempfile::tempdir().expect("a temporary directory");
     build("0.1.0", dir.path(), &nfpm);
-    let shell = |script: &str| {
-        let output =
-            Command::new("sh").args(["-ec", script]).current_dir(dir.path()).output().expect("sh starts");
-        assert!(output.status.success(), "{script}: {output:?}");
-        String::from_utf8_lossy(&output.stdout).trim().to_owned()
-    };
+    let shell = |script: &str| shell_in(dir.path(), script);
     shell("dpkg-deb -x aquifer_*.deb . && dpkg-deb -x symbols/aquifer-symbols_*.deb .");
     let build_id = shell("readelf --notes usr/bin/aquifer | sed -n 's/.*Build ID: //p'");
     let symbols = format!("usr/lib/debug/.build-id/{}/{}.debug", &build_id[..2], &build_id[2..]);
