@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use aquifer_cli::{ConnectionArgs, OutputFormat};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 
 /// The default directory of a quickstart.
 pub(crate) const QUICKSTART_DIR: &str = "aquifer-quickstart";
@@ -27,8 +27,36 @@ pub(crate) struct Check {
     /// Configuration file to validate.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
+    /// Also test this host's addresses and directories, the object stores, the identity provider and the sources of links.
+    /// Run it as the node's user and with its secrets. The node may be running.
+    #[arg(long)]
+    pub(crate) connect: bool,
+    /// Comma-separated services that are not contacted.
+    #[arg(long, value_enum, value_name = "SERVICE,…", value_delimiter = ',')]
+    pub(crate) skip: Vec<Service>,
     #[command(flatten)]
     pub(crate) overrides: ConfigOverrides,
+}
+
+/// An external service that a broker depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Service {
+    Store,
+    Directory,
+    IdentityProvider,
+    Links,
+}
+
+impl Service {
+    /// The name in `--skip`, which is also the subject of the service's findings.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Store => "store",
+            Self::Directory => "directory",
+            Self::IdentityProvider => "identity-provider",
+            Self::Links => "links",
+        }
+    }
 }
 
 /// The node that is installed on this machine, or will be.

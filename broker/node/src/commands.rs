@@ -161,7 +161,7 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Serve(arguments) => serve::serve(&arguments),
         Command::Quickstart(arguments) => quickstart::run(&arguments),
         Command::Demo(DemoCommand::Balance(arguments)) => ask(quickstart::balance::run(&arguments)),
-        Command::Check(arguments) => serve::check(&arguments),
+        Command::Check(arguments) => return crate::check::run(&arguments),
         Command::Bundle(arguments) => bundle::run(&arguments),
         Command::Doctor(arguments) => return doctor::run(&arguments),
         Command::Certs(Certs { dir, command: Some(CertsCommand::Revoke { certificates }), .. }) => {

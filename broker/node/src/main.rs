@@ -11,6 +11,7 @@ mod balance;
 mod broker_admin;
 mod bundle;
 mod certs;
+mod check;
 mod commands;
 mod configuration;
 mod deleted_topics;

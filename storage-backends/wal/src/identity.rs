@@ -87,8 +87,17 @@ pub(crate) async fn open_or_create(
 
 /// The uuid of the disk for which the log in a real directory was created, if its identity is readable.
 pub fn recorded_disk(directory: &Path) -> Option<u128> {
+    recorded(directory).map(|identity| identity.disk)
+}
+
+/// The identity of the log in a real directory, if it is readable and the directory no longer counts as blank.
+pub fn confirmed_identity(directory: &Path) -> Option<Identity> {
+    recorded(directory).filter(|_| !directory.join(BLANK).exists())
+}
+
+fn recorded(directory: &Path) -> Option<Identity> {
     let content = std::fs::read(directory.join(FILE)).ok()?;
-    content.chunks(BLOCK).find_map(decode).map(|(_, identity)| identity.disk)
+    content.chunks(BLOCK).find_map(decode).map(|(_, identity)| identity)
 }
 
 /// Whether a log creates files with this name.

@@ -56,7 +56,7 @@ pub use config::{Identity, LossPoint, WalConfig};
 pub use delays::{Delay, Host};
 pub use ensemble::{Ensemble, MirrorHealth};
 pub use error::{AppendError, Corruption, FullLimit, LostRange, OpenError, WalDead};
-pub use identity::{belongs_to_log, recorded_disk};
+pub use identity::{belongs_to_log, confirmed_identity, recorded_disk};
 pub use mirror::{Member, Mirror, MirrorAcks};
 pub use needed::Needed;
 pub use opened::{Opened, open};

@@ -24,10 +24,11 @@ mod survivor;
 mod tests;
 mod verify;
 
-pub use change::{CopyProgress, StoreStatus};
+pub use change::{CopyProgress, DETACHED, StoreStatus};
 pub use config::JournalConfig;
 pub use damage::AffectedRange;
 pub use error::RecoveryError;
+pub use journal::check_journal_secret;
 pub use restore::{RestoreOptions, RestorePlan, RestoreTarget, SkippedPoint};
 pub use service::{Recovery, RecoveryParts};
 pub use sources::{OtherPoint, newer_points};

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use aquifer_disk::{DeviceInfo, DiskError, DiskOptions, Engine};
 use indicatif::BinaryBytes;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 
 use super::finding::Findings;
 use super::unit::Unit;
@@ -16,6 +18,8 @@ const METADATA_BYTES: u64 = 1 << 30;
 const SLOW_US: u64 = 4_000;
 /// With the value 1, only privileged processes and the members of one group may use io_uring.
 const IO_URING_DISABLED: &str = "/proc/sys/kernel/io_uring_disabled";
+/// The directories that systemd creates when it starts the unit.
+const UNIT_DIRECTORIES: [&str; 2] = ["/var/lib/aquifer", "/var/log/aquifer"];
 
 /// A directory that a node writes.
 pub(super) struct DataDir<'a> {
@@ -95,6 +99,21 @@ impl<'a> DataDir<'a> {
             );
         }
     }
+}
+
+/// Checks that this process could write or create `path`, without changing anything.
+pub(super) fn check_writable(subject: &str, path: &Path, findings: &mut Findings) {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let nearest = path.ancestors().find_map(|place| match access(place, Access::WRITE_OK) {
+        Err(Errno::NOENT) => UNIT_DIRECTORIES.map(Path::new).contains(&place).then_some(Ok(())),
+        result => Some(result),
+    });
+    let Some(Err(error)) = nearest else { return };
+    let remedy = match error {
+        Errno::ROFS => "add the directory to ReadWritePaths= of the systemd unit, or mount it for writing",
+        _ => "correct the path, or allow the node's user to write to it",
+    };
+    findings.problem(subject, format!("cannot write to {}: {error}", path.display()), remedy);
 }
 
 /// The nearest existing ancestor. A node creates the missing directories.

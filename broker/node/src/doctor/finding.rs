@@ -59,6 +59,11 @@ impl Findings {
         self.add(State::Warning, subject, notice.to_string(), None);
     }
 
+    /// Turns the problems into warnings.
+    pub(super) fn tolerate(&mut self) {
+        self.0.iter_mut().for_each(|finding| finding.state = finding.state.min(State::Warning));
+    }
+
     fn add(&mut self, state: State, subject: &str, found: String, remedy: Option<String>) {
         self.0.push(Finding { state, subject: subject.to_owned(), found, remedy });
     }
@@ -66,6 +71,12 @@ impl Findings {
     /// The number of findings in this state.
     pub(crate) fn count(&self, state: State) -> usize {
         self.0.iter().filter(|finding| finding.state == state).count()
+    }
+}
+
+impl FromIterator<Self> for Findings {
+    fn from_iter<I: IntoIterator<Item = Self>>(parts: I) -> Self {
+        Self(parts.into_iter().flat_map(|part| part.0).collect())
     }
 }
 

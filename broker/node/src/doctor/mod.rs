@@ -5,6 +5,7 @@
 //!   kernel, memory, limits, clock ──────────────────┤
 //!   disks: written to for some milliseconds ────────┼──> Findings ──> text or JSON, exit code
 //!   ports, names, controllers ──────────────────────┤
+//!   directory, identity provider, links ────────────┤
 //!   store: an object, written and deleted ──────────┘
 //! ```
 //!
@@ -16,42 +17,39 @@ mod encryption;
 mod finding;
 mod host;
 mod network;
+mod services;
+mod store;
 mod unit;
 
 use std::error::Error;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use aquifer_admin::{AdminClient, MARKER, NodeReport, SOCKET};
-use aquifer_objects::{ErrorKind, Outcome, Store, StoreOptions};
-use aquifer_runtime::{Clock, Random};
+use aquifer_admin::{AdminClient, NodeReport, SOCKET};
 use hyper::Method;
 use serde::Serialize;
 
-use crate::arguments::{Doctor, Installed};
-use crate::commands::block_on;
+use crate::arguments::{Doctor, Installed, Service};
+use crate::commands::ask;
 use crate::installed;
 use aquifer_cli::OutputFormat;
 use aquifer_cli::show;
 use aquifer_daemon::fit_defaults;
 use aquifer_daemon::keys;
 use aquifer_daemon::logging;
-use aquifer_daemon::runtime;
-use aquifer_settings::{Problems, RawConfig, SecondaryStore, Settings, StorageSettings};
+use aquifer_settings::{Problems, RawConfig, Settings};
 
 use disk::DataDir;
 pub(crate) use finding::{Finding, Findings, State};
+pub(crate) use store::missing_for_stores;
 use unit::{Unit, me};
 
 /// The exit code if a problem is found.
 const NOT_FIT: u8 = 3;
-/// Short, because an operator is waiting for the result.
-const STORE_RETRIES: Duration = Duration::from_secs(10);
 /// The subject of the finding that names the user who ran the checks.
 const USER: &str = "user";
 /// The subject of findings about the object store.
-const STORE: &str = "store";
+const STORE: &str = Service::Store.name();
 
 #[derive(Serialize)]
 struct DoctorReport<'a> {
@@ -65,8 +63,8 @@ pub(crate) fn run(doctor: &Doctor) -> Result<ExitCode, Box<dyn Error>> {
     logging::start("off");
     let (of, skip_store) = (&doctor.installed, doctor.skip_store);
     let findings = match doctor.as_unit {
-        true => block_on(&runtime()?, look_as_unit(of, skip_store)),
-        false => block_on(&runtime()?, look(of, skip_store)),
+        true => ask(async { Ok(look_as_unit(of, skip_store).await) })?,
+        false => ask(async { Ok(look(of, skip_store).await) })?,
     };
     let fit = findings.count(State::Problem) == 0;
     match doctor.format {
@@ -200,25 +198,34 @@ async fn disks(settings: &Settings, runs: bool, unit: Option<&Unit>, findings: &
 
 /// The checks whose results depend on the user who runs them.
 async fn user_dependent_checks(settings: &Settings, runs: bool, skip_store: bool, findings: &mut Findings) {
-    let keys = keys::check(settings);
+    findings.0.extend(files(settings, Findings::notice).0);
+    network::look(settings, runs, findings).await;
+    let skip = skip_store.then_some(Service::Store);
+    findings.0.extend(services::look(settings, skip.as_slice()).await.0);
+}
+
+/// The checks of `aquifer check --connect`. The node may be running with other settings, so its health and its ports are ignored.
+pub(crate) async fn before_start(settings: &Settings, skip: &[Service]) -> Findings {
+    let files = files(settings, Findings::refusal);
+    let (addresses, services) = tokio::join!(network::before_start(settings), services::look(settings, skip));
+    Findings::from_iter([files, addresses, services])
+}
+
+/// Checks the files that the node reads and writes. `missing` reports a key that is not installed yet.
+fn files(settings: &Settings, missing: fn(&mut Findings, &str, String)) -> Findings {
+    let (keys, mut findings) = (keys::check(settings), Findings::default());
     keys.problems.iter().for_each(|problem| findings.refusal("keys", problem));
     keys.notices.iter().for_each(|notice| findings.notice("keys", notice));
-    if settings.ldap.is_on() && settings.roles.broker {
-        match keys::check_directory(settings).await {
-            Ok(failures) if failures.is_empty() => {
-                findings.fine("directory", "its users and groups can be read");
-            }
-            Ok(failures) => failures.iter().for_each(|failure| findings.notice("directory", failure)),
-            Err(error) => findings.refusal("directory", error),
-        }
+    keys.missing.into_iter().for_each(|file| missing(&mut findings, "keys", file));
+    disk::check_writable("metadata.dir", &settings.metadata_dir, &mut findings);
+    if let Some(storage) = &settings.storage {
+        disk::check_writable("wal.dir", &storage.wal_dir, &mut findings);
+        missing_for_stores(storage).iter().for_each(|problem| findings.refusal(STORE, problem));
     }
-    network::look(settings, runs, findings).await;
-    if let Some(storage) = settings.storage.as_ref().filter(|_| !skip_store) {
-        store(storage, runs, findings).await;
-        if let Some(secondary) = &storage.secondary {
-            secondary_store(secondary, findings).await;
-        }
+    if let Some(log) = settings.audit.log.as_ref().filter(|log| *log != "journal") {
+        disk::check_writable("audit.log", Path::new(log), &mut findings);
     }
+    findings
 }
 
 /// The process of this node, if it runs.
@@ -272,87 +279,4 @@ async fn running(settings: &Settings, findings: &mut Findings) -> Option<u32> {
 async fn process_of(socket: &Path) -> Option<u32> {
     let process = AdminClient::new(socket.to_owned()).process().await?;
     u32::try_from(process).ok()
-}
-
-async fn store(storage: &StorageSettings, runs: bool, findings: &mut Findings) {
-    const RESTORE: &str =
-        "mount or restore the store, or correct store.url. Do not replace it with an empty one";
-    // A node creates the id of its disk right after it has first opened the store.
-    let was_used = storage.wal_dir.join("disk.id").try_exists().unwrap_or(runs);
-    // A directory that is created now would belong to the current user instead of the node's user.
-    let is_missing = |path: &&str| Path::new(path).try_exists().is_ok_and(|exists| !exists);
-    if let Some(directory) = storage.url.strip_prefix("file://").filter(is_missing) {
-        return match was_used {
-            true => findings.problem(
-                STORE,
-                format!("{directory} is missing, and this node has run before"),
-                RESTORE,
-            ),
-            false => findings.warn(
-                STORE,
-                format!(
-                    "not checked: {directory} does not exist. The first node of a new cluster creates it"
-                ),
-                "to join an existing cluster, mount its object store at this path first",
-            ),
-        };
-    }
-    let Some(store) = open_store(&storage.url, &storage.store, findings).await else { return };
-    if was_used && store.head_once(MARKER).await.is_err_and(|error| error.kind == ErrorKind::NotFound) {
-        let found = format!("{} has no '{MARKER}' object: it is empty or not mounted", store.url());
-        if runs {
-            return findings.problem(STORE, found, RESTORE);
-        }
-        // The node's first start may have failed before it marked the store.
-        findings.warn(STORE, found, format!("if this cluster has ever served clients, {RESTORE}"));
-    }
-    let unchecked = match was_used && !runs {
-        true => ". Not checked: whether it matches the metadata, which the node verifies at its start",
-        false => "",
-    };
-    test_store(&store, unchecked, findings).await;
-}
-
-/// The second store has no marker before `aquifer store add`, so only the access to it is tested.
-async fn secondary_store(SecondaryStore { url, store }: &SecondaryStore, findings: &mut Findings) {
-    if let Some(directory) = url.strip_prefix("file://").filter(|path| !Path::new(path).exists()) {
-        return findings.warn(
-            STORE,
-            format!("not checked: {directory} (store.secondary.url) does not exist"),
-            "mount the shared directory at this path, and allow the node's user and its systemd unit to write to it",
-        );
-    }
-    if let Some(store) = open_store(url, store, findings).await {
-        test_store(&store, "", findings).await;
-    }
-}
-
-async fn open_store(url: &str, options: &StoreOptions, findings: &mut Findings) -> Option<Store> {
-    let mut options = options.clone();
-    options.retry.within = options.retry.within.min(STORE_RETRIES);
-    let opened = aquifer_objects::open(url, &options, Clock::system(), Random::from_os()).await;
-    let remedy = "see docs/operate/stores.md for the requirements of each object store";
-    opened.map_err(|error| findings.problem(STORE, error, remedy)).ok()
-}
-
-async fn test_store(store: &Store, unchecked: &str, findings: &mut Findings) {
-    let report = aquifer_objects::try_out(store).await;
-    if report.checks.iter().all(|check| check.outcome == Outcome::Works) {
-        return findings.fine(STORE, format!("{} passed the write and read test{unchecked}", report.url));
-    }
-    for check in report.checks {
-        match check.outcome {
-            Outcome::Works => {}
-            Outcome::Limited(detail) => findings.notice(STORE, format!("{}: {detail}", check.name)),
-            Outcome::Fails(detail) => findings.problem(
-                STORE,
-                format!("{}: {detail}", check.name),
-                format!(
-                    "run `aquifer store probe {}` for a full test, and see docs/operate/stores.md for the \
-                     requirements of each object store",
-                    report.url
-                ),
-            ),
-        }
-    }
 }

@@ -2,18 +2,20 @@
 
 use std::fs;
 use std::io::ErrorKind;
-use std::net::TcpListener;
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::time::Duration;
 
 use aquifer_cli::HttpClient;
-use aquifer_settings::Settings;
+use aquifer_settings::{Settings, is_wildcard};
 use futures::future::join_all;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-use super::finding::Findings;
+use super::finding::{Findings, State};
 
-/// How long a name or a controller may take to answer.
+/// Long enough for the resolver to get past two name servers that are down.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(12);
+/// How long a node may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 /// The file with the lowest port that an unprivileged process, such as the unit, can bind.
 const UNPRIVILEGED: &str = "/proc/sys/net/ipv4/ip_unprivileged_port_start";
@@ -42,12 +44,15 @@ pub(super) async fn look(settings: &Settings, mut runs: bool, findings: &mut Fin
         text.split_whitespace().next().and_then(|number| number.parse().ok())
     };
     let range = first_number(UNPRIVILEGED).unwrap_or(1024)..first_number(EPHEMERAL).unwrap_or(32768);
-    for address in own(settings) {
-        port(&address, runs, &range, findings);
+    let own = own(settings);
+    let (bound, advertised) = tokio::join!(join_all(own.iter().map(bindable)), advertised(settings));
+    for (address, mut found) in own.iter().zip(bound) {
+        if found.count(State::Problem) == 0 {
+            port(address, runs, &range, &mut found);
+        }
+        findings.0.extend(found.0);
     }
-    for address in advertised_addresses(settings) {
-        name(&address, !settings.cluster.alone, findings).await;
-    }
+    findings.0.extend(advertised.0);
     // Concurrently: each host that is switched off takes the whole limit.
     let controllers = settings.cluster.servers.iter().map(|server| async move {
         let mut found = Findings::default();
@@ -55,6 +60,15 @@ pub(super) async fn look(settings: &Settings, mut runs: bool, findings: &mut Fin
         found.0
     });
     findings.0.extend(join_all(controllers).await.into_iter().flatten());
+}
+
+/// Checks the addresses without touching the node's ports.
+pub(super) async fn before_start(settings: &Settings) -> Findings {
+    let own = own(settings);
+    let (bound, mut advertised) = tokio::join!(join_all(own.iter().map(bindable)), advertised(settings));
+    // An advertised name may be known only in the clients' network.
+    advertised.tolerate();
+    bound.into_iter().chain([advertised]).collect()
 }
 
 /// Whether a node responds at this HTTP address. The HTTP port opens before the admin socket.
@@ -80,17 +94,57 @@ fn own(settings: &Settings) -> Vec<Address> {
     clients.chain(internal).chain(http).filter(|address| address.port != 0).collect()
 }
 
-/// Where clients and other nodes are sent.
-fn advertised_addresses(settings: &Settings) -> Vec<Address> {
-    let advertised = settings.listeners.iter().map(|listener| {
-        let (host, port) =
-            listener.advertised.clone().unwrap_or_else(|| (listener.host.clone(), listener.port));
-        (if listener.advertised.is_some() { "advertised.listeners" } else { "listeners" }, host, port)
+/// Checks the addresses that clients and other nodes are sent to.
+async fn advertised(settings: &Settings) -> Findings {
+    let clients = settings.listeners.iter().map(|listener| match &listener.advertised {
+        Some((host, _)) => ("advertised.listeners", host, listener.host.as_str()),
+        None => ("listeners", &listener.host, listener.host.as_str()),
     });
-    let internal = settings.cluster.internal.as_ref().and_then(|port| port.advertised.clone());
-    let internal = internal.map(|(host, port)| ("advertised.listeners", host, port));
-    let all = advertised.chain(internal).filter(|(_, host, _)| !host.is_empty());
-    all.map(|(option, host, port)| Address { option, host, port }).collect()
+    let internal = settings.cluster.internal.as_ref().and_then(|port| {
+        let bound = port.listen.rsplit_once(':')?.0.trim_matches(['[', ']']);
+        Some(("advertised.listeners", &port.advertised.as_ref()?.0, bound))
+    });
+    // A name that is also bound has been checked as such.
+    let all = clients
+        .chain(internal)
+        .filter(|(_, host, bound)| !(host.is_empty() || host == bound && is_name(host)));
+    let checks = all.map(|(option, host, bound)| {
+        // Other hosts resolve this host's name by themselves, and reach a listener on all interfaces.
+        name(option, host, settings.cluster.alone || is_name(host) && is_wildcard(bound))
+    });
+    let mut findings = Findings::from_iter(join_all(checks).await);
+    findings.0.dedup();
+    findings
+}
+
+/// Whether `host` is a name that other hosts may use too.
+fn is_name(host: &str) -> bool {
+    host != "localhost" && host.parse::<IpAddr>().is_err()
+}
+
+/// Checks that an address belongs to this host.
+async fn bindable(Address { option, host, port }: &Address) -> Findings {
+    let (subject, mut findings) = (format!("port {port}"), Findings::default());
+    let host = if host.is_empty() { "::" } else { host };
+    let Some(resolved) = resolve(option, host, &mut findings).await else { return findings };
+    match TcpListener::bind(&resolved[..]).and_then(|socket| socket.local_addr()) {
+        Ok(bound) if bound.ip().is_loopback() && is_name(host) => findings.warn(
+            &subject,
+            format!(
+                "{host} resolves to the loopback address {}, which other hosts cannot reach ({option})",
+                bound.ip()
+            ),
+            "listen on all interfaces or on an IP address, or correct /etc/hosts",
+        ),
+        Ok(_) => {}
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => findings.problem(
+            &subject,
+            format!("{host} is not an address of this host ({option})"),
+            "correct the address, or omit it to listen on all interfaces",
+        ),
+        Err(error) => findings.refusal(&subject, format!("{host}: {error} ({option})")),
+    }
+    findings
 }
 
 fn port(address: &Address, runs: bool, range: &std::ops::Range<u16>, findings: &mut Findings) {
@@ -121,31 +175,31 @@ fn port(address: &Address, runs: bool, range: &std::ops::Range<u16>, findings: &
             format!("in use by another process ({option})"),
             format!("find the process with `ss -ltnp sport = :{port}`. If it is this node starting up, wait; otherwise stop it or choose another port"),
         ),
-        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => findings.problem(
-            &subject,
-            format!("{host} is not an address of this host ({option})"),
-            "correct the address, or omit it to listen on all interfaces",
-        ),
         Err(error) => findings.refusal(&subject, format!("{host}: {error} ({option})")),
     }
 }
 
-async fn name(address: &Address, has_others: bool, findings: &mut Findings) {
-    let Address { option, host, port } = address;
-    let found = timeout(ANSWER_LIMIT, lookup_host((host.as_str(), *port))).await;
-    let found = match found {
-        Ok(Ok(found)) => found.collect::<Vec<_>>(),
-        Ok(Err(_)) => Vec::new(),
-        Err(_) => {
-            let found = format!("the DNS lookup timed out after {ANSWER_LIMIT:?} ({option})");
-            return findings.problem(host, found, "check /etc/resolv.conf and the name server");
-        }
+/// The addresses of a host, with port 0. A failure is reported as a problem.
+async fn resolve(option: &str, host: &str, findings: &mut Findings) -> Option<Vec<SocketAddr>> {
+    let Ok(found) = timeout(LOOKUP_LIMIT, lookup_host((host, 0))).await else {
+        let found = format!("the DNS lookup timed out after {LOOKUP_LIMIT:?} ({option})");
+        findings.problem(host, found, "check /etc/resolv.conf and the name server");
+        return None;
     };
+    let found: Vec<_> = found.into_iter().flatten().collect();
     if found.is_empty() {
         let remedy =
             "add the name to DNS, or to /etc/hosts on this host and all clients, or use an IP address";
         findings.problem(host, format!("the name does not resolve on this host ({option})"), remedy);
-    } else if has_others && found.iter().all(|address| address.ip().is_loopback()) {
+        return None;
+    }
+    Some(found)
+}
+
+async fn name(option: &str, host: &str, may_be_loopback: bool) -> Findings {
+    let mut findings = Findings::default();
+    let Some(found) = resolve(option, host, &mut findings).await else { return findings };
+    if !may_be_loopback && found.iter().all(|address| address.ip().is_loopback()) {
         // For example, Debian's installer maps the host's own name to a loopback address in /etc/hosts.
         let found = format!("resolves to the loopback address {} ({option})", found[0].ip());
         findings.warn(
@@ -156,6 +210,7 @@ async fn name(address: &Address, has_others: bool, findings: &mut Findings) {
     } else {
         findings.fine(host, format!("{} ({option})", found[0].ip()));
     }
+    findings
 }
 
 /// Other controllers may not have been started yet.

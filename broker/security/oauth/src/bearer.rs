@@ -53,9 +53,7 @@ impl OAuthBearer {
     /// # Errors
     /// The options or the truststore are invalid.
     pub async fn open(options: OAuthOptions, trust: &TlsOptions, clock: Clock) -> Result<Arc<Self>, String> {
-        ring_provider::install();
-        let url = options.check().map_err(|wrong| format!("{}: expected {}", wrong.name, wrong.expected))?;
-        let source = KeySource::open(url, trust)?;
+        let source = Self::source(&options, trust)?;
         let refresh = match source {
             KeySource::File(_) => MIN_RELOAD_INTERVAL,
             KeySource::Http { .. } => options.refresh,
@@ -67,6 +65,29 @@ impl OAuthBearer {
             opened.report(&error);
         }
         Ok(Arc::new(opened))
+    }
+
+    /// Reads the provider's keys once, and returns their location.
+    ///
+    /// # Errors
+    /// No token could be verified with these options.
+    #[aquifer_runtime::boxed]
+    pub async fn check(options: &OAuthOptions, trust: &TlsOptions) -> Result<String, String> {
+        let source = Self::source(options, trust)?;
+        let place = source.place();
+        match source.read().await {
+            Ok(keys) if keys.is_empty() => {
+                Err(format!("the JWKS at {place} has no key that can verify a signature; check the URL"))
+            }
+            Ok(_) => Ok(place),
+            Err(error) => Err(format!("cannot load the OAUTHBEARER JWKS from {place}: {error}")),
+        }
+    }
+
+    fn source(options: &OAuthOptions, trust: &TlsOptions) -> Result<KeySource, String> {
+        ring_provider::install();
+        let url = options.check().map_err(|wrong| format!("{}: expected {}", wrong.name, wrong.expected))?;
+        KeySource::open(url, trust)
     }
 
     /// Reloads the keys periodically until `stopping` is cancelled.

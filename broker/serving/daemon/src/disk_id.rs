@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use aquifer_runtime::{DamageReport, Random};
-use aquifer_types::DiskId;
+use aquifer_types::{ClusterId, DiskId, NodeId};
 use uuid::Uuid;
 
 /// The name of the file with the id.
@@ -47,4 +47,20 @@ pub(crate) fn of(dir: &Path, wal_dir: &Path, random: &Random) -> Result<DiskId, 
         fs::File::open(dir)?.sync_all()
     };
     write().map(|()| id).map_err(failed)
+}
+
+/// The cluster in which a broker has completed a start. Its WAL records only a hash of the cluster's id.
+#[derive(Clone, Copy, Debug)]
+pub struct JoinedCluster(u64);
+
+impl JoinedCluster {
+    /// Reads the identity of a WAL, which may be in use. `None` if no start has got past the check of the store.
+    pub fn of(wal_dir: &Path) -> Option<Self> {
+        aquifer_wal::confirmed_identity(wal_dir).map(|identity| Self(identity.cluster))
+    }
+
+    /// Whether the cluster has this id.
+    pub fn is(self, cluster: ClusterId) -> bool {
+        aquifer_lifecycle::identity(cluster, DiskId(Uuid::nil()), NodeId(0)).cluster == self.0
+    }
 }

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use aquifer_peer::{NodeTls, Security, SetupError};
-use aquifer_settings::{InternalPort, Settings};
+use aquifer_settings::{InternalPort, Listener, Settings};
 use aquifer_tls::ValidityProblem;
 use aquifer_types::NodeId;
 
@@ -18,6 +18,8 @@ pub struct Findings {
     pub problems: Vec<String>,
     /// Findings that need attention, but not immediately.
     pub notices: Vec<String>,
+    /// Files that a start needs, but that may not be installed yet.
+    pub missing: Vec<String>,
 }
 
 /// The error for files that the node cannot use.
@@ -66,6 +68,12 @@ pub async fn check_directory(settings: &Settings) -> Result<Vec<String>, aquifer
     aquifer_ldap::Directory::new(&settings.ldap, aquifer_runtime::Clock::system())?.check().await
 }
 
+/// Reads the JWKS of a listener, and returns its location or the failure. `None` if the listener does not offer OAUTHBEARER.
+pub async fn check_identity_provider(listener: &Listener) -> Option<Result<String, String>> {
+    let (options, trust) = listener.sasl.as_ref()?.oauth.as_ref()?;
+    Some(aquifer_oauth::OAuthBearer::check(options, trust).await)
+}
+
 impl Findings {
     fn add_concern(&mut self, listener: &str, concern: Option<ValidityProblem>) {
         let Some(concern) = concern else { return };
@@ -98,7 +106,7 @@ impl Findings {
         let message = format!("listener '{}': {error}", internal.name);
         match error {
             SetupError::File { source, .. } if source.kind() == ErrorKind::NotFound => {
-                self.notices.push(message);
+                self.missing.push(message);
             }
             _ => self.problems.push(message),
         }

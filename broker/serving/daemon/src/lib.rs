@@ -36,6 +36,7 @@ mod sampling;
 mod set_aside;
 
 pub use aquifer_lifecycle::Stop;
+pub use disk_id::JoinedCluster;
 pub use host::open_stores;
 pub use log_levels::LogLevels;
 pub use node::Node;

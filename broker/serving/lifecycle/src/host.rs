@@ -83,7 +83,7 @@ pub enum Opened<'a> {
 }
 
 /// The owner that is recorded in a directory of WAL files.
-pub(crate) fn identity(cluster: ClusterId, disk: DiskId, node: NodeId) -> Identity {
+pub fn identity(cluster: ClusterId, disk: DiskId, node: NodeId) -> Identity {
     let cluster = cluster.0.as_u64_pair();
     Identity { cluster: cluster.0 ^ cluster.1, disk: disk.0.as_u128(), owner: node.get() }
 }

@@ -24,7 +24,7 @@ mod tasks;
 mod unmirrored;
 
 pub use config::{BrokerConfig, SpoolSettings, WalMode};
-pub use host::{Directory, Host, Opened};
+pub use host::{Directory, Host, Opened, identity};
 pub use load_meter::LoadMeter;
 pub use progress::logging_waits;
 pub use start::{Broker, BrokerDeps, OpenBroker, open_broker};

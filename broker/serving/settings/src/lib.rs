@@ -28,5 +28,5 @@ pub use reference::Format;
 pub use settings::{
     ClusterSettings, GSSAPI, HttpSettings, InternalPort, Listener, MetricsOptions, OAUTHBEARER, Roles,
     SaslSettings, SchemaRegistryOptions, SecondaryStore, Settings, StorageSettings, check_values,
-    metadata_dir, store_options,
+    is_wildcard, metadata_dir, store_options,
 };

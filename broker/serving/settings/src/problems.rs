@@ -89,6 +89,11 @@ impl Problems {
         checked.map_err(|problem| self.add(problem)).ok()
     }
 
+    /// The problems, in the order in which they were found.
+    pub fn iter(&self) -> impl Iterator<Item = &OptionError> {
+        self.0.iter()
+    }
+
     /// Whether no problem was found.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -23,7 +23,7 @@ use crate::{Recovery, VerifyOptions};
 /// How long a step waits for the other brokers, or for the first restore point in the new store.
 const WAIT_LIMIT: Duration = Duration::from_secs(20);
 /// The key of an empty object in a store that the cluster has detached. It keeps a restore from using that store's outdated journal.
-pub(crate) const DETACHED: &str = "cluster-detached";
+pub const DETACHED: &str = "cluster-detached";
 /// The same for a store that the cluster has switched away from. A recovery from that store alone prints a warning.
 pub(crate) const SWITCHED: &str = "cluster-switched";
 const NOTE_LIMIT: Duration = Duration::from_secs(3);

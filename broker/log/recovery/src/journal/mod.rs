@@ -138,6 +138,23 @@ impl Journal<'_> {
     }
 }
 
+/// Checks that `secret` opens the newest restore point that is small enough for every broker to read it.
+///
+/// # Errors
+/// The point cannot be opened, or the store failed.
+#[aquifer_runtime::boxed]
+pub async fn check_journal_secret(store: &Store, secret: Option<Secret>) -> Result<()> {
+    let points = store.list(JOURNAL_FOLDER).await?.into_iter();
+    let small = points.filter(|it| it.size <= PART_BYTES as u64 && Name::parse(&it.key).is_some());
+    let Some(key) = small.max_by_key(|it| it.modified_ms).map(|it| it.key) else { return Ok(()) };
+    let stored = store.get(&key).await?;
+    let opened = blocking(move || {
+        envelope::open(&stored, &key, secret.as_ref())
+            .map_err(|reason| format!("the restore point '{key}' cannot be read: {reason}"))
+    });
+    Ok(opened.await?.map(drop)?)
+}
+
 /// The entries that are older than the retention time, and that no remaining point builds on. Later points come first, so that no point
 /// outlives its base.
 fn expired(entries: &[Entry], newest: Name, removal_delay_ms: i64) -> Vec<Name> {

@@ -114,6 +114,11 @@ pub(super) fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
+/// Whether a listener on `host` listens on all interfaces.
+pub fn is_wildcard(host: &str) -> bool {
+    host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
+}
+
 /// The listeners for clients, which only a broker has.
 pub(super) fn check(
     raw: &RawConfig,
@@ -167,8 +172,7 @@ fn for_clients(
         }
     };
     let announced = find(advertised, &name).map(|(_, host, port)| (host.clone(), *port));
-    let wildcard = host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
-    if wildcard && announced.is_none() {
+    if is_wildcard(&host) && announced.is_none() {
         return Err(OptionError::Missing {
             name: "advertised.listeners",
             remedy: "a listener on all interfaces needs an advertised address for clients, such as advertised.listeners=PLAINTEXT://192.0.2.10:9092",
