@@ -158,7 +158,7 @@ pub(crate) enum Command {
 /// Runs a subcommand, and returns the exit code.
 pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
     let done: Outcome = match command {
-        Command::Serve(arguments) => serve::serve(&arguments),
+        Command::Serve(arguments) => return serve::run(&arguments),
         Command::Quickstart(arguments) => quickstart::run(&arguments),
         Command::Demo(DemoCommand::Balance(arguments)) => ask(quickstart::balance::run(&arguments)),
         Command::Check(arguments) => return crate::check::run(&arguments),

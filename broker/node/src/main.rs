@@ -50,8 +50,14 @@ fn main() {
         }
     };
     let code = outcome.unwrap_or_else(|error| {
-        aquifer_cli::report(&*error);
+        report(&*error);
         ExitCode::FAILURE
     });
     aquifer_daemon::process::exit(code)
+}
+
+/// Prints the error that ends the process.
+fn report(error: &dyn std::error::Error) {
+    let text = format!("aquifer: {}", aquifer_cli::describe(error));
+    aquifer_cli::note(&aquifer_daemon::logging::with_error_priority(text));
 }

@@ -1,24 +1,68 @@
 //! `aquifer serve`
 
+use std::error::Error;
+use std::process::ExitCode;
 use std::time::Duration;
 
-use aquifer_cli::Outcome;
+use aquifer_cli::{Outcome, describe};
 use aquifer_daemon::huge_pages::SmallPages;
-use aquifer_daemon::notify::{READY, STOPPING, notify};
-use aquifer_daemon::process::{started, stop, until_stopped};
+use aquifer_daemon::notify::{READY, STOPPING, is_managed, notify};
+use aquifer_daemon::process::{StopSignals, started, stop, until_stopped};
 use aquifer_daemon::{file_modes, fit_defaults, logging, runtime};
-use aquifer_settings::Settings;
+use aquifer_image::Rejection;
+use aquifer_quorum::StartError;
+use aquifer_settings::{OptionError, Problems, Settings};
+use aquifer_types::single_line;
+use tokio::time::timeout;
 use tracing::info;
 
 use crate::arguments::Serve;
-use crate::commands::block_on;
+use crate::commands::{ask, block_on};
 use crate::configuration::given;
 use crate::version::BUILD;
 
 /// How long the exiting process waits for blocking system calls in progress.
 const LAST_CALLS: Duration = Duration::from_secs(2);
+/// `EX_CONFIG` of sysexits.h, which the unit lists in `RestartPreventExitStatus=`.
+const PERMANENT_FAILURE: u8 = 78;
+/// The pause after a failed start. The unit's own delay is short, because a fenced broker must return quickly.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// systemd ignores a notification of more than 4 KiB.
+const MAX_STATUS_BYTES: usize = 1024;
 
-pub(crate) fn serve(arguments: &Serve) -> Outcome {
+pub(crate) fn run(arguments: &Serve) -> Result<ExitCode, Box<dyn Error>> {
+    let mut was_ready = false;
+    match serve(arguments, &mut was_ready) {
+        Err(error) if !was_ready && is_managed() => ask(after_failed_start(&*error)),
+        outcome => outcome.map(|()| ExitCode::SUCCESS),
+    }
+}
+
+/// Reports the error to systemd, and decides whether and when it starts the node again.
+async fn after_failed_start(error: &(dyn Error + 'static)) -> Result<ExitCode, Box<dyn Error>> {
+    let signals = StopSignals::listen();
+    crate::report(error);
+    let reason = describe(error).replace("\n ", "");
+    notify(&format!("STATUS=cannot start: {}\n", single_line(format_args!("{reason}"), MAX_STATUS_BYTES)));
+    if is_permanent(error) {
+        return Ok(ExitCode::from(PERMANENT_FAILURE));
+    }
+    let is_stopped = timeout(RETRY_PAUSE, signals?.received()).await.is_ok();
+    Ok(if is_stopped { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Whether every start will fail until an operator intervenes.
+fn is_permanent(error: &(dyn Error + 'static)) -> bool {
+    // A mount or an agent may still provide a file, and other problems can follow from its absence.
+    let is_invalid =
+        |problem: &OptionError| !matches!(problem, OptionError::File { .. } | OptionError::Unresolved { .. });
+    error.downcast_ref().is_some_and(is_invalid)
+        || error.downcast_ref::<Problems>().is_some_and(|problems| problems.iter().all(is_invalid))
+        || matches!(error.downcast_ref(), Some(Rejection::Decommissioned { .. }))
+        || matches!(error.downcast_ref(), Some(StartError::LaterFormat { .. }))
+}
+
+fn serve(arguments: &Serve, was_ready: &mut bool) -> Outcome {
     let pages = SmallPages::begin();
     file_modes::create_private();
     let log_levels = logging::start("info");
@@ -35,6 +79,7 @@ pub(crate) fn serve(arguments: &Serve) -> Outcome {
     let outcome = block_on(&runtime, async {
         let (node, mut signals) = started(BUILD, settings, pages, log_levels).await?;
         notify(READY);
+        *was_ready = true;
         let how = match until_stopped(&node, &mut signals).await {
             Ok(how) => how,
             Err(failure) => {

@@ -1,6 +1,7 @@
 //! Writes log lines to standard error, filtered by `RUST_LOG`. Every line passes through [`mod@format`].
 
 mod format;
+mod journal;
 mod recent;
 mod repeats;
 
@@ -12,6 +13,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt, registry};
 
 use self::format::{EscapedFields, FoldedLines};
+pub use self::journal::with_error_priority;
 pub(crate) use self::recent::RecentLines;
 use crate::log_levels::LogLevels;
 
@@ -28,11 +30,9 @@ pub fn start(level: &str) -> LogLevels {
         // Drops a line that cannot be written, for example on a full disk. Reporting the failure would panic in the task that logs.
         .log_internal_errors(false)
         .fmt_fields(EscapedFields)
-        .event_format(
-            FoldedLines::new(std::env::var_os("JOURNAL_STREAM").is_none()).keeping(levels.recent.clone()),
-        );
+        .event_format(FoldedLines::new(journal::is_stderr()).keeping(levels.recent.clone()));
     registry().with(filter).with(layer).init();
-    log_panics_of_sled();
+    log_panics();
     levels
 }
 
@@ -43,27 +43,28 @@ pub fn start_with_file(level: &str, file: File) -> LogLevels {
         .with_writer(std::io::stderr)
         .log_internal_errors(false)
         .fmt_fields(EscapedFields)
-        .event_format(FoldedLines::new(true))
+        .event_format(FoldedLines::new(journal::is_stderr()))
         .with_filter(filter(level));
     let kept = fmt::layer()
         .with_writer(Arc::new(file))
         .log_internal_errors(false)
         .fmt_fields(EscapedFields)
-        .event_format(FoldedLines::new(true).keeping(levels.recent.clone()))
+        .event_format(FoldedLines::new(false).keeping(levels.recent.clone()))
         .with_filter(adjustable);
     registry().with(kept).with(terminal).init();
-    log_panics_of_sled();
+    log_panics();
     levels
 }
 
 /// sled panics on some damaged files. The quorum handles that as damage, so the log must not present it as a crash.
-fn log_panics_of_sled() {
+fn log_panics() {
     let default = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         match panic.location().filter(|at| at.file().contains("/sled-")) {
             Some(at) => {
                 tracing::error!(%at, reason = panic.payload_as_str(), "sled has failed on the metadata log");
             }
+            None if journal::is_stderr() => journal::report_panic(panic),
             None => default(panic),
         }
     }));

@@ -1,6 +1,6 @@
 //! Notifications to the service manager, as in sd_notify(3).
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -17,9 +17,18 @@ pub const STOPPING: &str = "STOPPING=1\n";
 /// How long a service manager whose queue is full may hold up the node.
 const SEND_LIMIT: Duration = Duration::from_secs(5);
 
+/// Whether the node runs under a service manager.
+pub fn is_managed() -> bool {
+    socket().is_some()
+}
+
+fn socket() -> Option<OsString> {
+    std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty())
+}
+
 /// Sends `state` if the node runs under a service manager. A failure is no reason to stop serving.
 pub fn notify(state: &str) {
-    let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return };
+    let Some(socket) = socket() else { return };
     if let Err(error) = send(&socket, state) {
         warn!(%error, "cannot send {} to the service manager at {} (NOTIFY_SOCKET)", state.trim_end(), socket.display());
     }

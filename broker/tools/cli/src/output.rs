@@ -21,17 +21,23 @@ pub enum OutputFormat {
 
 /// Prints an error and its causes to standard error.
 pub fn report(error: &dyn Error) {
-    note(&format!("aquifer: {error}"));
+    note(&format!("aquifer: {}", describe(error)));
+}
+
+/// An error, and a line for each cause that it does not quote.
+pub fn describe(error: &dyn Error) -> String {
+    let mut lines = vec![error.to_string()];
     let mut shown = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
         let text = error.to_string();
         if !shown.contains(&text) {
-            note(&format!("  caused by: {text}"));
+            lines.push(format!("  caused by: {text}"));
         }
         shown = text;
         cause = error.source();
     }
+    lines.join("\n")
 }
 
 /// Prints a line to standard error, so that it does not disturb a script that reads standard output.

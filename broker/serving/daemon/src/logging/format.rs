@@ -49,14 +49,15 @@ impl Visit for EscapingVisitor<'_> {
 /// Formats events as lines, and replaces repeated lines by their number.
 pub(super) struct FoldedLines {
     untimed: Format<Full, ()>,
-    with_time: bool,
+    /// The journal needs the priority of each line, and adds the time itself.
+    is_journal: bool,
     recent: Option<RecentLines>,
     repeats: Mutex<Repeats>,
 }
 
 impl FoldedLines {
-    pub(super) fn new(with_time: bool) -> Self {
-        Self { untimed: format().without_time(), with_time, recent: None, repeats: Mutex::default() }
+    pub(super) fn new(is_journal: bool) -> Self {
+        Self { untimed: format().without_time(), is_journal, recent: None, repeats: Mutex::default() }
     }
 
     /// Also keeps the newest lines in memory, always with their time.
@@ -87,9 +88,11 @@ where
         for line in lines {
             let mut timed = String::new();
             SystemTime.format_time(&mut Writer::new(&mut timed))?;
-            let time_bytes = timed.len() + 1;
             timed.extend([" ", &line, "\n"]);
-            writer.write_str(if self.with_time { &timed } else { &timed[time_bytes..] })?;
+            match self.is_journal {
+                true => writeln!(writer, "{}{line}", super::journal::priority(&line))?,
+                false => writer.write_str(&timed)?,
+            }
             if let Some(recent) = &self.recent {
                 recent.keep(timed);
             }
@@ -109,11 +112,13 @@ mod tests {
     fn logged(work: impl FnOnce()) -> String {
         let _exclusive = crate::log_levels::SUBSCRIBER_IN_USE.lock();
         let file = tempfile::NamedTempFile::new().expect("a file");
+        let recent = RecentLines::default();
         let subscriber = tracing_subscriber::fmt()
             .with_writer(Arc::new(file.reopen().expect("it opens")))
             .fmt_fields(EscapedFields)
-            .event_format(FoldedLines::new(false));
+            .event_format(FoldedLines::new(true).keeping(recent.clone()));
         tracing::subscriber::with_default(subscriber.finish(), work);
+        assert!(!recent.text().contains('<'), "a bundle has no priorities");
         std::fs::read_to_string(file.path()).expect("written")
     }
 
@@ -136,7 +141,7 @@ mod tests {
         let log = logged(|| (0..1000).for_each(|waited_s| warn!(waited_s, "no quorum")));
         assert_eq!(log.lines().count(), 5, "{log}");
         assert!(
-            log.starts_with(" WARN aquifer_daemon::logging::format::tests: no quorum waited_s=0\n"),
+            log.starts_with("<4> WARN aquifer_daemon::logging::format::tests: no quorum waited_s=0\n"),
             "{log}"
         );
     }
