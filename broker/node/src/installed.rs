@@ -11,7 +11,7 @@ use crate::arguments::{Installed, QUICKSTART_DIR};
 use crate::options_file;
 
 /// Where packages and the Ansible collection put the configuration.
-const CONFIG: &str = "/etc/aquifer/aquifer.properties";
+pub(crate) const CONFIG: &str = "/etc/aquifer/aquifer.properties";
 /// The unit's environment file, in the directory of the configuration.
 const SECRETS: &str = "secrets.env";
 

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use aquifer_kafka_client::{Client, ClientConfig, ClientError, ClientFile, ConfigError};
 use clap::Args;
@@ -9,16 +10,26 @@ use serde::Serialize;
 
 use crate::output::{note, report, warn};
 use crate::profile::{ProfileStore, Selection, Sources, select};
-use crate::{OutputFormat, show};
+use crate::{DEFAULT_ADDRESS, OutputFormat, show};
 
 /// The heading of these options, which all commands have.
 const HEADING: &str = "Connection and output options";
+
+/// Returns the address of a broker on this host for a `security.protocol`, or a message for the operator.
+type FindBroker = fn(&str) -> Result<String, String>;
+
+static LOCAL_BROKER: OnceLock<FindBroker> = OnceLock::new();
+
+/// Sets how a command finds a broker if nothing names one. Only the binary can read a node's configuration.
+pub fn find_local_broker_with(find: FindBroker) {
+    LOCAL_BROKER.get_or_init(|| find);
+}
 
 /// The connection and output flags of all commands that use the Kafka protocol.
 #[derive(Clone, Debug, Args)]
 pub struct ConnectionArgs {
     /// Brokers for the initial connection. Default: bootstrap.servers in the profile or the --command-config file,
-    /// then $AQUIFER_BOOTSTRAP_SERVER, then 127.0.0.1:9092.
+    /// then $AQUIFER_BOOTSTRAP_SERVER, then 127.0.0.1:9092 or the listener in /etc/aquifer/aquifer.properties.
     #[arg(long, short = 'b', value_name = "HOST:PORT,…", value_delimiter = ',', global = true, help_heading = HEADING)]
     pub(crate) bootstrap_server: Vec<String>,
     /// Client properties file in Kafka or kcat format, for security.protocol, sasl.* and ssl.*. Default:
@@ -70,8 +81,15 @@ impl ConnectionArgs {
     pub fn client(&self) -> Result<Client, ClientError> {
         let selection = self.selection()?;
         let ClientFile { mut config, warnings } = read(&selection)?;
-        let servers = selection.servers(&config.options.bootstrap_servers).map_err(ConfigError::Selection)?;
+        let mut servers =
+            selection.servers(&config.options.bootstrap_servers).map_err(ConfigError::Selection)?;
         selection.warnings.iter().chain(&warnings).for_each(|warning| warn(warning));
+        if servers.is_empty() {
+            servers.push(match LOCAL_BROKER.get() {
+                Some(find) => find(&config.options.security_protocol).map_err(ConfigError::Selection)?,
+                None => DEFAULT_ADDRESS.to_owned(),
+            });
+        }
         if let (Some(name), None) = (&selection.profile, &self.profile) {
             note(&format!("aquifer: using profile '{name}' ({})", servers.join(",")));
         }

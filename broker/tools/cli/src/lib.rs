@@ -39,7 +39,7 @@ mod units;
 pub mod user;
 
 pub use confirmation::confirm;
-pub use connect::ConnectionArgs;
+pub use connect::{ConnectionArgs, find_local_broker_with};
 pub use http::HttpClient;
 pub use output::{Outcome, OutputFormat, describe, note, report, show};
 pub use progress::Progress;

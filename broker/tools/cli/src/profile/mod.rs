@@ -200,7 +200,9 @@ fn create(
 fn set_current(store: &ProfileStore, name: Option<&str>) -> Result<Change, String> {
     let message = match name {
         Some(name) => store.find(name).map(|_| format!("the current profile is '{name}'"))?,
-        None => format!("there is no current profile; the default broker is {DEFAULT_ADDRESS}"),
+        None => format!(
+            "there is no current profile; the default broker is {DEFAULT_ADDRESS}, or the node on this host"
+        ),
     };
     let changed = store.current()?.as_deref() != name;
     if changed {

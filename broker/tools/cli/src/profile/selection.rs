@@ -7,7 +7,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use super::ProfileStore;
-use crate::DEFAULT_ADDRESS;
 
 const SERVERS: &str = "AQUIFER_BOOTSTRAP_SERVER";
 const CONFIG: &str = "AQUIFER_COMMAND_CONFIG";
@@ -58,14 +57,14 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    /// The bootstrap servers, given those in the selected file.
+    /// The bootstrap servers, given those in the selected file. Empty if nothing names any.
     pub(crate) fn servers(&self, in_file: &[String]) -> Result<Vec<String>, String> {
         let found = [&self.preferred[..], in_file, &self.fallback[..]]
             .into_iter()
             .find(|servers| !servers.is_empty());
         match (found, &self.profile) {
             (Some(servers), _) => Ok(servers.to_vec()),
-            (None, None) => Ok(vec![DEFAULT_ADDRESS.to_owned()]),
+            (None, None) => Ok(Vec::new()),
             (None, Some(name)) => {
                 Err(format!("profile '{name}' has no bootstrap.servers; add the option to its file"))
             }
@@ -165,7 +164,7 @@ mod tests {
         assert_eq!(server(sources("", "f", ""), sources("variable", "", ""), &[]), "variable");
         assert_eq!(server(Sources::default(), sources("variable", "f", ""), &in_file), "variable");
         assert_eq!(server(Sources::default(), sources("", "f", ""), &in_file), "file");
-        assert_eq!(server(Sources::default(), Sources::default(), &[]), DEFAULT_ADDRESS);
+        assert_eq!(server(Sources::default(), Sources::default(), &[]), "");
     }
 
     #[test]
