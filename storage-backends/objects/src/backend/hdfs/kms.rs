@@ -74,5 +74,32 @@ pub(super) fn failure(message: &str) -> Option<AttemptError> {
     };
     // The query of a URL can contain a delegation token.
     let message = message.split('?').next().unwrap_or_default();
-    Some(AttemptError::none(kind, format!("{remedy}: {message}")))
+    let proxy = proxy_note(message, |name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
+    Some(AttemptError::none(kind, format!("{}{remedy}: {message}", proxy.unwrap_or_default())))
+}
+
+/// Names the proxy variable that applies to a failed request. Its value can contain a password.
+fn proxy_note(message: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
+    let names: &[&str] = match message {
+        _ if message.contains("url (https://") => &["HTTPS_PROXY", "https_proxy"],
+        _ if message.contains("url (http://") => &["HTTP_PROXY", "http_proxy"],
+        _ => &["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"],
+    };
+    let name = names.iter().chain(&["ALL_PROXY", "all_proxy"]).find(|name| is_set(name))?;
+    Some(format!("${name} applies unless $NO_PROXY lists the KMS; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_proxy_variable_of_a_failed_request_is_named() {
+        let message = "KMS HTTP error: error sending request for url (https://kms:9600/kms";
+        assert!(
+            proxy_note(message, |name| name == "https_proxy")
+                .is_some_and(|note| note.contains("$https_proxy"))
+        );
+        assert_eq!(proxy_note(message, |name| name == "http_proxy"), None);
+    }
 }
