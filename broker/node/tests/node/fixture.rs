@@ -133,12 +133,15 @@ impl Process {
 
     /// Waits until the process exits with an error, and returns its output.
     pub(crate) async fn until_refused(&mut self) -> String {
-        let status = until("it exits", async || self.child.try_wait().expect("a child")).await;
-        assert!(!status.success());
+        assert_ne!(self.exit_code().await, Some(0));
         fs::read_to_string(self.log.path()).expect("readable")
     }
 
-    fn terminate(&mut self) {
+    pub(crate) async fn exit_code(&mut self) -> Option<i32> {
+        until("it exits", async || self.child.try_wait().expect("a child")).await.code()
+    }
+
+    pub(crate) fn terminate(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
             let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
         }

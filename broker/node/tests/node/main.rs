@@ -1,5 +1,6 @@
 //! The `aquifer` binary as a process.
 
+mod check;
 mod client;
 mod cluster;
 mod console_sign_in;
@@ -10,3 +11,4 @@ mod fixture;
 mod logging;
 mod process;
 mod stored;
+mod systemd;
