@@ -5,6 +5,7 @@ use std::sync::Arc;
 use aquifer_image::Image;
 use aquifer_partition::VerificationGuard;
 use aquifer_record::EndMarker;
+use aquifer_types::TopicId;
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -173,14 +174,25 @@ pub struct LogRecord {
     pub key: Bytes,
     /// Begins with the version of its own format.
     pub value: Option<Bytes>,
+    /// The id of the topic that the key names. It is stored in a record header, which Kafka's tools ignore.
+    pub topic_id: Option<TopicId>,
 }
 
 impl LogRecord {
+    /// The name of the header with the 16 bytes of [`Self::topic_id`].
+    pub(crate) const TOPIC_ID_HEADER: &str = "topic_id";
+
+    /// A record without a header.
+    pub fn new(key: Bytes, value: Option<Bytes>) -> Self {
+        Self { key, value, topic_id: None }
+    }
+
     /// The record's approximate size in a batch.
     pub fn size(&self) -> usize {
         /// An upper bound for a record's length and delta fields.
         const OVERHEAD: usize = 24;
-        self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + OVERHEAD
+        let header = self.topic_id.map_or(0, |id| 2 + Self::TOPIC_ID_HEADER.len() + id.0.as_bytes().len());
+        self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + header + OVERHEAD
     }
 }
 

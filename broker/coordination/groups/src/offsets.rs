@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use aquifer_coordinator::{LogRecord, Now};
+use aquifer_image::Level;
 use aquifer_types::TopicId;
 
 use crate::{
@@ -186,8 +187,8 @@ impl Offsets {
 
     /// Estimates the size of the records without encoding them.
     pub(crate) fn size(&self, group_id: &str) -> usize {
-        /// The fixed-size fields of the key and the value, plus the overhead in a batch.
-        const FIXED: usize = 76;
+        /// The fixed-size fields of the key, the value and the header, plus the overhead in a batch.
+        const FIXED: usize = 84;
         let of_topic = |(topic, partitions): (&String, &BTreeMap<i32, OffsetCommitValue>)| {
             let notes: usize = partitions.values().map(|value| value.metadata.len()).sum();
             partitions.len() * (FIXED + group_id.len() + topic.len()) + notes
@@ -270,7 +271,17 @@ pub(crate) fn offset_record(
     group_id: &str,
     partition: &TopicPartition,
     value: Option<&OffsetCommitValue>,
+    level: Level,
 ) -> LogRecord {
+    let has_header = !OffsetCommitValue::needs_id_in_value(level);
+    LogRecord {
+        value: value.map(|value| value.encode(level)),
+        topic_id: value.and_then(|value| value.topic_id).filter(|id| has_header && !id.0.is_nil()),
+        ..offset_tombstone(group_id, partition)
+    }
+}
+
+pub(crate) fn offset_tombstone(group_id: &str, partition: &TopicPartition) -> LogRecord {
     let key = Key::OffsetCommit { group: group_id.to_owned(), partition: partition.clone() };
-    LogRecord { key: key.encode(), value: value.map(OffsetCommitValue::encode) }
+    LogRecord::new(key.encode(), None)
 }

@@ -109,7 +109,7 @@ impl State {
             write_timestamp: self.created_ms,
             state_batches: batches.collect(),
         };
-        LogRecord { key: snapshot_key(key), value: Some(value.encode()) }
+        LogRecord::new(snapshot_key(key), Some(value.encode()))
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, SchemaError> {
@@ -151,7 +151,7 @@ impl Update {
             topic_id: key.topic_id.0,
             partition: key.partition,
         };
-        LogRecord { key: key.encode(), value: Some(value.encode()) }
+        LogRecord::new(key.encode(), Some(value.encode()))
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, SchemaError> {
@@ -174,7 +174,7 @@ impl Change {
         match self {
             Self::Snapshot(state) => state.record(key),
             Self::Update(update) => update.record(key),
-            Self::Tombstone => LogRecord { key: snapshot_key(key), value: None },
+            Self::Tombstone => LogRecord::new(snapshot_key(key), None),
         }
     }
 

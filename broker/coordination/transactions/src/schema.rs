@@ -31,7 +31,7 @@ pub(crate) fn record(id: &str, transaction: Option<&Transaction>) -> LogRecord {
     let mut key = Writer::default();
     key.int16(KEY_VERSION);
     key.string(id);
-    LogRecord { key: key.finish(), value: transaction.map(|transaction| encode(transaction).finish()) }
+    LogRecord::new(key.finish(), transaction.map(|transaction| encode(transaction).finish()))
 }
 
 fn encode(transaction: &Transaction) -> Writer {

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use aquifer_partition::{Partition, ReadError, ReadRequest};
 use aquifer_record::{BatchError, Batches, EndMarker, Records};
 use aquifer_runtime::Clock;
+use aquifer_types::TopicId;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use thiserror::Error;
 use tokio::time::Instant;
 use tracing::info;
+use uuid::Uuid;
 
 use super::{Inbox, Message, log::name, state::State};
 use crate::{LogRecord, Now, Refusal, SchemaError, Shard};
@@ -181,7 +183,10 @@ impl<S: Shard> Loading<'_, S> {
             let record = record.map_err(|error| unreadable(self.offset, &error))?;
             let offset = record.offset;
             let (Some(key), true) = (record.key, offset >= self.offset) else { continue };
-            let record = LogRecord { key, value: record.value };
+            let header = record.headers.iter().find(|header| header.key == LogRecord::TOPIC_ID_HEADER);
+            let topic_id =
+                header.and_then(|header| Uuid::from_slice(header.value.as_ref()?).ok()).map(TopicId);
+            let record = LogRecord { key, value: record.value, topic_id };
             self.bytes += record.size();
             let replayed = match transaction_of {
                 Some(producer_id) => self.state.replay_open(producer_id, &record, now),

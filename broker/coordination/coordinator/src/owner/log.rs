@@ -124,11 +124,13 @@ impl<R> Log<R> {
                 self.append_batch(full, admitted)?;
             }
             self.bytes += record.size();
+            let header =
+                record.topic_id.as_ref().map(|id| (LogRecord::TOPIC_ID_HEADER, Some(&id.0.as_bytes()[..])));
             batch.push(NewRecord {
                 timestamp_ms: now_ms,
                 key: Some(&record.key),
                 value: record.value.as_deref(),
-                headers: &[],
+                headers: header.as_slice(),
             });
         }
         if !batch.is_empty() {

@@ -100,5 +100,5 @@ impl<S: Shard> State<S> {
 }
 
 fn unknown_record(key: &Bytes, value: &Bytes) -> LogRecord {
-    LogRecord { key: key.clone(), value: Some(value.clone()) }
+    LogRecord::new(key.clone(), Some(value.clone()))
 }

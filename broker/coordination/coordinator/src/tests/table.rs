@@ -18,7 +18,7 @@ pub(super) struct Put(pub(super) String, pub(super) Option<String>);
 
 impl Put {
     fn record(&self) -> LogRecord {
-        LogRecord { key: self.0.clone().into(), value: self.1.clone().map(Into::into) }
+        LogRecord::new(self.0.clone().into(), self.1.clone().map(Into::into))
     }
 }
 

@@ -160,6 +160,6 @@ impl ConsumerGroup {
         let encoded = Some(value.encode()).filter(|encoded| encoded.len() <= MAX_CLASSIC_RECORD_BYTES)?;
         tracing::info!(group = step.group_id, "converting a consumer group to a classic group");
         let classic = GroupState::replay(step.group_id.to_owned(), value, encoded.clone(), step.now);
-        Some((classic, LogRecord { key: group_key(step.group_id), value: Some(encoded) }))
+        Some((classic, LogRecord::new(group_key(step.group_id), Some(encoded))))
     }
 }

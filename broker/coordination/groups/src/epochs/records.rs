@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 /// Encodes a record, or a tombstone if `value` is `None`.
 pub(crate) fn record(key: &impl RecordKey, value: Option<impl RecordValue>) -> LogRecord {
-    LogRecord { key: key.encode(), value: value.map(|value| value.encode()) }
+    LogRecord::new(key.encode(), value.map(|value| value.encode()))
 }
 
 /// A type of record that belongs to a kind of group. Its key begins with the group id.
@@ -110,7 +110,7 @@ impl StoredRecords {
     pub(crate) fn apply(&mut self, record: LogRecord) {
         self.in_doubt.remove(&record.key);
         if let Some(value) = self.values.remove(&record.key) {
-            self.bytes -= LogRecord { key: record.key.clone(), value: Some(value) }.size();
+            self.bytes -= LogRecord::new(record.key.clone(), Some(value)).size();
         }
         let size = record.size();
         if let Some(value) = record.value {
@@ -141,14 +141,14 @@ impl StoredRecords {
         let keys: Vec<_> =
             self.of_type(id).map(|(key, _)| key).filter(|key| is_selected(self, key)).cloned().collect();
         for key in keys {
-            self.apply(LogRecord { key: key.clone(), value: None });
+            self.apply(LogRecord::new(key.clone(), None));
             self.doubt(key);
         }
     }
 
     /// The records that make the log agree with the stored values again.
     pub(crate) fn repairs(&self) -> Vec<LogRecord> {
-        let repair = |key: &Bytes| LogRecord { key: key.clone(), value: self.values.get(key).cloned() };
+        let repair = |key: &Bytes| LogRecord::new(key.clone(), self.values.get(key).cloned());
         let mut repairs: Vec<_> = self.in_doubt.iter().rev().map(repair).collect();
         repairs.sort_by_key(RepairOrder::of);
         repairs
@@ -162,7 +162,7 @@ impl StoredRecords {
     /// The records of a checkpoint. The repairs come first, or the values would be mixed with those of a failed write.
     pub(crate) fn records(&self) -> impl Iterator<Item = LogRecord> {
         let values = self.values.iter();
-        let values = values.map(|(key, value)| LogRecord { key: key.clone(), value: Some(value.clone()) });
+        let values = values.map(|(key, value)| LogRecord::new(key.clone(), Some(value.clone())));
         self.repairs().into_iter().chain(values)
     }
 

@@ -386,7 +386,7 @@ impl GroupState {
             members: members.collect(),
         };
         let value = value.encode();
-        (LogRecord { key: group_key(&self.group_id), value: Some(value.clone()) }, value)
+        (LogRecord::new(group_key(&self.group_id), Some(value.clone())), value)
     }
 }
 

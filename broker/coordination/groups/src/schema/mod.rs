@@ -2,8 +2,9 @@
 //! formatters read them.
 //!
 //! Facts from `group-coordinator/src/main/resources/common/message` of Apache Kafka. Each key and value begins with a
-//! two-byte version; the key's version also says what the record is. Versions 0 to 4 of the values are read. As Kafka
-//! does since 4.1, offsets are written in version 4, which has the topic's id, and groups in version 3.
+//! two-byte version; the key's version also says what the record is. Versions 0 to 4 of the values are read. Offsets and
+//! groups are written in version 3, because lag monitors from before Kafka 4.1 cannot read version 4. That version has no field
+//! for the topic's id, and some decoders reject trailing bytes, so the id is in a record header.
 
 mod group_metadata;
 mod offset_commit;

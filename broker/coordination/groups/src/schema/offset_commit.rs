@@ -1,4 +1,5 @@
-use aquifer_coordinator::{Reader, SchemaError, Writer};
+use aquifer_coordinator::{LogRecord, Reader, SchemaError, Writer};
+use aquifer_image::Level;
 use aquifer_types::TopicId;
 use bytes::Bytes;
 
@@ -7,8 +8,7 @@ const TOPIC_ID_TAG: u32 = 0;
 /// A committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OffsetCommitValue {
-    /// The id of the topic. It is unknown if an older release wrote the record, or if the client set its own
-    /// retention.
+    /// The id of the topic. It is unknown if the record has neither version 4 nor the header.
     pub(crate) topic_id: Option<TopicId>,
     pub(crate) offset: i64,
     /// -1 if unknown.
@@ -20,7 +20,12 @@ pub(crate) struct OffsetCommitValue {
 }
 
 impl OffsetCommitValue {
-    pub(crate) fn encode(&self) -> Bytes {
+    /// The releases of these levels ignore the header. Without the id, they could apply an offset to a later topic of the same name.
+    pub(crate) fn needs_id_in_value(level: Level) -> bool {
+        (Level::FEATURES..Level::INTEGRITY).contains(&level)
+    }
+
+    pub(crate) fn encode(&self, level: Level) -> Bytes {
         let mut out = Writer::default();
         if let Some(expire_timestamp_ms) = self.expire_timestamp_ms {
             // The only version with an expiry.
@@ -31,9 +36,15 @@ impl OffsetCommitValue {
             out.int64(expire_timestamp_ms);
             return out.finish();
         }
-        out.int16(4);
+        let needs_id_in_value = Self::needs_id_in_value(level);
+        out.int16(if needs_id_in_value { 4 } else { 3 });
         out.int64(self.offset);
         out.int32(self.leader_epoch);
+        if !needs_id_in_value {
+            out.string(&self.metadata);
+            out.int64(self.commit_timestamp_ms);
+            return out.finish();
+        }
         out.compact_string(&self.metadata);
         out.int64(self.commit_timestamp_ms);
         match self.topic_id {
@@ -47,7 +58,13 @@ impl OffsetCommitValue {
         out.finish()
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, SchemaError> {
+    /// Returns `None` for a tombstone.
+    pub(crate) fn of_record(record: &LogRecord) -> Result<Option<Self>, SchemaError> {
+        let value = record.value.as_deref().map(Self::decode).transpose()?;
+        Ok(value.map(|value| Self { topic_id: value.topic_id.or(record.topic_id), ..value }))
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, SchemaError> {
         let mut reader = Reader::new("OffsetCommitValue", bytes);
         let version = reader.int16()?;
         if !(0..=4).contains(&version) {

@@ -1,3 +1,4 @@
+use aquifer_image::Level;
 use aquifer_types::TopicId;
 use proptest::prelude::*;
 
@@ -23,11 +24,14 @@ fn an_offset_commit_has_kafkas_bytes() {
         b"\x00\x04\x00\x00\x00\x00\x00\x00\x01\x02\x00\x00\x00\x05\x05note\x00\x00\x01\x8b\xcf\xe5h\x00";
     // One tagged field: its tag, its length, and the topic's id.
     let with_id = [&head[..], b"\x01\x00\x10", &[7; 16]].concat();
-    assert_eq!(&value.encode()[..], with_id);
+    assert_eq!(&value.encode(Level::THROUGHPUT)[..], with_id);
     assert_eq!(OffsetCommitValue::decode(&with_id), Ok(value.clone()));
+    for level in [Level::FIRST, Level::INTEGRITY] {
+        assert_eq!(value.encode(level), bytes_of("000300000000000001020000000500046e6f74650000018bcfe56800"));
+    }
     value.topic_id = None;
     let without = [&head[..], b"\x00"].concat();
-    assert_eq!(&value.encode()[..], without);
+    assert_eq!(&value.encode(Level::THROUGHPUT)[..], without);
     assert_eq!(OffsetCommitValue::decode(&without), Ok(value));
 }
 
@@ -42,7 +46,7 @@ fn an_explicit_expiry_is_kept_in_version_1() {
         expire_timestamp_ms: Some(3),
     };
     let bytes = b"\x00\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03";
-    assert_eq!(&value.encode()[..], bytes);
+    assert_eq!(&value.encode(Level::NEWEST)[..], bytes);
     assert_eq!(OffsetCommitValue::decode(bytes), Ok(value));
 }
 
@@ -192,12 +196,16 @@ proptest! {
         let key = Key::OffsetCommit { group, partition: partition(&topic, index) };
         prop_assert_eq!(Key::decode(&key.encode()), Ok(key));
         let value = OffsetCommitValue {
-            topic_id: topic_id.filter(|id| expire.is_none() && *id != 0).map(|id| TopicId(uuid::Uuid::from_u128(id))),
+            topic_id: topic_id.filter(|id| *id != 0).map(|id| TopicId(uuid::Uuid::from_u128(id))),
             offset,
             leader_epoch: if expire.is_some() { -1 } else { epoch },
             metadata, commit_timestamp_ms: commit, expire_timestamp_ms: expire,
         };
-        prop_assert_eq!(OffsetCommitValue::decode(&value.encode()), Ok(value));
+        for level in [Level::FIRST, Level::THROUGHPUT, Level::NEWEST] {
+            let record = crate::offsets::offset_record("g", &partition(&topic, index), Some(&value), level);
+            let topic_id = value.topic_id.filter(|_| expire.is_none() || level != Level::THROUGHPUT);
+            prop_assert_eq!(OffsetCommitValue::of_record(&record), Ok(Some(OffsetCommitValue { topic_id, ..value.clone() })));
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use aquifer_coordinator::{LogRecord, Slice};
+use aquifer_image::Level;
 use bytes::Bytes;
 
 use super::Group;
@@ -19,7 +20,12 @@ pub(super) fn live_bytes(groups: &BTreeMap<String, Group>) -> usize {
 }
 
 /// See [`Shard::slice`](aquifer_coordinator::Shard::slice): the records of whole groups.
-pub(super) fn slice(groups: &BTreeMap<String, Group>, after: Option<&str>, max_bytes: usize) -> Slice {
+pub(super) fn slice(
+    groups: &BTreeMap<String, Group>,
+    after: Option<&str>,
+    max_bytes: usize,
+    level: Level,
+) -> Slice {
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     let mut slice = Slice { records: Vec::new(), last: None };
     let mut bytes = 0;
@@ -28,7 +34,7 @@ pub(super) fn slice(groups: &BTreeMap<String, Group>, after: Option<&str>, max_b
             break;
         }
         let first = slice.records.len();
-        slice.records.extend(group.records(group_id));
+        slice.records.extend(group.records(group_id, level));
         bytes += slice.records[first..].iter().map(LogRecord::size).sum::<usize>();
         slice.last = Some(group_id.clone());
     }
@@ -37,15 +43,17 @@ pub(super) fn slice(groups: &BTreeMap<String, Group>, after: Option<&str>, max_b
 
 impl Group {
     /// The group's live records: its last written membership and its offsets.
-    fn records<'a>(&'a self, group_id: &'a str) -> impl Iterator<Item = LogRecord> + 'a {
+    fn records<'a>(&'a self, group_id: &'a str, level: Level) -> impl Iterator<Item = LogRecord> + 'a {
         let classic = self.classic().and_then(|state| state.written.as_ref());
         let state =
             classic.map(|value| group_record(group_id, value)).into_iter().chain(self.stored.records());
         let offsets = self.offsets.iter();
-        state.chain(offsets.map(|(partition, value)| offset_record(group_id, &partition, Some(value))))
+        state.chain(
+            offsets.map(move |(partition, value)| offset_record(group_id, &partition, Some(value), level)),
+        )
     }
 }
 
 fn group_record(group_id: &str, value: &Bytes) -> LogRecord {
-    LogRecord { key: group_key(group_id), value: Some(value.clone()) }
+    LogRecord::new(group_key(group_id), Some(value.clone()))
 }

@@ -64,7 +64,7 @@ impl GroupShard {
             members: Vec::new(),
         };
         let value = value.encode();
-        let record = LogRecord { key: group_key(&group_id), value: Some(value.clone()) };
+        let record = LogRecord::new(group_key(&group_id), Some(value.clone()));
         effects
             .insert(0, Effect::Write { records: vec![record], after: After::Generation { group_id, value } });
         effects

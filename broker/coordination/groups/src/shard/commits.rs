@@ -9,7 +9,7 @@ use crate::{
     TopicPartition,
     epochs::{EpochKind, last_lost_epoch},
     event::{After, Effect, Response, WriteReply},
-    offsets::{fetched, offset_record},
+    offsets::{fetched, offset_record, offset_tombstone},
     retained::{self, retained_id, retained_key},
     schema::OffsetCommitValue,
 };
@@ -63,9 +63,10 @@ impl GroupShard {
         if committed.is_empty() {
             return Some(accepted);
         }
-        let group_id = request.group_id;
-        let record =
-            |(partition, value): &(TopicPartition, _)| offset_record(&group_id, partition, Some(value));
+        let (group_id, level) = (request.group_id, self.image.level());
+        let record = |(partition, value): &(TopicPartition, _)| {
+            offset_record(&group_id, partition, Some(value), level)
+        };
         let records = committed.iter().map(record).collect();
         if let Some(producer) = request.transaction {
             let (producer_id, offsets) = (producer.id, committed);
@@ -102,7 +103,9 @@ impl GroupShard {
         let groups = groups.filter_map(|group_id| Some((group_id, self.groups.get(group_id)?)));
         let records = groups.flat_map(|(group_id, group)| {
             let overtaken = group.offsets.overtaken(marker.producer_id, now);
-            overtaken.map(move |(partition, value)| offset_record(group_id, partition, Some(value)))
+            overtaken.map(move |(partition, value)| {
+                offset_record(group_id, partition, Some(value), self.image.level())
+            })
         });
         records.collect()
     }
@@ -240,7 +243,7 @@ pub(super) fn forget_offsets(
     reply: Option<Box<WriteReply>>,
 ) -> Effect {
     let partitions: Vec<_> = partitions.into_iter().collect();
-    let records = partitions.iter().map(|partition| offset_record(group_id, partition, None)).collect();
+    let records = partitions.iter().map(|partition| offset_tombstone(group_id, partition)).collect();
     let changes = partitions.into_iter().map(|partition| (partition, None)).collect();
     Effect::Write { records, after: After::Offsets { group_id: group_id.to_owned(), changes, reply } }
 }

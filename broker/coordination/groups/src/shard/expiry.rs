@@ -8,7 +8,7 @@ use crate::{
     GroupPhase, TopicPartition,
     event::{After, Effect},
     group::GroupState,
-    offsets::offset_record,
+    offsets::{offset_record, offset_tombstone},
     retained::{Relocation, retained_id},
     schema::OffsetCommitValue,
 };
@@ -28,7 +28,7 @@ impl GroupShard {
                 group.classic().is_some_and(GroupState::has_pending_members) || group.offsets.has_open();
             if nothing_left && group.is_empty() && !is_used {
                 tracing::info!(group = group_id, "removed an empty group that has no committed offsets");
-                let tombstones = expired.iter().map(|partition| offset_record(group_id, partition, None));
+                let tombstones = expired.iter().map(|partition| offset_tombstone(group_id, partition));
                 let records = tombstones.chain(group.tombstones(group_id)).collect();
                 let after = After::Deleted { group_id: group_id.clone(), reply: None };
                 effects.push(Effect::Write { records, after });
@@ -57,8 +57,10 @@ impl GroupShard {
             if changes.is_empty() {
                 continue;
             }
-            let records =
-                changes.iter().map(|(key, value)| offset_record(group_id, key, value.as_ref())).collect();
+            let records = changes
+                .iter()
+                .map(|(key, value)| offset_record(group_id, key, value.as_ref(), self.image.level()))
+                .collect();
             let after = After::Offsets { group_id: group_id.clone(), changes, reply: None };
             effects.push(Effect::Write { records, after });
         }

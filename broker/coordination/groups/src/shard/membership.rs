@@ -188,7 +188,7 @@ impl Group {
     pub(super) fn convert(&mut self, step: &mut Step<'_>, build: impl FnOnce(&mut Step<'_>) -> Membership) {
         let written = step.records.iter().filter(|record| record.value.is_some()).map(|record| &record.key);
         let old_keys: BTreeSet<_> = self.stored.keys().chain(written).cloned().collect();
-        let tombstones = old_keys.into_iter().rev().map(|key| LogRecord { key, value: None });
+        let tombstones = old_keys.into_iter().rev().map(|key| LogRecord::new(key, None));
         let first_new = step.records.len();
         let new = build(step);
         let at = if new.epochs().is_some() { first_new } else { step.records.len() };
@@ -203,6 +203,6 @@ impl Group {
         let doubtful = self.stored.repairs().into_iter().map(|record| record.key);
         let classic = group_key(group_id);
         let keys: BTreeSet<_> = self.stored.keys().cloned().chain(doubtful).chain([classic]).collect();
-        keys.into_iter().rev().map(|key| LogRecord { key, value: None })
+        keys.into_iter().rev().map(|key| LogRecord::new(key, None))
     }
 }

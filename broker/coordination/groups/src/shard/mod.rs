@@ -31,7 +31,7 @@ use crate::{
     GroupConfig, GroupError, GroupKind,
     event::{After, Effect, Query, Request, Response, View, WriteReply},
     group::{GroupState, StepContext},
-    offsets::offset_record,
+    offsets::offset_tombstone,
     schema::{GroupMetadataValue, Key, OffsetCommitValue},
     share::ShareGroup,
 };
@@ -62,8 +62,8 @@ impl Shard for GroupShard {
 
     fn replay(&mut self, record: &LogRecord, now: Now) -> Result<Replayed, SchemaError> {
         match (Key::decode(&record.key)?, &record.value) {
-            (Key::OffsetCommit { group, partition }, value) => {
-                let value = value.as_deref().map(OffsetCommitValue::decode).transpose()?;
+            (Key::OffsetCommit { group, partition }, _) => {
+                let value = OffsetCommitValue::of_record(record)?;
                 if value.is_some() || self.groups.contains_key(&group) {
                     self.group_or_new(&group, now).offsets.set(partition, value);
                 }
@@ -94,12 +94,11 @@ impl Shard for GroupShard {
         record: &LogRecord,
         now: Now,
     ) -> Result<Replayed, SchemaError> {
-        let (Key::OffsetCommit { group, partition }, Some(value)) =
-            (Key::decode(&record.key)?, &record.value)
-        else {
+        let Key::OffsetCommit { group, partition } = Key::decode(&record.key)? else {
             return Ok(Replayed::Unknown);
         };
-        self.keep_open(&group, producer_id, vec![(partition, OffsetCommitValue::decode(value)?)], now);
+        let Some(value) = OffsetCommitValue::of_record(record)? else { return Ok(Replayed::Unknown) };
+        self.keep_open(&group, producer_id, vec![(partition, value)], now);
         Ok(Replayed::Known)
     }
 
@@ -336,7 +335,7 @@ impl Shard for GroupShard {
     }
 
     fn slice(&self, after: Option<&str>, max_bytes: usize) -> Slice {
-        checkpoint::slice(&self.groups, after, max_bytes)
+        checkpoint::slice(&self.groups, after, max_bytes, self.image.level())
     }
 }
 
@@ -365,7 +364,7 @@ impl GroupShard {
         }
         let partitions = group.offsets.partitions().into_iter();
         let mut records: Vec<_> =
-            partitions.map(|partition| offset_record(group_id, &partition, None)).collect();
+            partitions.map(|partition| offset_tombstone(group_id, &partition)).collect();
         records.extend(group.tombstones(group_id));
         let after = After::Deleted { group_id: group_id.to_owned(), reply: Some(reply) };
         effects.push(Effect::Write { records, after });

@@ -81,7 +81,7 @@ impl GroupShard {
             group.downgrade_if_wanted(&mut step);
             if group.replaced.as_ref().is_some_and(|classic| classic.written.is_some()) {
                 // The conversion takes effect with this record; see `Group::convert`.
-                step.write(LogRecord { key: group_key(group_id), value: None });
+                step.write(LogRecord::new(group_key(group_id), None));
             }
             group.note_rebalance(&step);
         }
@@ -150,7 +150,7 @@ impl GroupShard {
         for record in records {
             // The state of a classic group keeps its own record.
             let value = record.value.filter(|_| !is_classic_key(&record.key));
-            group.stored.apply(LogRecord { key: record.key, value });
+            group.stored.apply(LogRecord::new(record.key, value));
         }
         if let Some(replaced) = group.replaced.take() {
             replaced.abandon(&mut effects);
@@ -195,7 +195,7 @@ impl GroupShard {
         // A slice would keep the whole batch in memory.
         let value = record.value.as_deref().map(Bytes::copy_from_slice);
         let group = self.group_or_new(&group_id, now);
-        group.stored.apply(LogRecord { key: Bytes::copy_from_slice(&record.key), value });
+        group.stored.apply(LogRecord::new(Bytes::copy_from_slice(&record.key), value));
         if group.is_unused() {
             self.forget(&group_id);
         }

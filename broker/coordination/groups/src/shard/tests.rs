@@ -342,6 +342,22 @@ fn offsets_of_a_topic_that_was_made_again_stay_when_its_end_is_heard_of_late() {
 }
 
 #[test]
+fn commits_keep_version_4_until_a_rollback_is_impossible_and_a_checkpoint_converts_them() {
+    let version = |scene: &Scene| scene.log.last().and_then(|record| Some(record.value.as_ref()?[1]));
+    let mut scene = scene();
+    scene.topics = topics::Topics::at_level(Level::THROUGHPUT, &["t"]);
+    scene.restart();
+    scene.commit(commit("t", 0, 1)).expect("committed");
+    assert_eq!(version(&scene), Some(4));
+    assert!(scene.log.iter().all(|record| record.topic_id.is_none()));
+    scene.topics = topics::Topics::new(&["t"]);
+    scene.restart();
+    scene.log = checkpoint(&scene, 1);
+    scene.restart();
+    assert_eq!((version(&scene), fetch(&mut scene, None)[0].topic_id), (Some(3), Some(topic_id("t", 1))));
+}
+
+#[test]
 fn offsets_are_shown_when_they_are_durable() {
     let mut scene = scene();
     scene.durable = Some(0);
@@ -367,7 +383,7 @@ fn offsets_are_shown_when_they_are_durable() {
 fn records_of_other_kinds_are_not_ours_and_unknown_versions_stop_the_load() {
     let mut scene = scene();
     let mut replay = |key: &'static [u8], value: &'static [u8]| {
-        let record = LogRecord { key: key.into(), value: Some(value.into()) };
+        let record = LogRecord::new(key.into(), Some(value.into()));
         scene.shard.replay(&record, scene.now())
     };
     assert_eq!(replay(b"\x00\x63\x00\x01g", b"?"), Ok(Replayed::Unknown));

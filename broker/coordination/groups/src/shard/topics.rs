@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use aquifer_image::{
-    Bootstrap, Command, CreateTopic, DeleteTopic, Endpoint, Generation, Image, PurgeTopic, RegisterBroker,
-    Restore, SecurityProtocol, SoftDeleteTopic, UndeleteTopic,
+    Bootstrap, Command, CreateTopic, DeleteTopic, Endpoint, Generation, Image, Level, PurgeTopic,
+    RegisterBroker, Restore, SecurityProtocol, SoftDeleteTopic, UndeleteTopic, features::AQUIFER_VERSION,
 };
 use aquifer_types::{ClusterId, NodeId, TopicId};
 use uuid::Uuid;
@@ -31,6 +31,11 @@ impl Topics {
     pub(crate) fn of_first_release(names: &[&str]) -> Self {
         let bootstrap = Bootstrap::new(ClusterId(Uuid::from_u128(1)));
         Self::after(Bootstrap { features: Vec::new(), ..bootstrap }, names)
+    }
+
+    pub(crate) fn at_level(level: Level, names: &[&str]) -> Self {
+        let bootstrap = Bootstrap::new(ClusterId(Uuid::from_u128(1)));
+        Self::after(Bootstrap { features: vec![(AQUIFER_VERSION.to_owned(), level.0)], ..bootstrap }, names)
     }
 
     fn after(bootstrap: Bootstrap, names: &[&str]) -> Self {

@@ -60,6 +60,7 @@ fn offsets_without_a_topic_id_in_their_record_return() {
     for is_running in [false, true] {
         let mut scene = scene();
         scene.commit(CommitRequest { retention_ms: Some(DAY_MS), ..commit("t", 0, 6) }).expect("committed");
+        scene.log.iter_mut().for_each(|record| record.topic_id = None);
         scene.restart();
         if is_running {
             scene.change_topics(|topics| topics.soft_delete("t"));

@@ -408,6 +408,21 @@ async fn commits_that_trickled_into_many_objects_are_all_loaded() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn commits_have_the_version_that_older_lag_monitors_read_and_keep_their_topic_id() {
+    let machine = Machine::new(4).await;
+    let node = machine.start(GroupConfig::default()).await;
+    node.groups.commit_offsets(commit(None, 0..1, 7)).await.expect("committed");
+    let (_, value) = node.records(GROUP).await.pop().expect("a record");
+    assert_eq!(value.expect("a commit")[..2], [0, 3]);
+    node.stop().await;
+    let node = machine.restart().await;
+    let request =
+        FetchOffsetsRequest { group_id: GROUP.into(), partitions: None, require_stable: false, member: None };
+    assert_eq!(node.groups.fetch_offsets(request).await.expect("fetched")[0].topic_id, Some(TOPIC_ID));
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn offsets_of_a_deleted_topic_are_forgotten() {
     let machine = Machine::new(4).await;
     let node = machine.start(GroupConfig::default()).await;
