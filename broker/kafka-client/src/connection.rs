@@ -9,7 +9,9 @@ use aquifer_guard::check_response;
 use aquifer_runtime::boxed;
 use aquifer_tls::{ClientTls, remedy};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
+use kafka_protocol::messages::{
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
+};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -25,6 +27,14 @@ use crate::raw::{ByteStream, Dialer};
 const MOST_ANSWER_BYTES: usize = 256 << 20;
 /// Beyond this size, a response's buffer grows with the received bytes, not with the announced length.
 const READ_AHEAD_BYTES: usize = 32 << 20;
+
+const CHECK_PROTOCOL: &str = "the connection was closed; check that security.protocol matches the listener, which may require TLS or \
+    SASL, and see the broker's log";
+/// A broker that cannot verify a login closes the connection, because clients treat an authentication error as permanent.
+const LOGIN_UNDECIDED: &str = "the broker closed the connection without accepting or rejecting the credentials; it may be unable to \
+    use its LDAP directory, identity provider or keytab, so see the broker's log";
+const CERTIFICATE_REFUSED: &str = "the broker closed the connection after the TLS handshake; it may have rejected the client's \
+    certificate, be unable to use its LDAP directory, or have too many connections, so see the broker's log";
 
 /// The settings that all connections of a client share.
 #[derive(Debug)]
@@ -44,6 +54,7 @@ pub(crate) struct Connection {
     client_id: StrBytes,
     limit: Duration,
     stream: Box<dyn ByteStream>,
+    is_encrypted: bool,
     correlation: i32,
     /// The lowest and the highest version that the broker supports, by API key.
     served: BTreeMap<i16, (i16, i16)>,
@@ -91,6 +102,7 @@ impl Connector {
             client_id: self.client_id.clone(),
             limit: self.limit,
             stream,
+            is_encrypted: self.tls.is_some(),
             correlation: 0,
             served: BTreeMap::new(),
             replace_at: None,
@@ -118,7 +130,7 @@ impl Connector {
             true => "--bootstrap-server, or bootstrap.servers in the client configuration",
             false => "a broker's advertised.listeners",
         };
-        match broken(address, error) {
+        match broken(address, error, CHECK_PROTOCOL) {
             ClientError::Connection { address, reason } if remedy(error).is_none() => {
                 ClientError::Connection { address, reason: format!("{reason} (the address is from {from})") }
             }
@@ -179,7 +191,13 @@ impl Connection {
         let frame = self.frame(version, request)?;
         let answer = timeout(self.limit, exchange(&mut self.stream, &frame)).await;
         let late = || ClientError::Timeout { address: self.address.clone(), limit: self.limit };
-        let answer = answer.map_err(|_| late())?.map_err(|error| broken(&self.address, &error))?;
+        // After a successful handshake, the security protocol is not the cause.
+        let if_closed = match ApiKey::try_from(request.key()) {
+            Ok(ApiKey::SaslAuthenticate) => LOGIN_UNDECIDED,
+            Ok(ApiKey::ApiVersions) if self.is_encrypted => CERTIFICATE_REFUSED,
+            _ => CHECK_PROTOCOL,
+        };
+        let answer = answer.map_err(|_| late())?.map_err(|error| broken(&self.address, &error, if_closed))?;
         self.validate(version, request, answer)
     }
 
@@ -259,12 +277,9 @@ async fn exchange(stream: &mut Box<dyn ByteStream>, frame: &[u8]) -> io::Result<
     Ok(answer.freeze())
 }
 
-fn broken(address: &str, error: &io::Error) -> ClientError {
+fn broken(address: &str, error: &io::Error, if_closed: &str) -> ClientError {
     let reason = match error.kind() {
-        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-            "the connection was closed; check that security.protocol matches the listener, which may require TLS or SASL, and see the broker's log"
-                .to_owned()
-        }
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => if_closed.to_owned(),
         io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
         _ => match remedy(error) {
             Some(remedy) => format!("TLS: {error}; {remedy}"),

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use aquifer_kafka_client::{At, Client, ClientConfig, ClientError, Consumer, TopicPartition};
-use broker::{Answer, answered, metadata, with_broker};
+use broker::{Answer, answered, metadata, with_broker, with_broker_serving};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use kafka_protocol::messages::{ApiKey, ListOffsetsResponse, TopicName};
+use kafka_protocol::messages::{ApiKey, ListOffsetsResponse, SaslHandshakeResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 
@@ -113,4 +113,22 @@ fn calls_may_wait_on_any_thread() {
     movable(client.committed("g"));
     movable(client.delete_topic("t"));
     movable(consumer.poll());
+}
+
+#[tokio::test]
+async fn a_login_that_the_broker_cannot_verify_is_not_blamed_on_the_security_protocol() {
+    let served = [ApiKey::SaslHandshake as i16, ApiKey::SaslAuthenticate as i16];
+    let answer = |key, version, _| match key == served[0] {
+        true => answered(&SaslHandshakeResponse::default(), version),
+        false => Answer::Close,
+    };
+    let options = [
+        ("security.protocol", "SASL_PLAINTEXT"),
+        ("sasl.mechanism", "PLAIN"),
+        ("sasl.jaas.config", r#"PlainLoginModule required username="ann" password="hush";"#),
+        ("default.api.timeout.ms", "1000"),
+    ];
+    let result = with_broker_serving(&served, answer, &options, async |client| ask_end(&client).await).await;
+    let error = result.expect_err("the login fails").to_string();
+    assert!(error.contains("LDAP directory") && !error.contains("security.protocol"), "{error}");
 }
