@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use aquifer_admin::ImportRequest;
+use aquifer_cli::without_bom;
 use aquifer_link::tools::ScramExport;
 use hyper::Method;
 use serde_json::json;
@@ -50,9 +51,16 @@ pub(super) async fn import(path: &Path, replace: bool, admin: &AdminArgs) -> Res
 
 fn read_description(path: &Path, export: &mut ScramExport) -> Result<()> {
     let bytes = fs::read(path)?;
-    let text = std::str::from_utf8(&bytes)
+    let text = std::str::from_utf8(without_bom(&bytes)?)
         .map_err(|_| "the file is not text; for a metadata log, name its directory")?;
-    Ok(export.read_description(text)?)
+    export.read_description(text)?;
+    if !text.ends_with(['\n', '\r']) {
+        warn(&format!(
+            "{} does not end with a line break, so it may be truncated; check the number of users",
+            path.display()
+        ));
+    }
+    Ok(())
 }
 
 /// Applies the newest snapshot, and the log after it. The name of each file begins with an offset.
@@ -83,9 +91,20 @@ fn read_metadata(directory: &Path, export: &mut ScramExport) -> Result<()> {
     };
     let snapshot = snapshot.map(|(_, path)| (path, 0));
     for (path, from) in snapshot.into_iter().chain(segments[first..].iter().map(|(_, path)| (path, from))) {
-        export
+        let is_complete = export
             .read_metadata(fs::read(path)?.into(), from)
             .map_err(|reason| format!("{}: {reason}", path.display()))?;
+        if !is_complete {
+            let problem = format!(
+                "{} ends within a batch, so credentials may be missing; copy it again",
+                path.display()
+            );
+            // A running controller may have been appending to its last segment.
+            if segments.last().is_some_and(|(_, last)| last != path) {
+                return Err(problem.into());
+            }
+            warn(&problem);
+        }
     }
     Ok(())
 }
