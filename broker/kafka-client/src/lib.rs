@@ -11,6 +11,7 @@
 //! are retried until `default.api.timeout.ms` expires. The crate prints nothing, and also works with Apache Kafka.
 
 mod aborted;
+mod acl_warnings;
 mod acls;
 mod apis;
 mod client;
@@ -48,6 +49,7 @@ mod truncation;
 mod users;
 mod when;
 
+pub use acl_warnings::AclWarnings;
 pub use acls::{Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource};
 pub use apis::Api;
 pub use aquifer_record::Compression;

@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use aquifer_admin::{AccessSpec, AdminClient, Changes, MAX_BODY_BYTES};
-use aquifer_cli::OutputFormat;
-use aquifer_cli::show;
-use aquifer_cli::without_bom;
+use aquifer_cli::{OutputFormat, show, warn, without_bom};
 use aquifer_daemon::runtime;
 use hyper::Method;
 
@@ -37,6 +35,9 @@ pub(crate) fn run(command: &AccessCommand) -> Result<ExitCode, Box<dyn Error>> {
     let path = if *dry_run { "/v1/access/preview" } else { "/v1/access" };
     let client = AdminClient::new(socket(admin)?);
     let changes: Changes = block_on(&runtime()?, client.send(Method::POST, path, bytes))?;
+    if matches!(format, OutputFormat::Text) {
+        changes.warnings.iter().for_each(|warning| warn(warning));
+    }
     match (changes.changes.as_slice(), *format) {
         ([], OutputFormat::Text) => show("no changes"),
         (all, _) => {

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use aquifer_admin::AdminClient;
-use aquifer_cli::{ConnectionArgs, Progress, confirm, note};
+use aquifer_cli::{ConnectionArgs, Progress, confirm, note, warn};
 use aquifer_image::LinkState;
 use aquifer_kafka_client::{Client, ClientFile};
 use aquifer_link::{LinkStatus, Operation, Reply, TopicStatus, tools};
@@ -130,10 +130,6 @@ fn source(path: &Path) -> Result<Client> {
         return Err(format!("{}: bootstrap.servers is missing", path.display()).into());
     }
     Ok(Client::new(&config)?)
-}
-
-fn warn(warning: &str) {
-    note(&format!("aquifer: warning: {warning}"));
 }
 
 fn selected<'a>(status: &'a LinkStatus, patterns: &'a [String]) -> impl Iterator<Item = &'a TopicStatus> {

@@ -9,6 +9,7 @@ use aquifer_admin_apis::alter_credentials;
 use aquifer_audit::{Actor, Audit};
 use aquifer_client::MetadataClient;
 use aquifer_image::{Acl, AclFilter, AlterAcls, Image, ScramChange, Security};
+use aquifer_kafka_client::AclWarnings;
 use aquifer_runtime::{Random, blocking};
 use aquifer_sasl::ScramMechanism;
 use hyper::StatusCode;
@@ -91,6 +92,9 @@ struct AclSpec {
 pub struct Changes {
     /// One sentence for each change. Empty if the cluster already matches the file.
     pub changes: Vec<String>,
+    /// The declared ACLs that probably have no effect, including those that already exist.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// The changes to propose.
@@ -146,6 +150,7 @@ impl AccessSpec {
                 change.push_str(&format!("; the previous password remains valid for {}", mechanism.name()));
             }
         }
+        let mut warnings = AclWarnings::default();
         for entry in &self.acls {
             for acl in entry.rules()? {
                 match acls.insert(acl.clone(), entry.absent) {
@@ -158,16 +163,12 @@ impl AccessSpec {
                     }
                     None => {}
                 }
+                if !entry.absent {
+                    warnings.check(&acl.principal, &acl.resource_name, entry.prefixed);
+                }
                 if present.acls.contains(&acl) == entry.absent {
                     let done = if entry.absent { "removed" } else { "added" };
-                    let is_effective =
-                        entry.absent || ["User:", "Group:"].iter().any(|it| acl.principal.starts_with(it));
-                    let caveat = if is_effective {
-                        ""
-                    } else {
-                        " (no effect: clients have only User: and Group: principals)"
-                    };
-                    plan.changes.changes.push(format!("ACL {done}: {}{caveat}", described(&acl)));
+                    plan.changes.changes.push(format!("ACL {done}: {}", described(&acl)));
                     plan.audited.push(Change::of_acl(&acl, entry.absent));
                     match entry.absent {
                         true => plan.acls.remove.push(AclFilter::from(acl)),
@@ -176,6 +177,7 @@ impl AccessSpec {
                 }
             }
         }
+        plan.changes.warnings = warnings.messages();
         Ok(plan)
     }
 }
@@ -516,7 +518,7 @@ mod tests {
         let file = r#"{"acls": [{"principal": "Role:ops", "operations": ["Read"], "topic": "t"}]}"#;
         let plan = plan(file, &Security::default()).expect("CreateAcls accepts it too");
         assert_eq!(plan.acls.add[0].principal, "Role:ops");
-        assert!(plan.changes.changes[0].contains("no effect"), "{plan:?}");
+        assert!(plan.changes.warnings[0].ends_with("match no client: 'Role:ops'"), "{plan:?}");
     }
 
     #[test]
@@ -527,5 +529,26 @@ mod tests {
         let changes = carried_out(plan(file, &present).expect("it is valid"), &mut present);
         assert!(changes[0].ends_with("remains valid for SCRAM-SHA-512"), "{changes:?}");
         assert_eq!(plan(file, &present).expect("it is valid").changes, Changes::default());
+    }
+
+    #[test]
+    fn an_asterisk_that_is_no_wildcard_is_reported_on_every_run() {
+        for (fields, reported) in [
+            (r#""principal": "User:eve", "topic": "pay*""#, Some("'pay*'")),
+            (r#""principal": "User:e*", "topic": "pay""#, Some("'User:e*'")),
+            (r#""principal": "User:eve", "group": "*", "prefixed": true"#, Some("'*'")),
+            (r#""principal": "User:eve", "topic": "pay*", "absent": true"#, None),
+            (r#""principal": "User:*", "topic": "*""#, None),
+        ] {
+            let file =
+                format!(r#"{{"acls": [{{{fields}, "operations": ["Read", "Delete"], "deny": true}}]}}"#);
+            let mut present = Security::default();
+            for _ in 0..2 {
+                let plan = plan(&file, &present).expect("it is valid");
+                let names = plan.changes.warnings.iter().filter_map(|warning| warning.rsplit(": ").next());
+                assert_eq!(Vec::from_iter(names), reported.as_slice(), "{fields}");
+                carried_out(plan, &mut present);
+            }
+        }
     }
 }

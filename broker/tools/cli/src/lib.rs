@@ -41,7 +41,7 @@ pub mod user;
 pub use confirmation::confirm;
 pub use connect::{ConnectionArgs, find_local_broker_with};
 pub use http::HttpClient;
-pub use output::{Outcome, OutputFormat, describe, note, report, show};
+pub use output::{Outcome, OutputFormat, describe, note, report, show, warn};
 pub use progress::Progress;
 pub use table::{Table, cell};
 pub use text_input::without_bom;

@@ -47,7 +47,7 @@ pub fn note(text: &str) {
 }
 
 /// Prints a warning to standard error.
-pub(crate) fn warn(text: &str) {
+pub fn warn(text: &str) {
     note(&format!("aquifer: warning: {text}"));
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::PathBuf;
 
-use aquifer_kafka_client::{Acl, AclFilter, AclPattern, AclPermission, Client};
+use aquifer_kafka_client::{Acl, AclFilter, AclPattern, AclPermission, AclWarnings, Client};
 use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
@@ -134,8 +134,7 @@ async fn find(client: &Client, rules: &AclArgs) -> Result<Vec<Acl>, Box<dyn Erro
 
 async fn create(client: &Client, connect: &ConnectionArgs, acls: &[Acl], dry_run: bool) -> Outcome {
     let present = BTreeSet::from_iter(client.acls(&AclFilter::default()).await?);
-    warn_about_asterisks(acls.iter().flat_map(|acl| [&*acl.name, &*acl.principal]));
-    warn_about_principal_types(acls);
+    warn_about_acls(acls);
     let outcome = |acl: &Acl| match (present.contains(acl), dry_run) {
         (true, _) => change(acl, false, "already exists"),
         (false, true) => change(acl, false, "would create (dry run)"),
@@ -225,26 +224,15 @@ async fn delete(
     Ok(connect.say_changes(changes)?)
 }
 
-/// Other commands expand topic patterns, but a deny ACL for `secret-*` denies nothing.
+/// Other commands expand topic patterns, but the filters of ACLs do not.
 fn warn_about_asterisks<'a>(names: impl IntoIterator<Item = &'a str>) {
-    let patterns: BTreeSet<_> =
-        names.into_iter().filter(|name| name.contains('*') && !matches!(*name, "*" | "User:*")).collect();
-    warn_about(
-        "in ACLs, `*` is a wildcard only as the whole name, so these names are not patterns (see `aquifer acl create --prefixed`)",
-        &Vec::from_iter(patterns),
-    );
+    let mut warnings = AclWarnings::default();
+    names.into_iter().for_each(|name| warnings.check_name(name, false));
+    warnings.messages().iter().for_each(|message| warn(message));
 }
 
-fn warn_about_principal_types(acls: &[Acl]) {
-    let foreign: BTreeSet<_> = acls
-        .iter()
-        .map(|acl| &acl.principal)
-        .filter(|it| !it.starts_with("User:") && !it.starts_with("Group:"))
-        .collect();
-    warn_about(
-        "Aquifer's clients have only User: and Group: principals, so these principals match no client",
-        &Vec::from_iter(foreign),
-    );
+fn warn_about_acls(acls: &[Acl]) {
+    AclWarnings::of(acls).messages().iter().for_each(|message| warn(message));
     let groups: BTreeSet<_> =
         acls.iter().map(|acl| &acl.principal).filter(|it| it.starts_with("Group:")).collect();
     warn_about(

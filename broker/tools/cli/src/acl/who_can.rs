@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::selector::host_covers;
-use super::{CLUSTER, described, warn_about_asterisks, warn_about_principal_types};
+use super::{CLUSTER, described, warn_about_acls, warn_about_asterisks};
 use crate::Outcome;
 use crate::connect::ConnectionArgs;
 use crate::output::warn;
@@ -70,7 +70,7 @@ pub(super) async fn show(client: &Client, connect: &ConnectionArgs, query: &WhoC
     let mut acls = client.acls(&AclFilter { resource: Some(resource), ..AclFilter::default() }).await?;
     acls.retain(|acl| acl.covers_name(name));
     warn_about_asterisks([name]);
-    warn_about_principal_types(&acls);
+    warn_about_acls(&acls);
     let options = authorizer_options(client).await.unwrap_or_else(|| {
         warn(&format!("the result omits {SUPER_USERS} and {ALLOW_EVERYONE}, which only Aquifer reports, with DescribeConfigs permission on the cluster"));
         AuthorizerOptions::default()
