@@ -30,7 +30,7 @@ pub(super) struct Finding {
 
 /// The most likely cause is first. A cause that stops a group precedes one that slows it, and a cause precedes its symptoms.
 pub(super) fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
-    let rules: [fn(&Evidence<'_>) -> Option<Finding>; 14] = [
+    let rules: [fn(&Evidence<'_>) -> Option<Finding>; 15] = [
         no_members,
         unavailable,
         unreadable,
@@ -45,6 +45,7 @@ pub(super) fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
         slow_member,
         store_reads,
         too_slow,
+        waiting,
     ];
     rules.into_iter().filter_map(|rule| rule(evidence)).collect()
 }
@@ -57,11 +58,13 @@ fn non_empty<T>(items: Vec<T>) -> Option<Vec<T>> {
     Some(items).filter(|items| !items.is_empty())
 }
 
+fn advances(evidence: &Evidence<'_>, row: &Row<'_>) -> bool {
+    row.progress.is_some_and(|it| it.consumed > 0.0) && !evidence.is_stalled(row)
+}
+
 /// Consumers that assign partitions to themselves commit offsets without being members.
 fn is_inactive(evidence: &Evidence<'_>) -> bool {
-    let progresses =
-        |row: &Row<'_>| row.progress.is_some_and(|it| it.consumed > 0.0) && !evidence.is_stalled(row);
-    evidence.group.members.is_empty() && !evidence.partitions.iter().any(progresses)
+    evidence.group.members.is_empty() && !evidence.partitions.iter().any(|row| advances(evidence, row))
 }
 
 fn no_members(evidence: &Evidence<'_>) -> Option<Finding> {
@@ -195,11 +198,38 @@ fn client(member: &Member) -> String {
     format!("{} at {}", member.client_id, member.host.trim_start_matches('/'))
 }
 
-fn stuck(evidence: &Evidence<'_>) -> Option<Finding> {
+/// The stalled partitions that no other finding explains: those whose member is busy, and those that are stuck.
+///
+/// A consumer processes the fetched records of one partition after another, so a member that works through a backlog leaves its other
+/// partitions waiting. A member that is current in its other partitions has no such reason.
+fn stalled<'e, 'a>(evidence: &'e Evidence<'a>) -> (Vec<&'e Row<'a>>, Vec<&'e Row<'a>>) {
+    let backlogs = evidence
+        .behind()
+        .into_iter()
+        .filter(|row| evidence.group.kind != GroupKind::Share && advances(evidence, row));
+    let busy: BTreeSet<_> = backlogs.flat_map(|row| &row.state.members).map(|member| &member.id).collect();
     let is_explained = |row: &Row<'_>| {
         is_unstable(row) || (row.state.members.is_empty() && evidence.group.state == "Stable")
     };
     let rows = evidence.rows(|row| evidence.is_stalled(row) && !is_explained(row));
+    rows.into_iter().partition(|row| row.state.members.iter().any(|member| busy.contains(&member.id)))
+}
+
+fn waiting(evidence: &Evidence<'_>) -> Option<Finding> {
+    let rows = non_empty(stalled(evidence).0)?;
+    finding(
+        "Partitions wait for a slow consumer",
+        format!(
+            "The group's offset is not advancing in {}, while the assigned members work through a backlog in other partitions.",
+            partitions(&rows)
+        ),
+        "Add members, or make the processing faster. With a lower max.partition.fetch.bytes, a consumer switches partitions more often. \
+         If one partition never advances, check whether the consumer has paused it.",
+    )
+}
+
+fn stuck(evidence: &Evidence<'_>) -> Option<Finding> {
+    let (_, rows) = stalled(evidence);
     let shortest_ms = rows.iter().map(|row| row.stalled_ms()).min().filter(|_| !is_inactive(evidence))?;
     let readers: BTreeSet<_> =
         rows.iter().flat_map(|row| &row.state.members).map(|member| client(member)).collect();

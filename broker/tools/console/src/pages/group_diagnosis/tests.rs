@@ -245,3 +245,22 @@ fn a_share_group_has_no_rates_per_member() {
     assert_eq!(scene.titles(), ["The consumers do not keep up with the producers"]);
     assert!(scene.page().contains("The rate of each member"));
 }
+
+#[test]
+fn a_member_that_works_through_a_backlog_elsewhere_is_slow_and_not_stuck() {
+    let with_one_member = |scene: &Scene| {
+        let mut evidence = scene.evidence();
+        evidence.partitions.iter_mut().for_each(|row| row.state.members = vec![&scene.group.members[0]]);
+        Vec::from_iter(findings::findings(&evidence).into_iter().map(|finding| finding.title))
+    };
+    let mut scene = Scene::behind(0.0);
+    assert_eq!(with_one_member(&scene), ["Partitions are stuck"], "the member is current in partition 1");
+    scene.broker.unread[1].2 = record(600_000);
+    assert_eq!(
+        with_one_member(&scene),
+        ["The consumers do not keep up with the producers", "Partitions wait for a slow consumer"]
+    );
+    assert_eq!(scene.titles()[0], "Partitions are stuck", "another member has the backlog");
+    scene.activity().progress[1].2.stalled_ms = 45_000;
+    assert_eq!(with_one_member(&scene)[0], "Partitions are stuck", "the member has stopped");
+}
