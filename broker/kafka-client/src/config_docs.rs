@@ -12,7 +12,7 @@ use crate::configs::Resource;
 use crate::error::{ClientError, accepted};
 
 impl Client {
-    /// The description of each option of a topic or a group, by option name.
+    /// The description of each option of a resource, by option name.
     ///
     /// # Errors
     /// The user may not describe the configuration, or the broker is older than Kafka 2.6.
@@ -28,7 +28,7 @@ impl Client {
         let request =
             DescribeConfigsRequest::default().with_resources(vec![wanted]).with_include_documentation(true);
         let mut texts = BTreeMap::new();
-        for result in self.any(&request).await?.results {
+        for result in self.of(resource, &request).await?.results {
             let what = format_args!("{} '{}'", resource.kind, resource.name);
             accepted(what, result.error_code, result.error_message.as_deref())?;
             for entry in result.configs {

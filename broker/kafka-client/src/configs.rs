@@ -162,7 +162,11 @@ impl Client {
     }
 
     /// Sends a request about a broker to that broker, which alone knows its options. Other requests go to any broker.
-    async fn of<R: Api>(&self, resource: &Resource, request: &R) -> Result<R::Response, ClientError> {
+    pub(crate) async fn of<R: Api>(
+        &self,
+        resource: &Resource,
+        request: &R,
+    ) -> Result<R::Response, ClientError> {
         match (resource.kind, resource.name.parse()) {
             (ResourceKind::Broker | ResourceKind::BrokerLogger, Ok(node)) => self.at(node, request).await,
             _ => self.any(request).await,

@@ -3,6 +3,7 @@
 mod check;
 mod client;
 mod cluster;
+mod console_pages;
 mod console_sign_in;
 mod damage;
 mod demo;

@@ -87,8 +87,10 @@ impl Node {
         let health = Arc::new(NodeHealth::new(build, monitor(settings, takeover_watch.clone())));
         watch_conditions(health.clone(), serving);
         let schemas = crate::console::schema_registry(&settings.http)?;
-        let host = ConsoleHost::new(node, clock.clone(), health.clone(), audit.clone(), schemas);
-        let console = settings.http.console.then(|| host.console(&settings.listeners, &clients.endpoints()));
+        let endpoints = clients.endpoints();
+        let host =
+            ConsoleHost::new(settings, &endpoints, clock.clone(), health.clone(), audit.clone(), schemas);
+        let console = settings.http.console.then(|| host.console(&settings.listeners, &endpoints));
         let http = http_socket
             .map(|(socket, protection)| {
                 http::serve(socket, health.clone(), console, protection, audit.clone(), serving)

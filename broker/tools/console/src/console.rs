@@ -121,7 +121,9 @@ impl Console {
             return self.asset(name);
         }
         match &self.access {
-            AccessMode::Closed(reason) => self.say(StatusCode::SERVICE_UNAVAILABLE, &pages::refused(reason)),
+            AccessMode::Closed(reason) => {
+                self.reject(StatusCode::SERVICE_UNAVAILABLE, &pages::refused(reason))
+            }
             AccessMode::Open(_) => {
                 let headers = request.headers();
                 let forwarded = PROXIES.iter().any(|name| headers.contains_key(name));
@@ -147,17 +149,25 @@ impl Console {
             Some("console.css") => reply::asset("text/css; charset=utf-8", CSS),
             Some("console.js") => reply::asset("text/javascript; charset=utf-8", SCRIPT),
             Some("icon.svg") => reply::asset("image/svg+xml", ICON),
-            _ => self.say(StatusCode::NOT_FOUND, &PageError::Unknown.page()),
+            _ => self.reject(StatusCode::NOT_FOUND, &PageError::Unknown.page()),
         }
     }
 
     /// Renders a page without a signed-in user.
     fn say(&self, status: StatusCode, page: &Page) -> Reply {
-        reply::page(status, document(page, None, None, self.host.node(), &self.assets))
+        reply::page(
+            status,
+            document(page, None, None, self.host.cluster_name(), self.host.node(), &self.assets),
+        )
+    }
+
+    /// Renders a page without the cluster's name, for a visitor who may neither view the console nor sign in.
+    fn reject(&self, status: StatusCode, page: &Page) -> Reply {
+        reply::page(status, document(page, None, None, None, self.host.node(), &self.assets))
     }
 
     fn refuse(&self, denied: AccessDenied) -> Reply {
-        let mut reply = self.say(denied.status(), &pages::refused(denied.text()));
+        let mut reply = self.reject(denied.status(), &pages::refused(denied.text()));
         if denied == AccessDenied::Password {
             let challenge = HeaderValue::from_static("Basic realm=\"aquifer\", charset=\"UTF-8\"");
             reply.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
@@ -212,8 +222,9 @@ impl Console {
             Err(error) => return self.say(StatusCode::BAD_GATEWAY, &PageError::Cluster(error).page()),
         };
         let context = self.context(&client, Some(&user), request, peer);
+        let (cluster, node) = (self.host.cluster_name(), self.host.node());
         let shown = |status, page: &Page| {
-            reply::page(status, document(page, Some(&user), notice.as_ref(), self.host.node(), &self.assets))
+            reply::page(status, document(page, Some(&user), notice.as_ref(), cluster, node, &self.assets))
         };
         match Box::pin(pages::answer(&context, &method, page, &form)).await {
             Ok(Outcome::Page(page)) => shown(StatusCode::OK, &page),

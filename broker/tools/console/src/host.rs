@@ -16,6 +16,9 @@ pub trait Host: Send + Sync + 'static {
     /// Its `node.id`.
     fn node(&self) -> u32;
 
+    /// Its `console.cluster.name`.
+    fn cluster_name(&self) -> Option<&str>;
+
     /// The SCRAM mechanisms for which the cluster has a password of this user.
     fn scram_mechanisms(&self, user: &str) -> Vec<&'static str>;
 
@@ -30,6 +33,9 @@ pub trait Host: Send + Sync + 'static {
 
     /// The state of a node of the cluster.
     async fn describe(&self, node: u32) -> Result<NodeReport, String>;
+
+    /// The addresses and disks of a node. The caller checks the user's permissions.
+    async fn details(&self, node: u32) -> NodeDetails;
 
     /// The reasons why stopping a node is unsafe now, one sentence each.
     async fn hazards(&self, node: u32) -> Result<Vec<String>, String>;
@@ -142,6 +148,39 @@ pub struct NodeReport {
     pub left: Vec<String>,
     /// The symptom for which it is marked as degraded.
     pub degraded: Option<String>,
+}
+
+/// The addresses and disks of a node. Nodes exchange it as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeDetails {
+    /// Whether the node has the broker role.
+    pub is_broker: bool,
+    /// Its listeners.
+    pub addresses: Vec<NodeAddress>,
+    /// Its data directories, or the reason why they are unknown.
+    pub disks: Result<Vec<NodeDisk>, String>,
+}
+
+/// The addresses of one listener, as `host:port`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeAddress {
+    /// The listener's name.
+    pub listener: String,
+    /// The address that it listens on; unknown if the node does not respond.
+    pub bound: Option<String>,
+    /// The address that clients or other nodes are given.
+    pub advertised: Option<String>,
+}
+
+/// A data directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeDisk {
+    /// What the node stores there.
+    pub content: String,
+    /// The directory's path.
+    pub path: String,
+    /// The total and the free bytes of its file system.
+    pub space: Result<(u64, u64), String>,
 }
 
 /// The clients of a cluster that use protocol versions which Kafka 4 has removed. The admin API returns it as JSON.

@@ -61,6 +61,7 @@ pub(crate) fn document(
     page: &Page,
     user: Option<&User>,
     notice: Option<&Notice>,
+    cluster: Option<&str>,
     node: u32,
     assets: &str,
 ) -> Markup {
@@ -71,7 +72,7 @@ pub(crate) fn document(
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                title { (page.title) " – Aquifer" }
+                title { (page.title) @if let Some(name) = cluster { " – " (name) } " – Aquifer" }
                 link rel="icon" href={ (assets) "icon.svg" };
                 link rel="stylesheet" href={ (assets) "console.css" };
                 script src={ (assets) "console.js" } defer {}
@@ -81,6 +82,7 @@ pub(crate) fn document(
                 header {
                     div {
                         a.brand href=(link("", &[])) { img src={ (assets) "icon.svg" } alt=""; "Aquifer" }
+                        @if let Some(name) = cluster { span.cluster.data { (name) } }
                         @if shown {
                             nav.main aria-label="Main" {
                                 ul {
@@ -217,7 +219,7 @@ mod tests {
         };
         let user = User { name: name.to_owned(), form_token: name.to_owned() };
         let notice = Notice { done: true, text: name.to_owned() };
-        let text = document(&page, Some(&user), Some(&notice), 1, "/a/").into_string();
+        let text = document(&page, Some(&user), Some(&notice), Some(name), 1, "/a/").into_string();
         assert!(!text.contains("<script>alert") && !text.contains("\"'&"), "{text}");
     }
 }

@@ -12,6 +12,7 @@ use aquifer_tls::TlsOptions;
 use tracing::warn;
 
 use super::LISTENER;
+use super::details::address;
 
 /// The time limit of one call by the console, including retries.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
@@ -76,8 +77,6 @@ fn sign_in_methods(listeners: &[(&SaslSettings, ClientConfig)]) -> Result<SignIn
 }
 
 fn config(listener: &Listener, endpoint: &Endpoint) -> ClientConfig {
-    let Endpoint { host, port, .. } = endpoint;
-    let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     let protocol = match listener.protocol {
         SecurityProtocol::Plaintext => "PLAINTEXT",
         SecurityProtocol::Ssl => "SSL",
@@ -85,7 +84,7 @@ fn config(listener: &Listener, endpoint: &Endpoint) -> ClientConfig {
         SecurityProtocol::SaslSsl => "SASL_SSL",
     };
     let options = ClientOptions {
-        bootstrap_servers: vec![address],
+        bootstrap_servers: vec![address(&endpoint.host, endpoint.port)],
         client_id: LISTENER.to_owned(),
         security_protocol: protocol.to_owned(),
         request_timeout: CALL_LIMIT,

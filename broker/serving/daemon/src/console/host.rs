@@ -7,8 +7,8 @@ use std::time::Duration;
 use aquifer_admin::{Action, Answer, Diagnostics as _, Health as _, NodeOperations, Queried, Request, State};
 use aquifer_audit::{Actor, Audit, Event, Kind};
 use aquifer_console::{
-    AccessMode, Console, Gathered, GroupActivity, Host, Lags, LegacyClients, NodeChange, NodeReport, Point,
-    ReadConditions, ReadQuery, Registry, SAMPLE_EVERY, TopicPoint, TopicRates, shown,
+    AccessMode, Console, Gathered, GroupActivity, Host, Lags, LegacyClients, NodeChange, NodeDetails,
+    NodeReport, Point, ReadConditions, ReadQuery, Registry, SAMPLE_EVERY, TopicPoint, TopicRates, shown,
 };
 use aquifer_heartbeat::Port;
 use aquifer_image::{Endpoint, Image};
@@ -16,7 +16,7 @@ use aquifer_kafka_client::{Condition, ScramMechanism};
 use aquifer_peer::codec::{Empty, Json, Raw};
 use aquifer_peer::{Rpc, channels};
 use aquifer_runtime::{Clock, OnEnd, TaskGroup, boxed};
-use aquifer_settings::Listener;
+use aquifer_settings::{Listener, Settings};
 use aquifer_types::{BalanceStatus, NodeId};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -28,6 +28,7 @@ use tracing::warn;
 
 use super::LISTENER;
 use super::access::access_mode;
+use super::details::{self, LocalDetails};
 use super::measurements::{CurrentTraffic, Measurements, Query, STARTING};
 use super::queries::{self, EARLIER_RELEASE, Queries};
 use crate::health::NodeHealth;
@@ -46,6 +47,7 @@ const MAX_CHART_LOADS: usize = 15_000;
 /// The console's interface to this node. Its parts are set while the node starts.
 pub(crate) struct ConsoleHost {
     node: NodeId,
+    cluster_name: Option<String>,
     clock: Clock,
     health: Arc<NodeHealth>,
     audit: Audit,
@@ -57,14 +59,25 @@ pub(crate) struct ConsoleHost {
 
 impl ConsoleHost {
     pub(crate) fn new(
-        node: NodeId,
+        settings: &Settings,
+        endpoints: &[Endpoint],
         clock: Clock,
         health: Arc<NodeHealth>,
         audit: Audit,
         schemas: Option<Registry>,
     ) -> Arc<Self> {
-        let (measurements, lags) = (Arc::new(Measurements::new(&health)), Arc::default());
-        Arc::new(Self { node, clock, health, audit, measurements, lags, schemas, links: OnceLock::new() })
+        let measurements = Arc::new(Measurements::new(&health, LocalDetails::new(settings, endpoints)));
+        Arc::new(Self {
+            node: settings.node,
+            cluster_name: settings.http.cluster_name.clone(),
+            clock,
+            health,
+            audit,
+            measurements,
+            lags: Arc::default(),
+            schemas,
+            links: OnceLock::new(),
+        })
     }
 
     /// A console that reaches the cluster through one of this node's listeners.
@@ -190,6 +203,10 @@ impl Host for ConsoleHost {
         self.node.get()
     }
 
+    fn cluster_name(&self) -> Option<&str> {
+        self.cluster_name.as_deref()
+    }
+
     fn ready(&self) -> Result<(), String> {
         self.health.ready()
     }
@@ -218,6 +235,13 @@ impl Host for ConsoleHost {
             moving: report.moving,
             left: report.left,
             degraded: report.degraded.map(|symptom| symptom.to_string()),
+        })
+    }
+
+    async fn details(&self, node: u32) -> NodeDetails {
+        self.queries().ask(NodeId(node), Query::Details).await.unwrap_or_else(|reason| {
+            let image = self.health.image();
+            details::registered(image.as_ref().and_then(|image| image.broker(NodeId(node))), reason)
         })
     }
 

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
+use super::details::LocalDetails;
 use crate::health::NodeHealth;
 use crate::metrics::BrokerLayers;
 
@@ -38,6 +39,8 @@ pub(super) enum Query {
     Group(String),
     /// Returns [`ReadConditions`].
     Reads(Arc<ReadQuery>),
+    /// Returns `NodeDetails`.
+    Details,
 }
 
 /// The topics that had traffic in a broker's last sample.
@@ -49,11 +52,12 @@ pub(super) struct Measurements {
     health: Weak<NodeHealth>,
     pub(super) history: Mutex<History>,
     topics: Mutex<TopicHistory<TopicId>>,
+    details: LocalDetails,
 }
 
 impl Measurements {
-    pub(super) fn new(health: &Arc<NodeHealth>) -> Self {
-        Self { health: Arc::downgrade(health), history: Mutex::default(), topics: Mutex::default() }
+    pub(super) fn new(health: &Arc<NodeHealth>, details: LocalDetails) -> Self {
+        Self { health: Arc::downgrade(health), history: Mutex::default(), topics: Mutex::default(), details }
     }
 
     /// Adds a sample to the histories, if this node is a broker and has started.
@@ -77,6 +81,7 @@ impl Measurements {
                 json(&current.ok_or("the broker has just started, and has not measured its rates yet")?)
             }
             Query::TopicHistory { topic, since_ms } => json(&self.topics.lock().request(topic, since_ms)),
+            Query::Details => json(&self.details.measure().await),
             Query::Group(group) => json(&group_activity(&health, &group).await?),
             Query::Reads(query) => json(&self.read_conditions(broker(&health)?, &query).await),
         })

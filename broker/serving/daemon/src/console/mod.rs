@@ -1,6 +1,7 @@
 //! Connects the web console to this node.
 
 mod access;
+mod details;
 mod host;
 mod links;
 mod measurements;

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use super::host::QUERY_LIMIT;
 use super::measurements::{Measurements, Query};
 
-/// The reason for a broker that does not know the channel.
+/// The reason for a broker that does not know the channel or the query.
 pub(super) const EARLIER_RELEASE: &str = "the broker runs an earlier release";
 
 const MEASUREMENTS: Rpc<JsonOrEmpty<Query>, Raw> = Rpc::on(&channels::CONSOLE_MEASUREMENTS);
@@ -77,6 +77,9 @@ async fn call(port: &Port, node: NodeId, query: Query) -> Result<Bytes, RpcError
 fn reason(error: RpcError) -> String {
     match error {
         error if error.is_unknown_channel() => EARLIER_RELEASE.to_owned(),
+        error if error.to_string().contains("cannot parse the query: unknown variant") => {
+            EARLIER_RELEASE.to_owned()
+        }
         RpcError::Call(CallError::NotDelivered(text)) => text,
         error => error.to_string(),
     }

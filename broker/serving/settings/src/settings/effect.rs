@@ -158,7 +158,7 @@ impl Ports<'_> {
             }
             // A controller has no clients, and may share its configuration with the brokers.
             _ if !roles.broker => Verdict::Effective,
-            name if name.starts_with("console.schema.") && !http.console => {
+            name if (name.starts_with("console.schema.") || name == "console.cluster.name") && !http.console => {
                 unused("'console.enable' is false")
             }
             name if name.starts_with("console.oauth.") => match http.console {

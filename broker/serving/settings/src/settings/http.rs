@@ -30,6 +30,9 @@ options! {
         /// Whether the HTTP port serves the web console. If Kafka clients authenticate, console users must sign in too. Otherwise the
         /// console is read-only, and is available only from the node's own machine or with `http.password`.
         console: bool = ours("console.enable", Kind::Bool).default("true"),
+        /// Name of the cluster in the header and the page titles of the web console, such as `production`. The sign-in page also
+        /// shows it.
+        cluster_name: Option<String> = ours("console.cluster.name", Kind::Text),
     }
 }
 
@@ -107,6 +110,8 @@ pub struct HttpSettings {
     pub password: Option<Secret>,
     /// Whether it serves the console.
     pub console: bool,
+    /// `console.cluster.name`
+    pub cluster_name: Option<String>,
     /// The registry with which the console decodes records.
     pub schema_registry: SchemaRegistryOptions,
     /// What `/metrics` includes.
@@ -129,6 +134,7 @@ pub(super) fn check(raw: &RawConfig, node: &NodeOptions, problems: &mut Problems
         tls: tls?,
         password: options.password,
         console: options.console,
+        cluster_name: options.cluster_name.filter(|name| !name.is_empty()),
         schema_registry: schema_registry?,
         metrics: metrics?,
     })

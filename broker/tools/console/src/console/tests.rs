@@ -22,6 +22,14 @@ impl Host for Fake {
         7
     }
 
+    fn cluster_name(&self) -> Option<&str> {
+        Some("production")
+    }
+
+    async fn details(&self, _: u32) -> crate::NodeDetails {
+        crate::NodeDetails { is_broker: true, addresses: Vec::new(), disks: Ok(Vec::new()) }
+    }
+
     fn ready(&self) -> Result<(), String> {
         Ok(())
     }
@@ -159,6 +167,7 @@ async fn an_open_cluster_can_be_looked_at_and_not_changed() {
     for header in ["Forwarded", "Via", "X-Forwarded-For", "X-Real-IP"] {
         let sent_on = asked(&console, Method::GET, "/console/nothing", &[(header, "192.0.2.7")], "").await;
         assert_eq!(sent_on.status(), StatusCode::FORBIDDEN, "{header}");
+        assert!(!String::from_utf8_lossy(sent_on.body()).contains("production"));
     }
 }
 

@@ -10,6 +10,7 @@ mod group_reset;
 mod groups;
 mod legacy_clients;
 mod links;
+mod node_details;
 mod nodes;
 mod options;
 mod overview;
@@ -172,6 +173,7 @@ async fn route(
         (&Method::GET, "nodes") => nodes::list(context).await?,
         (&Method::GET, "node") => nodes::show(context).await?,
         (&Method::POST, "node") => return nodes::change(context, form).await,
+        (&Method::GET, "node/options") => node_details::options(context).await?,
         (&Method::GET, "links") => links::show(context).await?,
         (&Method::GET, "legacy-clients") => legacy_clients::show(context).await?,
         (&Method::GET, "balance") => balance::show(context).await?,
@@ -207,6 +209,7 @@ async fn route(
             ""
             | "nodes"
             | "node"
+            | "node/options"
             | "balance"
             | "topics"
             | "topics/new"

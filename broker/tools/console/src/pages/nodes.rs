@@ -7,7 +7,7 @@ use futures::future::join_all;
 use maud::{Markup, html};
 use tokio::time::timeout;
 
-use super::{Outcome, PageContext, PageError, changed, hidden};
+use super::{Outcome, PageContext, PageError, changed, hidden, node_details};
 use crate::fields::{Fields, link};
 use crate::format::{Unit, count};
 use crate::history::Point;
@@ -164,7 +164,7 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
         return Ok(hidden(&title, Section::Nodes));
     }
     let may_change = context.user.is_some() && context.may(AclOperation::Alter).await?;
-    let report = context.host.describe(id).await;
+    let (report, details) = tokio::join!(context.host.describe(id), context.host.details(id));
     let hazards =
         if context.query.given("check").is_some() { Some(context.host.hazards(id).await) } else { None };
     let number = id.to_string();
@@ -209,6 +209,7 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
             p {
                 a href=(link("node", &[("id", &number), ("check", "yes")])) { "Check if safe to stop" } " · "
                 a href=(link("performance", &[("node", &number)])) { "Performance" }
+                @if details.is_broker { " · " a href=(link("node/options", &[("id", &number)])) { "Configuration" } }
             }
             @if let (true, Ok(report)) = (may_change, &report) {
                 form.line method="post" action=(link("node", &[])) {
@@ -226,6 +227,7 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
                 p.faint { "Draining or resuming a node requires Alter permission on the cluster." }
             }
         }
+        (node_details::tables(&details))
     };
     Ok(Page { title, section: Section::Nodes, body })
 }

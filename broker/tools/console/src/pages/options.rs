@@ -1,6 +1,6 @@
-//! The configuration table and form that topics and groups share.
+//! The configuration table and form that topics, groups and brokers share.
 
-use aquifer_kafka_client::{ConfigEntry, ConfigSource, Resource};
+use aquifer_kafka_client::{ConfigEntry, ConfigSource, Resource, ResourceKind};
 use maud::{Markup, html};
 
 use super::{Outcome, PageContext, PageError};
@@ -31,18 +31,20 @@ impl OptionsPage {
             (!self.resource.sets(entry), is_default, text(entry).contains(NO_EFFECT))
         });
         let chosen = entries.iter().find(|entry| entry.name == context.query.text("option"));
-        let rows =
-            html! { @for entry in &entries { (self.row(entry, text(entry), context.user.is_some())) } };
+        let may_edit = context.user.is_some() && self.resource.kind != ResourceKind::Broker;
+        let rows = html! { @for entry in &entries { (self.row(entry, text(entry), may_edit)) } };
         let heads = [("Name", false), ("Value", false), ("Source", false), ("Action", false)];
-        let heads = if context.user.is_some() { &heads[..] } else { &heads[..3] };
+        let heads = if may_edit { &heads[..] } else { &heads[..3] };
         Ok(html! {
-            @if let (Some(_), Some(entry)) = (context.user, chosen) { (self.form(context, entry, text(entry))) }
+            @if let (true, Some(entry)) = (may_edit, chosen) { (self.form(context, entry, text(entry))) }
             div.sheet #configuration { (table("Configuration", heads, &rows)) }
         })
     }
 
     fn row(&self, entry: &ConfigEntry, description: &str, may_edit: bool) -> Markup {
-        let value = entry.value.as_deref().filter(|value| !value.is_empty()).unwrap_or("–");
+        let is_secret = entry.value.is_none() && entry.source != Some(ConfigSource::Default);
+        let absent = if is_secret { "(hidden)" } else { "–" };
+        let value = entry.value.as_deref().filter(|value| !value.is_empty()).unwrap_or(absent);
         let edit = link(self.page, &[(self.field, &self.resource.name), ("option", &entry.name)]);
         html! {
             tr.set[self.resource.sets(entry)] {
@@ -109,7 +111,7 @@ impl OptionsPage {
 }
 
 /// An option's description, in which backticks enclose code.
-fn prose(text: &str) -> Markup {
+pub(super) fn prose(text: &str) -> Markup {
     html! { @for (at, part) in text.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 

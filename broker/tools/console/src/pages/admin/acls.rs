@@ -1,11 +1,14 @@
 //! The list of ACLs.
 
-use aquifer_kafka_client::{Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource};
+use aquifer_kafka_client::{
+    Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource, AclWarnings,
+};
 use maud::{Markup, html};
 
 use super::{ROWS, acl_forms, choice, explained, may_change, read_only, search};
 use crate::fields::link;
 use crate::layout::{Page, Pagination, Section};
+use crate::pages::options::prose;
 use crate::pages::{PageContext, PageError};
 use crate::sorting::{Column, Sorting};
 
@@ -52,6 +55,9 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
             (sorting.field())
             button { "Search" }
             @if may_change { a.button.first href=(link("acls/new", &[])) { "Create ACL" } }
+        }
+        @for warning in AclWarnings::of(&acls).messages() {
+            div.sheet.notice.warn { p.data { "Warning: " (prose(&warning)) "." } }
         }
         div.sheet #acls {
             @if acls.is_empty() { p { "No ACLs found." } } @else { (sorting.table("ACLs", "acls", &kept, &rows)) }
