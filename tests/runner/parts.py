@@ -106,7 +106,7 @@ EXTENDED = [
             "kafkas_tools_query_a_follower|the_group_tool_lists|the_log_is_found_and",
             "a_directory_and_minio_are_probed|minio_is_found_by|temporary_keys_are_shown",
         ),
-        installs=f"{NEXTEST} system openssl kafka minio",
+        installs=f"{NEXTEST} system openssl kafka minio mc",
         needs="root",
         covers=f"{COMPAT} broker/tools/cli broker/node broker/kafka-client broker/serving "
         "storage-backends/objects",

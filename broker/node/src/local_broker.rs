@@ -47,7 +47,7 @@ fn select(listeners: &[ListenerAddress], protocol: &str, is_default_open: bool) 
         (Some(listener), _) => Ok(address(&listener.advertised)),
         (None, Some(first)) => Err(format!(
             "the node on this host has no {protocol} listener; to use {}, pass --command-config or --profile with \
-             security.protocol={} and the credentials. `aquifer node conditions` needs no credentials",
+             security.protocol={} and any credentials. `aquifer node conditions` needs no credentials",
             address(&first.advertised),
             first.protocol
         )),

@@ -9,7 +9,6 @@ use aquifer_daemon::huge_pages::SmallPages;
 use aquifer_daemon::notify::{READY, STOPPING, is_managed, notify};
 use aquifer_daemon::process::{StopSignals, started, stop, until_stopped};
 use aquifer_daemon::{file_modes, fit_defaults, logging, runtime};
-use aquifer_image::Rejection;
 use aquifer_quorum::StartError;
 use aquifer_settings::{OptionError, Problems, Settings};
 use aquifer_types::single_line;
@@ -27,6 +26,8 @@ const LAST_CALLS: Duration = Duration::from_secs(2);
 const PERMANENT_FAILURE: u8 = 78;
 /// The pause after a failed start. The unit's own delay is short, because a fenced broker must return quickly.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// A controller receives this rejection from the leader as text.
+const DECOMMISSIONED: &str = "was decommissioned and cannot rejoin";
 /// systemd ignores a notification of more than 4 KiB.
 const MAX_STATUS_BYTES: usize = 1024;
 
@@ -58,7 +59,7 @@ fn is_permanent(error: &(dyn Error + 'static)) -> bool {
         |problem: &OptionError| !matches!(problem, OptionError::File { .. } | OptionError::Unresolved { .. });
     error.downcast_ref().is_some_and(is_invalid)
         || error.downcast_ref::<Problems>().is_some_and(|problems| problems.iter().all(is_invalid))
-        || matches!(error.downcast_ref(), Some(Rejection::Decommissioned { .. }))
+        || error.to_string().contains(DECOMMISSIONED)
         || matches!(error.downcast_ref(), Some(StartError::LaterFormat { .. }))
 }
 
@@ -93,4 +94,16 @@ fn serve(arguments: &Serve, was_ready: &mut bool) -> Outcome {
     // An unresponsive disk must not keep the process from exiting.
     runtime.shutdown_timeout(LAST_CALLS);
     outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decommissioned_controller_is_not_started_again() {
+        let rejection = aquifer_image::Rejection::Decommissioned { node: aquifer_types::NodeId(3) };
+        let error: Box<dyn Error> = format!("the task 'metadata-join' failed: {rejection}").into();
+        assert!(is_permanent(&*error));
+    }
 }

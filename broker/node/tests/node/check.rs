@@ -168,3 +168,18 @@ async fn the_old_store_is_needed_until_it_is_detached() {
     drop(node);
     host.check("--connect", &[], "warning: store: ");
 }
+
+#[tokio::test]
+async fn a_source_with_an_untrusted_certificate_is_a_problem() {
+    let host =
+        Host::new("SSL", "ssl.keystore.type=PEM\nssl.keystore.location=~/own/host-localhost/keystore.pem");
+    for ca in ["own", "other"] {
+        output(aquifer("certs --host localhost --dir").arg(host.dir.path().join(ca)));
+    }
+    let _source = host.start().await;
+    let (kafka, dir) = (&host.kafka, host.dir.path().display());
+    let file =
+        format!("bootstrap.servers={kafka}\nsecurity.protocol=SSL\nssl.ca.location={dir}/other/ca.pem");
+    host.write("links/old.properties", &file);
+    host.check("--connect", &["links"], "is rejected");
+}

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use aquifer_compat::{Node, aquifer};
-use serde_json::Value;
+use aquifer_services::{Minio, free_port};
+use serde_json::{Value, json};
 
 /// Runs `aquifer doctor` with the configuration of `node`.
 fn look(node: &Node, more: &[&str]) -> (Option<i32>, Value) {
@@ -103,6 +104,60 @@ async fn root_has_the_units_user_look_at_the_store() {
     chown(&store, Some(nobody), None).expect("root may");
     let told = look();
     assert!(of(&told, "store")[0].1.ends_with("passed the write and read test"), "{told}");
+}
+
+#[tokio::test]
+#[ignore = "needs MinIO"]
+async fn wrong_credentials_are_found_before_a_restart_and_reported_after_it() {
+    let (dir, minio) =
+        (tempfile::tempdir().expect("a directory"), Minio::start().await.expect("MinIO starts"));
+    minio.create_bucket("bucket");
+    let endpoint = minio.endpoint();
+    let settings = |user, secret| {
+        vec![
+            ("store.url", "s3://bucket/cluster"),
+            ("store.s3.endpoint", endpoint.as_str()),
+            ("store.s3.access.key", user),
+            ("store.s3.secret.key", secret),
+        ]
+    };
+    let mut node = Node::start(dir.path(), &settings(Minio::ACCESS_KEY, Minio::ACCESS_KEY)).await;
+    let report = node.admin_command("check", &["--connect"]).await;
+    assert!(report.contains("ok: store: ") && report.contains("is valid"), "{report}");
+    let is_denied = async |user, secret| {
+        node.configure(&settings(user, secret));
+        let report = node.admin_command("check", &["--connect"]).await;
+        let is_reported = report.lines().any(|line| line.starts_with("store: ") && line.contains("denied"));
+        assert!(is_reported && !report.contains(secret), "{user}: {report}");
+    };
+    is_denied(Minio::ACCESS_KEY, "mistyped").await;
+    // Without the last permission, the test objects cannot be removed.
+    for action in ["GetObject", "ListBucket", "PutObject", "DeleteObject"] {
+        assert!(!minio.keys("bucket").iter().any(|key| key.contains("probe")), "before {action}");
+        let rule = |effect, action| json!({"Effect": effect, "Action": [format!("s3:{action}")], "Resource": ["arn:aws:s3:::*"]});
+        let policy =
+            json!({"Version": "2012-10-17", "Statement": [rule("Allow", "*"), rule("Deny", action)]});
+        minio.add_user(action, "restricted", &policy.to_string());
+        is_denied(action, "restricted").await;
+    }
+
+    node.stop().await;
+    let url = format!("ldaps://127.0.0.1:{}", free_port());
+    let mut wrong = settings(Minio::ACCESS_KEY, "mistyped");
+    wrong.extend([
+        ("ldap.url", url.as_str()),
+        ("ldap.bind.dn", "cn=a"),
+        ("ldap.bind.password", "mistyped"),
+        ("ldap.user.base.dn", "dc=a"),
+    ]);
+    node.configure(&wrong);
+    node.start_again().await;
+    let conditions = node.node_command(&["conditions", "--format", "json"]).await;
+    assert!(
+        conditions.contains("store-unavailable") && conditions.contains("directory-unavailable"),
+        "{conditions}"
+    );
+    node.kill();
 }
 
 /// All paths below a directory.

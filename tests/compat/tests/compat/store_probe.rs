@@ -166,6 +166,19 @@ async fn hdfs_with_kerberos_is_probed_by_keytab_and_by_ticket_and_serves_a_node(
     ];
     assert_usable(&probe(&url, &of_keytab, &environment).await);
 
+    let host = tempfile::tempdir().expect("a directory");
+    let new = Node::prepare(host.path(), &[&of_keytab[..], &[("store.url", &format!("{url}/new"))]].concat());
+    for (keytab, code) in [(kdc.add_service("other").expect("a principal"), 1), (kdc.keytab(), 0)] {
+        let mut check = tokio::process::Command::new(aquifer());
+        check.args(["check", "--connect", "--config"]).arg(new.properties()).envs(environment);
+        let output = check
+            .arg(format!("--set=store.hdfs.keytab={}", keytab.display()))
+            .output()
+            .await
+            .expect("it runs");
+        assert!(output.status.code() == Some(code) && said(&output).contains("store: "), "{}", said(&output));
+    }
+
     // Without a ticket, access fails with an explanation.
     let output = probe(&url, &[("store.hdfs.config.dir", &config)], &environment).await;
     assert_eq!(output.status.code(), Some(1), "{}", said(&output));
