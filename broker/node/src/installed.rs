@@ -5,13 +5,12 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::str::Chars;
 
+use aquifer_cli::NODE_CONFIG as CONFIG;
 use aquifer_settings::{OptionError, RawConfig};
 
 use crate::arguments::{Installed, QUICKSTART_DIR};
 use crate::options_file;
 
-/// Where packages and the Ansible collection put the configuration.
-pub(crate) const CONFIG: &str = "/etc/aquifer/aquifer.properties";
 /// The unit's environment file, in the directory of the configuration.
 const SECRETS: &str = "secrets.env";
 

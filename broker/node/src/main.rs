@@ -20,7 +20,6 @@ mod erase;
 mod extended;
 mod installed;
 mod link;
-mod local_broker;
 mod manual;
 mod node_commands;
 mod options_file;
@@ -41,7 +40,6 @@ use clap::Parser;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() {
-    aquifer_cli::find_local_broker_with(local_broker::find);
     let outcome = match commands::Cli::try_parse() {
         Ok(cli) => commands::run(cli.command),
         Err(usage) if usage.use_stderr() => usage.exit(),

@@ -26,7 +26,7 @@ pub use problems::{OptionError, Problems};
 pub use raw::{Origin, RawConfig, is_secret, option_of, redacted};
 pub use reference::Format;
 pub use settings::{
-    ClusterSettings, GSSAPI, HttpSettings, InternalPort, Listener, ListenerAddress, MetricsOptions,
-    OAUTHBEARER, Roles, SaslSettings, SchemaRegistryOptions, SecondaryStore, Settings, StorageSettings,
-    check_values, client_addresses, is_wildcard, metadata_dir, store_options,
+    ClusterSettings, GSSAPI, HttpSettings, InternalPort, Listener, MetricsOptions, OAUTHBEARER, Roles,
+    SaslSettings, SchemaRegistryOptions, SecondaryStore, Settings, StorageSettings, check_values,
+    is_wildcard, metadata_dir, store_options,
 };

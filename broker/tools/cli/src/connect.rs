@@ -2,7 +2,6 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::sync::OnceLock;
 
 use aquifer_kafka_client::{Client, ClientConfig, ClientError, ClientFile, ConfigError};
 use clap::Args;
@@ -10,20 +9,10 @@ use serde::Serialize;
 
 use crate::output::{note, report, warn};
 use crate::profile::{ProfileStore, Selection, Sources, select};
-use crate::{DEFAULT_ADDRESS, OutputFormat, show};
+use crate::{OutputFormat, local_broker, show};
 
 /// The heading of these options, which all commands have.
 const HEADING: &str = "Connection and output options";
-
-/// Returns the address of a broker on this host for a `security.protocol`, or a message for the operator.
-type FindBroker = fn(&str) -> Result<String, String>;
-
-static LOCAL_BROKER: OnceLock<FindBroker> = OnceLock::new();
-
-/// Sets how a command finds a broker if nothing names one. Only the binary can read a node's configuration.
-pub fn find_local_broker_with(find: FindBroker) {
-    LOCAL_BROKER.get_or_init(|| find);
-}
 
 /// The connection and output flags of all commands that use the Kafka protocol.
 #[derive(Clone, Debug, Args)]
@@ -85,10 +74,8 @@ impl ConnectionArgs {
             selection.servers(&config.options.bootstrap_servers).map_err(ConfigError::Selection)?;
         selection.warnings.iter().chain(&warnings).for_each(|warning| warn(warning));
         if servers.is_empty() {
-            servers.push(match LOCAL_BROKER.get() {
-                Some(find) => find(&config.options.security_protocol).map_err(ConfigError::Selection)?,
-                None => DEFAULT_ADDRESS.to_owned(),
-            });
+            servers
+                .push(local_broker::find(&config.options.security_protocol).map_err(ConfigError::Selection)?);
         }
         if let (Some(name), None) = (&selection.profile, &self.profile) {
             note(&format!("aquifer: using profile '{name}' ({})", servers.join(",")));

@@ -14,6 +14,7 @@ pub mod feature;
 mod features;
 pub mod group;
 mod http;
+mod local_broker;
 mod node_page;
 mod output;
 pub mod partition;
@@ -39,7 +40,7 @@ mod units;
 pub mod user;
 
 pub use confirmation::confirm;
-pub use connect::{ConnectionArgs, find_local_broker_with};
+pub use connect::ConnectionArgs;
 pub use http::HttpClient;
 pub use output::{Outcome, OutputFormat, describe, note, report, show, warn};
 pub use progress::Progress;
@@ -48,3 +49,5 @@ pub use text_input::without_bom;
 
 /// The address that commands connect to, and that a quickstart listens on, by default.
 pub const DEFAULT_ADDRESS: &str = "127.0.0.1:9092";
+/// Where packages and the Ansible collection put the configuration of a node.
+pub const NODE_CONFIG: &str = "/etc/aquifer/aquifer.properties";

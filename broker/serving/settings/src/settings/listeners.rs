@@ -119,35 +119,6 @@ pub fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }
 
-/// The addresses and the protocol of a client listener.
-#[derive(Clone, Debug)]
-pub struct ListenerAddress {
-    /// The security protocol, in upper case.
-    pub protocol: String,
-    /// The bound host and port.
-    pub bound: (String, u16),
-    /// The host and port that clients are sent to.
-    pub advertised: (String, u16),
-}
-
-/// The client listeners, for a command that lacks the node's secrets. `None` if their options are invalid.
-pub fn client_addresses(raw: &RawConfig) -> Option<Vec<ListenerAddress>> {
-    let ignored = &mut Problems::default();
-    let raw = &raw.validated(ignored);
-    let (options, node): (ListenerOptions, NodeOptions) = (read(raw, ignored)?, read(raw, ignored)?);
-    let listed = addresses(raw, "listeners", &options.listeners).ok()?;
-    let advertised = addresses(raw, "advertised.listeners", &options.advertised).ok()?;
-    let is_broker = super::node::roles(raw, &node).ok()?.broker;
-    let clients = listed.iter().filter(|(name, ..)| is_broker && !node.is_internal(name));
-    let place = |(_, host, port): &Address| (host.clone(), *port);
-    let described = clients.map(|bound| ListenerAddress {
-        protocol: options.protocol(&bound.0),
-        bound: place(bound),
-        advertised: place(find(&advertised, &bound.0).unwrap_or(bound)),
-    });
-    Some(described.collect())
-}
-
 /// The listeners for clients, which only a broker has.
 pub(super) fn check(
     raw: &RawConfig,
