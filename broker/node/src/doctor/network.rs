@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::time::Duration;
 
 use aquifer_cli::HttpClient;
-use aquifer_settings::{Settings, is_wildcard};
+use aquifer_settings::{Settings, bound_host, is_wildcard};
 use futures::future::join_all;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -125,7 +125,7 @@ fn is_name(host: &str) -> bool {
 /// Checks that an address belongs to this host.
 async fn bindable(Address { option, host, port }: &Address) -> Findings {
     let (subject, mut findings) = (format!("port {port}"), Findings::default());
-    let host = if host.is_empty() { "::" } else { host };
+    let host = bound_host(host);
     let Some(resolved) = resolve(option, host, &mut findings).await else { return findings };
     match TcpListener::bind(&resolved[..]).and_then(|socket| socket.local_addr()) {
         Ok(bound) if bound.ip().is_loopback() && is_name(host) => findings.warn(
@@ -167,7 +167,7 @@ fn port(address: &Address, runs: bool, range: &std::ops::Range<u16>, findings: &
     if runs {
         return;
     }
-    let host = if host.is_empty() { "::" } else { host };
+    let host = bound_host(host);
     match TcpListener::bind((host, *port)) {
         Ok(_) => findings.fine(&subject, format!("free ({option})")),
         Err(error) if error.kind() == ErrorKind::AddrInUse => findings.problem(

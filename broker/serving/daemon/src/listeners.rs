@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aquifer_image::Endpoint;
 use aquifer_peer::{Reserved, listen_on, reserve};
 use aquifer_runtime::{Clock, TaskGroup};
-use aquifer_settings::{HttpSettings, Listener};
+use aquifer_settings::{HttpSettings, Listener, bound_host};
 use aquifer_tls::{Tls, TlsError, TlsOptions};
 use tokio::net::TcpListener;
 
@@ -60,7 +60,7 @@ impl Bound {
     pub(crate) async fn to(listeners: &[Listener]) -> aquifer_lifecycle::Result<Self> {
         let mut bound = Vec::new();
         for listener in listeners {
-            let host = if listener.host.is_empty() { "::" } else { &listener.host };
+            let host = bound_host(&listener.host);
             let address = format!("{host}:{}", listener.port);
             let reserved = match reserve((host, listener.port)).await {
                 Ok(reserved) => reserved,

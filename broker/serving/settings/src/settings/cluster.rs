@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aquifer_peer::{Security, TlsFiles};
 
-use super::listeners::{ListenerOptions, addresses, find, is_loopback};
+use super::listeners::{ListenerOptions, addresses, bound_host, find, is_loopback};
 use super::node::{NodeOptions, Roles};
 use super::read;
 use crate::problems::{OptionError, Problems};
@@ -139,8 +139,7 @@ fn internal(
         });
         return None;
     }
-    let listen = match host.as_str() {
-        "" => format!("[::]:{port}"),
+    let listen = match bound_host(&host) {
         host if host.contains(':') => format!("[{host}]:{port}"),
         host => format!("{host}:{port}"),
     };

@@ -114,6 +114,15 @@ pub(super) fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
+/// The address that a listener on `host` binds. An empty host means all interfaces, even if IPv6 is disabled.
+pub fn bound_host(host: &str) -> &str {
+    match host {
+        "" if std::net::UdpSocket::bind("[::]:0").is_ok() => "::",
+        "" => "0.0.0.0",
+        host => host,
+    }
+}
+
 /// Whether a listener on `host` listens on all interfaces.
 pub fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())

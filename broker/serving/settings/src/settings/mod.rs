@@ -33,7 +33,7 @@ pub use self::cluster::{ClusterSettings, InternalPort};
 pub(crate) use self::http::HttpOptions;
 pub use self::http::{HttpSettings, MetricsOptions, SchemaRegistryOptions};
 pub(crate) use self::listeners::ListenerOptions;
-pub use self::listeners::{Listener, is_wildcard};
+pub use self::listeners::{Listener, bound_host, is_wildcard};
 pub(crate) use self::node::NodeOptions;
 pub use self::node::{Roles, metadata_dir};
 pub(crate) use self::sasl::SaslOptions;
