@@ -37,7 +37,7 @@ pub(super) fn failure(error: &HdfsError) -> AttemptError {
                 ErrorKind::Denied,
                 // The remedy comes first, because GSSAPI's long message may be truncated.
                 format!(
-                    "Kerberos requires store.hdfs.principal and store.hdfs.keytab, or an unexpired ticket in store.hdfs.ticket.cache (the systemd unit hides /tmp): {error}"
+                    "Kerberos requires a current key of store.hdfs.principal in store.hdfs.keytab, or an unexpired ticket in store.hdfs.ticket.cache (the systemd unit hides /tmp): {error}"
                 ),
             )
         }
