@@ -1,7 +1,10 @@
 ---
 # Applies only the inventory's users and ACLs. No node is restarted.
+- name: Find the reachable hosts
+  ansible.builtin.import_playbook: survey.yml
+
 - name: Apply users and ACLs
-  hosts: aquifer
+  hosts: aquifer_reachable
   become: true
   gather_facts: false
   any_errors_fatal: true

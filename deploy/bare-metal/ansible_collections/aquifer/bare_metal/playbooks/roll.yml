@@ -1,27 +1,58 @@
 ---
-# Imported by other playbooks. Updates one host at a time, the quorum leader last, and stops at the first failure.
-- name: Update the nodes that do not lead the quorum
-  hosts: aquifer
+# Imported by other playbooks, which set the variables of the role install. All hosts try their new files first. Stopped nodes
+# then start together, and running nodes restart one at a time. The first failure ends the run.
+- name: Try the new settings, and start the stopped nodes
+  hosts: aquifer_reachable
   become: true
   gather_facts: false
-  serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Update the host
-      ansible.builtin.include_role:
-        name: aquifer.bare_metal.roll
-      vars:
-        roll_pass: followers
+    - name: Plan the update
+      ansible.builtin.import_role:
+        name: aquifer.bare_metal.install
+        tasks_from: plan.yml
 
-- name: Update the quorum leader
-  hosts: aquifer
+    - name: Update the hosts that need no restart
+      ansible.builtin.include_role:
+        name: aquifer.bare_metal.install
+        tasks_from: apply.yml
+      when: install_plan.action != 'restart'
+
+    # Before new listeners open and ACLs are enforced, so that no authorized client is rejected in between.
+    - name: Apply users and ACLs
+      ansible.builtin.include_role:
+        name: aquifer.bare_metal.access
+      when:
+        - install_everything
+        - aquifer_users | length + aquifer_acls | length > 0
+
+    - name: Order the restarts
+      ansible.builtin.add_host:
+        name: "{{ item }}"
+        groups: aquifer_ordered
+      loop: "{{ ansible_play_hosts | map('extract', hostvars) | sort(attribute='install_plan.order') | map(attribute='inventory_hostname') | list }}"
+      changed_when: false
+
+- name: Restart one node at a time
+  hosts: aquifer_ordered
   become: true
   gather_facts: false
-  serial: 1
   any_errors_fatal: true
+  serial: 1
   tasks:
     - name: Update the host
       ansible.builtin.include_role:
-        name: aquifer.bare_metal.roll
-      vars:
-        roll_pass: rest
+        name: aquifer.bare_metal.install
+        tasks_from: apply.yml
+      when: install_plan.action == 'restart'
+
+- name: Report the result
+  hosts: aquifer_reachable
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Report the result
+      ansible.builtin.import_role:
+        name: aquifer.bare_metal.survey
+        tasks_from: report.yml

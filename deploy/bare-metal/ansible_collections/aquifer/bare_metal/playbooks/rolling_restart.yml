@@ -1,6 +1,9 @@
 ---
+- name: Find the reachable hosts
+  ansible.builtin.import_playbook: survey.yml
+
 - name: Restart all nodes, one at a time
   ansible.builtin.import_playbook: roll.yml
   vars:
-    roll_install: nothing
-    roll_restart: always
+    install_scope: nothing
+    install_restart: true

@@ -1,56 +1,27 @@
 ---
-# Applies the inventory to all hosts. Hosts whose node is not running are set up concurrently. The others are updated one at
-# a time, and their node is restarted only if its binary, configuration or unit has changed.
-- name: Check the inventory and the hosts
-  hosts: aquifer
+# Applies the inventory to all hosts. A running node is restarted only if a setting that it reads at its start has changed.
+- name: Find the reachable hosts
+  ansible.builtin.import_playbook: survey.yml
+
+- name: Check the inventory and the hosts, and create certificates
+  hosts: aquifer_reachable
   become: true
   gather_facts: false
   any_errors_fatal: true
   roles:
     - aquifer.bare_metal.preflight
   post_tasks:
-    - name: Select the hosts whose node is not running
-      ansible.builtin.set_fact:
-        roll_done: "{{ preflight_seen.state != 'active' }}"
-
-- name: Create certificates
-  hosts: aquifer
-  become: true
-  gather_facts: false
-  any_errors_fatal: true
-  roles:
-    - aquifer.bare_metal.certificates
-
-- name: Set up the hosts whose node is not running
-  hosts: aquifer
-  become: true
-  gather_facts: false
-  any_errors_fatal: true
-  tasks:
-    - name: Install Aquifer
+    - name: Check that empty hosts have a cluster to join
       ansible.builtin.include_role:
-        name: aquifer.bare_metal.install
-      when: roll_done
+        name: aquifer.bare_metal.survey
+        tasks_from: joinable.yml
+      when:
+        - aquifer_controller_hosts | difference(ansible_play_hosts) | length > 0
+        - ansible_play_hosts | map('extract', hostvars, ['preflight_look', 'stdout']) | select('search', '_exists yes') | list | length == 0
 
-    - name: Start the node
-      ansible.builtin.include_role:
-        name: aquifer.bare_metal.start
-      when: roll_done
+    - name: Create certificates
+      ansible.builtin.import_role:
+        name: aquifer.bare_metal.certificates
 
-# Before new listeners open and ACLs are enforced, so that no authorized client is rejected in between.
-- name: Apply users and ACLs
-  hosts: aquifer
-  become: true
-  gather_facts: false
-  any_errors_fatal: true
-  tasks:
-    - name: Apply users and ACLs
-      ansible.builtin.include_role:
-        name: aquifer.bare_metal.access
-      when: aquifer_users | default([]) | length + aquifer_acls | default([]) | length > 0
-
-- name: Update the hosts whose node is running
+- name: Update the hosts
   ansible.builtin.import_playbook: roll.yml
-  vars:
-    roll_install: everything
-    roll_restart: due

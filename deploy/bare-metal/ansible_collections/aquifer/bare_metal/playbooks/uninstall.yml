@@ -1,6 +1,9 @@
 ---
 # Removes the binary, unit, configuration and keys from aquifer_host (a host, a group, or "aquifer" for all). WAL and metadata
 # stay unless aquifer_remove_data is true; the object store is never touched.
+- name: Check the arguments
+  ansible.builtin.import_playbook: target.yml
+
 - name: Uninstall
   hosts: "{{ aquifer_host }}"
   become: true
@@ -9,7 +12,7 @@
     - aquifer.bare_metal.aquifer
   tasks:
     - name: Check whether the node is running
-      ansible.builtin.systemd_service:
+      ansible.builtin.systemd:
         name: aquifer.service
       register: uninstall_before
       failed_when: false
@@ -25,9 +28,26 @@
         - aquifer_remove_data | default(false) | bool
         - not aquifer_accept_loss | default(false) | bool
 
+    - name: Check that the remaining cluster can spare the node
+      when:
+        - uninstall_before.status.ActiveState | default('') == 'active'
+        - groups['aquifer'] | default([]) | difference(ansible_play_hosts_all) | length > 0
+        - not aquifer_accept_loss | default(false) | bool
+      block:
+        - name: Query whether the node is safe to stop
+          aquifer.bare_metal.health:
+            safe_to_stop: ["{{ aquifer_node_id }}"]
+            seconds: "{{ [aquifer_gate_limit_seconds | int, 30] | min }}"
+      rescue:
+        - name: Refuse to stop the node
+          ansible.builtin.fail:
+            msg: >-
+              {{ ansible_failed_result.msg }}. Nothing was changed. To remove the whole cluster, use -e aquifer_host=aquifer. To stop
+              this node nevertheless, add -e aquifer_accept_loss=true
+
     # A graceful shutdown uploads the records in the WAL.
     - name: Stop the node
-      ansible.builtin.systemd_service:
+      ansible.builtin.systemd:
         name: aquifer.service
         state: stopped
         enabled: false
@@ -36,7 +56,7 @@
       failed_when: uninstall_stopped is failed and 'Could not find' not in uninstall_stopped.msg
 
     - name: Read the result of the shutdown
-      ansible.builtin.systemd_service:
+      ansible.builtin.systemd:
         name: aquifer.service
       register: uninstall_unit
       failed_when: false
@@ -109,7 +129,8 @@
       loop:
         - /etc/systemd/system/aquifer.service
         - "{{ aquifer_dropin_file | dirname }}"
-        - "{{ aquifer_package_file | dirname }}"
+        - "{{ aquifer_mounts_file }}"
+        - /var/cache/aquifer
         - /usr/bin/aquifer
         - /etc/aquifer
       notify: Reload systemd
@@ -129,5 +150,5 @@
             state: absent
   handlers:
     - name: Reload systemd
-      ansible.builtin.systemd_service:
+      ansible.builtin.systemd:
         daemon_reload: true

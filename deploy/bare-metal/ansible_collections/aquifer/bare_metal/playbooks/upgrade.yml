@@ -1,7 +1,10 @@
 ---
 # Installs aquifer_binary or aquifer_package. Nodes that already run it are skipped, so an interrupted run can be repeated.
+- name: Find the reachable hosts
+  ansible.builtin.import_playbook: survey.yml
+
 - name: Check the inventory
-  hosts: aquifer
+  hosts: aquifer_reachable
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -14,5 +17,4 @@
 - name: Replace the binary and restart, one node at a time
   ansible.builtin.import_playbook: roll.yml
   vars:
-    roll_install: binary
-    roll_restart: due
+    install_scope: binary

@@ -1,5 +1,20 @@
 ---
 # Users and ACLs are cluster-wide, so one broker receives them and applies the differences.
+- name: Find a live broker
+  ansible.builtin.import_role:
+    name: aquifer.bare_metal.survey
+    tasks_from: live_node.yml
+  vars:
+    survey_candidates: "{{ aquifer_broker_hosts }}"
+
+- name: Require a live broker
+  ansible.builtin.assert:
+    that: survey_live_host | length > 0 or ansible_check_mode
+    fail_msg: Users and ACLs were not applied, because no reachable broker has contact with the metadata quorum. Start more nodes
+    success_msg: Users and ACLs cannot be compared, because no broker is running yet
+  when: not survey_live_host
+  run_once: true
+
 - name: Apply users and ACLs
   ansible.builtin.command:
     argv: >-
@@ -13,12 +28,8 @@
   changed_when: access_applied.rc == 0 and (access_applied.stdout | from_json).changes | length > 0
   failed_when: false
   run_once: true
-  delegate_to: "{{ access_broker }}"
-  vars:
-    access_broker: >-
-      {%- for host in groups['aquifer'] if 'broker' in hostvars[host].aquifer_process_roles | default('broker,controller') -%}
-      {{- host if loop.first -}}
-      {%- endfor -%}
+  delegate_to: "{{ survey_live_host or inventory_hostname }}"
+  when: survey_live_host | length > 0
 
 - name: Report the changes to users and ACLs
   ansible.builtin.assert:
@@ -26,5 +37,8 @@
     fail_msg: >-
       {{ 'the nodes run a release without `aquifer access`: run the playbook upgrade first'
          if 'unrecognized subcommand' in access_applied.stderr else access_applied.stderr }}
-    success_msg: "{{ (access_applied.stdout | default('{}', true) | from_json).changes | default([]) }}"
+    success_msg: "{{ access_report.changes | default([]) + access_report.warnings | default([]) | map('regex_replace', '^', 'warning: ') | list }}"
+  vars:
+    access_report: "{{ access_applied.stdout | default('{}', true) | from_json }}"
   run_once: true
+  when: survey_live_host | length > 0

@@ -1,6 +1,7 @@
 ---
 # Defaults of the inventory variables, which meta/argument_specs.yml describes. aquifer_node_id has no default.
 aquifer_address: "{{ ansible_host | default(inventory_hostname) }}"
+aquifer_internal_address: "{{ aquifer_address }}"
 aquifer_process_roles: broker,controller
 aquifer_broker_weight: 100
 aquifer_kafka_port: 9092
@@ -19,6 +20,7 @@ aquifer_erase_delay_ms: 0
 aquifer_options: {}
 aquifer_host_options: {}
 aquifer_secret_options: {}
+aquifer_files: []
 aquifer_package: ""
 aquifer_binary: "{{ '/usr/bin/aquifer' if aquifer_package else '' }}"
 aquifer_certs_dir: "{{ inventory_dir }}/certs"
@@ -28,3 +30,4 @@ aquifer_user_id: 0
 aquifer_start_limit_seconds: 300
 aquifer_gate_limit_seconds: 600
 aquifer_clock_warn_seconds: 5
+aquifer_skip_checks: []

@@ -4,6 +4,7 @@ argument_specs:
     short_description: The variables of an inventory of Aquifer hosts
     description:
       - All variables of the collection. Their defaults are in defaults/main.yml of this role.
+      - A relative path on the control host starts at the inventory's directory.
       - >-
         The collection manages the hosts of the group C(aquifer). Node options keep their names from docs/reference/configuration.md,
         and are set in C(aquifer_options), C(aquifer_host_options) and C(aquifer_secret_options).
@@ -14,8 +15,13 @@ argument_specs:
         required: true
       aquifer_address:
         description: >-
-          The address or host name at which other nodes and clients reach this host. The default is the address that Ansible
-          connects to.
+          The address or host name at which clients reach this host. The default is the address that Ansible connects to. If the host
+          itself resolves the name to a loopback address, the node listens on all interfaces.
+        type: str
+      aquifer_internal_address:
+        description: >-
+          The address or host name at which other nodes reach this host, for WAL mirroring and the metadata quorum. The default is
+          C(aquifer_address).
         type: str
       aquifer_process_roles:
         description: The roles of the node (C(process.roles)). Make 1, 3 or 5 of the hosts controllers.
@@ -153,6 +159,14 @@ argument_specs:
           only root can read, and systemd passes them to the node.
         type: dict
         default: {}
+      aquifer_files:
+        description: >-
+          Files that the node needs, such as a CA, a keytab, Hadoop's files or the properties of a link. Each entry has C(dest), a
+          path below C(/etc/aquifer), and either C(content) or C(src). C(src) is a file or a directory on the control host, which
+          C(ansible-vault) may have encrypted. The file with the C(dest) C(krb5.conf) replaces C(/etc/krb5.conf) for the node.
+        type: list
+        elements: dict
+        default: []
       aquifer_package:
         description: >-
           The path of a C(.deb) or an C(.rpm) on the control host. The hosts install it instead of the binary, and need no package
@@ -197,3 +211,24 @@ argument_specs:
         description: Warn if a host's clock differs from the control host's by more than this.
         type: int
         default: 5
+      aquifer_skip_checks:
+        description: >-
+          The checks that one run omits; set it with C(-e). C(store), C(directory), C(identity-provider) and C(links) are parts of
+          the trial. C(data-location) permits a new C(wal.dir), C(metadata.dir) or node id without the node's data. C(safe-to-stop)
+          permits restarts that interrupt clients. The name of a health condition permits a restart that adds it.
+        type: list
+        elements: str
+        default: []
+
+      # The arguments of single playbooks, which deploy/bare-metal/README.md describes. Set them with -e.
+      aquifer_host: { description: The host on which the playbook acts., type: raw }
+      aquifer_remove_data: { description: Whether C(uninstall) deletes the WAL and the metadata., type: bool }
+      aquifer_accept_loss: { description: Whether C(uninstall) and C(force_quorum) continue although data may be lost., type: bool }
+      aquifer_confirm_force: { description: Whether C(force_quorum) changes the cluster., type: bool }
+      aquifer_without_store: { description: Whether C(force_quorum) works without the object store., type: bool }
+      aquifer_confirm_restore: { description: Whether C(restore) changes the cluster., type: bool }
+      aquifer_discard_metadata: { description: Whether C(restore) continues although a controller has metadata., type: bool }
+      aquifer_restore_point: { description: The point that C(restore) restores., type: raw }
+      aquifer_offset_gap: { description: The value of C(aquifer restore --offset-gap)., type: raw }
+      aquifer_check_all: { description: Whether to pass C(--check-all) to C(aquifer restore)., type: bool }
+      aquifer_accept_missing: { description: Whether to pass C(--accept-missing) to C(aquifer restore)., type: bool }

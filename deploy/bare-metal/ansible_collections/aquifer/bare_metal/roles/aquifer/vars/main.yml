@@ -2,11 +2,19 @@
 # Values derived from the inventory. The inventory's node options override the derived ones.
 aquifer_config_file: /etc/aquifer/aquifer.properties
 aquifer_secrets_file: /etc/aquifer/secrets.env
-aquifer_unit_file: "{{ '/usr/lib' if aquifer_package else '/etc' }}/systemd/system/aquifer.service"
 aquifer_package_format: "{{ 'rpm' if aquifer_package is search('[.]rpm$') else 'deb' }}"
-aquifer_package_file: /var/cache/aquifer/aquifer.{{ aquifer_package_format }}
 aquifer_firewalld_file: /etc/firewalld/services/aquifer.xml
 aquifer_dropin_file: /etc/systemd/system/aquifer.service.d/10-inventory.conf
+aquifer_mounts_file: /etc/systemd/system/aquifer-mounts.target
+# The paths on the control host.
+aquifer_search_path: ["{{ inventory_dir }}", "{{ playbook_dir }}"]
+aquifer_paths:
+  binary: "{{ aquifer_binary | aquifer.bare_metal.site_path(aquifer_search_path) }}"
+  package: "{{ aquifer_package | aquifer.bare_metal.site_path(aquifer_search_path) }}"
+  certs: "{{ aquifer_certs_dir | aquifer.bare_metal.site_path(aquifer_search_path) }}"
+  keystore: "{{ aquifer_keystore | aquifer.bare_metal.site_path(aquifer_search_path) }}"
+  ldap_ca: "{{ aquifer_ldap.ca_file | default('') | aquifer.bare_metal.site_path(aquifer_search_path) }}"
+  crls: "{{ aquifer_crl_files | map('aquifer.bare_metal.site_path', aquifer_search_path) | list }}"
 # Equivalent to `systemd-run --wait --pipe`, which fails where SELinux forbids passing the pipes of an SSH session to systemd.
 aquifer_systemd_run:
   - sh
@@ -18,36 +26,49 @@ aquifer_systemd_run:
   - sh
 
 aquifer_is_broker: "{{ 'broker' in aquifer_process_roles }}"
-# hostvars does not contain role defaults, so they are repeated here.
-aquifer_controllers: >-
-  {%- for host in groups['aquifer'] if 'controller' in hostvars[host].aquifer_process_roles | default('broker,controller') -%}
-  {{- ',' if not loop.first -}}
-  {{- hostvars[host].aquifer_address | default(hostvars[host].ansible_host | default(host)) -}}
-  :{{- hostvars[host].aquifer_internal_port | default(9093) -}}
-  {%- endfor -%}
+aquifer_broker_hosts: "{{ groups['aquifer'] | aquifer.bare_metal.with_role(hostvars, 'broker') }}"
+aquifer_controller_hosts: "{{ groups['aquifer'] | aquifer.bare_metal.with_role(hostvars, 'controller') }}"
+aquifer_controllers: "{{ aquifer_controller_hosts | aquifer.bare_metal.internal_endpoints(hostvars) | join(',') }}"
+aquifer_unreachable_hosts: >-
+  {{ groups['aquifer'] | map('extract', hostvars) | selectattr('survey_connection', 'defined')
+     | selectattr('survey_connection', 'unreachable') | map(attribute='inventory_hostname') | list }}
+# The argument of the module `node`.
+aquifer_rollout:
+  node_id: "{{ aquifer_node_id }}"
+  nodes: "{{ aquifer_node_ids }}"
+  brokers: "{{ aquifer_broker_hosts | map('extract', hostvars, 'aquifer_node_id') | list }}"
+  skip_checks: "{{ aquifer_skip_checks }}"
+  start_seconds: "{{ aquifer_start_limit_seconds }}"
+  gate_seconds: "{{ aquifer_gate_limit_seconds }}"
+
+aquifer_all_listeners: >-
+  {{ (aquifer_listeners if aquifer_is_broker else [])
+     + [{'name': 'CONTROLLER', 'address': aquifer_internal_address, 'port': aquifer_internal_port}] }}
+# For a name that the host itself resolves to a loopback address, the node listens on all interfaces and advertises the name.
+aquifer_loopback_names: >-
+  {{ install_resolved.results | default([]) | selectattr('stdout', 'search', '(?m)^(127[.]|::1 )') | map(attribute='item') | list }}
+aquifer_advertised_options: >-
+  {{ {'advertised.listeners': aquifer_all_listeners | aquifer.bare_metal.listener_list(aquifer_address)}
+     if aquifer_loopback_names and 'listeners' not in aquifer_options | combine(aquifer_host_options) else {} }}
 aquifer_protocols: "{{ aquifer_listeners | map(attribute='protocol') | list }}"
 aquifer_derived_options: >-
-  {{ aquifer_plain_options | combine(aquifer_weight_options, aquifer_tls_options, aquifer_trust_options, aquifer_sasl_options)
+  {{ aquifer_plain_options | combine(aquifer_advertised_options, aquifer_weight_options, aquifer_tls_options, aquifer_trust_options, aquifer_sasl_options)
      | combine(aquifer_compliance_options | dict2items | selectattr('value') | items2dict) }}
 # The default is not written, because releases before 0.3.0 refuse to start with this option.
 aquifer_weight_options: "{{ {'broker.weight': aquifer_broker_weight | int} if aquifer_broker_weight | int != 100 else {} }}"
 aquifer_plain_options:
   node.id: "{{ aquifer_node_id }}"
   process.roles: "{{ aquifer_process_roles }}"
-  listeners: >-
-    {% for listener in aquifer_listeners if aquifer_is_broker -%}
-    {{ listener.name | default(listener.protocol) }}://{{ aquifer_address }}:{{ listener.port }},
-    {%- endfor %}CONTROLLER://{{ aquifer_address }}:{{ aquifer_internal_port }}
+  listeners: "{{ aquifer_all_listeners | aquifer.bare_metal.listener_list(aquifer_address, aquifer_loopback_names) }}"
   listener.security.protocol.map: >-
     {% for listener in aquifer_listeners -%}
     {{ listener.name | default(listener.protocol) }}:{{ listener.protocol }},{%- endfor %}CONTROLLER:SSL
   listener.name.controller.ssl.keystore.location: /etc/aquifer/keystore.pem
   listener.name.controller.ssl.truststore.location: /etc/aquifer/truststore.pem
-  controller.quorum.bootstrap.servers: "{{ aquifer_controllers }}"
   http.listen: 127.0.0.1:9644
   metadata.dir: /var/lib/aquifer/metadata
   wal.dir: /var/lib/aquifer/wal
-# A running node reloads listener certificates. The role `roll` recognizes this file name and does not restart the node for it.
+# A running node reloads listener certificates. The module `node` recognizes this file name and does not restart the node for it.
 aquifer_listener_keystore: "/etc/aquifer/listener-keystore{{ (aquifer_keystore | splitext | last) if aquifer_keystore else '.pem' }}"
 aquifer_tls_options: >-
   {{ {'ssl.keystore.location': aquifer_listener_keystore, 'ssl.keystore.type': 'PEM' if aquifer_listener_keystore is search('[.]pem$') else 'PKCS12'}
@@ -61,7 +82,7 @@ aquifer_trust_options: >-
 aquifer_sasl_options: >-
   {{ {'sasl.enabled.mechanisms': 'SCRAM-SHA-256,SCRAM-SHA-512' ~ (',PLAIN' if aquifer_ldap and 'SASL_PLAINTEXT' not in aquifer_protocols else '')}
      if aquifer_protocols | select('search', 'SASL') | length > 0 else {} }}
-# Empty values are not written. The name of the file with revocation lists tells the role `roll` that the node reloads it.
+# Empty values are not written. The name of the file with revocation lists tells the module `node` that the node reloads it.
 aquifer_compliance_options:
   ldap.url: "{{ aquifer_ldap.urls | default([]) }}"
   ldap.schema: "{{ aquifer_ldap.schema | default('') }}"
@@ -77,6 +98,7 @@ aquifer_compliance_options:
   log.erase.max.delay.ms: "{{ aquifer_erase_delay_ms | int or '' }}"
 aquifer_http_scheme: >-
   {{ 'https' if (aquifer_options | combine(aquifer_host_options))['http.security.protocol'] | default('PLAINTEXT') == 'SSL' else 'http' }}
+# Ansible evaluates a variable at each use, so only the template adds the controllers, which depend on all hosts.
 aquifer_effective_options: "{{ aquifer_derived_options | combine(aquifer_options, aquifer_host_options) }}"
 aquifer_public_ports: >-
   {{ (aquifer_effective_options['listeners'].split(',') + [aquifer_effective_options['http.listen']])
@@ -100,15 +122,17 @@ aquifer_inventory_faults:
     say: "aquifer_broker_weight must be a whole number from 1 to 10000; it is '{{ aquifer_broker_weight }}'"
   - when: "{{ aquifer_is_broker and aquifer_listeners | length == 0 }}"
     say: "aquifer_listeners must name at least one listener for clients"
-  - when: "{{ aquifer_keystore | length > 0 and aquifer_keystore is not ansible.builtin.file }}"
+  - when: "{{ aquifer_keystore | length > 0 and aquifer_paths.keystore is not ansible.builtin.file }}"
     say: "aquifer_keystore must be the path of a keystore on the control host; it is '{{ aquifer_keystore }}'"
-  - when: "{{ aquifer_crl_files | reject('ansible.builtin.file') | length > 0 }}"
-    say: "aquifer_crl_files must be paths on the control host; not found: {{ aquifer_crl_files | reject('ansible.builtin.file') | join(', ') }}"
-  - when: "{{ aquifer_binary is not ansible.builtin.file }}"
+  - when: "{{ aquifer_paths.crls | reject('ansible.builtin.file') | length > 0 }}"
+    say: "aquifer_crl_files must be paths on the control host; not found: {{ aquifer_paths.crls | reject('ansible.builtin.file') | join(', ') }}"
+  - when: "{{ 'ca_file' in aquifer_ldap and aquifer_paths.ldap_ca is not ansible.builtin.file }}"
+    say: "ca_file in aquifer_ldap must be the path of a file on the control host; it is '{{ aquifer_paths.ldap_ca }}'"
+  - when: "{{ aquifer_paths.binary is not ansible.builtin.file }}"
     say: >-
       aquifer_binary must be the path of the binary on the control host; it is '{{ aquifer_binary }}'{{ '. With aquifer_package, install the package
       on the control host too, because the certificates are created there' if aquifer_package else '' }}
-  - when: "{{ aquifer_package | length > 0 and (aquifer_package is not ansible.builtin.file or aquifer_package is not search('[.](deb|rpm)$')) }}"
+  - when: "{{ aquifer_package | length > 0 and (aquifer_paths.package is not ansible.builtin.file or aquifer_package is not search('[.](deb|rpm)$')) }}"
     say: "aquifer_package must be the path of a .deb or an .rpm on the control host; it is '{{ aquifer_package }}'"
   - when: "{{ aquifer_is_broker and not aquifer_effective_options['store.url'] | default('') }}"
     say: "set store.url in aquifer_options: s3://bucket/prefix, hdfs://nameservice/path or file:///path"

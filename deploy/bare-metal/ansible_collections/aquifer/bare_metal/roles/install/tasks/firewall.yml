@@ -1,12 +1,4 @@
 ---
-- name: Define the firewalld service
-  ansible.builtin.template:
-    src: firewalld.xml.j2
-    dest: "{{ aquifer_firewalld_file }}"
-    owner: root
-    group: root
-    mode: "0644"
-
 # The running firewall is compared with the inventory, so that a run completes the work of an interrupted one.
 - name: Read the state of the firewall
   ansible.builtin.command:
@@ -20,6 +12,14 @@
   # The service may not exist yet.
   failed_when: false
 
+- name: Define the firewalld service
+  ansible.builtin.template:
+    src: firewalld.xml.j2
+    dest: "{{ aquifer_firewalld_file }}"
+    owner: root
+    group: root
+    mode: "0644"
+
 - name: Open the node's ports
   ansible.builtin.command:
     argv: "{{ ['firewall-cmd'] + item }}"
@@ -29,6 +29,4 @@
     - [--permanent, "--zone={{ aquifer_firewalld_zone }}", --add-service=aquifer]
     - [--reload]
   changed_when: true
-  when: >-
-    install_firewall.results[1].rc != 0
-    or install_firewall.results[0].stdout | regex_findall('([0-9]+)/tcp') | sort != aquifer_public_ports | sort
+  when: install_firewall.results[1].rc != 0 or install_open_ports | sort != install_ports | sort

@@ -16,7 +16,6 @@ echo "distribution $(. /etc/os-release && echo "$ID")"
 echo "family $(. /etc/os-release && echo "$ID ${ID_LIKE:-}")"
 echo "systemd $(systemctl --version | awk 'NR == 1 { print $2 + 0 }')"
 echo "glibc $(getconf GNU_LIBC_VERSION 2>/dev/null | awk '{ version = $2 } END { print version ? version : 0 }')"
-echo "python3 $(command -v python3 || echo none)"
 # Ansible's modules need a newer Python than RHEL 8 installs by default.
 python=no
 for program in python3 /usr/bin/python3.*; do

@@ -4,10 +4,14 @@
     name: aquifer.bare_metal.aquifer
     tasks_from: inventory
 
+- name: Evaluate the options once
+  ansible.builtin.set_fact:
+    preflight_options: "{{ aquifer_effective_options }}"
+
 - name: Inspect the host
   ansible.builtin.script:
     cmd: >-
-      look.sh {{ aquifer_effective_options['wal.dir'] | quote }} {{ aquifer_effective_options['metadata.dir'] | quote }}
+      look.sh {{ preflight_options['wal.dir'] | quote }} {{ preflight_options['metadata.dir'] | quote }}
       {{ now(fmt='%s') }}
     executable: sh
   register: preflight_look

@@ -1,7 +1,6 @@
 ---
 # Checks of the facts that files/look.sh reports. A failure ends the run before any change; a warning is only printed.
 preflight_seen: "{{ dict(preflight_look.stdout_lines | map('split', ' ', 1)) }}"
-preflight_options: "{{ aquifer_effective_options }}"
 preflight_engine: "{{ preflight_options['wal.io.engine'] | default('auto') if aquifer_is_broker else 'none' }}"
 preflight_uring: "{{ preflight_engine == 'io_uring' }}"
 preflight_format: >-
@@ -19,8 +18,6 @@ preflight_ports: >-
 preflight_taken: "{{ preflight_seen.listening.split() | intersect(preflight_ports) }}"
 preflight_remote_fstypes: [tmpfs, ramfs, nfs, nfs4, cifs, smb3, ceph, fuse, fuseblk, fuse.sshfs, 9p, squashfs]
 
-preflight_controllers: "{{ aquifer_controllers.split(',') | length }}"
-
 preflight_failures:
   - when: "{{ preflight_seen.init != 'systemd' }}"
     say: "the init system is {{ preflight_seen.init }}: this collection needs systemd"
@@ -28,8 +25,8 @@ preflight_failures:
     say: "systemd {{ preflight_seen.systemd }}: this collection needs 239 or later"
   - when: "{{ preflight_seen.glibc is version('2.28', '<') }}"
     say: "glibc {{ preflight_seen.glibc }}: Aquifer needs 2.28 or later"
-  - when: "{{ preflight_seen.python3 == 'none' or (preflight_seen.ansible_python == 'no' and ansible_python_interpreter is not defined) }}"
-    say: "the host needs the command python3, and Python 3.8 or later for Ansible: on RHEL 8, run `dnf install python3.12`"
+  - when: "{{ preflight_seen.ansible_python == 'no' and ansible_version.full is version('2.17', '>=') and ansible_python_interpreter is not defined }}"
+    say: "this version of Ansible needs Python 3.8 or later on the host: on RHEL 8, run `dnf install python3.12`"
   - when: "{{ aquifer_package | length > 0 and preflight_format not in [aquifer_package_format, 'unknown'] }}"
     say: "the distribution is {{ preflight_seen.distribution }}: set aquifer_package to the .{{ preflight_format }} file for this host"
   - when: "{{ aquifer_firewalld_zone | length > 0 and preflight_seen.firewalld != 'active' }}"
@@ -44,8 +41,9 @@ preflight_failures:
       wal.io.engine=threads in aquifer_options, which is slower
   - when: "{{ aquifer_is_broker and aquifer_wal_mount | length > 0 and preflight_seen.wal_mount != aquifer_wal_mount }}"
     say: >-
-      {{ preflight_wal_place }}, not on {{ aquifer_wal_mount }} (aquifer_wal_mount): mount the device there, with a line in
-      /etc/fstab
+      {{ preflight_wal_place }}, not on {{ aquifer_wal_mount }} (aquifer_wal_mount):
+      {{ 'mount the device there, with a line in /etc/fstab' if (preflight_options['wal.dir'] ~ '/').startswith(aquifer_wal_mount ~ '/')
+         else 'set wal.dir in aquifer_options to a directory below that mount point' }}
   - when: "{{ aquifer_is_broker and preflight_seen.wal_fstype in preflight_remote_fstypes }}"
     say: "{{ preflight_wal_place }}: use ext4 or XFS on a local NVMe drive"
   # An existing WAL has already reserved its space.
@@ -59,8 +57,8 @@ preflight_failures:
     say: "port {{ preflight_taken | join(' and ') }} is in use by another program: stop it, or choose another port"
 
 preflight_warnings:
-  - when: "{{ preflight_controllers % 2 == 0 }}"
-    say: "{{ preflight_controllers }} controllers tolerate no more failures than {{ preflight_controllers - 1 }}: use an odd number"
+  - when: "{{ aquifer_controller_hosts | length % 2 == 0 }}"
+    say: "{{ aquifer_controller_hosts | length }} controllers tolerate no more failures than {{ aquifer_controller_hosts | length - 1 }}: use an odd number"
   - when: "{{ preflight_format == 'unknown' }}"
     say: "the distribution is {{ preflight_seen.distribution }}; this collection is made for the Debian and Red Hat families"
   - when: "{{ preflight_engine == 'auto' and (preflight_seen.kernel is version('5.6', '<') or preflight_seen.io_uring_disabled != '0') }}"
@@ -88,7 +86,7 @@ preflight_warnings:
     say: >-
       locked memory is limited to {{ preflight_seen.locked_memory }} bytes, but the unit requests no limit; io_uring
       counts against this limit before Linux 5.12. Raise the container's limit
-  - when: "{{ preflight_seen.clock_ahead | int | abs > aquifer_clock_warn_seconds }}"
+  - when: "{{ preflight_seen.clock_ahead | int | abs > aquifer_clock_warn_seconds | int }}"
     say: >-
       the clock differs from the control host's by {{ preflight_seen.clock_ahead }} s: set up NTP. S3 rejects requests if the
       clock is more than 900 s off

@@ -2,13 +2,18 @@
 # Needs the results of the role preflight.
 - name: Check the arguments
   ansible.builtin.assert:
-    that:
-      - recovery_restore_host in recovery_controllers.split(',')
-      - recovery_absent_hosts | length == 0
-      - not ansible_check_mode
+    that: recovery_restore_host in aquifer_controller_hosts and not ansible_check_mode
     fail_msg: >-
-      aquifer_host must name a controller ({{ recovery_controllers }}), and --limit and --check are not supported. Remove lost hosts
-      from the inventory. Without aquifer_confirm_restore=true, this playbook only shows a dry run
+      aquifer_host must name a controller ({{ aquifer_controller_hosts | join(', ') }}), and --check is not supported. Without
+      aquifer_confirm_restore=true, this playbook only shows a dry run
+    quiet: true
+
+- name: Require all hosts
+  ansible.builtin.assert:
+    that: recovery_absent_hosts | length == 0
+    fail_msg: >-
+      Unreachable or excluded by --limit: {{ recovery_absent_hosts | join(', ') }}. A restore must stop every old node, and assigns
+      partitions to every broker of the inventory. Make sure that lost hosts stay off, and remove them from the inventory
     quiet: true
 
 - name: Check that no controller has survived

@@ -4,23 +4,14 @@ recovery_aquifer: >-
   {{ aquifer_systemd_run
      + ['--uid=aquifer', '--gid=aquifer', '--property=EnvironmentFile=' ~ aquifer_secrets_file, '/usr/bin/aquifer'] }}
 
-# hostvars does not contain role defaults, so the default roles are repeated here.
-recovery_controllers: >-
-  {%- for host in groups['aquifer'] if 'controller' in hostvars[host].aquifer_process_roles | default('broker,controller') -%}
-  {{- ',' if not loop.first else '' -}}{{- host -}}
-  {%- endfor -%}
-recovery_broker_ids: >-
-  {%- for host in groups['aquifer'] if 'broker' in hostvars[host].aquifer_process_roles | default('broker,controller') -%}
-  {{- ',' if not loop.first else '' -}}{{- hostvars[host].aquifer_node_id -}}
-  {%- endfor -%}
 recovery_absent_hosts: "{{ groups['aquifer'] | reject('in', ansible_play_hosts) | list }}"
 
 # For `aquifer restore`.
 recovery_restore_confirmed: "{{ aquifer_confirm_restore | default(false) | bool }}"
-recovery_restore_host: "{{ aquifer_host | default(recovery_controllers.split(',') | first) }}"
+recovery_restore_host: "{{ aquifer_host | default(aquifer_controller_hosts | first) }}"
 recovery_restore_command: >-
   {{ recovery_aquifer
-     + ['restore', '--config', aquifer_config_file, '--brokers=' ~ recovery_broker_ids,
+     + ['restore', '--config', aquifer_config_file, '--brokers=' ~ aquifer_rollout.brokers | join(','),
         '--offset-gap=' ~ (aquifer_offset_gap | default(0))]
      + (['--check-all'] if aquifer_check_all | default(false) | bool else [])
      + (['--accept-missing'] if aquifer_accept_missing | default(false) | bool else []) }}

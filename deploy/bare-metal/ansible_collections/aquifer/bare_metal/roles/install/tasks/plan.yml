@@ -1,0 +1,24 @@
+---
+# Tries the new files without installing them, and sets install_plan.
+- name: Prepare the host
+  ansible.builtin.include_tasks: prepare.yml
+  when: install_everything
+
+- name: Try the new settings
+  aquifer.bare_metal.node:
+    state: tried
+    program: "{{ install_program }}"
+    files: "{{ install_files }}"
+    site_files: "{{ install_site_files }}"
+    restart: "{{ install_restart }}"
+    rollout: "{{ aquifer_rollout }}"
+  register: install_plan
+
+- name: Show the plan
+  ansible.builtin.debug:
+    msg: >-
+      {{ [inventory_hostname ~ ' will ' ~ install_verbs[install_plan.action] ~ (': ' if install_plan.subjects else '')
+          ~ install_plan.subjects | join(', ')] + install_plan.notes }}
+  vars:
+    install_verbs: { start: start, restart: restart, install: keep running and receive files }
+  when: install_plan.action != 'none'
