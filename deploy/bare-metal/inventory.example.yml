@@ -1,4 +1,5 @@
-# Copy this file to inventory.yml. The variables are described in ansible_collections/aquifer/bare_metal/roles/aquifer/meta/argument_specs.yml
+# Three nodes on MinIO, or on another S3 service, with TLS and a private CA. Copy this file to inventory.yml.
+# Relative paths start at its directory. For all variables, run: ansible-doc -t role aquifer.bare_metal.aquifer
 aquifer:
   hosts:
     broker-1.example.com:
@@ -18,13 +19,17 @@ aquifer:
   vars:
     ansible_user: admin
     # A path on the control host. To install a package instead, set `aquifer_package: PATH.deb`.
-    aquifer_binary: /srv/aquifer/releases/aquifer
+    aquifer_binary: files/aquifer
     # The mount point of the NVMe drive. The node does not start unless the drive is mounted.
     aquifer_wal_mount: /srv/nvme0
+    # These files are installed below /etc/aquifer.
+    aquifer_files:
+      - { src: files/store-ca.pem, dest: store-ca.pem }
     # Any options from docs/reference/configuration.md.
     aquifer_options:
       store.url: s3://aquifer/cluster-1
       store.s3.endpoint: https://s3.example.com:9000
+      store.s3.ca.file: /etc/aquifer/store-ca.pem
       store.s3.access.key: aquifer
       wal.dir: /srv/nvme0/aquifer/wal
       metadata.dir: /srv/nvme0/aquifer/metadata

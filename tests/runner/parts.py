@@ -41,15 +41,15 @@ def matching(crate: str, *patterns: str) -> str:
     return f"package(aquifer-{crate}) and test(/{'|'.join(patterns)}/)"
 
 
-def ansible(name: str, description: str, pattern: str) -> Part:
+def ansible(name: str, description: str, pattern: str, store: str = "") -> Part:
     return Part(
         f"ansible-{name}",
         f"the Ansible collection {description}",
         tests=matching("deploy", pattern),
-        installs=f"{NEXTEST} system openssl kcat ansible hosts",
+        installs=f"{NEXTEST} system openssl kcat ansible hosts {store}",
         needs=HOSTS,
         covers=f"{DEPLOYED} deploy/bare-metal broker/serving/admin",
-        minutes=6,
+        minutes=4,
     )
 
 
@@ -66,13 +66,13 @@ def upgrade(release: str, commit: str, *patterns: str) -> Part:
 
 
 DEPLOY = [
-    ansible("site", "deploys and operates a cluster", "three_empty_hosts"),
+    ansible("site", "deploys and changes a cluster on MinIO", "three_empty_hosts", "minio mc"),
+    ansible("mistakes", "rejects mistakes, or rolls them back", "a_mistake_is", "minio mc"),
+    ansible("dead", "works with a dead host", "a_dead_first_host", "minio mc"),
+    ansible("hdfs", "deploys a cluster on HDFS with Kerberos", "a_host_on_hdfs", "hdfs kerberos"),
     ansible("recovery", "recovers a cluster", "a_deployed_cluster_is_recovered"),
-    ansible(
-        "security",
-        "secures a cluster, and passes its linters",
-        "a_running_cluster|ansible_lint|the_unit_is_clean",
-    ),
+    ansible("security", "secures a cluster", "a_running_cluster"),
+    ansible("unit", "passes its linters, and its unit outlasts failures", "the_collection_passes|::unit::"),
     Part(
         "packages",
         "the .deb, the .rpm and the archive",

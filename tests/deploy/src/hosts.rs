@@ -1,4 +1,5 @@
 use std::fs;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,8 +13,9 @@ use crate::playbook::connections;
 const BOOT_LIMIT: Duration = Duration::from_secs(300);
 const CLEANUP_LIMIT: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_millis(100);
-/// This subnet is in the test's own network namespace, so it cannot conflict with others.
-const NETWORK: &str = "10.77.0";
+/// The subnets of the example inventories. They are in the test's own network namespace, and only the hosts have the second one.
+const NETWORK: &str = "192.0.2";
+const INTERNAL_NETWORK: &str = "198.51.100";
 const BRIDGE: &str = "hosts";
 /// Only cgroup v2 is mounted here: each guest's systemd needs its own tree, and with v1 all guests would
 /// share one.
@@ -30,6 +32,8 @@ const MASKED: &[&str] = &[
 ];
 
 /// Hosts on one bridge, with a directory that all of them see as `/srv/store`.
+///
+/// As at many sites, each host maps its own name to 127.0.1.1, and has a proxy in its environment.
 #[derive(Debug)]
 pub struct Hosts {
     dir: PathBuf,
@@ -50,6 +54,9 @@ pub struct Host {
 }
 
 impl Hosts {
+    /// The address at which the hosts reach the test's services. Its name is `s3.example.com`.
+    pub const SERVICES: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+
     /// Boots `count` hosts whose files lie under `dir`, and waits until they answer by ssh.
     ///
     /// # Panics
@@ -66,9 +73,12 @@ impl Hosts {
         let key = dir.join("key");
         run(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(&key));
         fs::create_dir(dir.join("store")).expect("a new directory");
+        fs::write(dir.join("names"), names(0)).expect("a new file");
+        run(Command::new("mount").arg("--bind").arg(dir.join("names")).arg("/etc/hosts"));
         for line in [
             "ip link set lo up".to_owned(),
-            format!("ip link add {BRIDGE} type bridge"),
+            // Without an address of its own, the bridge would change it when a host is powered off.
+            format!("ip link add {BRIDGE} address 02:00:00:00:00:01 type bridge"),
             format!("ip address add {NETWORK}.1/24 dev {BRIDGE}"),
             format!("ip link set {BRIDGE} up"),
             format!("umount --lazy {CGROUPS}"),
@@ -101,9 +111,9 @@ impl Hosts {
         &mut self.hosts[number - 1]
     }
 
-    /// All hosts.
+    /// The hosts that are powered on.
     pub fn iter(&self) -> impl Iterator<Item = &Host> {
-        self.hosts.iter()
+        self.hosts.iter().filter(|host| host.process.is_some())
     }
 
     /// `address:port` of all hosts, for Kafka clients.
@@ -123,16 +133,35 @@ impl Hosts {
             let (number, address) = (host.number, host.address());
             text += &format!("    h{number}: {{ ansible_host: {address}, aquifer_node_id: {number} }}\n");
         }
-        text += "  vars:\n    ansible_user: root\n    ansible_become: false\n    ansible_python_interpreter: /usr/bin/python3\n";
-        text += &format!("    ansible_ssh_private_key_file: {}\n", self.dir.join("key").display());
-        text += &format!("    ansible_ssh_common_args: {}\n", SSH_OPTIONS.join(" "));
-        for line in variables.lines() {
+        text += "  vars:\n";
+        for line in self.connection().lines().chain(variables.lines()) {
             text += &format!("    {line}\n");
         }
         let path = self.dir.join("inventory.yml");
         fs::write(&path, text).expect("the inventory is written");
         path
     }
+
+    /// The variables with which Ansible connects to the hosts.
+    pub(crate) fn connection(&self) -> String {
+        format!(
+            "ansible_user: root\nansible_become: false\nansible_python_interpreter: /usr/bin/python3\n\
+             ansible_ssh_private_key_file: {}\nansible_ssh_common_args: {}\n",
+            self.dir.join("key").display(),
+            SSH_OPTIONS.join(" ")
+        )
+    }
+}
+
+/// The `/etc/hosts` of the host with the number `own`, or of the test for 0.
+fn names(own: usize) -> String {
+    let mut text = format!("127.0.0.1 localhost\n{} s3.example.com\n", Hosts::SERVICES);
+    text += &format!("127.0.0.1 {}", fs::read_to_string("/proc/sys/kernel/hostname").expect("a host name"));
+    for number in 1..=9 {
+        let address = if number == own { "127.0.1.1".to_owned() } else { format!("{NETWORK}.1{number}") };
+        text += &format!("{address} broker-{number}.example.com\n");
+    }
+    text
 }
 
 const SSH_OPTIONS: &[&str] = &[
@@ -161,18 +190,19 @@ impl Host {
     /// If it fails.
     #[must_use]
     pub fn shell(&self, command: &str) -> String {
-        let output = self.ssh(command).output().expect("ssh starts");
+        let output =
+            self.ssh(&format!("unset http_proxy https_proxy; {command}")).output().expect("ssh starts");
         let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "h{}: {command}: {}: {text}\n{error}", self.number, output.status);
         text
     }
 
-    /// Powers the host off, discards its disks, and boots an empty replacement.
+    /// Cuts the host's power.
     ///
     /// # Panics
-    /// If that does not come up.
-    pub async fn wipe(&mut self) {
+    /// If its network interface remains.
+    pub async fn power_off(&mut self) {
         self.process = None;
         let deadline = tokio::time::Instant::now() + BOOT_LIMIT;
         let link = format!("vb-h{}", self.number);
@@ -181,6 +211,14 @@ impl Host {
             assert!(tokio::time::Instant::now() < deadline, "h{}: {link} does not go away", self.number);
             tokio::time::sleep(ASK_EVERY).await;
         }
+    }
+
+    /// Powers the host off, discards its disks, and boots an empty replacement.
+    ///
+    /// # Panics
+    /// If that does not come up.
+    pub async fn wipe(&mut self) {
+        self.power_off().await;
         run(Command::new("umount").arg("--lazy").arg(self.dir.join("root")));
         fs::remove_dir_all(&self.dir).expect("its disk is removed");
         self.start();
@@ -214,6 +252,7 @@ impl Host {
             .arg(format!("--network-bridge={BRIDGE}"))
             .arg(format!("--machine=h{}", self.number))
             .arg(format!("--directory={}", root.display()))
+            .arg(format!("--bind={}:/srv/nvme0", self.dir.join("nvme").display()))
             .arg(format!("--bind={}:/srv/store", self.dir.with_file_name("store").display()));
         let console = self.console();
         self.process = Some(Process::start("systemd-nspawn", &command, &console).expect("nspawn starts"));
@@ -222,7 +261,7 @@ impl Host {
     /// An overlay over the Debian root, with this host's own configuration.
     fn lay_disk(&self) -> PathBuf {
         let [root, upper, work] = ["root", "upper", "work"].map(|name| self.dir.join(name));
-        for dir in [&root, &upper, &work] {
+        for dir in [&root, &upper, &work, &self.dir.join("nvme")] {
             fs::create_dir_all(dir).expect("a directory of the overlay");
         }
         let options = format!(
@@ -239,11 +278,17 @@ impl Host {
         };
         write("etc/hostname", &format!("h{}\n", self.number));
         write("etc/machine-id", "");
+        write("etc/hosts", &names(self.number));
+        write(
+            "etc/environment",
+            &format!("http_proxy=http://{0}:9\nhttps_proxy=http://{0}:9\n", Hosts::SERVICES),
+        );
         write(
             "etc/systemd/network/10-host0.network",
             &format!(
-                "[Match]\nName=host0\n[Network]\nAddress={}/24\nLinkLocalAddressing=no\nIPv6AcceptRA=no\n",
-                self.address()
+                "[Match]\nName=host0\n[Network]\nAddress={NETWORK}.1{0}/24\nAddress={INTERNAL_NETWORK}.1{0}/24\n\
+                 LinkLocalAddressing=no\nIPv6AcceptRA=no\n",
+                self.number
             ),
         );
         write(

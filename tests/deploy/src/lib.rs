@@ -9,10 +9,12 @@
 //!                                   └── Playbook ──> ansible-playbook aquifer.bare_metal.…
 //! ```
 
+mod example;
 mod hosts;
 mod namespaces;
 mod playbook;
 
+pub use example::Example;
 pub use hosts::{Host, Hosts};
 pub use namespaces::in_own_namespaces;
 pub use playbook::{Recap, collection, lint, play};

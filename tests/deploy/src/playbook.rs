@@ -24,7 +24,17 @@ pub struct Recap {
 /// # Panics
 /// If Ansible cannot be started.
 pub fn play(inventory: &Path, name: &str, arguments: &[&str]) -> Result<String, String> {
-    let output = ansible("ansible-playbook", inventory.parent().expect("a file is in a directory"))
+    play_with(Artifact::Ansible, inventory, name, arguments)
+}
+
+/// Like [`play`], with this release of Ansible.
+pub(crate) fn play_with(
+    release: Artifact,
+    inventory: &Path,
+    name: &str,
+    arguments: &[&str],
+) -> Result<String, String> {
+    let output = ansible(release, "ansible-playbook", inventory.parent().expect("a file is in a directory"))
         // Even verbose output must not contain secrets.
         .args(["-v", "--diff", "-i"])
         .arg(inventory)
@@ -47,7 +57,7 @@ pub fn play(inventory: &Path, name: &str, arguments: &[&str]) -> Result<String, 
 /// # Panics
 /// If it cannot be started.
 pub fn lint(scratch: &Path) -> Result<(), String> {
-    let mut command = ansible("ansible-lint", scratch);
+    let mut command = ansible(Artifact::Ansible, "ansible-lint", scratch);
     let output = command
         .current_dir(collection())
         .env("ANSIBLE_COLLECTIONS_PATH", bare_metal())
@@ -84,7 +94,7 @@ impl Recap {
     }
 }
 
-fn bare_metal() -> PathBuf {
+pub(crate) fn bare_metal() -> PathBuf {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/bare-metal");
     path.canonicalize().expect("deploy/bare-metal exists")
 }
@@ -97,8 +107,8 @@ pub(crate) fn connections(scratch: &Path) -> PathBuf {
 }
 
 /// One of Ansible's programs, with its own files under `scratch`.
-fn ansible(program: &str, scratch: &Path) -> Command {
-    let python = Artifact::Ansible.path();
+pub(crate) fn ansible(release: Artifact, program: &str, scratch: &Path) -> Command {
+    let python = release.path();
     let programs = python.parent().expect("a program is in a directory");
     let mut command = Command::new(programs.join(program));
     let path = std::env::var("PATH").unwrap_or_default();
@@ -108,6 +118,7 @@ fn ansible(program: &str, scratch: &Path) -> Command {
         .env("ANSIBLE_CONFIG", bare_metal().join("ansible.cfg"))
         // By default Ansible polls its workers every millisecond, which takes CPU time from the hosts.
         .env("ANSIBLE_INTERNAL_POLL_INTERVAL", "0.01")
+        .env("LC_ALL", "C.UTF-8")
         .env("ANSIBLE_TIMEOUT", "60")
         .env("ANSIBLE_HOME", scratch.join("ansible"))
         .env("ANSIBLE_SSH_CONTROL_PATH_DIR", connections(scratch));

@@ -1,13 +1,16 @@
 //! The Ansible collection turns three empty Debian hosts into a cluster, which then survives routine
 //! operations.
 
-use std::fs;
+mod examples;
+mod unit;
+
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use aquifer_deploy::{Host, Hosts, Recap, in_own_namespaces, lint, play};
 use aquifer_harness::{Script, aquifer, kcat};
+use aquifer_services::Artifact;
 
 /// The script that runs and verifies the clients. It is shared with the compatibility tests.
 const LOAD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../compat/scripts/moves.py");
@@ -86,14 +89,6 @@ fn starts(hosts: &Hosts) -> Vec<u64> {
     hosts.iter().map(|host| host.shell(ask).parse().expect("a number")).collect()
 }
 
-/// The index of the host that leads the quorum.
-fn leader(hosts: &Hosts) -> usize {
-    hosts
-        .iter()
-        .position(|host| host.shell(METRICS).contains("\naquifer_quorum_leader 1\n"))
-        .expect("one leads")
-}
-
 /// All records of the topic `first` with their partitions and offsets, sorted.
 async fn records(hosts: &Hosts) -> Vec<String> {
     let mut consume = kcat();
@@ -163,62 +158,6 @@ async fn the_cluster_is_restored_from_the_store(hosts: &mut Hosts, inventory: &P
     assert_eq!(moved_aside(hosts, "wal"), [1, 1, 1]);
     assert_eq!(records(hosts).await, before);
     each_host_writes_and_the_next_reads(hosts, "restored").await;
-}
-
-fn nobody_else_reads_the_secrets(hosts: &Hosts) {
-    for host in hosts.iter() {
-        let modes = host
-            .shell("stat -c '%a %U %G' /etc/aquifer/secrets.env /etc/aquifer/keystore.pem /var/lib/aquifer");
-        assert_eq!(modes, "600 root root\n640 root aquifer\n750 aquifer aquifer");
-        // Check the values as systemd parses them.
-        let read = host.shell(
-            "systemd-run --quiet --wait --pipe --property=EnvironmentFile=/etc/aquifer/secrets.env \
-             printenv AQUIFER_CONFIG_STORE_S3_SECRET_KEY",
-        );
-        assert_eq!(read, SECRET);
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs root, systemd-nspawn, Ansible, kcat and librdkafka"]
-async fn three_empty_hosts_become_a_cluster_that_outlives_its_operators() {
-    let Some(dir) = in_own_namespaces() else {
-        return;
-    };
-    let mut hosts = Hosts::boot(&dir, 3).await;
-    let inventory = hosts.inventory(&variables(&stripped(&dir)));
-
-    played(&inventory, "site", &[]);
-    nobody_else_reads_the_secrets(&hosts);
-    each_host_writes_and_the_next_reads(&hosts, "first").await;
-
-    let began = starts(&hosts);
-    let again = played(&inventory, "site", &[]);
-    assert_eq!(changed(&again), [0, 0, 0], "a second run changes nothing:\n{again}");
-    assert_eq!(starts(&hosts), began, "and restarts nothing");
-
-    let bootstrap = hosts.bootstrap();
-    let mut load = Script::start(LOAD, &[&bootstrap, "load", "6", "0.005"]).await;
-    load.expect("going", LIMIT).await;
-    let led = leader(&hosts);
-    played(&inventory, "rolling_restart", &[]);
-    load.tell("enough").await;
-    load.finish(LIMIT).await;
-    let restarted = starts(&hosts);
-    assert!(restarted.iter().zip(&began).all(|(now, before)| now > before), "all began anew: {restarted:?}");
-    assert_eq!(restarted.iter().max(), Some(&restarted[led]), "who led, h{}, last: {restarted:?}", led + 1);
-
-    hosts.host(3).wipe().await;
-    let red = play(&inventory, "rolling_restart", &["-e", "aquifer_gate_limit_seconds=5"]);
-    let red = red.expect_err("a rolling restart with a host away is red");
-    assert!(red.contains("Every node is ready"), "{red}");
-    let two = |hosts: &Hosts| {
-        hosts.iter().take(2).map(|host| host.shell("systemctl show -P MainPID aquifer")).collect::<Vec<_>>()
-    };
-    let before = two(&hosts);
-    played(&inventory, "replace", &["-e", "aquifer_host=h3"]);
-    assert_eq!(two(&hosts), before, "the others were left alone");
-    each_host_writes_and_the_next_reads(&hosts, "first").await;
 }
 
 #[tokio::test]
@@ -341,19 +280,10 @@ fn the_collection_passes_ansible_lint() {
 }
 
 #[test]
-#[ignore = "needs systemd-analyze"]
-fn the_unit_is_clean_and_keeps_the_node_in() {
-    let unit = aquifer_deploy::collection().join("roles/install/files/aquifer.service");
-    let scratch = tempfile::tempdir().expect("a temporary directory");
-    // The program need not be installed here.
-    let text = fs::read_to_string(&unit).expect("the unit").replace("/usr/bin/aquifer", "/bin/true");
-    let copy = scratch.path().join("aquifer.service");
-    fs::write(&copy, text).expect("written");
-    let analyze = |arguments: &[&str]| Command::new("systemd-analyze").args(arguments).arg(&copy).output();
-    let verified = analyze(&["verify"]).expect("systemd-analyze is installed");
-    // Unknown keys are only warnings, so any output is a failure.
-    let said = String::from_utf8_lossy(&verified.stderr);
-    assert!(verified.status.success() && said.is_empty(), "{said}");
-    let secure = analyze(&["security", "--offline=true", "--threshold=15"]).expect("as before");
-    assert!(secure.status.success(), "exposure is over 1.5:\n{}", String::from_utf8_lossy(&secure.stdout));
+#[ignore = "needs Ansible"]
+fn the_collection_passes_its_unit_tests() {
+    let mut python = Command::new(Artifact::Ansible.path());
+    python.args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/collection_tests.py")]);
+    let output = python.env("PYTHONPATH", aquifer_deploy::collection()).output().expect("Python starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
