@@ -1,14 +1,16 @@
 """Tests of the collection's decisions that need no host. PYTHONPATH must name the collection's directory."""
 
 import unittest
+from collections import UserString
 from collections.abc import Sequence
 from typing import Any
 from unittest.mock import Mock
 
 from plugins.action.check_names import unknown
-from plugins.filter.inventory import internal_endpoints
+from plugins.filter.inventory import internal_endpoints, property_value
 from plugins.module_utils import conditions, files, restart, settings, trial
 from plugins.module_utils.files import CONFIG, SECRETS
+from plugins.modules.node import turn
 
 Found = tuple[str, int | None]
 
@@ -39,8 +41,22 @@ class AddedConditions(unittest.TestCase):
         )
         self.check([("node-down", 3)], [("node-down", 2)], [("node-down", 2)])
 
-    def test_after_an_earlier_release_only_the_restarted_node_is_judged(self) -> None:
+    def test_after_an_earlier_release_the_other_nodes_are_not_judged(self) -> None:
+        self.check(None, [("partitions-offline", None)], [("partitions-offline", None)])
         self.check(None, [("node-down", 3), ("store-unavailable", 1)], [("store-unavailable", 1)])
+
+    def test_a_stopped_link_does_not_hide_another(self) -> None:
+        old, new = ({"condition": "link-stopped", "node": 1, "message": link} for link in "ab")
+        self.assertEqual(conditions.added({"conditions": [old]}, {"conditions": [old, new]}, [1]), [new])
+
+
+class Order(unittest.TestCase):
+    def test_brokers_restart_between_the_followers_and_the_leader(self) -> None:
+        follower, broker, leader = (
+            turn(Mock(options={"process.roles": roles}, unready=list, leads_quorum=Mock(return_value=leads)))
+            for roles, leads in [("controller", False), ("broker", False), ("controller", True)]
+        )
+        self.assertTrue(follower < broker < leader)
 
 
 class Obstacles(unittest.TestCase):
@@ -89,6 +105,15 @@ class Inventory(unittest.TestCase):
         found = unknown({**variables, "a": [{"b": "{{ aquifer_user }}"}]}, ["aquifer_acls", "aquifer_users"])
         expected = {"aquifer_acl": "aquifer_acls", "aquifier_users": "aquifer_users", "aquifer_team": None}
         self.assertEqual(dict(found), expected)
+
+    def test_a_longer_name_is_no_spelling_mistake(self) -> None:
+        self.assertEqual(
+            dict(unknown({"aquifer_binary_url": ""}, ["aquifer_binary"])), {"aquifer_binary_url": None}
+        )
+
+    def test_a_value_from_the_vault_is_not_a_list_of_letters(self) -> None:
+        values = [UserString("key"), ["a", 1], True, 5, "a\\b"]
+        self.assertEqual(list(map(property_value, values)), ["key", "a,1", "true", "5", "a\\\\b"])
 
     def test_controllers_are_ordered_by_id(self) -> None:
         hosts = {"a": {"aquifer_node_id": "10"}, "b": {"aquifer_node_id": 9, "ansible_host": "2001:db8::1"}}

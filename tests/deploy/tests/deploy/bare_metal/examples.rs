@@ -106,6 +106,12 @@ async fn three_empty_hosts_become_a_cluster_that_restarts_only_as_announced() {
     assert!(TcpStream::connect((hosts.host(2).address(), 9645)).is_ok());
     assert!(installed(&hosts).iter().all(|files| files.contains("links/old.properties")));
 
+    changed.replacing("192.0.2.1:9'", "192.0.2.1:7'").refused(
+        "site",
+        &["--limit", "broker-1*"],
+        &["skip_checks=links"],
+    );
+
     // The running nodes lose the store, which must not prevent the remedy.
     minio.add_user("aquifer", "hush-rotated", POLICY);
     let leads = |number: &usize| hosts.host(*number).shell(METRICS).contains("\naquifer_quorum_leader 1\n");
@@ -124,6 +130,10 @@ async fn a_mistake_is_rejected_or_rolled_back() {
     let Some(dir) = in_own_namespaces() else { return };
     let mut hosts = Hosts::boot(&dir, 3).await;
     let (_minio, example) = on_minio(Artifact::Ansible, &dir, &hosts).await;
+    let example = example.replacing(
+        "secret_options:\n",
+        "secret_options:\n      store.journal.secret: hush-for-the-restore-points-of-this-test\n",
+    );
     example.played("site", &[]);
     let (clients, began, files) = (start_clients(&hosts).await, starts(&hosts), installed(&hosts));
 
@@ -136,17 +146,31 @@ async fn a_mistake_is_rejected_or_rolled_back() {
     let audited =
         example.with_option("num.partitions: 2").replacing("room-c }", "room-c, audit.log: /srv/audit/log }");
     audited.refused("site", &[], &["Nothing was installed", "Read-only file system"]);
-    let moved = example.replacing("aquifer/wal", "aquifer/new-wal");
-    moved.refused("site", &["--limit", "broker-1*"], &["the node's data is in /srv/nvme0/aquifer/wal"]);
+    let taken = example.with_option("http.listen: 127.0.0.1:22");
+    taken.refused("site", &["--limit", "broker-1*"], &["port 22 is in use"]);
+    let _ = hosts.host(1).shell("mkdir -p /srv/nvme0/kafka/logs");
+    let moved = example.replacing("aquifer/wal", "kafka");
+    moved.refused("site", &["--limit", "broker-1*"], &["the node's data has not moved"]);
+    assert_eq!(hosts.host(1).shell("stat -c %U /srv/nvme0/kafka/logs"), "root");
+    example.refused("uninstall", &["-eaquifer_host=broker-1*,broker-2*"], &["one at a time"]);
     assert_eq!((restarted(&hosts, &began), installed(&hosts)), (vec![], files.clone()));
 
     mistyped.refused("site", &["-eaquifer_skip_checks=store"], &["store-unavailable on node", RESTORED]);
     assert_eq!((restarted(&hosts, &began).len(), installed(&hosts)), (1, files.clone()));
 
+    let misdirected = example.with_option("advertised.listeners: 'PLAINTEXT://{{ ansible_host }}:9029'");
+    misdirected.refused("site", &["--limit", "broker-1*"], &["at its advertised address", RESTORED]);
+
     let began = starts(&hosts);
     example.write("files/broken", "#!/bin/sh\n[ $1 != serve ] || { echo a faulty release; exit 1; }\n");
     example.refused("upgrade", &["-eaquifer_binary=files/broken"], &["a faulty release", RESTORED]);
     assert_eq!((restarted(&hosts, &began).len(), installed(&hosts)), (1, files));
+
+    example.replacing("hush-for", "hush-fro").refused(
+        "site",
+        &["--limit", "broker-1*"],
+        &["skip_checks=journal-secret"],
+    );
 
     let plan = example.played("site", &["--check"]);
     assert!(!plan.contains("changed: ["), "the nodes use the inventory's settings again:\n{plan}");
@@ -159,13 +183,13 @@ async fn a_dead_first_host_is_replaced_by_a_new_one() {
     let Some(dir) = in_own_namespaces() else { return };
     let mut hosts = Hosts::boot(&dir, 4).await;
     let (_minio, example) = on_minio(Artifact::OldestAnsible, &dir, &hosts).await;
-    let example = example.with_variable("aquifer_users: [{ name: leaver, password: hush }]");
-    example.played("site", &[]);
+    let example = example.with_variable("aquifer_users: [{ name: leaver, password: \"hush\\n\" }]");
+    assert!(example.played("site", &[]).contains("the password of leaver ends with a line break"));
     let clients = start_clients(&hosts).await;
     assert!(hosts.host(2).shell("aquifer user list").contains("leaver"));
     hosts.host(1).power_off().await;
 
-    let example = example.replacing("password: hush", "absent: true");
+    let example = example.replacing("password: \"hush\\n\"", "absent: true");
     example.played("access", &[]);
     assert!(!hosts.host(2).shell("aquifer user list").contains("leaver"));
     let (began, files) = (starts(&hosts), installed(&hosts));

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use aquifer_deploy::{Hosts, in_own_namespaces};
+use aquifer_deploy::{Hosts, in_own_namespaces, play};
 
 use super::{played, stripped, variables};
 
@@ -59,11 +59,22 @@ async fn the_unit_outlasts_a_late_disk_and_late_dns_but_not_an_invalid_option() 
         .shell("echo wal.sise=1 >>/etc/aquifer/aquifer.properties && systemctl restart --no-block aquifer");
     until("systemctl -q is-failed aquifer");
 
+    let before = host.shell("cksum /usr/bin/aquifer /etc/aquifer/*");
+    fs::write(dir.join("stuck"), "#!/bin/sh\n[ $1 != serve ] || exec sleep 600\n").expect("written");
+    let stuck = play(&inventory, "upgrade", &["-eaquifer_binary=stuck", "-eaquifer_start_limit_seconds=2"]);
+    assert!(stuck.expect_err("the node is never ready").contains("The previous files were restored"));
+    assert_eq!(host.shell("cksum /usr/bin/aquifer /etc/aquifer/*"), before);
+
+    let moved = ["-e", r#"{"aquifer_host_options": {"wal.dir": "/var/lib/aquifer/new"}}"#];
+    let _ = host.shell("cd /var/lib/aquifer && mkdir new && mv wal new");
+    assert!(play(&inventory, "site", &moved).expect_err("the WAL is in new/wal").contains("data-location"));
+    let _ = host.shell("cd /var/lib/aquifer && mv new/wal . && mv -T wal new");
+
     // After a new installation of the system, the data has another owner, the name is a loopback address, and IPv6 is disabled.
     let _ = host.shell(
         "chown -R 4711 /var/lib/aquifer && sed -i 's/.* late/127.0.1.1 late/' /etc/hosts \
          && printf '[Service]\\nRestrictAddressFamilies=~AF_INET6' >/etc/systemd/system/aquifer.service.d/ipv4.conf",
     );
-    played(&inventory, "site", &[]);
+    played(&inventory, "site", &moved);
     assert!(std::net::TcpStream::connect(host.kafka()).is_ok());
 }

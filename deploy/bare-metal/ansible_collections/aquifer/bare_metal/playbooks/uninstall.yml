@@ -34,6 +34,14 @@
         - groups['aquifer'] | default([]) | difference(ansible_play_hosts_all) | length > 0
         - not aquifer_accept_loss | default(false) | bool
       block:
+        - name: Require that no other node stops at the same time
+          ansible.builtin.assert:
+            that: >-
+              ansible_play_hosts_all | map('extract', hostvars) | map(attribute='uninstall_before.status.ActiveState', default='')
+              | select('eq', 'active') | list | length == 1
+            fail_msg: Several running nodes may not be safe to stop together, so uninstall one at a time
+            quiet: true
+
         - name: Query whether the node is safe to stop
           aquifer.bare_metal.health:
             safe_to_stop: ["{{ aquifer_node_id }}"]

@@ -32,6 +32,8 @@ def unknown(variables: Mapping[str, object], known: list[str]) -> Iterator[tuple
         first, _, ending = name.lower().replace("-", "_").partition("_")
         if get_close_matches(f"{first}_", [PREFIX], cutoff=SIMILARITY):
             similar = get_close_matches(ending, endings, cutoff=SIMILARITY)
+            # A further word, as in aquifer_binary_url, is no spelling mistake.
+            similar = [it for it in similar if not ending.startswith(f"{it}_")]
             yield name, PREFIX + similar[0] if similar else None
 
 
@@ -45,4 +47,5 @@ class ActionModule(ActionBase):
                 errors.append(f"The variable {name} is unknown. Did you mean {meant}?")
             else:
                 Display().warning(f"The variable {name} is unknown to aquifer.bare_metal, and has no effect.")
-        return {"failed": True, "msg": "\n".join(errors)} if errors else {}
+        advice = "If the site uses such a variable itself, add variable-names to aquifer_skip_checks."
+        return {"failed": True, "msg": "\n".join([*errors, advice])} if errors else {}

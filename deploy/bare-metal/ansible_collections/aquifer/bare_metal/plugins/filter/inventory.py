@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -51,6 +52,19 @@ def listener_list(listeners: Iterable[Mapping[str, Any]], address: str, unbound:
     return ",".join(entries)
 
 
+def property_value(value: object) -> str:
+    """A value in a properties file, whose escapes are those of JSON."""
+    if isinstance(value, (list, tuple)):
+        value = ",".join(map(str, value))
+    elif value is None or isinstance(value, (bool, dict)):
+        value = json.dumps(value)
+    # Before version 2.19, a value from ansible-vault is not a string.
+    return json.dumps(str(value))[1:-1]
+
+
 class FilterModule:
     def filters(self) -> dict[str, object]:
-        return {it.__name__: it for it in (site_path, with_role, internal_endpoints, listener_list)}
+        return {
+            it.__name__: it
+            for it in (site_path, with_role, internal_endpoints, listener_list, property_value)
+        }

@@ -1,14 +1,15 @@
 """The difference between a host's installation and the inventory."""
 
 import os
+from pathlib import Path
 from typing import Dict, List
 
 from . import files, package, settings, system
 from .files import BINARY, CONFIG, CONFIG_DIR, LOCAL_UNIT, MANIFEST, PACKAGED_UNIT, SECRETS, Files
 from .system import UNIT, NodeError, require
 
-# An entry that shows that a node has used the directory.
-DATA = {"wal.dir": "disk.id", "metadata.dir": "log"}
+# Each data directory, the role that needs it, and a file that shows that a node has used it.
+DATA = [("wal.dir", "broker", "disk.id"), ("metadata.dir", "controller", "log/db")]
 
 
 class Change:
@@ -19,7 +20,8 @@ class Change:
         self.options = settings.options(wanted.get(CONFIG) or files.read(CONFIG))
         # The operator may have installed the files that these options name by other means.
         named = [value for name, value in self.options.items() if name.startswith(("store.", "ldap."))]
-        named = [path for path in named if path.startswith(f"{CONFIG_DIR}/") and os.path.isfile(path)]
+        places = [Path(value) for value in named if value.startswith(f"{CONFIG_DIR}/")]
+        named = [str(path) for place in places for path in [place, *place.glob("*.xml")] if path.is_file()]
         paths = sorted({BINARY, CONFIG, SECRETS, LOCAL_UNIT, PACKAGED_UNIT, *named, *wanted})
 
         self.before: Files = {path: files.read(path) for path in paths}
@@ -44,21 +46,28 @@ class Change:
     def require_same_data(self) -> None:
         """Refuses options with which the node would not find its data."""
         old, new = self.running.get(CONFIG) or settings.options(self.before[CONFIG]), self.options
-        for option, entry in DATA.items():
-            if option not in old or option not in new or not os.path.exists(f"{old[option]}/{entry}"):
+        for option, role, entry in DATA:
+            if not all(option in it and role in it.get("process.roles", role) for it in (old, new)):
                 continue
-            if old.get("node.id", new.get("node.id")) != new.get("node.id"):
+            has_data = os.path.exists(f"{old[option]}/{entry}")
+            if has_data and old.get("node.id", new.get("node.id")) != new.get("node.id"):
                 raise NodeError(
                     f"{old[option]} holds the data of node {old['node.id']}. Correct aquifer_node_id, or "
                     "decommission and uninstall that node first. Nothing was installed"
                 )
+            is_same = os.path.realpath(old[option]) == os.path.realpath(new[option])
             is_moved = not self.has_process and os.path.exists(f"{new[option]}/{entry}")
-            if os.path.realpath(old[option]) != os.path.realpath(new[option]) and not is_moved:
+            if (has_data or self._is_deployed()) and not is_same and not is_moved:
                 raise NodeError(
-                    f"{option} would change, but the node's data is in {old[option]}. On one host at a "
-                    f"time, stop the node, move the contents to {new[option]}, and run site with --limit. "
-                    "Nothing was installed"
+                    f"{option} would change, but the node's data has not moved. On one host at a time, stop "
+                    f"the node, run `mv -T {old[option]} {new[option]}`, check that {new[option]}/{entry} "
+                    "exists, and run site with --limit. If the data is lost, add "
+                    "-e aquifer_skip_checks=data-location. Nothing was installed"
                 )
+
+    def _is_deployed(self) -> bool:
+        """Whether the configuration is neither the package's sample nor written by hand."""
+        return files.text(self.before[CONFIG]).startswith("# Written by Ansible")
 
     def install(self) -> None:
         self._write({path: self.after[path] for path in self.paths})
@@ -85,10 +94,10 @@ class Change:
     def diff(self) -> List[Dict[str, str]]:
         """The output of --diff. Only the options and the units are known to contain no secret."""
         found = []
-        for path in self.paths:
+        for path in sorted(set(self.paths) - {MANIFEST}):
             old, new = self.before[path], self.after[path]
             # A configuration that was written by hand may contain secrets.
-            is_public = path == CONFIG and (not old or files.text(old).startswith("# Written by Ansible"))
+            is_public = path == CONFIG and (not old or self._is_deployed())
             if (is_public or "/systemd/" in path) and files.text(old) != files.text(new):
                 texts = {"before": files.text(old), "after": files.text(new)}
                 found.append(dict(texts, before_header=path, after_header=path))

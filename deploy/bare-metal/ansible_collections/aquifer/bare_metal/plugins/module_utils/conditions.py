@@ -34,7 +34,7 @@ def added(before: Optional[Report], now: Optional[Report], restarted: Iterable[i
     if now is None:
         return []
     if before is None:
-        return [it for it in now["conditions"] if it["node"] in restarted]
+        return [it for it in now["conditions"] if it["node"] in [None, *restarted]]
     known = {_identity(it) for it in before["conditions"]}
     known |= OF_OUTAGE if named(now, {"store-unavailable"}) else set()
     new = [it for it in now["conditions"] if _identity(it) not in known]
@@ -50,5 +50,7 @@ def _identity(condition: Condition) -> str:
     name, node = str(condition["condition"]), condition["node"]
     if name in DOWN | NOT_READY:
         return f"unavailable {node}"
+    if name == "link-stopped":
+        return str(condition["message"])
     # The other conditions move from node to node with the partitions.
     return f"{name} {node}" if name in LOCAL else name

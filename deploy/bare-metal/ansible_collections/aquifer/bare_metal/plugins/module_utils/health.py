@@ -3,6 +3,8 @@
 import base64
 import http.client
 import json
+import re
+import socket
 import ssl
 import time
 from pathlib import Path
@@ -13,6 +15,7 @@ from .files import BINARY
 from .system import Output
 
 QUERY_SECONDS = 30
+CONNECT_SECONDS = 3
 POLL_SECONDS = 0.5
 # Exit codes of `aquifer`.
 UNKNOWN_COMMAND = 2
@@ -42,6 +45,19 @@ class Node:
         status, body = self._get("/readyz") if state == "active" else (0, f"its unit is {state}")
         return [] if status == 200 else [f"the node is not ready: {body}"]
 
+    def listener_errors(self) -> Dict[str, str]:
+        """For each listener, why this host cannot connect to its advertised address, or an empty string."""
+        entries = f"{self.options.get('listeners', '')},{self.options.get('advertised.listeners', '')}"
+        found = re.findall(r"(\w+)://\[?([^],]*)]?:([0-9]+)", entries)
+        errors = {}
+        for name, (host, port) in {name.upper(): (host, port) for name, host, port in found}.items():
+            try:
+                socket.create_connection((host or "localhost", int(port)), CONNECT_SECONDS).close()
+                errors[name] = ""
+            except OSError as error:
+                errors[name] = f"{name}://{host}:{port}: {error}"
+        return errors
+
     def leads_quorum(self) -> bool:
         return "aquifer_quorum_leader 1" in self._get("/metrics")[1].splitlines()
 
@@ -65,8 +81,8 @@ class Node:
         return {"conditions": [silent], "not_checked": ["the other nodes"]}
 
     def _command(self, *arguments: str) -> Output:
-        socket = f"--socket={self.options.get('metadata.dir')}/admin.sock"
-        return system.run(BINARY, "node", *arguments, socket, "--format=json", timeout=QUERY_SECONDS)
+        admin = f"--socket={self.options.get('metadata.dir')}/admin.sock"
+        return system.run(BINARY, "node", *arguments, admin, "--format=json", timeout=QUERY_SECONDS)
 
     def _get(self, path: str) -> Tuple[int, str]:
         """Unlike urllib, http.client ignores the proxy in the environment."""

@@ -41,13 +41,10 @@ def start(change: Change, rollout: Rollout) -> None:
     try:
         change.install()
         _start(change, rollout)
-    except StillStarting as error:
-        raise NodeError(
-            f"{error}\nThe node keeps waiting. Run the playbook again when it is ready."
-        ) from None
     except (NodeError, OSError) as error:
-        if not change.paths:
-            raise
+        # A new node may only be waiting for the others, and has no better files to return to.
+        if not change.paths or (isinstance(error, StillStarting) and not change.before[files.CONFIG]):
+            raise NodeError(f"{error}\nCorrect the inventory or the host, and run site again.") from None
         _stop()
         change.revert()
         raise NodeError(f"{error}\nThe previous files were restored, and the node is stopped.") from None
@@ -63,11 +60,14 @@ def restart(change: Change, rollout: Rollout) -> None:
         raise NodeError(_listed("The node was not restarted, and its files are unchanged:", found))
     before = node.report()
     stoppable = [other for other in rollout.nodes if not node.stop_obstacles(other)]
+    reachable = [name for name, error in node.listener_errors().items() if not error]
     # The node hands over its partitions, uploads its WAL, and transfers the leadership of the quorum.
     _stop()
     try:
         change.install()
         _start(change, rollout)
+        if "advertised-listeners" not in rollout.skip_checks:
+            _require_listeners(reachable)
         _observe(before, stoppable, rollout)
     except (NodeError, OSError) as error:
         raise NodeError(f"{error}\n{_roll_back(change, rollout)}") from None
@@ -125,6 +125,17 @@ def _start(change: Change, rollout: Rollout) -> None:
             f"After {rollout.start_seconds} s, {found[0]}. The end of its log:\n{system.last_log_lines()}"
         )
     settings.record(settings.read_at_start({path: files.read(path) for path in change.after}))
+
+
+def _require_listeners(names: List[str]) -> None:
+    """The nodes do not use each other's client listeners, so no condition shows a wrong address."""
+    node = Node()
+    found = health.wait(OBSERVE_SECONDS, lambda: [it for it in map(node.listener_errors().get, names) if it])
+    if found:
+        advice = "\nIf only the clients can reach it, add -e aquifer_skip_checks=advertised-listeners"
+        raise NodeError(
+            _listed("A listener is no longer reachable at its advertised address:", found) + advice
+        )
 
 
 def _observe(before: Optional[Report], stoppable: List[int], rollout: Rollout) -> None:

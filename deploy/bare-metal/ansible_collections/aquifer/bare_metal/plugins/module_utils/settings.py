@@ -36,7 +36,7 @@ def of_file(path: str, file: Optional[File]) -> Dict[str, str]:
         variables = re.findall(
             r"""^[ \t]*(\w+)=("(?:\\.|[^"\\])*"|'[^']*'|.*)""", files.text(file), re.MULTILINE
         )
-        return {name: files.digest(value.encode()) for name, value in variables}
+        return {_option_name(name): files.digest(value.encode()) for name, value in variables}
     return {path: file.digest}
 
 
@@ -75,6 +75,11 @@ def differences(current: Settings, wanted: Settings) -> List[str]:
 def record(current: Settings) -> None:
     content = json.dumps({system.unit()["InvocationID"]: {**_recorded(), **current}})
     files.write(RECORD, files.new(SECRETS, content.encode()))
+
+
+def _option_name(variable: str) -> str:
+    _, prefix, name = variable.partition("AQUIFER_CONFIG_")
+    return name.lower().replace("_", ".").replace("...", "-").replace("..", "_") if prefix else variable
 
 
 def _recorded() -> Settings:

@@ -59,4 +59,4 @@ def start_time() -> float:
 
 
 def last_log_lines() -> str:
-    return run("journalctl", f"--unit={UNIT}", "--lines=20", "--no-pager", "--output=cat").stdout
+    return run("journalctl", f"_SYSTEMD_UNIT={UNIT}", "--lines=10", "--no-pager", "--output=cat").stdout

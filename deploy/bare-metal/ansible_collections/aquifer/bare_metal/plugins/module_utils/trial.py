@@ -20,6 +20,7 @@ SERVICES = ("store", "directory", "identity-provider", "links")
 # /run and /var may be mounted with noexec.
 NEW_BINARY = "/usr/bin/aquifer-trial"
 LIMIT_SECONDS = 180
+JOURNAL_SECRET = "store.journal.secret"
 # These settings would act on the node, or belong to a service that keeps running.
 NOT_COPIED = re.compile(
     "Exec(St|Reload|Condition)|Type|Restart|Timeout|Watchdog|Standard|PIDFile|RuntimeDirectory"
@@ -39,12 +40,26 @@ def service_settings(texts: Iterable[str]) -> List[str]:
     return lines
 
 
-def is_possible(change: Change) -> bool:
-    """Whether all that the trial needs exists. Check mode creates no user, directory or certificate."""
-    if any(file and (file.content is None or file.gid < 0) for file in change.after.values()):
-        return False
+def missing(change: Change) -> List[str]:
+    """The files and directories that the trial needs, and that check mode has not created."""
     writable = re.findall("(?m)^ReadWritePaths=(/[^ \n]*)", "\n".join(_unit_texts(change.after)))
-    return all(map(os.path.exists, [CONFIG_DIR, *writable]))
+    absent = [path for path in [CONFIG_DIR, *writable] if not os.path.exists(path)]
+    return absent or [path for path, file in change.after.items() if file and file.content is None]
+
+
+def reject_new_warnings(warnings: List[str], change: Change, skipped: List[str]) -> None:
+    """A retired source or an old restore point is harmless, unless this run has changed the setting."""
+    edited = [os.path.basename(path) for path in change.paths if change.before[path]]
+    for warning in warnings:
+        if warning.startswith("warning: links: ") and os.path.basename(warning) in edited:
+            check = "links"
+        elif JOURNAL_SECRET in warning and JOURNAL_SECRET in change.reasons:
+            check = "journal-secret"
+        else:
+            continue
+        if check not in skipped:
+            advice = f"If the change is intended, add -e aquifer_skip_checks={check}"
+            raise NodeError(f"A changed setting does not work. Nothing was installed.\n{warning}\n{advice}")
 
 
 def perform(change: Change, skipped: List[str]) -> List[str]:
@@ -84,7 +99,7 @@ def perform(change: Change, skipped: List[str]) -> List[str]:
     output = output or run("journalctl", f"--unit={name}", "--no-pager", "--output=cat").stdout
     failed = [service for service in SERVICES if re.search(f"(?m)^[ -]*{service}: ", output)]
     if failed:
-        output += "\nIf the settings are right and the service is down, add -e aquifer_skip_checks="
+        output += "\nCorrect the inventory. Only if the service itself is down, add -e aquifer_skip_checks="
         output += ",".join(failed)
     raise NodeError(f"The node cannot work with these settings. Nothing was installed.\n{output}")
 

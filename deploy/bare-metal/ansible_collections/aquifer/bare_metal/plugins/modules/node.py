@@ -33,6 +33,7 @@ options:
   files: {description: "The collection's files, with C(dest) and either C(src) or C(content).", type: list}
   site_files: {description: "The value of C(aquifer_files), if C(files) is set.", type: list}
   restart: {description: Whether to restart a node whose settings are unchanged., type: bool, default: false}
+  concurrent: {description: "Forbids a restart, because other hosts run this task too.", type: bool}
   rollout:
     description:
       - C(node_id), C(nodes) and C(brokers) have the ids in the inventory.
@@ -55,6 +56,7 @@ ARGUMENTS = {
     "program": {"type": "raw"},
     "files": {"type": "list", "elements": "dict", "options": FILE, "default": []},
     "restart": {"type": "bool", "default": False},
+    "concurrent": {"type": "bool", "default": False},
     "rollout": {"type": "dict", "options": ROLLOUT, "required": True},
 }
 # Keeps a new program between its trial and its installation.
@@ -90,9 +92,22 @@ def try_change(change: Change, rollout: Rollout, check_mode: bool) -> List[str]:
         change.require_same_data()
     if not change.paths and not change.reasons:
         return []
-    if check_mode and not trial.is_possible(change):
-        return ["the settings were not tried, because check mode creates nothing that the trial needs"]
-    return trial.perform(change, rollout.skip_checks)
+    missing = trial.missing(change) if check_mode else []
+    if missing:
+        return [f"the settings were not tried, because only a real run provides {', '.join(missing)}"]
+    warnings = trial.perform(change, rollout.skip_checks)
+    trial.reject_new_warnings(warnings, change, rollout.skip_checks)
+    return warnings
+
+
+def turn(node: Node) -> int:
+    """Nodes that do not serve restart first, and the leader of the quorum last."""
+    if node.unready():
+        return 1
+    # If the controllers' addresses change, a broker can start only after one of them has its new address.
+    if "controller" not in node.options.get("process.roles", "controller"):
+        return 3
+    return 4 if node.leads_quorum() else 2
 
 
 def converge(parameters: Dict[str, Any], check_mode: bool) -> Dict[str, Any]:
@@ -104,6 +119,8 @@ def converge(parameters: Dict[str, Any], check_mode: bool) -> Dict[str, Any]:
         action = "start"
     elif state != "installed" and (change.reasons or parameters["restart"]):
         action = "restart"
+    if action == "restart" and parameters["concurrent"]:
+        raise NodeError("The node has become ready with its old settings meanwhile. Run the playbook again")
     notes = [] if state == "started" else try_change(change, rollout, check_mode)
     result = {"node": rollout.node_id, "action": action}
 
@@ -111,9 +128,9 @@ def converge(parameters: Dict[str, Any], check_mode: bool) -> Dict[str, Any]:
         node = Node()
         if action == "restart" and check_mode:
             notes += [f"the restart would wait, because {it}" for it in restart.obstacles(node, rollout)]
-        # Nodes that do not serve come first, and the leader of the quorum last.
-        order = 0 if action != "restart" else 1 if node.unready() else 3 if node.leads_quorum() else 2
+        order = [turn(node) if action == "restart" else 0, rollout.node_id]
         subjects = {"restart": change.reasons, "install": change.paths}.get(action, [])
+        subjects = ["the package" if it in package.PATHS else it for it in subjects if it != files.MANIFEST]
         return dict(result, subjects=subjects, notes=notes, order=order)
     if not check_mode:
         if change.has_process:
@@ -141,6 +158,8 @@ def main() -> None:
     except ProgramNeeded:
         module.exit_json(program_needed=True)
     except (NodeError, OSError) as error:
+        # After an interrupted run, only the journal has the result.
+        module.log(str(error))
         module.fail_json(msg=str(error))
 
 

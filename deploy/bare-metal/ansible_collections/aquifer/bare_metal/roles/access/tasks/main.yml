@@ -20,7 +20,7 @@
     argv: >-
       {{ ['/usr/bin/aquifer', 'access', 'apply', '-', '--format', 'json', '--config', aquifer_config_file]
          + (['--dry-run'] if ansible_check_mode else []) }}
-    stdin: "{{ {'users': aquifer_users, 'acls': aquifer_acls} | to_json }}"
+    stdin: "{{ {'users': aquifer_users, 'acls': aquifer_acls} | to_json(vault_to_text=true) }}"
   register: access_applied
   # The input contains passwords. The output does not, and the next task shows it.
   no_log: true
@@ -37,8 +37,19 @@
     fail_msg: >-
       {{ 'the nodes run a release without `aquifer access`: run the playbook upgrade first'
          if 'unrecognized subcommand' in access_applied.stderr else access_applied.stderr }}
-    success_msg: "{{ access_report.changes | default([]) + access_report.warnings | default([]) | map('regex_replace', '^', 'warning: ') | list }}"
+    success_msg: >-
+      {{ access_report.changes | default([]) | map('regex_replace', '^', 'without --check: ' if ansible_check_mode else '') | list
+         + access_report.warnings | default([]) | map('regex_replace', '^', 'warning: ') | list or 'no changes' }}
   vars:
     access_report: "{{ access_applied.stdout | default('{}', true) | from_json }}"
   run_once: true
   when: survey_live_host | length > 0
+
+# `ansible-vault encrypt_string` keeps the line break that ends its input.
+- name: Warn of passwords that end with a line break
+  ansible.builtin.debug:
+    msg: "warning: the password of {{ access_names | join(', ') }} ends with a line break, which clients would have to send too"
+  vars:
+    access_names: "{{ aquifer_users | selectattr('password', 'defined') | selectattr('password', 'search', '\\n$') | map(attribute='name') | list }}"
+  run_once: true
+  when: access_names | length > 0

@@ -46,7 +46,7 @@ argument_specs:
         description: >-
           The listeners for Kafka clients. For C(SSL) and C(SASL_SSL) each host gets a certificate. For C(SASL_SSL) and
           C(SASL_PLAINTEXT) clients authenticate with SCRAM. To change a running cluster, add the new listener, run C(site), move
-          the clients, and then remove the old listener.
+          the clients, and then remove the old listener. The default is one C(PLAINTEXT) listener.
         type: list
         elements: dict
         options:
@@ -69,7 +69,9 @@ argument_specs:
           C(aquifer certs) creates a keystore, and clients must trust C(ca.pem) in C(aquifer_certs_dir).
         type: path
       aquifer_certificate_names:
-        description: The host names and addresses in this host's generated certificate. Include every name that clients connect to.
+        description: >-
+          The host names and addresses in this host's generated certificate. Include every name that clients connect to. The default
+          is the host's name in the inventory, and C(aquifer_address).
         type: list
         elements: str
       aquifer_users:
@@ -213,9 +215,8 @@ argument_specs:
         default: 5
       aquifer_skip_checks:
         description: >-
-          The checks that one run omits; set it with C(-e). C(store), C(directory), C(identity-provider) and C(links) are parts of
-          the trial. C(data-location) permits a new C(wal.dir), C(metadata.dir) or node id without the node's data. C(safe-to-stop)
-          permits restarts that interrupt clients. The name of a health condition permits a restart that adds it.
+          The checks that a run omits, such as C(store) during an outage. A check that fails prints its name, and
+          deploy/bare-metal/README.md lists all of them.
         type: list
         elements: str
         default: []

@@ -13,7 +13,8 @@
     program: "{{ install_program }}"
     files: "{{ install_files }}"
     site_files: "{{ install_site_files }}"
-    restart: "{{ install_restart }}"
+    restart: "{{ install_plan.action == 'restart' and install_restart }}"
+    concurrent: "{{ install_plan.action != 'restart' }}"
     rollout: >-
       {{ aquifer_rollout | combine({'restarted': install_earlier | map(attribute='node') | list,
                                     'last_health': install_earlier[-1].health | default(none)}) }}

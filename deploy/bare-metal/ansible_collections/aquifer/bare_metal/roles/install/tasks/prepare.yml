@@ -32,8 +32,9 @@
 - name: Give the node's existing data to the user
   ansible.builtin.command:
     argv: [chown, --recursive, "aquifer:aquifer", "{{ item }}"]
+    # A mistyped path may name the directory of another program.
+    removes: "{{ item }}/{{ 'log/db' if item == aquifer_effective_options['metadata.dir'] else 'disk.id' }}"
   loop: "{{ install_created.results | select('changed') | map(attribute='item') | select('in', aquifer_directories) | list }}"
-  changed_when: true
 
 - name: Create the configuration directory
   ansible.builtin.file:

@@ -32,7 +32,9 @@ echo "wal_fstype $(echo "$file_system" | awk '{ print $1 }')"
 echo "wal_free $(echo "$file_system" | awk '{ print $2 }')"
 echo "wal_mount $(echo "$file_system" | awk '{ print $3 }')"
 echo "state $(systemctl show --property=ActiveState --value aquifer.service)"
-echo "listening $(ss --listening --tcp --numeric --no-header | awk '{ sub(/.*:/, "", $4); print $4 }' | sort -un | tr '\n' ' ')"
+# The ports on which only other programs listen.
+echo "listening $(ss --listening --tcp --numeric --no-header --processes | awk -v own="pid=$(systemctl show --property=MainPID --value aquifer.service)," '
+  { sub(/.*:/, "", $4); is_own[$4] += index($0, own) } END { for (port in is_own) if (!is_own[port]) printf "%s ", port }')"
 echo "first_ephemeral $(awk '{ print $1 }' /proc/sys/net/ipv4/ip_local_port_range)"
 echo "clock_ahead $(($(date +%s) - $3))"
 # The output may be empty on a host that has just booted.

@@ -53,7 +53,7 @@ preflight_failures:
     say: >-
       {{ preflight_wal_place }}, which has {{ preflight_seen.wal_free | int | human_readable }} free, but the WAL needs
       {{ preflight_wal_sizes | join(' and ') }} (wal.size, wal.mirror.size): free more space, lower these options or move wal.dir
-  - when: "{{ preflight_seen.state in ['inactive', 'failed'] and preflight_taken | length > 0 }}"
+  - when: "{{ preflight_seen.state in ['active', 'inactive', 'failed'] and preflight_taken | length > 0 }}"
     say: "port {{ preflight_taken | join(' and ') }} is in use by another program: stop it, or choose another port"
 
 preflight_warnings:
