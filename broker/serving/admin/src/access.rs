@@ -93,7 +93,7 @@ pub struct Changes {
     /// One sentence for each change. Empty if the cluster already matches the file.
     pub changes: Vec<String>,
     /// The declared ACLs that probably have no effect, including those that already exist.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
