@@ -1,16 +1,19 @@
 """Tests of the collection's decisions that need no host. PYTHONPATH must name the collection's directory."""
 
+import tempfile
 import unittest
 from collections import UserString
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 from plugins.action.check_names import unknown
 from plugins.filter.inventory import internal_endpoints, property_value
-from plugins.module_utils import conditions, files, restart, settings, trial
+from plugins.module_utils import change, conditions, files, restart, settings, trial
 from plugins.module_utils.files import CONFIG, SECRETS
-from plugins.modules.node import turn
+from plugins.module_utils.system import NodeError
+from plugins.modules.node import converge, turn
 
 Found = tuple[str, int | None]
 
@@ -58,6 +61,12 @@ class Order(unittest.TestCase):
         )
         self.assertTrue(follower < broker < leader)
 
+    def test_a_node_that_became_ready_is_not_restarted_beside_others(self) -> None:
+        rollout = restart.Rollout(1, [1], [1], [], None, [], 0, 0)._asdict()
+        task = {"state": "started", "concurrent": True, "rollout": rollout, "program": None, "files": []}
+        with patch("plugins.modules.node.Change", return_value=Mock(was_active=True, reasons=["wal.size"])):
+            self.assertRaisesRegex(NodeError, "meanwhile", converge, task, check_mode=True)
+
 
 class Obstacles(unittest.TestCase):
     """Node 2 of four is safe to stop, and node 1 was healthy after its restart."""
@@ -92,6 +101,16 @@ class RestartReasons(unittest.TestCase):
         one, two, three = (f"{settings.CONTROLLERS}={it}" for it in ["a:1", "a:1,b:1", "c:1,b:1,a:1"])
         self.assertEqual(self.reasons(CONFIG, two, three), [])
         self.assertEqual(self.reasons(CONFIG, one, three), [settings.CONTROLLERS])
+
+    def test_hadoop_files_that_were_installed_by_hand_are_compared(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            site = Path(directory, "hadoop/core-site.xml")
+            site.parent.mkdir()
+            site.touch()
+            config = files.new(CONFIG, f"store.hdfs.config.dir={site.parent}".encode())
+            system = Mock(unit=lambda: {"ActiveState": "inactive", "UnitFileState": ""})
+            with patch.multiple(change, CONFIG_DIR=directory, system=system):
+                self.assertIn(str(site), change.Change({CONFIG: config}).running)
 
     def test_the_lines_of_a_secret_are_not_mistaken_for_names(self) -> None:
         self.assertEqual(self.reasons(SECRETS, 'KEY="a\\"\nb=\n"\nB="1"', 'KEY="a\\"\nc=\n"\nB="1"'), ["KEY"])
