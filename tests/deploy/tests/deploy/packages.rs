@@ -60,8 +60,6 @@ fn assert_has_collection(dir: &Path, examples: &str, collections: &str) {
     let script = format!(
         r#"exec 2>&1
         export ANSIBLE_HOME="$PWD/home" ANSIBLE_CONFIG=ansible.cfg
-        # The playbooks create groups of hosts while they run.
-        export ANSIBLE_HOST_PATTERN_MISMATCH=ignore
         cd {examples}
         [ -d ansible_collections ] || export ANSIBLE_COLLECTIONS_PATH={collections}
         source='{PACKAGES}/..'

@@ -5,7 +5,7 @@
   ansible.builtin.import_playbook: survey.yml
 
 - name: Restore the cluster from its object store
-  hosts: aquifer_reachable
+  hosts: "{{ 'aquifer_reachable' if 'aquifer_reachable' in groups else 'aquifer' }}"
   become: true
   gather_facts: false
   any_errors_fatal: true

@@ -2,7 +2,7 @@
 # Imported by other playbooks, which set the variables of the role install. All hosts try their new files first. Stopped nodes
 # then start together, and running nodes restart one at a time. The first failure ends the run.
 - name: Try the new settings, and start the stopped nodes
-  hosts: aquifer_reachable
+  hosts: "{{ 'aquifer_reachable' if 'aquifer_reachable' in groups else 'aquifer' }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -34,7 +34,7 @@
       changed_when: false
 
 - name: Restart one node at a time
-  hosts: aquifer_ordered
+  hosts: "{{ 'aquifer_ordered' if 'aquifer_ordered' in groups else 'aquifer' }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -47,7 +47,7 @@
       when: install_plan.action == 'restart'
 
 - name: Report the result
-  hosts: aquifer_reachable
+  hosts: "{{ 'aquifer_reachable' if 'aquifer_reachable' in groups else 'aquifer' }}"
   become: true
   gather_facts: false
   any_errors_fatal: true

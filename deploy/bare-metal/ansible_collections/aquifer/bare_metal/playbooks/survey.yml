@@ -1,5 +1,5 @@
 ---
-# Imported by other playbooks.
+# Imported by other playbooks. With --syntax-check and --list-hosts no task creates a group, so their plays use all hosts.
 - name: Find the reachable hosts
   hosts: aquifer
   become: true
