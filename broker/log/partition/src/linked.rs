@@ -9,18 +9,18 @@ use aquifer_image::{Image, LinkState, Topic};
 use aquifer_record::{BatchHeader, EndMarker, empty_batch, patch_offset_and_epoch};
 use aquifer_types::LogIndex;
 use bytes::{Bytes, BytesMut};
-use tokio::time::Instant;
 
 use crate::error::AppendError;
 use crate::partition::{Acks, AppendRequest, Appended, Partition};
 use crate::producers::Verdict;
 use crate::progress::TransactionStep;
-use crate::recent_rejections::is_recent;
 use crate::state::State;
 use crate::write::StampedBatch;
 
 /// The leader epoch of a filler in a log without epochs. With -1, the filler would stand for lost batches.
 const NO_EPOCH: i32 = -2;
+/// The limit of [`State::known_to_source`]. A producer that is forgotten has to retry at most once.
+const MAX_KNOWN_TO_SOURCE: usize = 10_000;
 
 /// What a partition knows of its topic's link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -232,17 +232,21 @@ impl Partition {
     /// source may not recognize after a revert.
     ///
     /// # Errors
-    /// The batch must not be forwarded. A source accepts any sequence from a producer that it does not know, so no batch may overtake
-    /// one that was rejected here.
+    /// The batch must not be forwarded. A source accepts any sequence from a producer that it does not know, and after a revert it
+    /// knows none. No batch may therefore overtake one that this leader or a former one has rejected.
     pub fn check_forward(&self, header: &BatchHeader) -> Result<Option<Appended>, AppendError> {
         let mut state = self.state();
         state.check_producer_id(header.producer_id)?;
-        if let Ok(Verdict::Duplicate(old)) = state.producers().check(header, aquifer_record::Origin::Client) {
-            state.refused_batches().forget_duplicate(header);
-            return Ok(Some(self.duplicate(&state, &old, Acks::All)));
-        }
-        let may_overtake = state.refused_at().is_some_and(|at| is_recent(at, Instant::now()))
-            && state.producers().begins_late(header);
+        let leaves_gap = match state.producers().check(header, aquifer_record::Origin::Client) {
+            Ok(Verdict::Duplicate(old)) => {
+                state.refused_batches().forget_duplicate(header);
+                return Ok(Some(self.duplicate(&state, &old, Acks::All)));
+            }
+            Ok(Verdict::Fresh) => state.producers().begins_late(header),
+            Err(error) => matches!(error, AppendError::OutOfOrderSequence { .. }),
+        };
+        // The gap may also be the lag of the copy. In that case, the producer retries this batch first.
+        let may_overtake = leaves_gap && !state.known_to_source.contains(&header.producer_id);
         let refused = state.refused_batches();
         if refused.precedes(header) || (may_overtake && refused.is_first_retry(header) != Some(true)) {
             refused.note(header, self.now_ms());
@@ -253,7 +257,14 @@ impl Partition {
     }
 
     /// Records that the source has decided on a forwarded batch, so that later batches need not wait for its retry.
-    pub fn note_forwarded(&self, header: &BatchHeader) {
-        self.state().refused_batches().forget_duplicate(header);
+    pub fn note_forwarded(&self, header: &BatchHeader, is_stored: bool) {
+        let mut state = self.state();
+        state.refused_batches().forget_duplicate(header);
+        if is_stored {
+            if state.known_to_source.len() >= MAX_KNOWN_TO_SOURCE {
+                state.known_to_source.pop_first();
+            }
+            state.known_to_source.insert(header.producer_id);
+        }
     }
 }

@@ -39,6 +39,8 @@ pub(crate) struct State {
     aborted_per_chunk: usize,
     pub(crate) budget: Budget,
     pub(crate) role: LinkRole,
+    /// The producers whose sequences the link's source checks, because it has stored a batch that this leader forwarded.
+    pub(crate) known_to_source: BTreeSet<i64>,
     /// The latest append of this process. The acknowledgement of a duplicate waits for it.
     last_lsn: Option<Lsn>,
     closed: bool,
@@ -89,6 +91,7 @@ impl State {
             aborted_per_chunk,
             budget: Budget::default(),
             role: LinkRole::default(),
+            known_to_source: BTreeSet::new(),
             last_lsn: None,
             closed: false,
             held: false,
@@ -193,6 +196,7 @@ impl State {
         self.leader_epoch = self.leader_epoch.max(leader_epoch);
         if !self.role.follows() {
             self.epochs.assign(self.leader_epoch, self.end);
+            self.known_to_source.clear();
         }
     }
 

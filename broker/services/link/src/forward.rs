@@ -272,7 +272,7 @@ async fn send_all(worker: &Worker, pending: &mut [Pending<'_>], acks: i16, limit
             {
                 partition.note_refusal(records);
             }
-            _ => partition.note_forwarded(header),
+            _ => partition.note_forwarded(header, is_stored(batch)),
         }
     }
 }

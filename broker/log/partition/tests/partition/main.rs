@@ -13,6 +13,7 @@ mod compaction_cost;
 mod deaths;
 mod durable_in_store;
 mod excerpts;
+mod forwarding;
 mod gaps;
 mod histories;
 mod idle;
