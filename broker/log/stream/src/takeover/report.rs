@@ -106,16 +106,21 @@ impl fmt::Display for Blocked {
             }
             Undecided::TooFew { .. } | Undecided::Short { .. } => {}
         }
-        f.write_str(". The affected records are in")?;
-        for (topic, partition, offset) in from.iter().take(NAMED) {
-            write!(f, " {topic}-{partition} from offset {offset},")?;
-        }
-        if from.len() > NAMED {
-            write!(f, " and {} more partitions,", from.len() - NAMED)?;
+        if from.is_empty() {
+            f.write_str(". The broker leads no partitions")?;
+        } else {
+            f.write_str(". The affected records are in")?;
+            for (topic, partition, offset) in from.iter().take(NAMED) {
+                write!(f, " {topic}-{partition} from offset {offset},")?;
+            }
+            if from.len() > NAMED {
+                write!(f, " and {} more partitions,", from.len() - NAMED)?;
+            }
+            f.write_str(" at most")?;
         }
         write!(
             f,
-            " at most. Start a node that has not responded, restore the disk of one of these nodes, or accept the loss of these records with `aquifer recover {owner} --accept-loss`"
+            ". Start a node that has not responded, restore the disk of one of these nodes, or accept the loss with `aquifer recover {owner} --accept-loss`"
         )
     }
 }

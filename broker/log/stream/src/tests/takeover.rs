@@ -355,6 +355,8 @@ async fn too_few_copies_block_a_takeover_and_the_report_names_what_is_waited_for
     let text = blocked.to_string();
     assert!(text.contains("orders-0 from offset 0,"), "{text}");
     assert!(text.contains("1 intact copies responded, but recovery requires 2"), "{text}");
+    let idle = crate::Blocked { from: Vec::new(), ..(**report).clone() }.to_string();
+    assert!(idle.contains(". The broker leads no partitions. Start a node"), "{idle}");
     assert_eq!(node.metadata.image().partition(owner.topic, 0).expect("exists").leader, Some(OWNER));
 
     let taken = recoverer.take_over(OWNER, Loss::Accepted).await.expect("what answers is taken");
