@@ -91,7 +91,20 @@ async fn until_told(cluster: &QuickstartCluster, asked: u16, about: u16, word: &
             return said;
         }
         let error = String::from_utf8_lossy(&output.stderr);
-        assert!(tokio::time::Instant::now() < deadline, "{said}{error}{}", cluster.node_log(asked));
+        assert!(tokio::time::Instant::now() < deadline, "{said}{error}{}", cluster.logged("aquifer: "));
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// Waits until the store has the objects of all takeovers, which are first written to the spools.
+async fn until_uploaded(cluster: &QuickstartCluster) {
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    loop {
+        let (code, said) = cluster.admin_command(1, &["store", "verify", "--format", "json"]).await;
+        if code == 0 && said.contains(r#""spooled_objects":0"#) {
+            return;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{said}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
@@ -131,6 +144,8 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
     let read = run_script("fill.py", &["read", &bootstrap, "kept", "0"], "read", LIMIT).await;
     assert_eq!(read, ["read 3000"], "the third node has copies of all of it");
 
+    // If node 2 had not registered by the time of the recovery, only the other two have spool replicas.
+    until_uploaded(&cluster).await;
     let _gone = lose_two_disks(&mut cluster).await;
     // Each starting node recovers its own segments. Either of them can accept the loss of the third node's
     // segments.
@@ -144,5 +159,7 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
         cluster.until_ready(node).await;
     }
     run_script("fill.py", &["write", &bootstrap, "later", "500", "100"], "written", LIMIT).await;
+    let read = run_script("fill.py", &["read", &bootstrap, "kept", "0"], "read", LIMIT).await;
+    assert_eq!(read, ["read 3000"], "the accepted loss does not include uploaded records");
     cluster.stop().await;
 }
