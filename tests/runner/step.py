@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 QUOTED_LINES = 25
+LEADING_LINES = 8
 POLL_SECONDS = 1
 IS_ROOT = os.getuid() == 0
 
@@ -111,6 +112,7 @@ class Step:
     skipped: bool = False
     seconds: float = 0
     notes: list[str] = field(default_factory=list)
+    causes: list[str] = field(default_factory=list)
     tests: list[Test] = field(default_factory=list)
 
     @property
@@ -146,14 +148,18 @@ class Step:
 
     def fail(self, subject: str, details: list[str]) -> None:
         self.failed = True
-        self.notes += [f"failed: {subject}", *(f"  {line[:500]}" for line in details if line.strip())]
+        self.causes += [f"failed: {subject}", *(f"  {line[:500]}" for line in details if line.strip())]
 
 
 def cause(output: str) -> list[str]:
-    """The first panic and the lines before it, which are often the last messages of a client."""
+    """The first panic and the end of the output, where a panic that quotes a log has the error."""
     lines = [line for line in output.split("\nstack backtrace:")[0].splitlines() if line.strip()]
     panic = next((number for number, line in enumerate(lines) if " panicked at " in line), None)
-    return lines[-QUOTED_LINES:] if panic is None else lines[max(panic - 3, 0) :][:QUOTED_LINES]
+    # The lines before a panic are often the last messages of a client.
+    lines = lines[-QUOTED_LINES:] if panic is None else lines[max(panic - 3, 0) :]
+    if len(lines) > QUOTED_LINES:
+        lines[LEADING_LINES : LEADING_LINES - QUOTED_LINES] = ["[...]"]
+    return lines
 
 
 def announce(text: str) -> None:

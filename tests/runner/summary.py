@@ -38,6 +38,10 @@ def summarize(run: Run) -> bool:
         failures.append(f"{unlisted} skipped that {ALLOWED_SKIPS} does not list")
     if run.interrupted.is_set():
         failures.append("the run was interrupted")
+    # A CI system may keep only the end of the output.
+    for step in run.steps:
+        if step.causes:
+            print(f"\n  {step.name}", *step.causes, sep="\n    ")
     if tests:
         passed = sum(test.passed for test in tests)
         print(f"\ntests: {passed} passed, {len(tests) - passed} failed")
