@@ -9,17 +9,19 @@ use aquifer_image::{Image, LinkState, Topic};
 use aquifer_record::{BatchHeader, EndMarker, empty_batch, patch_offset_and_epoch};
 use aquifer_types::LogIndex;
 use bytes::{Bytes, BytesMut};
+use tokio::time::Instant;
 
 use crate::error::AppendError;
 use crate::partition::{Acks, AppendRequest, Appended, Partition};
 use crate::producers::Verdict;
 use crate::progress::TransactionStep;
+use crate::recent_rejections::is_recent;
 use crate::state::State;
 use crate::write::StampedBatch;
 
 /// The leader epoch of a filler in a log without epochs. With -1, the filler would stand for lost batches.
 const NO_EPOCH: i32 = -2;
-/// The limit of [`State::known_to_source`]. A producer that is forgotten has to retry at most once.
+/// The limit of [`State::known_to_source`]. A producer that is forgotten may have to retry a batch.
 const MAX_KNOWN_TO_SOURCE: usize = 10_000;
 
 /// What a partition knows of its topic's link.
@@ -32,6 +34,8 @@ pub(crate) struct LinkRole {
     first_epoch: i32,
     /// Lower producer ids may also be the source's.
     pub(crate) earlier_producers: i64,
+    /// Whether the source may know the log's producers under other ids than those with which their batches are forwarded.
+    is_reverted: bool,
 }
 
 impl LinkRole {
@@ -42,6 +46,8 @@ impl LinkRole {
             state: topic.link_state(),
             first_epoch: link.map_or(0, |link| link.first_epoch.get()),
             earlier_producers: link.and_then(|it| image.link(&it.link)).map_or(0, |it| it.earlier_producers),
+            // Forwarding can resume before the partition has applied the end of the revert.
+            is_reverted: link.is_some_and(|link| link.reverts > 0 || link.state == LinkState::Reverting),
         }
     }
 
@@ -243,12 +249,15 @@ impl Partition {
                 return Ok(Some(self.duplicate(&state, &old, Acks::All)));
             }
             Ok(Verdict::Fresh) => state.producers().begins_late(header),
-            Err(error) => matches!(error, AppendError::OutOfOrderSequence { .. }),
+            Err(error) => state.role.is_reverted && matches!(error, AppendError::OutOfOrderSequence { .. }),
         };
-        // The gap may also be the lag of the copy. In that case, the producer retries this batch first.
-        let may_overtake = leaves_gap && !state.known_to_source.contains(&header.producer_id);
+        // A lagging copy also leaves a gap. Producers retry their oldest batch first, so a retry overtakes no other batch.
+        let behind_refused = state.refused_at().is_some_and(|at| is_recent(at, Instant::now()));
+        let may_overtake = leaves_gap
+            && !state.known_to_source.contains(&header.producer_id)
+            && state.check_skip(header, behind_refused).is_err();
         let refused = state.refused_batches();
-        if refused.precedes(header) || (may_overtake && refused.is_first_retry(header) != Some(true)) {
+        if refused.precedes(header) || may_overtake {
             refused.note(header, self.now_ms());
             let (producer_id, sequence) = (header.producer_id, header.base_sequence);
             return Err(AppendError::BehindRefused { producer_id, sequence });
@@ -256,7 +265,7 @@ impl Partition {
         Ok(None)
     }
 
-    /// Records that the source has decided on a forwarded batch, so that later batches need not wait for its retry.
+    /// Records that the source has stored or finally rejected a forwarded batch, so that later batches need not wait for its retry.
     pub fn note_forwarded(&self, header: &BatchHeader, is_stored: bool) {
         let mut state = self.state();
         state.refused_batches().forget_duplicate(header);

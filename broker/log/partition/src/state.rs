@@ -174,7 +174,11 @@ impl State {
     fn record(&mut self, header: &BatchHeader, marker: Option<(EndMarker, VerificationGuard)>, now_ms: i64) {
         self.budget.uncovered_bytes += header.size() as u64;
         self.budget.uncovered_batches += 1;
-        self.refused_batches.forget(header.producer_id);
+        // A copied batch can be older than the refused one.
+        match self.role.follows() && marker.is_none() {
+            true => self.refused_batches.forget_duplicate(header),
+            false => self.refused_batches.forget(header.producer_id),
+        }
         let Some((marker, at)) = marker else {
             if self.producers.record(header, now_ms) {
                 self.open.insert(header.base_offset);
@@ -323,7 +327,7 @@ impl State {
 
     /// A batch may skip sequences only as the first retry after a refusal. At its first attempt it may be overtaking a batch that was
     /// refused elsewhere, for example while the topic was deleted.
-    fn check_skip(&self, header: &BatchHeader, behind_refused: bool) -> Result<(), AppendError> {
+    pub(crate) fn check_skip(&self, header: &BatchHeader, behind_refused: bool) -> Result<(), AppendError> {
         let is_first = self.refused_batches.is_first_retry(header).unwrap_or(!behind_refused);
         if is_first { Ok(()) } else { Err(behind(header)) }
     }
@@ -461,6 +465,7 @@ impl State {
     pub(crate) fn expire_producers(&mut self, now_ms: i64, expiration_ms: i64) -> i64 {
         self.producers.expire(now_ms, expiration_ms);
         self.refused_batches.expire(now_ms, expiration_ms);
+        self.known_to_source.retain(|id| self.producers.get(*id).is_some());
         let appended = self.producers.iter().map(|(_, producer)| producer.appended_ms);
         appended.chain(self.producers.gap_ms).chain(self.refused_batches.oldest_ms()).fold(now_ms, i64::min)
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use aquifer_image::LinkState::{self, Draining, Fencing, Following, Returning, Reverting};
 use aquifer_image::{ChangeLink, FollowedTopic, LinkChange, LinkSettings, Selection, TopicStep};
-use aquifer_partition::{AppendError, Partition};
-use aquifer_record::BatchHeader;
+use aquifer_partition::{AppendError, Partition, PartitionsConfig};
+use aquifer_record::{BatchHeader, patch_offset_and_epoch};
 use aquifer_types::{LeaderEpoch, TopicId};
 use tokio::time::{sleep, timeout};
 
@@ -55,6 +55,12 @@ async fn advance(node: &Node, partition: &Partition, states: &[LinkState]) {
     }
 }
 
+fn copy(partition: &Partition, sequence: i32) {
+    let mut batch = numbered(PRODUCER, 0, sequence, &["a"]);
+    patch_offset_and_epoch(&mut batch, partition.log_end_offset(), 0);
+    partition.append_copy(BatchHeader::parse(&batch).unwrap(), batch.freeze(), 0).unwrap();
+}
+
 /// Offers batches with these sequences, and returns those that are forwarded. The source stores them, and the copy lags.
 fn forward(partition: &Partition, sequences: &[i32]) -> Vec<i32> {
     let is_forwarded = |sequence: &i32| {
@@ -75,8 +81,7 @@ async fn after_a_revert_no_batch_overtakes_one_that_a_former_leader_has_refused(
     let node = machine.start().await;
     let partition = following(&machine, &node).await;
     assert_eq!(forward(&partition, &[0]), [0]);
-    let copy = numbered(PRODUCER, 0, 0, &["a"]).freeze();
-    partition.append_copy(BatchHeader::parse(&copy).unwrap(), copy, 0).unwrap();
+    copy(&partition, 0);
     advance(&node, &partition, &[Fencing, Draining, Returning]).await;
     produce(&partition, numbered(PRODUCER, 0, 1, &["b"])).await.unwrap();
     advance(&node, &partition, &[Reverting, Following]).await;
@@ -96,5 +101,34 @@ async fn a_producer_that_is_ahead_of_the_copy_retries_only_once() {
     let machine = Machine::new(3).await;
     let node = machine.start().await;
     let partition = following(&machine, &node).await;
-    assert_eq!(forward(&partition, &[50, 51, 50, 51, 52]), [50, 51, 52]);
+    advance(&node, &partition, &[Fencing, Draining, Returning, Reverting, Following]).await;
+    assert!(forward(&partition, &[50, 51]).is_empty());
+    copy(&partition, 0);
+    assert_eq!(forward(&partition, &[50, 51, 52]), [50, 51, 52]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_revert_the_source_checks_a_copied_producer_until_it_expires() {
+    let (machine, interval) = (Machine::new(4).await, Duration::from_secs(1));
+    let config = PartitionsConfig { producer_expiry_interval: interval, ..PartitionsConfig::new(NODE) };
+    let node = machine.start_with(config).await;
+    let partition = following(&machine, &node).await;
+    copy(&partition, 0);
+    assert_eq!(forward(&partition, &[50]), [50]);
+    machine.hand.advance(2 * 86_400_000);
+    sleep(3 * interval).await;
+    assert_eq!(forward(&partition, &[52, 51, 52]), [51, 52]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn thousands_of_producers_that_retry_in_turn_all_continue() {
+    let machine = Machine::new(5).await;
+    let node = machine.start().await;
+    let partition = following(&machine, &node).await;
+    let header = |id| BatchHeader::parse(&numbered(id, 0, 50, &["a"])).unwrap();
+    let mut waiting: Vec<_> = (0..3_000).map(header).collect();
+    for _ in 0..2 {
+        waiting.retain(|it| partition.check_forward(it).map(|_| partition.note_forwarded(it, true)).is_err());
+    }
+    assert_eq!(waiting.len(), 0);
 }
