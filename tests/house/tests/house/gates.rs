@@ -67,7 +67,9 @@ failure=
 <system-err>the client has failed
 
 thread &apos;second&apos; panicked at second.rs:1:1:
-a record was lost</system-err>'
+a record was lost
+'$(seq 40)'
+the last error</system-err>'
 case $line in
   *--no-run*) mkdir -p target/debug && cp "$0" target/debug/aquifer-sim ;;
   "cargo test "*)
@@ -200,7 +202,8 @@ fn a_failed_test_leaves_evidence_that_later_runs_keep() {
     let sandbox = Sandbox::new("evidence");
     let run = sandbox.run(&["faults"], &[("FAIL", "-E")]);
     let cause = "the client has failed thread 'second' panicked at second.rs:1:1: a record was lost";
-    run.assert_ends_with(1, &["1 tests passed, 1 failed failed: faults kills::second", cause]);
+    run.assert_ends_with(1, &["1 tests passed, 1 failed", cause, "40 the last error evidence:"]);
+    run.assert_ends_with(1, &["0 skipped faults failed: faults kills::second"]);
     sandbox.run(&["faults"], &[]).assert_ends_with(0, &[]);
 
     let runs: Vec<_> = fs::read_dir(sandbox.0.join("target/evidence")).expect("exists").flatten().collect();
