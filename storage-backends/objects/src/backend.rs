@@ -27,7 +27,7 @@ pub(crate) use simulated::SimulatedBackend;
 
 use crate::directory::Directory;
 use crate::error::{AttemptError, ErrorKind};
-use crate::options::S3Encryption;
+use crate::probe::Check;
 use crate::store::{ObjectInfo, Priority};
 
 /// A store. Keys and ranges are checked by the caller.
@@ -69,25 +69,14 @@ pub(crate) trait Backend: Debug + Send + Sync {
         Ok(())
     }
 
-    /// For the probe: whether a conditional delete keeps the object if its condition is false. `None` if this
-    /// kind of store has no conditional deletes.
-    async fn deletes_conditionally(&self, _key: &str) -> Result<Option<bool>, AttemptError> {
+    /// Checks a property that only some kinds of store have. `None` if there is nothing to report.
+    async fn inspect(&self, _inspection: Inspection, _key: &str) -> Result<Option<Check>, AttemptError> {
         Ok(None)
     }
 
     /// The settings of the store's directory, if this kind of store reports them. The backend limits the time of the call.
     async fn directory(&self) -> Result<Option<Directory>, AttemptError> {
         Ok(None)
-    }
-
-    /// The server-side encryption that every upload requests.
-    fn requested_encryption(&self) -> S3Encryption {
-        S3Encryption::None
-    }
-
-    /// For the probe: the server-side encryption that the store reports for an object.
-    async fn reported_encryption(&self, _key: &str) -> Result<S3Encryption, AttemptError> {
-        Ok(S3Encryption::None)
     }
 
     /// Whether deleted objects leave old versions or delete markers; None if this kind of store has no versioning.
@@ -117,6 +106,35 @@ pub(crate) trait Session: Debug + Send + Sync {
 
     /// Removes what was uploaded.
     async fn abort(&self) -> Result<(), AttemptError>;
+}
+
+/// What [`Backend::inspect`] checks. Its key names an existing object, unless a variant says otherwise.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Inspection {
+    /// The key is unused.
+    Permissions,
+    Encryption,
+    /// The same, but only if the options request encryption.
+    RequestedEncryption,
+    Expiry,
+    Checksum,
+    /// Whether the store has rejected a request because of its size.
+    RequestSize,
+    /// This may delete the object.
+    ConditionalDelete,
+}
+
+impl Inspection {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Permissions => "permissions",
+            Self::Encryption | Self::RequestedEncryption => "encryption at rest",
+            Self::Expiry => "bucket rules: objects stay until they are deleted",
+            Self::Checksum => "checksum: a damaged upload is rejected",
+            Self::RequestSize => "size limit of requests",
+            Self::ConditionalDelete => "conditional delete (not used)",
+        }
+    }
 }
 
 /// What a read returned.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use futures::future::BoxFuture;
 
+use crate::backend::Inspection;
 use crate::probe::{Check, Outcome};
 use crate::store::Store;
 
@@ -92,11 +93,17 @@ impl Directory {
 }
 
 impl Store {
-    /// The settings of the store's directory or bucket that an operator should change. `None` if they cannot be queried.
-    pub fn warnings(&self) -> BoxFuture<'_, Option<Vec<String>>> {
+    /// The settings of the store's directory or bucket that an operator should change. `existing` is the key of a typical object.
+    /// `None` if the settings cannot be queried now.
+    pub fn warnings<'a>(&'a self, existing: &'a str) -> BoxFuture<'a, Option<Vec<String>>> {
         Box::pin(async move {
-            let keeps_versions = self.keeps_versions().await.transpose().ok()? == Some(true);
+            let keeps_versions = matches!(self.keeps_versions().await, Some(Ok(true)));
             let mut warnings = Vec::from_iter(keeps_versions.then(|| crate::VERSIONING_ADVICE.to_owned()));
+            if let Some(Check { outcome: Outcome::Fails(rule), .. }) =
+                self.inspect(Inspection::Expiry, existing).await
+            {
+                warnings.push(rule);
+            }
             if let Some(directory) = self.inner.backend.directory().await.ok()? {
                 warnings.extend(directory.permissions_warning().into_iter().chain(directory.codec_warning()));
             }

@@ -89,7 +89,7 @@ impl ErrorKind {
                 "check the credentials, this host's clock and the permissions on the bucket or directory"
             }
             ErrorKind::Untrusted => {
-                "set store.s3.ca.file to the PEM file of the CA that signed the certificate, and use a host name that the certificate lists"
+                "set store.s3.ca.file to a PEM file with the certificate or with the CA that signed it, and use a host name that the certificate lists"
             }
             ErrorKind::Full => "free or add space in the store, or raise the quota",
             ErrorKind::Truncated => "the object is damaged; restore it from a backup",
@@ -188,17 +188,41 @@ pub(crate) struct AttemptError {
     pub(crate) detail: String,
     /// The store accepted the write, and the transfer of its data failed or hung.
     pub(crate) in_transfer: bool,
+    /// The cause is known, and is not a lack of space.
+    pub(crate) is_not_full: bool,
 }
 
 impl AttemptError {
     /// A failure that certainly changed nothing.
     pub(crate) fn none(kind: ErrorKind, detail: impl Into<String>) -> Self {
-        Self { kind, effect: Effect::None, detail: first_line(detail.into()), in_transfer: false }
+        Self {
+            kind,
+            effect: Effect::None,
+            detail: first_line(detail.into()),
+            in_transfer: false,
+            is_not_full: false,
+        }
     }
 
     /// A failure that may have changed something.
     pub(crate) fn unknown(kind: ErrorKind, detail: impl Into<String>) -> Self {
-        Self { kind, effect: Effect::Unknown, detail: first_line(detail.into()), in_transfer: false }
+        Self { effect: Effect::Unknown, ..Self::none(kind, detail) }
+    }
+
+    /// Marks a failure that deleting data cannot end, such as a refused connection.
+    pub(crate) fn not_full(self) -> Self {
+        Self { is_not_full: true, ..self }
+    }
+
+    /// Whether a lack of space would explain this failure of a write.
+    pub(crate) fn may_be_full(&self) -> bool {
+        !self.is_not_full
+            && !matches!(self.kind, ErrorKind::Timeout | ErrorKind::Untrusted | ErrorKind::AlreadyExists)
+    }
+
+    /// Whether this is one of these HTTP responses, each a status and the start of an S3 error code.
+    pub(crate) fn has_response(&self, responses: &[&str]) -> bool {
+        responses.iter().any(|response| self.detail.starts_with(response))
     }
 
     /// Converts the failure to that of a read, which has no effect.

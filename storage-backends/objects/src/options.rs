@@ -84,8 +84,8 @@ options! {
         /// Whether requests use path-style URLs (`endpoint/bucket/key`), as self-hosted stores usually require, instead of
         /// virtual-hosted-style URLs (`bucket.endpoint/key`).
         pub path_style: bool = ours("store.s3.path.style", Kind::Bool).default("true"),
-        /// A PEM file with the private CA that signed the endpoint's certificate. It is trusted in addition to the system's CAs.
-        /// Default: the environment variable `AWS_CA_BUNDLE`.
+        /// A PEM file with the private CA that signed the endpoint's certificate, or with that certificate itself. It is trusted in
+        /// addition to the system's CAs. Default: the environment variable `AWS_CA_BUNDLE`.
         pub ca_file: Option<PathBuf> = ours("store.s3.ca.file", Kind::Text),
         /// Whether request signatures omit the SHA-256 hash of the payload, which accounts for most of an upload's CPU time. By
         /// default, they omit it if the store confirms a CRC-64 of each upload instead. With `true`, the store verifies nothing,

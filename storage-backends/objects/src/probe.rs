@@ -1,20 +1,28 @@
+//! Tests every operation that brokers rely on, and measures the store's speed.
+
+mod report;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::future::Future;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, LocalBoxFuture, join_all};
+use futures::future::{BoxFuture, LocalBoxFuture, join_all, try_join};
 use tokio::time::Instant;
 
-use crate::backend::UploadPlan;
+use crate::backend::{Inspection, UploadPlan};
 use crate::error::{ErrorKind, StoreError};
 use crate::metrics::StoreSnapshot;
-use crate::options::S3Encryption;
 use crate::store::{Priority, Store, VERSIONING_ADVICE};
+pub use report::{Check, Measurement, Outcome, ProbeReport};
 
 /// What the keys of a probe begin with; a random number follows.
 const PREFIX: &str = "aquifer-probe-";
+/// The key for a running broker's tests of the store. An object with this key is never needed.
+pub(crate) const SCRATCH_KEY: &str = "aquifer-probe-scratch";
+/// The size of the largest object that the probe writes in one request. Callers use a streaming upload for larger objects.
+pub const LARGEST_PUT_BYTES: usize = 50 * MIB;
 /// Writers that race for one key.
 const RACERS: usize = 8;
 /// Objects of the listing.
@@ -25,8 +33,8 @@ const DELETE: &str = "delete: immediate and idempotent";
 /// Why a store without a conditional PUT is usable.
 const NAMES_ARE_UNIQUE: &str =
     "Aquifer does not rely on it, because it never writes different objects with the same key";
-/// The timeout of the request for an object's encryption.
-const ENCRYPTION_LIMIT: Duration = Duration::from_secs(10);
+/// The timeout of an [`Inspection`].
+const INSPECTION_LIMIT: Duration = Duration::from_secs(10);
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 /// The measured workloads: name, object size, number of objects and concurrency.
@@ -36,96 +44,7 @@ const LOADS: [(&str, usize, usize, usize); 3] = [
     ("8 MiB, four at a time", 8 * MIB, 8, 4),
 ];
 
-/// What a store can and cannot do, and how fast it is from here.
-#[derive(Clone, Debug)]
-pub struct ProbeReport {
-    /// The store's URL.
-    pub url: String,
-    /// The checks, in order. If the first check fails, the others are skipped.
-    pub checks: Vec<Check>,
-    /// What was measured.
-    pub measurements: Vec<Measurement>,
-}
-
-/// One property of a store.
-#[derive(Clone, Debug)]
-pub struct Check {
-    /// What was tried.
-    pub name: String,
-    /// The result.
-    pub outcome: Outcome,
-}
-
-/// The result of a check.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The store behaves as expected.
-    Works,
-    /// An optional capability is missing. The text explains the consequence.
-    Limited(String),
-    /// Aquifer cannot use this store; with the reason.
-    Fails(String),
-}
-
-/// The speed of one workload.
-#[derive(Clone, Debug)]
-pub struct Measurement {
-    /// The workload: `put` or `get`, size and concurrency.
-    pub name: String,
-    /// How many requests.
-    pub requests: usize,
-    /// The median latency.
-    pub p50: Duration,
-    /// The maximum latency.
-    pub max: Duration,
-    /// The combined throughput, in millions of bytes per second.
-    pub megabytes_per_second: f64,
-}
-
-impl ProbeReport {
-    /// Whether Aquifer can keep its objects here.
-    pub fn usable(&self) -> bool {
-        !self.checks.iter().any(|check| matches!(check.outcome, Outcome::Fails(_)))
-    }
-}
-
-impl fmt::Display for ProbeReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "Store {}\n", self.url)?;
-        for check in &self.checks {
-            let (mark, detail) = match &check.outcome {
-                Outcome::Works => ("ok     ", ""),
-                Outcome::Limited(detail) => ("limited", detail.as_str()),
-                Outcome::Fails(detail) => ("FAILS  ", detail.as_str()),
-            };
-            writeln!(f, "  {mark}  {}", check.name)?;
-            if !detail.is_empty() {
-                writeln!(f, "           {detail}")?;
-            }
-        }
-        if !self.measurements.is_empty() {
-            writeln!(f, "\n  {:<28}{:>9}{:>12}{:>12}{:>10}", "", "requests", "p50", "max", "MB/s")?;
-        }
-        for m in &self.measurements {
-            let (p50, max) = (milliseconds(m.p50), milliseconds(m.max));
-            writeln!(
-                f,
-                "  {:<28}{:>9}{p50:>12}{max:>12}{:>10.1}",
-                m.name, m.requests, m.megabytes_per_second
-            )?;
-        }
-        match self.usable() {
-            true => write!(f, "\nAquifer can use this store."),
-            false => write!(f, "\nAquifer cannot use this store: see the checks marked FAILS above."),
-        }
-    }
-}
-
-fn milliseconds(duration: Duration) -> String {
-    format!("{:.1} ms", duration.as_secs_f64() * 1e3)
-}
-
-/// Checks and measures `store` under a dedicated prefix. Writes and reads about 80 MB, and removes its
+/// Checks and measures `store` under a dedicated prefix. Writes about 140 MB, and removes its
 /// objects afterwards.
 pub fn probe(store: &Store) -> LocalBoxFuture<'_, ProbeReport> {
     Box::pin(async move {
@@ -139,10 +58,15 @@ pub fn probe(store: &Store) -> LocalBoxFuture<'_, ProbeReport> {
             check(checks, "listing: complete and sorted", probe.listing()).await;
             check(checks, DELETE, probe.delete()).await;
             probe.versioning(checks).await;
-            probe.encryption(checks).await;
+            for inspection in [Inspection::Expiry, Inspection::Checksum, Inspection::Encryption] {
+                checks.extend(probe.inspect(inspection).await);
+            }
+            check(checks, format!("largest upload: {} MiB", LARGEST_PUT_BYTES / MIB), probe.largest_put())
+                .await;
+            checks.extend(probe.inspect(Inspection::RequestSize).await);
             check(checks, "streaming upload: atomic, and does not overwrite", probe.upload()).await;
             check(checks, "incomplete uploads: can be listed", probe.orphans()).await;
-            check(checks, "conditional delete (not used)", probe.conditional_delete()).await;
+            checks.extend(probe.inspect(Inspection::ConditionalDelete).await);
             for load in LOADS {
                 match probe.measure(load).await {
                     Ok(measured) => report.measurements.extend(measured),
@@ -161,7 +85,7 @@ pub fn probe(store: &Store) -> LocalBoxFuture<'_, ProbeReport> {
     })
 }
 
-/// The quick part of [`probe()`]: checks writes, conditional creation, reads and deletes.
+/// The quick part of [`probe()`]: checks permissions, writes, reads, deletes and the bucket's settings.
 pub fn try_out(store: &Store) -> BoxFuture<'_, ProbeReport> {
     Box::pin(async move {
         let probe = Probe::new(store);
@@ -171,13 +95,27 @@ pub fn try_out(store: &Store) -> BoxFuture<'_, ProbeReport> {
             check(checks, ONCE, probe.create_once()).await;
             check(checks, DELETE, probe.delete()).await;
             probe.versioning(checks).await;
-            if store.inner.backend.requested_encryption() != S3Encryption::None {
-                probe.encryption(checks).await;
-            }
+            // A rule must not block the restarts of an existing cluster.
+            checks.extend(probe.inspect(Inspection::Expiry).await.map(Check::tolerated));
+            checks.extend(probe.inspect(Inspection::RequestedEncryption).await);
         }
         probe.tidy_up(&mut report).await;
         report
     })
+}
+
+impl Store {
+    /// The requests are neither retried nor counted in the metrics, because denials are common.
+    pub(crate) async fn inspect(&self, inspection: Inspection, key: &str) -> Option<Check> {
+        let reason =
+            match tokio::time::timeout(INSPECTION_LIMIT, self.inner.backend.inspect(inspection, key)).await {
+                Ok(Ok(check)) => return check,
+                Ok(Err(failure)) => failure.detail,
+                Err(_) => "the request timed out".to_owned(),
+            };
+        let outcome = Outcome::Limited(format!("this could not be checked: {reason}"));
+        Some(Check { name: inspection.name().to_owned(), outcome })
+    }
 }
 
 /// Whether a probe wrote this object.
@@ -251,7 +189,7 @@ impl TicketLifetime {
 /// A check's result: `Ok(None)` for success, `Ok(Some)` for a limitation, and `Err` for a failure.
 type Finding = Result<Option<String>, String>;
 
-async fn check(checks: &mut Vec<Check>, name: &'static str, finding: impl Future<Output = Finding>) {
+async fn check(checks: &mut Vec<Check>, name: impl Into<String>, finding: impl Future<Output = Finding>) {
     let outcome = match Box::pin(finding).await {
         Ok(None) => Outcome::Works,
         Ok(Some(limit)) => Outcome::Limited(limit),
@@ -278,7 +216,16 @@ impl<'a> Probe<'a> {
             let left = TicketLifetime { end_ms, now_ms: store.inner.clock.wall_ms() };
             checks.push(Check { name: "Kerberos ticket".into(), outcome: left.outcome() });
         }
-        let written = self.write_first().await;
+        let written = match store.head_once(&self.key("first")).await {
+            // Report an unreachable store immediately, without retries.
+            Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => {
+                Err(text(error))
+            }
+            _ => {
+                checks.extend(store.inspect(Inspection::Permissions, &self.key("permissions")).await);
+                self.put("first", b"aquifer").await.map_err(text)
+            }
+        };
         // The write creates the directory, whose policy can explain a failed read.
         if written.is_ok() {
             checks.extend(store.directory_checks().await);
@@ -306,16 +253,6 @@ impl<'a> Probe<'a> {
         self.store.put_new(&self.key(name), vec![Bytes::from_static(bytes)]).await
     }
 
-    async fn write_first(&self) -> Result<(), String> {
-        // Report an unreachable store immediately, without retries.
-        if let Err(error) = self.store.head_once(&self.key("first")).await
-            && matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout)
-        {
-            return Err(text(error));
-        }
-        self.put("first", b"aquifer").await.map_err(text)
-    }
-
     async fn read_first(&self, written: Result<(), String>) -> Finding {
         written?;
         let read = self.store.get(&self.key("first")).await.map_err(text)?;
@@ -327,7 +264,9 @@ impl<'a> Probe<'a> {
         match self.put("once", b"second").await {
             Err(error) if error.kind == ErrorKind::AlreadyExists => {}
             Err(error) => return Err(text(error)),
-            Ok(()) => return Ok(Some(format!("the store ignores If-None-Match. {NAMES_ARE_UNIQUE}"))),
+            Ok(()) => {
+                return Ok(Some(format!("the store ignores or rejects If-None-Match. {NAMES_ARE_UNIQUE}")));
+            }
         }
         let read = self.store.get(&self.key("once")).await.map_err(text)?;
         ensure(&read[..] == b"first", "the object was overwritten")
@@ -353,7 +292,7 @@ impl<'a> Probe<'a> {
             Some(Ok(false)) => Outcome::Works,
             Some(Ok(true)) => Outcome::Limited(VERSIONING_ADVICE.to_owned()),
             Some(Err(error)) => Outcome::Limited(format!(
-                "could not determine whether the bucket has versioning enabled, which requires the s3:GetBucketVersioning permission ({} {})",
+                "could not determine whether the bucket has versioning enabled ({} {})",
                 error.kind.label(),
                 error.detail
             )),
@@ -361,34 +300,17 @@ impl<'a> Probe<'a> {
         checks.push(Check { name: "delete: frees the space".into(), outcome });
     }
 
-    /// Adds a check if encryption is requested, or if the store reports it. The store's disks cannot be inspected from here.
-    async fn encryption(&self, checks: &mut Vec<Check>) {
+    async fn inspect(&self, inspection: Inspection) -> Option<Check> {
         // The check of the conditional create has written this object.
-        let (backend, key) = (&self.store.inner.backend, self.key("once"));
-        let requested = backend.requested_encryption();
-        let reported = match tokio::time::timeout(ENCRYPTION_LIMIT, backend.reported_encryption(&key)).await {
-            Ok(reported) => reported.map_err(|failure| failure.detail),
-            Err(_) => Err("the request timed out".to_owned()),
-        };
-        let expected = match (requested, &reported) {
-            (S3Encryption::None, Ok(bucket_default)) => *bucket_default,
-            _ => requested,
-        };
-        let name = match expected {
-            S3Encryption::None => return,
-            S3Encryption::SseS3 => "encryption at rest: the store reports SSE-S3",
-            S3Encryption::SseKms => "encryption at rest: the store reports SSE-KMS",
-        };
-        let outcome = match reported {
-            Ok(reported) if reported == expected => Outcome::Works,
-            Ok(_) => Outcome::Fails(
-                "the store accepted an object, but does not report the requested encryption for it; enable \
-                 server-side encryption in the store, or change store.s3.encryption"
-                    .to_owned(),
-            ),
-            Err(reason) => Outcome::Limited(format!("the encryption could not be checked: {reason}")),
-        };
-        checks.push(Check { name: name.into(), outcome });
+        self.store.inspect(inspection, &self.key("once")).await
+    }
+
+    async fn largest_put(&self) -> Finding {
+        let (key, piece) = (self.key("largest"), Bytes::from(vec![0x5a; MIB]));
+        self.store.put_new(&key, vec![piece; LARGEST_PUT_BYTES / MIB]).await.map_err(text)?;
+        let size = self.store.head(&key).await.map_err(text)?.size;
+        self.store.delete(&key).await.map_err(text)?;
+        ensure(size == LARGEST_PUT_BYTES as u64, "the stored object has a different size")
     }
 
     async fn ranges(&self) -> Finding {
@@ -458,9 +380,10 @@ impl<'a> Probe<'a> {
         let inner = &self.store.inner;
         let plan = UploadPlan { expected_bytes: 0, failed_transfers: 0, priority: Priority::Foreground };
         let session = inner.backend.begin(&key, plan).await.map_err(|failure| failure.detail)?;
-        let all = inner.backend.orphans(None, i64::MAX).await.map_err(|failure| failure.detail)?;
-        let own = inner.backend.orphans(Some(&key), i64::MAX).await.map_err(|failure| failure.detail)?;
-        session.abort().await.map_err(|failure| failure.detail)?;
+        let listed =
+            try_join(inner.backend.orphans(None, i64::MAX), inner.backend.orphans(Some(&key), i64::MAX))
+                .await;
+        let (all, own) = session.abort().await.and(listed).map_err(|failure| failure.detail)?;
         match (all.iter().any(|orphan| orphan.key == key), own.is_empty()) {
             (true, _) => Ok(None),
             (false, false) => Ok(Some(
@@ -468,17 +391,6 @@ impl<'a> Probe<'a> {
                     .to_owned(),
             )),
             (false, true) => Ok(Some("the store keeps no incomplete uploads, or cannot list them".to_owned())),
-        }
-    }
-
-    async fn conditional_delete(&self) -> Finding {
-        match self.store.inner.backend.deletes_conditionally(&self.key("once")).await {
-            Ok(Some(true)) => Ok(None),
-            Ok(Some(false)) => {
-                Ok(Some("the store ignored If-Match and deleted the object. Aquifer does not rely on conditional deletes".to_owned()))
-            }
-            Ok(None) => Ok(Some("not supported by this type of store".to_owned())),
-            Err(failure) => Ok(Some(failure.detail)),
         }
     }
 

@@ -1,9 +1,9 @@
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aquifer_runtime::{Backoff, Random};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -11,6 +11,7 @@ use crate::error::{AttemptError, Effect, ErrorKind, StoreError};
 use crate::metrics::{Metrics, Operation};
 use crate::options::{RetryLimits, StoreOptions};
 use crate::pressure::Pressure;
+use crate::refusal::Refusals;
 
 /// The lowest rate at which a store may assemble or sync an object when its upload is completed.
 const COMPLETION_BYTES_PER_SECOND: u64 = 64 << 20;
@@ -20,8 +21,7 @@ const COMPLETION_BYTES_PER_SECOND: u64 = 64 << 20;
 pub(crate) struct Retrier {
     pub(crate) store: Arc<str>,
     pub(crate) metrics: Arc<Metrics>,
-    /// The number of attempts to write that have failed.
-    pub(crate) failed_writes: AtomicU64,
+    pub(crate) refusals: Mutex<Refusals>,
     pressure: Pressure,
     pub(crate) random: Random,
     retry: RetryLimits,
@@ -71,7 +71,7 @@ impl Retrier {
         Self {
             store,
             metrics,
-            failed_writes: AtomicU64::new(0),
+            refusals: Mutex::default(),
             pressure: Pressure::new(random.clone()),
             random,
             retry: options.retry,
@@ -169,8 +169,8 @@ impl Retrier {
         self.metrics.attempt(call.operation, took, result.as_ref().map(|_| payload).map_err(|f| f.kind));
         let is_write =
             matches!(call.operation, Operation::PutNew | Operation::UploadPart | Operation::Upload);
-        if is_write && result.is_err() {
-            self.failed_writes.fetch_add(1, Ordering::Relaxed);
+        if is_write && let Err(failure) = &result {
+            self.refusals.lock().attempt_failed(failure);
         }
         match &result {
             Ok(_) => self.pressure.succeeded(),

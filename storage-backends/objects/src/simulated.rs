@@ -27,6 +27,10 @@ pub struct StoreFaults {
     pub denied: bool,
     /// Every new object is rejected for lack of space.
     pub full: bool,
+    /// Every new object is rejected without a reason, as by a proxy in front of a full store.
+    pub rejects_writes: bool,
+    /// Every deletion is rejected, as by a read-only store.
+    pub rejects_deletions: bool,
     /// Rejected requests per 1000.
     pub refused_per_mille: u64,
     /// Requests per 1000 that take effect but get no response.
@@ -345,6 +349,12 @@ impl State {
             }
             Write::Put { .. } if self.faults.full => {
                 Err(AttemptError::none(ErrorKind::Full, "simulated quota"))
+            }
+            Write::Put { .. } if self.faults.rejects_writes => {
+                Err(AttemptError::none(ErrorKind::Unavailable, "simulated rejection"))
+            }
+            Write::Delete { .. } if self.faults.rejects_deletions => {
+                Err(AttemptError::none(ErrorKind::Unavailable, "simulated rejection"))
             }
             Write::Put { .. } if self.random.below(1000) < self.faults.lost_per_mille => Ok(()),
             Write::Put { key, mut bytes } => {

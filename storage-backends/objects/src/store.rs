@@ -1,14 +1,11 @@
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_checksum::Checksum;
 use aquifer_runtime::{Clock, Random};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
-use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::backend::{Backend, Orphan};
@@ -25,8 +22,6 @@ use crate::{key, metrics, probe};
 const COMPARE_BYTES: u64 = 1 << 20;
 /// About this many background transfers share the network, so each of them may be that much slower before it times out.
 const BACKGROUND_TRANSFERS: u64 = 16;
-/// A failed writer retries within seconds, so this long without a retry means that nothing is left to write.
-const REFUSAL_LASTS: Duration = Duration::from_secs(60);
 /// How long the store may take to say whether it keeps versions.
 const VERSIONING_LIMIT: Duration = Duration::from_secs(10);
 
@@ -51,8 +46,6 @@ pub(crate) struct Inner {
     background_uploads: ByteLimit,
     downloads: ByteLimit,
     pub(crate) clock: Clock,
-    /// The time and error of the last failed write. A successful write clears it.
-    refusal: Mutex<Option<(Instant, StoreError)>>,
 }
 
 /// Whether clients may be waiting for a transfer.
@@ -119,7 +112,6 @@ impl Store {
                 uploads: ByteLimit::new(options.upload_bytes_in_flight),
                 downloads: ByteLimit::new(options.download_bytes_in_flight),
                 clock,
-                refusal: Mutex::default(),
             }),
         }
     }
@@ -127,30 +119,6 @@ impl Store {
     /// The URL it was opened from, without credentials.
     pub fn url(&self) -> &str {
         &self.inner.attempts.store
-    }
-
-    /// The error of the most recent write, if it failed. A store can reject writes while other requests
-    /// succeed.
-    pub fn refusal(&self) -> Option<StoreError> {
-        let refusal = self.inner.refusal.lock();
-        refusal.as_ref().filter(|(at, _)| at.elapsed() < REFUSAL_LASTS).map(|(_, error)| error.clone())
-    }
-
-    /// The number of attempts to write that have failed since the store was opened. Background uploads do not count.
-    pub fn failed_writes(&self) -> u64 {
-        self.inner.attempts.failed_writes.load(Ordering::Relaxed)
-    }
-
-    /// Records the result of a write for [`Store::refusal`].
-    pub(crate) fn noted(&self, written: Result<(), StoreError>) -> Result<(), StoreError> {
-        let refusal = match &written {
-            Ok(()) => None,
-            // An existing key does not show whether the store accepts writes.
-            Err(error) if error.kind == ErrorKind::AlreadyExists => return written,
-            Err(error) => Some((Instant::now(), error.clone())),
-        };
-        *self.inner.refusal.lock() = refusal;
-        written
     }
 
     /// Creates the object `key` from the concatenated `parts`, or fails with [`ErrorKind::AlreadyExists`].
@@ -187,7 +155,7 @@ impl Store {
                 }
                 result => result,
             };
-            self.noted(written)
+            self.noted(written, bytes)
         })
     }
 
@@ -544,30 +512,4 @@ fn whole(bytes: Bytes, expected: u64, too_short: Option<String>) -> Result<Bytes
     }
     let detail = format!("received {} of {expected} bytes", bytes.len());
     Err(AttemptError::none(ErrorKind::Unavailable, detail))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_refusal_is_remembered_until_an_object_is_written_or_nobody_tries_any_more() {
-        let (clock, _) = Clock::simulated(0);
-        let store = crate::open("memory://", &StoreOptions::default(), clock, Random::seeded(1))
-            .await
-            .expect("opened");
-        let refused = |kind| {
-            let call = Call { operation: Operation::PutNew, key: "a", bytes: 0, repeat: RetryPolicy::Never };
-            let _ = store.noted(Err(store.inner.attempts.error(call, 1, AttemptError::none(kind, "no"))));
-            store.refusal().map(|refusal| refusal.kind)
-        };
-        assert_eq!(refused(ErrorKind::AlreadyExists), None);
-        assert_eq!(refused(ErrorKind::Full), Some(ErrorKind::Full));
-        assert_eq!(refused(ErrorKind::AlreadyExists), Some(ErrorKind::Full));
-        store.put_new("b", Vec::new()).await.expect("written");
-        assert!(store.refusal().is_none());
-        assert_eq!(refused(ErrorKind::Full), Some(ErrorKind::Full));
-        tokio::time::sleep(REFUSAL_LASTS).await;
-        assert!(store.refusal().is_none());
-    }
 }

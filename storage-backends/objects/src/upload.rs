@@ -255,7 +255,7 @@ impl Upload {
             _ => error,
         });
         match self.priority {
-            Priority::Foreground => self.store.noted(written),
+            Priority::Foreground => self.store.noted(written, self.size()),
             // A store can reject a large object and still accept the small ones that clients depend on.
             Priority::Background => written,
         }

@@ -74,6 +74,13 @@ impl Truststore {
         store
     }
 
+    /// As [`of_parsable`](Self::of_parsable), for a file of CAs: an entry vouches for what it signs even if it is not marked as a CA.
+    pub fn of_authorities(certificates: &[CertificateDer<'_>]) -> Self {
+        let anchors =
+            certificates.iter().filter_map(|der| Some(anchor_from_trusted_cert(der).ok()?.to_owned()));
+        Self { anchors: anchors.collect(), ..Self::of_parsable(certificates) }
+    }
+
     /// The same truststore with the revocation lists in a file. Revoked entries are no longer trusted, and neither are the entries
     /// that only they have signed. Blocks.
     ///

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, OptionFuture, maybe_done};
 use futures::{FutureExt, StreamExt, stream};
 
-use super::{Backend, Body, Chunks, Orphan, Page, Read, Session, UploadPlan};
-use crate::S3Encryption;
+use super::{Backend, Body, Chunks, Inspection, Orphan, Page, Read, Session, UploadPlan};
 use crate::directory::Directory;
 use crate::error::AttemptError;
+use crate::probe::Check;
 use crate::store::ObjectInfo;
 
 /// Runs each call of a backend on dedicated threads, so that a caller that times out does not have to wait for the call.
@@ -80,23 +80,14 @@ impl<B: Backend + 'static> Backend for IsolatedBackend<B> {
         self.threads.run(async move { backend.remove_empty_folder(&folder).await }, || true).await
     }
 
-    async fn deletes_conditionally(&self, key: &str) -> Result<Option<bool>, AttemptError> {
+    async fn inspect(&self, inspection: Inspection, key: &str) -> Result<Option<Check>, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
-        self.threads.run(async move { backend.deletes_conditionally(&key).await }, || true).await
+        self.threads.run(async move { backend.inspect(inspection, &key).await }, || true).await
     }
 
     async fn directory(&self) -> Result<Option<Directory>, AttemptError> {
         let backend = self.backend.clone();
         self.threads.run(async move { backend.directory().await }, || true).await
-    }
-
-    fn requested_encryption(&self) -> S3Encryption {
-        self.backend.requested_encryption()
-    }
-
-    async fn reported_encryption(&self, key: &str) -> Result<S3Encryption, AttemptError> {
-        let (backend, key) = (self.backend.clone(), key.to_owned());
-        self.threads.run(async move { backend.reported_encryption(&key).await }, || true).await
     }
 
     fn keeps_versions(&self) -> Option<BoxFuture<'_, Result<bool, AttemptError>>> {

@@ -35,12 +35,14 @@ pub(crate) fn info(meta: ObjectMeta) -> ObjectInfo {
 /// An HTTP error response. Our connector passes it through `object_store`, which would otherwise hide the
 /// status.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{status} {code}: {message}")]
+#[error("{status} {code}{}{message}", if code.is_empty() || message.is_empty() { "" } else { ": " })]
 pub(crate) struct HttpFailure {
     pub(crate) status: u16,
     /// S3's error code, such as `SlowDown`.
     pub(crate) code: String,
     pub(crate) message: String,
+    /// The permission that the request needs, such as `s3:GetObject`.
+    pub(crate) permission: &'static str,
 }
 
 /// Translates an error, and classifies its effect as for a write.
@@ -77,22 +79,44 @@ pub(crate) fn http_error(error: &HttpError) -> AttemptError {
 
 fn http_failure(http: &HttpFailure) -> AttemptError {
     if let Some(failure) = super::s3::encryption::failure(http) {
-        return failure;
+        return failure.not_full();
     }
     match (http.status, http.code.as_str()) {
         // MinIO's codes for an object that is locked or has too few drives. Other objects remain available.
         (503, "SlowDownRead" | "SlowDownWrite" | "RequestTimeout") => {
-            AttemptError::unknown(ErrorKind::Unavailable, http.to_string())
+            AttemptError::unknown(ErrorKind::Unavailable, http.to_string()).not_full()
         }
         // The server, or one of its components, is still starting.
         (503, code) if code.starts_with("XMinio") => {
-            AttemptError::none(ErrorKind::Unavailable, http.to_string())
+            AttemptError::none(ErrorKind::Unavailable, http.to_string()).not_full()
         }
         // A throttled request had no effect. AWS uses 503 only for throttling.
-        (429 | 503, _) | (_, "SlowDown") => AttemptError::none(ErrorKind::Throttled, http.to_string()),
+        (429, _) | (_, "SlowDown") => AttemptError::none(ErrorKind::Throttled, http.to_string()).not_full(),
+        (503, _) => AttemptError::none(ErrorKind::Throttled, http.to_string()),
         (507, _) | (_, "XMinioStorageFull" | "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => {
             AttemptError::none(ErrorKind::Full, http.to_string())
         }
+        // Garage.
+        (403, _) if http.message.contains("quota is reached") => {
+            AttemptError::none(ErrorKind::Full, http.to_string())
+        }
+        // Garage also uses this code for wrong credentials.
+        (403, "AccessDenied")
+            if !["signature", "No such key"].iter().any(|text| http.message.contains(text)) =>
+        {
+            AttemptError::none(ErrorKind::Denied, format!("{http}; the request needs {}", http.permission))
+        }
+        (403, "SignatureDoesNotMatch") => {
+            let causes = "the secret key is wrong, or a proxy does not forward the Host header unchanged";
+            AttemptError::none(ErrorKind::Denied, format!("403 SignatureDoesNotMatch: {causes}")).not_full()
+        }
+        // A proxy's response has no S3 code.
+        (413, "") => {
+            let remedy =
+                "remove the proxy's limit on the size of requests, such as nginx's client_max_body_size";
+            AttemptError::none(ErrorKind::Invalid, format!("{http}; {remedy}")).not_full()
+        }
+        (504, _) => AttemptError::unknown(ErrorKind::Unavailable, http.to_string()).not_full(),
         (401 | 403, _) | (400, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired") => {
             AttemptError::none(ErrorKind::Denied, http.to_string())
         }
@@ -103,9 +127,10 @@ fn http_failure(http: &HttpFailure) -> AttemptError {
             "RequestTimeout"
             | "IncompleteBody"
             | "BadDigest"
+            | "InvalidDigest"
             | "XAmzContentSHA256Mismatch"
             | "XAmzContentChecksumMismatch",
-        ) => AttemptError::none(ErrorKind::Unavailable, http.to_string()),
+        ) => AttemptError::none(ErrorKind::Unavailable, http.to_string()).not_full(),
         // 409: a concurrent conditional request for this key is in progress, and a retry will see its result.
         // 499: the store or a proxy considers this client disconnected.
         (408 | 409 | 425 | 499, _) => AttemptError::unknown(ErrorKind::Unavailable, http.to_string()),
@@ -125,6 +150,11 @@ fn transport_failure(http: &HttpError, detail: &str) -> AttemptError {
 fn connect_failure(error: &HttpError, detail: &str) -> AttemptError {
     let advice = match chain(error).find_map(|error| tls_error(error.downcast_ref()?)) {
         // A retry cannot fix the peer's certificate.
+        Some(rustls::Error::InvalidCertificate(rustls::CertificateError::Other(rejection))) => {
+            // The remedy after the reason names the options of a Kafka listener.
+            let text = rejection.to_string();
+            return AttemptError::none(ErrorKind::Untrusted, text.split(';').next().unwrap_or(detail));
+        }
         Some(rustls::Error::InvalidCertificate(_)) => {
             return AttemptError::none(ErrorKind::Untrusted, detail);
         }
@@ -133,7 +163,7 @@ fn connect_failure(error: &HttpError, detail: &str) -> AttemptError {
         }
         _ => "",
     };
-    AttemptError::none(ErrorKind::Unavailable, format!("cannot connect: {detail}{advice}"))
+    AttemptError::none(ErrorKind::Unavailable, format!("cannot connect: {detail}{advice}")).not_full()
 }
 
 /// Extracts the TLS error from nested I/O errors, which do not expose it as their source.

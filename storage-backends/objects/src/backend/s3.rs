@@ -1,35 +1,44 @@
 mod access;
 pub(super) mod encryption;
 mod http;
+mod inspect;
 mod integrity;
+mod lifecycle;
 mod unfinished;
 
 use std::collections::BTreeMap;
 use std::env;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use aquifer_runtime::{Clock, boxed};
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, Checksum, S3ConditionalPut};
+use futures::future::{BoxFuture, try_join_all};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, Checksum};
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody, HttpResponse};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
-use object_store::{HeaderValue, MultipartId, ObjectStore, PutMode, RetryConfig};
+use object_store::{MultipartId, ObjectStore, PutOptions, RetryConfig};
 use parking_lot::Mutex;
-use url::{Url, form_urlencoded};
+use reqwest::Method;
+use tracing::info;
+use url::Url;
 
-use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan, object};
+use super::{Backend, Body, Inspection, Orphan, Page, Read, Session, UploadPlan, object};
 use crate::error::{AttemptError, ErrorKind};
 use crate::options::{S3Encryption, S3Options};
+use crate::probe::{Check, SCRATCH_KEY};
 use crate::store::ObjectInfo;
 use access::Access;
-use http::{S3Http, element};
-use integrity::{Integrity, Protection, is_rejection};
+use http::{Damaged, S3Http, element};
+use integrity::{Integrity, Protection, is_mismatch, is_rejection};
 use unfinished::{FirstSeen, Listing, UnfinishedUpload};
 
 /// Concurrent parts of one upload. A higher number reduces throughput.
 const PARALLEL_PARTS: usize = 4;
+/// The size of the parts of an object that is too large for one request.
+const PART_BYTES: usize = 8 << 20;
 
 /// A bucket of any store that speaks S3.
 pub(crate) struct S3Backend {
@@ -38,6 +47,8 @@ pub(crate) struct S3Backend {
     /// `object_store` would also send them when it aborts an upload.
     creators: [AmazonS3; 3],
     integrity: Arc<Integrity>,
+    /// Whether the store or a proxy has rejected a request because of its size, and has accepted the object in parts.
+    limits_requests: AtomicBool,
     encryption: S3Encryption,
     /// Put before each key: empty, or ending in a slash.
     prefix: String,
@@ -69,7 +80,6 @@ impl S3Backend {
             .with_allow_http(true)
             .with_virtual_hosted_style_request(!options.path_style)
             .with_unsigned_payload(options.unsigned_payload == Some(true))
-            .with_conditional_put(S3ConditionalPut::ETagMatch)
             // A bulk delete returns 200 even if some deletes fail, whereas each single delete has its own
             // status.
             .with_disable_bulk_delete(true)
@@ -97,6 +107,7 @@ impl S3Backend {
             bucket: Arc::new(bucket),
             creators: [build(trial.clone())?, build(trial.with_unsigned_payload(true))?, build(plain)?],
             integrity,
+            limits_requests: AtomicBool::new(false),
             encryption: options.encryption,
             prefix,
             http: HttpClient::new(http),
@@ -133,13 +144,90 @@ impl S3Backend {
         self.http.execute(request).await.map_err(|error| object::http_error(&error))
     }
 
+    /// The XML document of a setting of the bucket, such as `versioning`.
+    async fn bucket_setting(&self, name: &str) -> Result<String, AttemptError> {
+        text_of(found(self.send(request(Method::GET), "", &[(name, String::new())]).await?)?).await
+    }
+
+    /// The protection of the next upload.
+    async fn protection(&self) -> Protection {
+        self.integrity.test(|with_md5| self.accepts_damage(Protection::Plain, with_md5)).await;
+        self.integrity.protection()
+    }
+
+    /// Whether the store accepts an upload that differs from its checksums.
+    async fn accepts_damage(&self, protection: Protection, with_md5: bool) -> Result<bool, AttemptError> {
+        let (path, mut options) = (object::path(&self.full(SCRATCH_KEY)), PutOptions::default());
+        options.extensions.insert(Damaged { with_md5 });
+        let put = self.creators[protection as usize].put_opts(&path, "aquifer".into(), options).await;
+        match put.map_err(|error| object::failure(&error)) {
+            Ok(_) => {
+                // The next test deletes an object that remains.
+                let _ = self.delete(SCRATCH_KEY).await;
+                Ok(true)
+            }
+            Err(failure) if is_mismatch(&failure) => Ok(false),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    async fn session(&self, key: &str) -> Result<S3Session, AttemptError> {
+        let path = &object::path(&self.full(key));
+        let create = |protection| async move {
+            let creator = self.creators[protection as usize].clone();
+            let id = creator.create_multipart(path).await.map_err(|error| object::failure(&error))?;
+            let (bucket, integrity) = (Arc::clone(&self.bucket), Arc::clone(&self.integrity));
+            Ok(S3Session { bucket, creator, integrity, path: path.clone(), id, parts: Mutex::default() })
+        };
+        // A trial needs a request that can be repeated without the CRC, and a part cannot.
+        let protection = match self.protection().await {
+            Protection::Crc => Protection::Crc,
+            Protection::Trial | Protection::Plain => Protection::Plain,
+        };
+        self.integrity.send(protection, create).await
+    }
+
+    async fn put_in_parts(&self, key: &str, pieces: &[Bytes]) -> Result<(), AttemptError> {
+        let (session, parts) = (self.session(key).await?, split(pieces, PART_BYTES));
+        let put = async {
+            try_join_all(parts.iter().zip(0..).map(|(part, index)| session.part(index, part))).await?;
+            session.complete().await
+        };
+        let put = put.await;
+        if put.is_err() {
+            // If this fails too, a sweep removes the parts.
+            let _ = session.abort().await;
+        }
+        put
+    }
+
+    /// If the credentials may list only a prefix, some stores deny the read of a missing key. A listing shows that it is missing.
+    async fn or_missing<T, F>(&self, full: &str, read: impl Fn() -> F) -> Result<T, AttemptError>
+    where
+        F: Future<Output = Result<T, AttemptError>>,
+    {
+        let denial = match read().await {
+            Err(failure) if failure.has_response(&["403 AccessDenied"]) => failure,
+            result => return result,
+        };
+        let path = object::path(full);
+        let first = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
+        let page = self.bucket.list_paginated(Some(path.as_ref()), first).await.map_err(|error| {
+            Some(object::failure(&error)).filter(|failure| failure.kind.is_transient()).unwrap_or(denial)
+        })?;
+        if page.result.objects.first().map_or(page.page_token.is_none(), |first| first.location > path) {
+            return Err(AttemptError::none(ErrorKind::NotFound, ""));
+        }
+        // The object may have appeared since the denial.
+        read().await
+    }
+
     /// The incomplete uploads of keys below `prefix`.
     async fn unfinished(&self, prefix: &str) -> Result<Vec<UnfinishedUpload>, AttemptError> {
         let (mut uploads, mut listing) = (Vec::new(), Listing::begin(prefix));
         while let Some(query) = listing.next_page() {
-            let response = self.send(HttpRequest::new(HttpRequestBody::empty()), "", &query).await?;
-            let page = response.into_body().bytes().await.map_err(|error| object::http_error(&error))?;
-            uploads.append(&mut listing.take_page(&String::from_utf8_lossy(&page)));
+            let page = text_of(self.send(request(Method::GET), "", &query).await?).await?;
+            uploads.append(&mut listing.take_page(&page));
         }
         Ok(uploads)
     }
@@ -147,6 +235,43 @@ impl S3Backend {
     fn own(&self, full: &str) -> Option<String> {
         full.strip_prefix(&self.prefix).map(str::to_owned)
     }
+}
+
+fn request(method: Method) -> HttpRequest {
+    let mut request = HttpRequest::new(HttpRequestBody::empty());
+    *request.method_mut() = method;
+    request
+}
+
+/// The HTTP client returns a 404 as a response.
+fn found(response: HttpResponse) -> Result<HttpResponse, AttemptError> {
+    match response.status() {
+        status if status.is_success() => Ok(response),
+        status => Err(AttemptError::none(ErrorKind::NotFound, status.to_string())),
+    }
+}
+
+async fn text_of(response: HttpResponse) -> Result<String, AttemptError> {
+    let page = response.into_body().bytes().await.map_err(|error| object::http_error(&error))?;
+    Ok(String::from_utf8_lossy(&page).into_owned())
+}
+
+fn is_too_large(failure: &AttemptError) -> bool {
+    failure.has_response(&["413 ", "400 EntityTooLarge"])
+}
+
+/// Regroups `pieces` into parts of `part_bytes`, without copying them.
+fn split(pieces: &[Bytes], part_bytes: usize) -> Vec<Vec<Bytes>> {
+    let (mut parts, mut position) = (Vec::new(), 0);
+    for mut rest in pieces.iter().cloned() {
+        while !rest.is_empty() {
+            let (index, length) = (position / part_bytes, rest.len().min(part_bytes - position % part_bytes));
+            parts.resize_with(index + 1, Vec::new);
+            parts[index].push(rest.split_to(length));
+            position += length;
+        }
+    }
+    parts
 }
 
 fn bucket_url(endpoint: &Url, bucket: &str, path_style: bool) -> String {
@@ -166,45 +291,52 @@ impl std::fmt::Debug for S3Backend {
 #[boxed]
 impl Backend for S3Backend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
+        let is_large = parts.iter().map(Bytes::len).sum::<usize>() > PART_BYTES;
+        if is_large && self.limits_requests.load(Ordering::Relaxed) {
+            return self.put_in_parts(key, parts).await;
+        }
         let path = &object::path(&self.full(key));
+        // The HTTP client makes the request conditional.
         let put = |protection| async move {
             let creator = &self.creators[protection as usize];
-            let put = creator.put_opts(path, object::payload(parts), PutMode::Create.into());
+            let put = creator.put_opts(path, object::payload(parts), PutOptions::default());
             put.await.map(drop).map_err(|error| object::failure(&error))
         };
-        self.integrity.send(self.integrity.protection(), put).await
+        let reason = match self.integrity.send(self.protection().await, put).await {
+            Err(failure) if is_large && is_too_large(&failure) => failure.detail,
+            result => return result,
+        };
+        self.put_in_parts(key, parts).await?;
+        if !self.limits_requests.swap(true, Ordering::Relaxed) {
+            info!(reason, "the store rejects large requests; large objects are uploaded in parts");
+        }
+        Ok(())
     }
 
     async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
-        let path = &object::path(&self.full(key));
-        let create = |protection| async move {
-            let creator = self.creators[protection as usize].clone();
-            let id = creator.create_multipart(path).await.map_err(|error| object::failure(&error))?;
-            let (bucket, integrity) = (Arc::clone(&self.bucket), Arc::clone(&self.integrity));
-            Ok(S3Session { bucket, creator, integrity, path: path.clone(), id, parts: Mutex::default() })
-        };
-        // A trial needs a request that can be repeated without the CRC, and a part cannot.
-        let protection = match self.integrity.protection() {
-            Protection::Crc => Protection::Crc,
-            Protection::Trial | Protection::Plain => Protection::Plain,
-        };
-        Ok(Arc::new(self.integrity.send(protection, create).await?))
+        Ok(Arc::new(self.session(key).await?))
     }
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
-        object::read(&*self.bucket, &self.full(key), range).await
+        let key = &self.full(key);
+        self.or_missing(key, || object::read(&*self.bucket, key, range.clone())).await
     }
 
     async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
-        object::download(&*self.bucket, &self.full(key), range).await
+        let key = &self.full(key);
+        self.or_missing(key, || object::download(&*self.bucket, key, range.clone())).await
     }
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
-        let key = self.full(key);
-        let found = object::head(&*self.bucket, &key).await;
-        // The response to a HEAD has no body, so only a GET distinguishes a missing object from a missing KMS key.
-        if found.as_ref().is_err_and(|failure| failure.kind == ErrorKind::NotFound) {
-            object::read(&*self.bucket, &key, Some(0..1)).await?;
+        let found = object::head(&*self.bucket, &self.full(key)).await;
+        // The response to a HEAD has no body, so only a GET distinguishes a missing object from a missing KMS key or permission.
+        if found
+            .as_ref()
+            .is_err_and(|failure| matches!(failure.kind, ErrorKind::NotFound | ErrorKind::Denied))
+        {
+            self.read(key, Some(0..1)).await?;
+            // The object has appeared since the first request.
+            return object::head(&*self.bucket, &self.full(key)).await;
         }
         found
     }
@@ -249,43 +381,13 @@ impl Backend for S3Backend {
 
     fn keeps_versions(&self) -> Option<BoxFuture<'_, Result<bool, AttemptError>>> {
         Some(Box::pin(async {
-            let request = HttpRequest::new(HttpRequestBody::empty());
-            let response = self.send(request, "", &[("versioning", String::new())]).await?;
-            if !response.status().is_success() {
-                return Err(AttemptError::none(ErrorKind::NotFound, response.status().to_string()));
-            }
-            let page = response.into_body().bytes().await.map_err(|error| object::http_error(&error))?;
-            Ok(matches!(element(&String::from_utf8_lossy(&page), "Status"), Some("Enabled" | "Suspended")))
+            let page = self.bucket_setting("versioning").await?;
+            Ok(matches!(element(&page, "Status"), Some("Enabled" | "Suspended")))
         }))
     }
 
-    fn requested_encryption(&self) -> S3Encryption {
-        self.encryption
-    }
-
-    async fn reported_encryption(&self, key: &str) -> Result<S3Encryption, AttemptError> {
-        let mut path = String::new();
-        for segment in object::path(&self.full(key)).as_ref().split('/') {
-            path.push('/');
-            path.extend(form_urlencoded::byte_serialize(segment.as_bytes()));
-        }
-        let mut request = HttpRequest::new(HttpRequestBody::empty());
-        *request.method_mut() = "HEAD".parse().expect("a method");
-        let response = self.send(request, &path, &[]).await?;
-        if !response.status().is_success() {
-            return Err(AttemptError::none(ErrorKind::NotFound, response.status().to_string()));
-        }
-        Ok(encryption::reported(response.headers().get(encryption::HEADER)))
-    }
-
-    async fn deletes_conditionally(&self, key: &str) -> Result<Option<bool>, AttemptError> {
-        let mut request = HttpRequest::new(HttpRequestBody::empty());
-        *request.method_mut() = "DELETE".parse().expect("a method");
-        request
-            .headers_mut()
-            .insert("if-match", HeaderValue::from_static("\"0123456789abcdef0123456789abcdef\""));
-        let refused = self.send(request, &format!("/{}", self.full(key)), &[]).await.is_err();
-        Ok(Some(refused && self.head(key).await.is_ok()))
+    async fn inspect(&self, inspection: Inspection, key: &str) -> Result<Option<Check>, AttemptError> {
+        self.check(inspection, key).await
     }
 }
 

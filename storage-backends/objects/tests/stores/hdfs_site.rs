@@ -166,10 +166,10 @@ async fn other_users_have_no_access(site: &Site) {
     }
     let store = site.open("/private/store").await;
     for path in ["/private/store", "/private"] {
-        assert_eq!(store.warnings().await, Some(Vec::new()));
+        assert_eq!(store.warnings("key").await, Some(Vec::new()));
         site.hdfs.change(path, "SETPERMISSION&permission=755").await;
     }
-    assert!(store.warnings().await.expect("queried")[0].contains("-chmod o-rwx /private/store"));
+    assert!(store.warnings("key").await.expect("queried")[0].contains("-chmod o-rwx /private/store"));
 }
 
 async fn files_are_replicated_instead_of_getting_the_wrong_parity(site: &Site) {
@@ -179,7 +179,7 @@ async fn files_are_replicated_instead_of_getting_the_wrong_parity(site: &Site) {
         store.put_new("data/object", vec![content.clone()]).await.expect("written");
         assert_eq!(site.hdfs.replication(&format!("{path}/data/object")).await, Some(3));
         assert_eq!(store.get("data/object").await.expect("read"), content);
-        assert!(store.warnings().await.expect("queried")[0].contains(policy));
+        assert!(store.warnings("key").await.expect("queried")[0].contains(policy));
     }
 }
 

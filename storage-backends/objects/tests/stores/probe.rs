@@ -38,13 +38,19 @@ async fn minio_is_usable_and_ignores_the_condition_of_a_delete() {
         secret_key: Some(Secret::new(Minio::ACCESS_KEY)),
         ..S3Options::default()
     };
-    let report = report("s3://bucket/p", &StoreOptions { s3, ..options() }).await;
+    let report = report("s3://bucket/p", &StoreOptions { s3: s3.clone(), ..options() }).await;
     assert!(report.usable(), "{report}");
     assert!(
         matches!(outcome(&report, "conditional delete"), Outcome::Limited(why) if why.contains("ignored"))
     );
     assert_eq!(*outcome(&report, "incomplete uploads"), Outcome::Works);
-    assert_eq!(*outcome(&report, "streaming upload"), Outcome::Works);
+    for name in ["streaming upload", "checksum", "largest upload", "bucket rules", "s3:AbortMultipartUpload"]
+    {
+        assert_eq!(*outcome(&report, name), Outcome::Works, "{name}");
+    }
+    let s3 = S3Options { unsigned_payload: Some(true), ..s3 };
+    let report = self::report("s3://bucket/p", &StoreOptions { s3, ..options() }).await;
+    assert!(matches!(outcome(&report, "checksum"), Outcome::Limited(why) if why.contains("damaged")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

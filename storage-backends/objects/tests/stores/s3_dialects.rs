@@ -16,7 +16,7 @@ type Answer = (u16, &'static str);
 /// Ceph's response for an intact object whose key is missing in the KMS.
 const MISSING_KMS_KEY: &str = "<Error><Code>NoSuchKey</Code><Message>Failed to retrieve the actual key, kms-keyid: old</Message></Error>";
 
-/// Answers one request. Like Garage, it ignores `If-None-Match`. Returns false for a connection without a request.
+/// Answers one request. It ignores conditions and checksums, and announces an expiry without having a rule. Returns false for a connection without a request.
 fn serve(mut socket: &TcpStream, objects: &mut BTreeMap<String, String>, versioning: Answer) -> bool {
     let mut reader = BufReader::new(socket);
     let head: Vec<_> =
@@ -29,6 +29,10 @@ fn serve(mut socket: &TcpStream, objects: &mut BTreeMap<String, String>, version
     let (status, text) = match (method, objects.get(&target).cloned()) {
         _ if target.contains("?versioning") => (versioning.0, versioning.1.to_owned()),
         _ if target.contains("list-type") => (200, "<ListBucketResult></ListBucketResult>".to_owned()),
+        _ if target.contains("?lifecycle") && versioning.0 == 403 => (403, versioning.1.to_owned()),
+        _ if target.ends_with("/proxy") => {
+            (413, "<html>\n<head><title>413 Too Large</title></head>".to_owned())
+        }
         _ if target.ends_with("/locked") => (404, MISSING_KMS_KEY.to_owned()),
         ("PUT", _) => (200, objects.insert(target, body).map(|_| String::new()).unwrap_or_default()),
         ("DELETE", _) => (204, objects.remove(&target).map(|_| String::new()).unwrap_or_default()),
@@ -39,7 +43,7 @@ fn serve(mut socket: &TcpStream, objects: &mut BTreeMap<String, String>, version
     let (size, text) = (text.len(), if method == "HEAD" { "" } else { &text });
     let answer = format!(
         "HTTP/1.1 {status} X\r\nconnection: close\r\netag: \"0\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\
-         content-range: bytes 0-{}/{size}\r\ncontent-length: {size}\r\n\r\n{text}",
+         x-amz-expiration: rule-id=\"logs\"\r\ncontent-range: bytes 0-{}/{size}\r\ncontent-length: {size}\r\n\r\n{text}",
         size.saturating_sub(1)
     );
     socket.write_all(answer.as_bytes()).is_ok()
@@ -102,7 +106,7 @@ async fn versioning_is_reported_and_so_is_a_store_that_does_not_say() {
     assert_eq!(limit(&enabled, "frees the space"), Some(VERSIONING_ADVICE));
     let suspended = (200, "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>");
     assert_eq!(limit(&report(suspended).await, "frees the space"), Some(VERSIONING_ADVICE));
-    let warnings = with_store(suspended, S3Encryption::None, async |store| store.warnings().await).await;
+    let warnings = with_store(suspended, S3Encryption::None, async |store| store.warnings("key").await).await;
     assert_eq!(warnings, Some(vec![VERSIONING_ADVICE.to_owned()]));
     let denied = report((403, "<Error><Code>AccessDenied</Code></Error>")).await;
     assert!(
@@ -128,4 +132,24 @@ async fn a_missing_kms_key_on_ceph_is_not_a_missing_object() {
         let error = error.expect("the key is missing");
         assert!(error.kind == ErrorKind::Invalid && error.detail.contains("kms-keyid: old"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn an_announced_expiry_counts_if_the_rules_cannot_be_read() {
+    assert_eq!(limit(&report((200, "")).await, "bucket rules"), None);
+    let denied = (403, "<Error><Code>AccessDenied</Code></Error>");
+    assert!(limit(&report(denied).await, "bucket rules").is_some_and(|limit| limit.contains("logs")));
+    let warnings = with_store(denied, S3Encryption::None, async |store| {
+        store.put_new("key", Vec::new()).await.expect("written");
+        store.warnings("key").await.expect("queried")
+    });
+    assert!(warnings.await[0].contains("a lifecycle rule expires objects"));
+}
+
+#[tokio::test]
+async fn the_title_of_an_error_page_is_shown() {
+    let put =
+        with_store((200, ""), S3Encryption::None, async |store| store.put_new("proxy", Vec::new()).await);
+    let error = put.await.expect_err("rejected");
+    assert!(error.detail.starts_with("413 Too Large; "), "{error}");
 }

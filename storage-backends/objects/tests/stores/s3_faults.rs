@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::suite::{open_store, options, pattern};
 use aquifer_objects::{Effect, ErrorKind, RetryLimits, S3Options, Secret, Store, StoreError, StoreOptions};
-use aquifer_services::{Fault, Minio, Proxy};
+use aquifer_services::{Fault, Minio, PrivateCa, Proxy};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 
 struct Site {
     minio: Minio,
@@ -291,4 +292,72 @@ async fn a_store_that_rejects_the_crc_receives_signed_payloads() {
     site.proxy.inject_one_of(1, "PUT", "", Fault::DamageRequest);
     let error = site.store.put_new("second", vec![pattern(1, 1000)]).await.expect_err("it is damaged");
     assert!(error.to_string().contains("XAmzContentSHA256Mismatch"), "{error}");
+}
+
+#[tokio::test]
+#[ignore = "needs MinIO"]
+async fn a_store_that_rejects_the_condition_receives_unconditional_uploads() {
+    let site = site().await;
+    site.proxy.inject(1, "PUT", "/key", Fault::Answer(501, "NotImplemented"));
+    site.proxy.inject(1, "POST", "uploadId", Fault::Answer(501, "NotImplemented"));
+    // MinIO would reject every conditional write after the first one.
+    for _ in 0..2 {
+        site.store.put_new("key", vec![pattern(1, 10)]).await.expect("written");
+        site.store.upload("key", 0).await.expect("begun").finish().await.expect("completed");
+    }
+    assert_eq!(site.store.metrics().retries, 0);
+}
+
+#[tokio::test]
+#[ignore = "needs MinIO"]
+async fn large_objects_are_uploaded_in_parts_after_a_request_was_too_large() {
+    let (site, whole) = (site().await, pattern(1, 17 << 20));
+    let pieces = vec![whole.slice(..10), whole.slice(10..9 << 20), whole.slice(9 << 20..)];
+    site.proxy.inject(1, "PUT", "/first", Fault::Answer(413, ""));
+    site.store.put_new("first", pieces.clone()).await.expect("it is sent in parts");
+    assert!(site.direct.get("first").await.expect("it is there") == whole);
+    assert_eq!(failed(site.store.put_new("first", pieces.clone()).await).0, ErrorKind::AlreadyExists);
+
+    site.proxy.inject(1, "PUT", "partNumber", Fault::Answer(413, ""));
+    let error = site.store.put_new("second", pieces).await.expect_err("even a part is too large");
+    assert!(error.to_string().contains("client_max_body_size"), "{error}");
+}
+
+#[tokio::test]
+#[ignore = "needs MinIO"]
+async fn a_denied_read_means_a_missing_object_only_if_a_listing_confirms_it() {
+    let site = site().await;
+    site.store.put_new("key-1", vec![pattern(1, 10)]).await.expect("it is new");
+    site.proxy.inject_one_of(1, "", "/key", Fault::Answer(403, "AccessDenied"));
+    assert_eq!(site.store.head("key").await.expect_err("missing").kind, ErrorKind::NotFound);
+    let error = site.store.head("key-1").await.expect_err("denied");
+    assert!(error.kind == ErrorKind::Denied && error.detail.contains("s3:GetObject"), "{error}");
+    site.proxy.inject_one_of(1, "GET", "list-type", Fault::Answer(403, "AccessDenied"));
+    assert_eq!(site.store.head("key").await.expect_err("unknown").kind, ErrorKind::Denied);
+}
+
+#[tokio::test]
+#[ignore = "needs MinIO"]
+async fn a_self_signed_certificate_is_trusted_only_if_it_is_named() {
+    let [own, other] = [(); 2].map(|()| {
+        let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().expect("a key");
+        let certificate = params.self_signed(&key).expect("signed").pem();
+        PrivateCa { ca: certificate.clone(), certificate, key: key.serialize_pem() }
+    });
+    let minio = Minio::start_with_tls(&own).await.expect("MinIO starts");
+    minio.create_bucket("bucket");
+    for (named, host, expected) in [
+        (&own, "127.0.0.1", ErrorKind::NotFound),
+        (&own, "localhost", ErrorKind::Untrusted),
+        (&other, "127.0.0.1", ErrorKind::Untrusted),
+    ] {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, &named.ca).expect("written");
+        let s3 = quick(&format!("https://{host}:{}", minio.port()), Minio::ACCESS_KEY).s3;
+        let options = StoreOptions { s3: S3Options { ca_file: Some(file.path().into()), ..s3 }, ..options() };
+        let error = open_store("s3://bucket", &options).await.head("key").await.expect_err("missing");
+        assert!(error.kind == expected && !error.to_string().contains("ssl."), "{error}");
+    }
 }

@@ -30,7 +30,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("runtime", &["boxed"]),
     ("disk", &["runtime"]),
     ("wal", &["checksum", "options", "runtime", "disk"]),
-    ("objects", &["checksum", "disk", "options", "runtime"]),
+    ("objects", &["checksum", "disk", "options", "pki", "runtime"]),
     ("types", &[]),
     ("image", &["types"]),
     ("controller", &["types", "image"]),

@@ -1,20 +1,27 @@
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use aquifer_pki::{ServerVerifier, Truststore};
 use async_trait::async_trait;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use object_store::ClientOptions;
+use http_body_util::BodyExt as _;
+use md5::{Digest as _, Md5};
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
+    HttpService,
 };
+use object_store::{ClientOptions, HeaderValue};
+use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
+use tracing::info;
 
 use super::encryption::{is_key_error, is_kms_code};
 use super::integrity::{CRC_HEADER, Integrity};
-use crate::backend::object::HttpFailure;
+use crate::backend::object::{HttpFailure, http_error};
 
 /// The connection timeout.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
@@ -23,38 +30,53 @@ const IDLE_CONNECTIONS: usize = 256;
 /// How much of an error page is read.
 const MAX_ERROR_BYTES: usize = 64 << 10;
 
-/// The HTTP client for `object_store`. It adds typed errors with the status and S3 code, and create-once
-/// semantics for multipart uploads.
+/// The responses of stores that have no conditional writes.
+const UNSUPPORTED: [&str; 4] = ["501 ", "400 NotImplemented", "400 InvalidRequest", "400 Unsupported"];
+
+/// The extension of a request whose body is replaced after its checksums have been computed.
+#[derive(Clone, Copy)]
+pub(super) struct Damaged {
+    pub(super) with_md5: bool,
+}
+
+/// The HTTP client for `object_store`. It adds typed errors with the status and S3 code, and the optional headers of uploads, which
+/// need not be signed.
 #[derive(Clone, Debug)]
 pub(crate) struct S3Http {
     client: reqwest::Client,
     integrity: Arc<Integrity>,
+    /// Whether the store rejects `If-None-Match`: in a PUT, and in the completion of a multipart upload.
+    rejects_condition: Arc<[AtomicBool; 2]>,
+}
+
+/// Trusts the system's certificates and those of `ca_file`.
+fn verifier(ca_file: Option<&Path>) -> Result<ServerVerifier, String> {
+    let mut trusted = rustls_native_certs::load_native_certs().certs;
+    if let Some(file) = ca_file {
+        let bad = |reason: String| {
+            format!("{}: {reason}; specify a PEM file that contains the CA certificate", file.display())
+        };
+        let certificates: Vec<_> = CertificateDer::pem_file_iter(file)
+            .and_then(Iterator::collect)
+            .map_err(|error| bad(error.to_string()))?;
+        if Truststore::new(&certificates).map_err(|error| bad(error.to_string()))?.is_empty() {
+            return Err(bad("the file contains no certificate".to_owned()));
+        }
+        trusted.extend(certificates);
+    }
+    let verifier = ServerVerifier::new(Arc::new(Truststore::of_authorities(&trusted)), true);
+    // `openssl req -x509` puts the host only into the common name by default.
+    Ok(if ca_file.is_some() { verifier.allowing_common_name() } else { verifier })
 }
 
 impl S3Http {
-    /// Trusts the system's certificates and those of `ca_file`.
     pub(crate) fn new(ca_file: Option<&Path>, integrity: Arc<Integrity>) -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        if let Some(file) = ca_file {
-            let bad = |reason: String| {
-                format!("{}: {reason}; specify a PEM file that contains the CA certificate", file.display())
-            };
-            let certificates: Vec<_> = CertificateDer::pem_file_iter(file)
-                .and_then(Iterator::collect)
-                .map_err(|error| bad(error.to_string()))?;
-            if certificates.is_empty() {
-                return Err(bad("the file contains no certificate".to_owned()));
-            }
-            for certificate in certificates {
-                roots.add(certificate).map_err(|error| bad(error.to_string()))?;
-            }
-        }
         // The provider is named rather than installed for the process: no global state.
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let tls = ClientConfig::builder_with_provider(Arc::new(aquifer_pki::provider()))
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
-            .with_root_certificates(roots)
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier(ca_file)?))
             .with_no_client_auth();
         let client = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)
@@ -68,26 +90,33 @@ impl S3Http {
             .tcp_nodelay(true)
             .build()
             .map_err(|error| error.to_string())?;
-        Ok(Self { client, integrity })
+        Ok(Self { client, integrity, rejects_condition: Arc::default() })
     }
-}
 
-impl HttpConnector for S3Http {
-    fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.clone()))
-    }
-}
-
-#[async_trait]
-impl HttpService for S3Http {
-    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // CompleteMultipartUpload is made conditional as a put is, so that a streamed object is created
-        // once too. The header need not be signed.
-        if request.method() == "POST"
-            && request.uri().query().is_some_and(|query| query.contains("uploadId="))
-        {
-            request.headers_mut().insert("if-none-match", object_store::HeaderValue::from_static("*"));
+    /// Sends a request that creates an object, on the condition that its key is unused if the store supports that.
+    async fn create(
+        &self,
+        request: HttpRequest,
+        rejects_condition: &AtomicBool,
+    ) -> Result<HttpResponse, HttpError> {
+        if rejects_condition.load(Ordering::Relaxed) {
+            return self.send(request).await;
         }
+        let mut conditional = request.clone();
+        conditional.headers_mut().insert("if-none-match", HeaderValue::from_static("*"));
+        let reason = match self.send(conditional).await {
+            Err(error) if http_error(&error).has_response(&UNSUPPORTED) => http_error(&error).detail,
+            result => return result,
+        };
+        let response = self.send(request).await?;
+        if response.status().is_success() && !rejects_condition.swap(true, Ordering::Relaxed) {
+            info!(reason, "the store rejects If-None-Match; uploads omit it");
+        }
+        Ok(response)
+    }
+
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let permission = permission(&request);
         let crc = request.headers().get(CRC_HEADER).cloned();
         let is_unsigned =
             request.headers().get("x-amz-content-sha256").is_some_and(|hash| hash == "UNSIGNED-PAYLOAD");
@@ -112,8 +141,12 @@ impl HttpService for S3Http {
         // The response to a HEAD has no page, so MinIO repeats the code in a header.
         let kms_code = parts.headers.get("x-minio-error-code").and_then(|code| code.to_str().ok());
         let code = element(&page, "Code").or(kms_code.filter(|code| is_kms_code(code))).unwrap_or_default();
-        let message = element(&page, "Message").map_or_else(|| page.trim().to_owned(), str::to_owned);
-        let failure = HttpFailure { status: status.as_u16(), code: code.to_owned(), message };
+        // A proxy responds with HTML.
+        let message = ["Message", "title", "h1"].iter().find_map(|name| element(&page, name));
+        let message = message.unwrap_or(if code.is_empty() { &page } else { "" }).trim();
+        let message =
+            message.trim_start_matches(status.as_str()).trim_start().trim_end_matches('.').to_owned();
+        let failure = HttpFailure { status: status.as_u16(), code: code.to_owned(), message, permission };
         // `object_store` has error types for these two statuses. MinIO and Ceph also respond with 404 if a KMS key is missing, which
         // must not be mistaken for a missing object.
         if status == 412 || (status == 404 && code != "NoSuchBucket" && !is_key_error(&failure)) {
@@ -123,6 +156,62 @@ impl HttpService for S3Http {
             ));
         }
         Err(HttpError::new(HttpErrorKind::Unknown, failure))
+    }
+}
+
+impl HttpConnector for S3Http {
+    fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for S3Http {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let damaged = request.extensions().get::<Damaged>().copied();
+        if request.method() == "PUT" && damaged.map_or(self.integrity.needs_md5(), |damaged| damaged.with_md5)
+        {
+            let md5 = content_md5(request.body().clone()).await;
+            request.headers_mut().insert("content-md5", md5);
+        }
+        if damaged.is_some() {
+            *request.body_mut() = vec![0; request.body().content_length()].into();
+            return self.send(request).await;
+        }
+        let [in_put, in_completion] = &*self.rejects_condition;
+        match (request.method().as_str(), has_parameter(&request, "uploadId")) {
+            ("PUT", false) => self.create(request, in_put).await,
+            ("POST", true) => self.create(request, in_completion).await,
+            _ => self.send(request).await,
+        }
+    }
+}
+
+async fn content_md5(mut body: HttpRequestBody) -> HeaderValue {
+    let mut md5 = Md5::new();
+    while let Some(Ok(frame)) = body.frame().await {
+        md5.update(frame.into_data().unwrap_or_default());
+    }
+    BASE64_STANDARD.encode(md5.finalize()).try_into().expect("Base64 is valid in a header")
+}
+
+fn has_parameter(request: &HttpRequest, name: &str) -> bool {
+    request.uri().query().unwrap_or_default().split('&').any(|pair| pair.split('=').next() == Some(name))
+}
+
+/// The action that a policy must allow for a request.
+fn permission(request: &HttpRequest) -> &'static str {
+    let has = |name| has_parameter(request, name);
+    match request.method().as_str() {
+        "POST" if has("Action") => "sts:AssumeRoleWithWebIdentity",
+        "PUT" | "POST" => "s3:PutObject",
+        "DELETE" if has("uploadId") => "s3:AbortMultipartUpload",
+        "DELETE" => "s3:DeleteObject",
+        _ if has("list-type") => "s3:ListBucket",
+        _ if has("uploads") => "s3:ListBucketMultipartUploads",
+        _ if has("versioning") => "s3:GetBucketVersioning",
+        _ if has("lifecycle") => "s3:GetLifecycleConfiguration",
+        _ => "s3:GetObject",
     }
 }
 

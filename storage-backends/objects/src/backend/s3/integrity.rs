@@ -1,16 +1,21 @@
 //! Chooses how the store verifies the bytes of an upload.
 //!
-//! A signed SHA-256 hash works with every store, but is the largest CPU cost of an upload, for the broker and again for the store. A
-//! CRC-64 detects the same damage for almost nothing. Uploads use it once the store has returned it in a response, because a store
-//! that does not know the header ignores it.
+//! A signed SHA-256 hash is the largest CPU cost of an upload, for the broker and again for the store. A CRC-64 detects the same damage
+//! for almost nothing. Uploads use it once the store has returned it in a response, because a store that does not know the header
+//! ignores it. Some stores ignore the hash too, which a deliberately damaged upload reveals. They receive a `Content-MD5`.
 
 use parking_lot::Mutex;
-use tracing::info;
+use tokio::sync::OnceCell;
+use tracing::{debug, info, warn};
 
+use super::is_too_large;
 use crate::error::{AttemptError, ErrorKind};
 
 /// The header of an upload and of its response.
 pub(super) const CRC_HEADER: &str = "x-amz-checksum-crc64nvme";
+
+/// The warning about a store that ignores all checksums.
+pub(super) const NO_VERIFICATION: &str = "the store verifies no checksum, so it accepts an upload that was damaged in transit; use an https endpoint";
 
 /// What protects the bytes of an upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,17 +28,58 @@ pub(super) enum Protection {
     Plain,
 }
 
-/// The protection of the next upload. It never returns to an earlier state.
+/// What is known about the checksums that the store verifies.
 #[derive(Debug)]
-pub(super) struct Integrity(Mutex<Protection>);
+pub(super) struct Integrity {
+    /// The protection of the next upload. It never returns to an earlier state.
+    protection: Mutex<Protection>,
+    needs_md5: OnceCell<bool>,
+    /// The operator has turned all checksums off.
+    pub(super) is_off: bool,
+}
 
 impl Integrity {
     pub(super) fn new(unsigned_payload: Option<bool>) -> Self {
-        Self(Mutex::new(if unsigned_payload.is_some() { Protection::Plain } else { Protection::Trial }))
+        let protection = if unsigned_payload.is_some() { Protection::Plain } else { Protection::Trial };
+        let is_off = unsigned_payload == Some(true);
+        Self {
+            protection: Mutex::new(protection),
+            needs_md5: OnceCell::new_with(is_off.then_some(false)),
+            is_off,
+        }
+    }
+
+    pub(super) fn needs_md5(&self) -> bool {
+        self.needs_md5.get() == Some(&true)
+    }
+
+    /// Tests whether uploads need a `Content-MD5`, until a test has a result. `accepts_damage` sends a damaged upload with the hash,
+    /// and with or without an MD5.
+    pub(super) async fn test<F: Future<Output = Result<bool, AttemptError>>>(
+        &self,
+        accepts_damage: impl Fn(bool) -> F,
+    ) {
+        let tested = self.needs_md5.get_or_try_init(|| async {
+            if !accepts_damage(false).await? {
+                return Ok::<_, AttemptError>(false);
+            }
+            let is_verified = !accepts_damage(true).await?;
+            *self.protection.lock() = Protection::Plain;
+            match is_verified {
+                true => {
+                    info!("the store ignores the SHA-256 hash of a payload; uploads also have a Content-MD5")
+                }
+                false => warn!("{NO_VERIFICATION}"),
+            }
+            Ok(is_verified)
+        });
+        if let Err(failure) = tested.await {
+            debug!(failure.detail, "could not test the store's checksums; the next upload repeats the test");
+        }
     }
 
     pub(super) fn protection(&self) -> Protection {
-        *self.0.lock()
+        *self.protection.lock()
     }
 
     /// Records whether the response to a successful upload with a CRC has confirmed the CRC.
@@ -41,7 +87,7 @@ impl Integrity {
         if !is_confirmed {
             return self.give_up("the store does not confirm CRC64NVME checksums");
         }
-        let mut protection = self.0.lock();
+        let mut protection = self.protection.lock();
         if *protection == Protection::Trial {
             info!(
                 "the store has confirmed a CRC64NVME checksum; uploads omit the SHA-256 hash of their payload"
@@ -51,7 +97,7 @@ impl Integrity {
     }
 
     pub(super) fn give_up(&self, reason: &str) {
-        if std::mem::replace(&mut *self.0.lock(), Protection::Plain) != Protection::Plain {
+        if std::mem::replace(&mut *self.protection.lock(), Protection::Plain) != Protection::Plain {
             info!(
                 reason,
                 "uploads are signed with the SHA-256 hash of their payload, which takes more CPU time"
@@ -77,13 +123,27 @@ impl Integrity {
 
 /// Whether the CRC or the missing hash may be the cause of an error. After a trial, a mismatch means damage in transit.
 pub(super) fn is_rejection(protection: Protection, error: &AttemptError) -> bool {
-    let says = |answers: &[&str]| answers.iter().any(|answer| error.detail.starts_with(answer));
-    let is_refused = error.kind == ErrorKind::Invalid || says(&["403 AccessDenied", "501 "]);
+    let is_refused = (error.kind == ErrorKind::Invalid && !is_too_large(error))
+        || error.has_response(&["403 AccessDenied", "501 "]);
     match protection {
-        Protection::Trial => is_refused || says(&["400 BadDigest", "400 XAmzContentChecksumMismatch"]),
+        Protection::Trial => {
+            is_refused
+                || error.has_response(&[
+                    "400 BadDigest",
+                    "400 InvalidDigest",
+                    "400 XAmzContentChecksumMismatch",
+                ])
+        }
         Protection::Crc => is_refused,
         Protection::Plain => false,
     }
+}
+
+/// Whether an error says that an upload does not match one of its checksums. Stores use different codes.
+pub(super) fn is_mismatch(error: &AttemptError) -> bool {
+    let text = error.detail.to_lowercase();
+    error.has_response(&["400 "])
+        && ["digest", "sha256", "checksum", "md5"].iter().any(|word| text.contains(word))
 }
 
 #[cfg(test)]

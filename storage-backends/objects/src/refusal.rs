@@ -1,0 +1,200 @@
+//! Remembers that a store rejects writes, and decides whether the store is full.
+//!
+//! Many stores and proxies do not report a lack of space: they respond with 403 or 502, or close the connection. A store therefore also
+//! counts as full if it keeps rejecting writes while it serves reads and deletions.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::error::{AttemptError, ErrorKind, StoreError};
+use crate::metrics::Operation;
+use crate::probe::SCRATCH_KEY;
+use crate::retry::{Call, RetryPolicy};
+use crate::store::Store;
+
+/// A failed writer retries within seconds, so this long without a retry means that nothing is left to write.
+const REFUSAL_LASTS: Duration = Duration::from_secs(60);
+
+/// The failed writes of a store.
+#[derive(Debug, Default)]
+pub(crate) struct Refusals {
+    /// The number of attempts that have failed.
+    attempts: u64,
+    /// The time and the error of the last write, if it failed.
+    last: Option<(Instant, StoreError)>,
+    series: Option<Series>,
+}
+
+/// Consecutive rejections that a lack of space would explain.
+#[derive(Debug)]
+struct Series {
+    latest: Instant,
+    /// The size of the last rejected object. A full store may still accept smaller objects.
+    bytes: u64,
+    /// Since when every test of reads and deletions has succeeded.
+    responsive_since: Option<Instant>,
+    is_full: bool,
+}
+
+impl Refusals {
+    pub(crate) fn attempt_failed(&mut self, failure: &AttemptError) {
+        self.attempts += 1;
+        if !failure.may_be_full() {
+            self.series = None;
+        } else if let Some(series) = self.series() {
+            series.latest = Instant::now();
+        } else {
+            self.series =
+                Some(Series { latest: Instant::now(), bytes: 0, responsive_since: None, is_full: false });
+        }
+    }
+
+    fn series(&mut self) -> Option<&mut Series> {
+        self.series.as_mut().filter(|series| series.latest.elapsed() < REFUSAL_LASTS)
+    }
+}
+
+impl Store {
+    /// The error of the most recent write, if it failed. A store can reject writes while other requests succeed. The kind is
+    /// [`ErrorKind::Full`] if the store has reported that, or if [`examine_refusal`](Self::examine_refusal) has concluded it.
+    pub fn refusal(&self) -> Option<StoreError> {
+        let mut refusals = self.inner.attempts.refusals.lock();
+        let (_, mut error) = refusals.last.clone().filter(|(at, _)| at.elapsed() < REFUSAL_LASTS)?;
+        if error.kind != ErrorKind::Full && refusals.series().is_some_and(|series| series.is_full) {
+            error.kind = ErrorKind::Full;
+            error.detail.insert_str(0, "presumably, because only writes fail: ");
+        }
+        Some(error)
+    }
+
+    /// The number of attempts to write that have failed since the store was opened. Background uploads do not count.
+    pub fn failed_writes(&self) -> u64 {
+        self.inner.attempts.refusals.lock().attempts
+    }
+
+    /// While writes are rejected, tests a deletion and a read of the small object `existing`. Call it periodically: the store counts
+    /// as full once it has passed these tests and rejected writes for `patience`.
+    pub fn examine_refusal<'a>(&'a self, existing: &'a str, patience: Duration) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let (attempts, key) = (&self.inner.attempts, SCRATCH_KEY);
+            if attempts.refusals.lock().series().is_none() {
+                return;
+            }
+            let call = Call { operation: Operation::Delete, key, bytes: 0, repeat: RetryPolicy::Never };
+            let is_responsive = self.get_once(existing).await.is_ok()
+                && attempts.run(call, |_| self.inner.backend.delete(key)).await.is_ok();
+            let refusal = self.refusal();
+            let mut refusals = attempts.refusals.lock();
+            refusals.series.take_if(|_| !is_responsive);
+            let Some(series) = refusals.series() else { return };
+            let since = *series.responsive_since.get_or_insert_with(Instant::now);
+            if let Some(error) =
+                refusal.filter(|error| error.kind != ErrorKind::Full && series.latest >= since + patience)
+            {
+                series.is_full = true;
+                warn!(
+                    %error,
+                    "the object store keeps rejecting writes although reads and deletions work, so it is treated as full; \
+                     deletions no longer wait for a restore point"
+                );
+            }
+        })
+    }
+
+    /// Records the result of writing an object of `bytes` bytes.
+    pub(crate) fn noted(&self, written: Result<(), StoreError>, bytes: u64) -> Result<(), StoreError> {
+        let mut refusals = self.inner.attempts.refusals.lock();
+        match &written {
+            Ok(()) => {
+                refusals.last = None;
+                refusals.series.take_if(|series| bytes >= series.bytes);
+            }
+            // An existing key does not show whether the store accepts writes.
+            Err(error) if error.kind == ErrorKind::AlreadyExists => {}
+            Err(error) => {
+                refusals.last = Some((Instant::now(), error.clone()));
+                if let Some(series) = refusals.series() {
+                    series.bytes = bytes;
+                }
+            }
+        }
+        written
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_runtime::{Clock, Random};
+
+    use super::*;
+    use crate::{SimulatedStore, StoreFaults, StoreOptions};
+
+    const PATIENCE: Duration = Duration::from_secs(30);
+
+    async fn site() -> (SimulatedStore, Store) {
+        let (clock, _) = Clock::simulated(0);
+        let backend = SimulatedStore::new(1, StoreFaults::default(), clock.clone());
+        let (store, _) = backend.attach(&StoreOptions::default(), clock, Random::seeded(1));
+        store.put_new("marker", Vec::new()).await.expect("written");
+        (backend, store)
+    }
+
+    /// Lets a write of 100 bytes fail, examines the store, and returns the kind of its refusal.
+    async fn reject(store: &Store, failure: &AttemptError) -> Option<ErrorKind> {
+        tokio::time::sleep(PATIENCE / 2).await;
+        let call = Call { operation: Operation::PutNew, key: "a", bytes: 0, repeat: RetryPolicy::Never };
+        let _ = store.noted(store.inner.attempts.run(call, |_| async { Err(failure.clone()) }).await, 100);
+        store.examine_refusal("marker", PATIENCE).await;
+        store.refusal().map(|refusal| refusal.kind)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_is_remembered_until_an_object_is_written_or_the_attempts_end() {
+        let (_, store) = site().await;
+        let [exists, full] =
+            [ErrorKind::AlreadyExists, ErrorKind::Full].map(|kind| AttemptError::none(kind, ""));
+        assert_eq!(reject(&store, &exists).await, None);
+        assert_eq!(reject(&store, &full).await, Some(ErrorKind::Full));
+        assert_eq!(reject(&store, &exists).await, Some(ErrorKind::Full));
+        store.put_new("b", Vec::new()).await.expect("written");
+        assert!(store.refusal().is_none());
+        assert_eq!(reject(&store, &full).await, Some(ErrorKind::Full));
+        tokio::time::sleep(REFUSAL_LASTS).await;
+        assert!(store.refusal().is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_store_is_full_until_it_accepts_an_object_of_the_rejected_size() {
+        let (_, store) = site().await;
+        let denied = AttemptError::none(ErrorKind::Denied, "");
+        for (accepted, expected) in [
+            (99, ErrorKind::Denied),
+            (99, ErrorKind::Denied),
+            (99, ErrorKind::Full),
+            (100, ErrorKind::Denied),
+        ] {
+            let _ = store.noted(Ok(()), accepted);
+            assert_eq!(reject(&store, &denied).await, Some(expected));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_outage_is_not_a_full_store_even_when_it_ends() {
+        let (healthy, unexplained) = (StoreFaults::default(), AttemptError::none(ErrorKind::Unavailable, ""));
+        for (faults, failure) in [
+            (StoreFaults { denied: true, ..healthy }, unexplained.clone()),
+            (StoreFaults { rejects_deletions: true, ..healthy }, unexplained.clone()),
+            (healthy.clone(), unexplained.not_full()),
+            (healthy.clone(), AttemptError::unknown(ErrorKind::Timeout, "")),
+        ] {
+            let (backend, store) = site().await;
+            for round in 0..10 {
+                backend.set_faults(if round < 8 { faults.clone() } else { healthy.clone() });
+                assert_eq!(reject(&store, &failure).await, Some(failure.kind), "{faults:?}");
+            }
+        }
+    }
+}
