@@ -39,7 +39,7 @@ pub(crate) async fn run(sweeper: Sweeper) -> Result<(), String> {
     let sweeping = async {
         let mut next_leftovers = Instant::now() + sweeper.context.config.leftover_interval;
         let (mut warnings, mut next_missing) = (Vec::new(), ObjectId(0));
-        warn_of_settings(sweeper.access.store(), &mut warnings).await;
+        warn_of_settings(&sweeper, &mut warnings).await;
         loop {
             sleep(sweeper.context.config.sweep_interval).await;
             if !sweeper.access.fence.allows_deletion() {
@@ -55,7 +55,7 @@ pub(crate) async fn run(sweeper: Sweeper) -> Result<(), String> {
             next_missing = missing::recheck(&sweeper, next_missing).await;
             if Instant::now() >= next_leftovers {
                 next_leftovers = Instant::now() + sweeper.context.config.leftover_interval;
-                warn_of_settings(sweeper.access.store(), &mut warnings).await;
+                warn_of_settings(&sweeper, &mut warnings).await;
                 let is_ours =
                     |key: &str| may_abort_upload(key, sweeper.context.metadata.image().store_copy());
                 if let Err(error) =
@@ -84,8 +84,10 @@ fn may_abort_upload(key: &str, copy: Option<&StoreCopy>) -> bool {
 }
 
 /// Logs the warnings about the store's settings that the previous check has not `logged`.
-async fn warn_of_settings(store: &Store, logged: &mut Vec<String>) {
-    let Some(warnings) = store.warnings().await else { return };
+async fn warn_of_settings(sweeper: &Sweeper, logged: &mut Vec<String>) {
+    let (store, newest) = (sweeper.access.store(), sweeper.context.metadata.image().newest_stored().next());
+    let key = newest.map_or_else(|| marker::MARKER.to_owned(), object_key);
+    let Some(warnings) = store.warnings(&key).await else { return };
     for warning in warnings.iter().filter(|warning| !logged.contains(warning)) {
         warn!(store = store.url(), "{warning}");
     }

@@ -9,8 +9,10 @@ use aquifer_objects::{ErrorKind, Store};
 use aquifer_options::Secret;
 use aquifer_stream::StoreSet;
 use aquifer_tier::JOURNAL_FOLDER;
+use aquifer_tier::generation::newest_generation;
 use aquifer_tier::history::{Histories, Position};
-use aquifer_types::LogIndex;
+use aquifer_tier::marker::Marker;
+use aquifer_types::{LogIndex, StoreId};
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
@@ -180,6 +182,14 @@ pub fn newer_points<'a>(
         let (own, mut others) = (sources.histories.of(Position::of(image)), sources.compare(image));
         others.retain(|other| other.history != own && other.is_newer && !other.ahead.is_empty());
         Ok(others)
+    })
+}
+
+/// Reads a store's marker. If only the marker is missing, as after an expiry rule has removed the oldest object, it counts as unreadable.
+pub(crate) async fn read_marker(store: &Store) -> Result<Option<Marker>> {
+    Ok(match Marker::read_with_retries(store).await? {
+        None => newest_generation(store).await?.map(|_| Marker { cluster: None, store: StoreId::default() }),
+        marker => marker,
     })
 }
 

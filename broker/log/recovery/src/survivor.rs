@@ -18,7 +18,7 @@ use crate::change::{DETACHED, SWITCHED};
 use crate::damage::{AffectedRange, Damage};
 use crate::error::{RecoveryError, Result};
 use crate::inventory;
-use crate::sources::{OtherPoint, Sources, ahead, exists};
+use crate::sources::{OtherPoint, Sources, ahead, exists, read_marker};
 
 /// The comparison of a surviving controller's metadata with the store.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -148,7 +148,7 @@ async fn available_stores<'a>(stores: &'a StoreSet, image: &Image) -> Result<Vec
     let expected = Marker { cluster: image.cluster_id(), store: image.store_id().unwrap_or_default() };
     let (mut current, mut other, mut failure) = (None, None, None);
     for store in stores.all() {
-        match Marker::read_with_retries(store).await {
+        match read_marker(store).await {
             Ok(marker) if marker == Some(expected) => current = current.or(Some(store)),
             Ok(Some(marker)) if marker.is_damaged(image) => {
                 failure = Some(UnusableStore::damaged_marker(store, image).to_string().into());

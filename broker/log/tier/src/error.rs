@@ -112,7 +112,7 @@ pub enum UnusableStore {
     },
     /// The marker is damaged, and nothing else proves that the store is this cluster's.
     #[error(
-        "the 'cluster' object in the object store '{store}' is damaged, so the store cannot be identified; check \
+        "the 'cluster' object in the object store '{store}' is damaged or missing, so the store cannot be identified; check \
          store.url. Only if this is the cluster's current store, replace that object with a text file of these \
          lines: '{}'", .lines.join("', '")
     )]

@@ -26,6 +26,10 @@ const CHECK_LIMIT: Duration = Duration::from_secs(30);
 /// During a longer write the store may have been replaced and have come back, so the object itself is looked up too.
 const SHORT_WRITE: Duration = Duration::from_secs(2);
 
+/// The limits of the time for which only writes must fail before the store counts as full. Within them, that time is the deletion
+/// delay, before which no space could be freed anyway.
+const FULL_AFTER: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(300));
+
 /// Records the result of a check that began at `began`. A failure of the store starts an outage.
 pub fn record(access: &StoreAccess, began: Instant, result: &Result<(), CheckError>) {
     let fence = &access.fence;
@@ -148,6 +152,8 @@ pub fn run(access: Arc<StoreAccess>) -> BoxFuture<'static, Result<(), String>> {
 
 /// The periodic check. Returns whether the store is verified.
 async fn poll(access: &StoreAccess) -> Result<bool, String> {
+    let delay = Duration::from_millis(access.context.config.removal_delay_ms.unsigned_abs());
+    access.store().examine_refusal(marker::MARKER, delay.clamp(FULL_AFTER.0, FULL_AFTER.1)).await;
     if outage::answers(access.store()).await.is_err() {
         let is_known = !access.fence.is_verified();
         access.fence.distrust(CheckReason::Outage);

@@ -21,6 +21,9 @@ use crate::fence::{self, WriteGuard};
 use crate::marker::CheckReason;
 use crate::{Context, Durability, StoreAccess, object_key, state};
 
+const _: () =
+    assert!(SINGLE_PUT_BYTES < aquifer_objects::LARGEST_PUT_BYTES as u64, "the probe must test this size");
+
 /// Maximum number of streams in an object, so that their ranges fit into one metadata command.
 pub const STREAMS_PER_OBJECT: usize = 8_000;
 /// The multipart threshold for objects of small batches. Such batches are copied into larger buffers, and a

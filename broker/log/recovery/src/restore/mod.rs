@@ -21,7 +21,7 @@ use crate::damage::{AffectedRange, Damage};
 use crate::error::{RecoveryError, Result};
 use crate::inventory;
 use crate::journal::{Journal, Name};
-use crate::sources::{OtherPoint, Sources, exists};
+use crate::sources::{OtherPoint, Sources, exists, read_marker};
 
 /// The number of the newest folders whose objects are looked up, so that the time of a restore does not depend on the amount of data.
 const CHECKED_FOLDERS: usize = 100;
@@ -262,7 +262,7 @@ async fn marked_stores(stores: &StoreSet) -> Result<Vec<(Store, Marker)>> {
     let mut problem = None;
     for store in stores.all() {
         let url = store.url();
-        let Some(marker) = Marker::read_with_retries(store).await? else {
+        let Some(marker) = read_marker(store).await? else {
             problem
                 .get_or_insert_with(|| format!("{url} does not contain an Aquifer cluster; check store.url"));
             continue;
@@ -292,7 +292,7 @@ async fn marked_stores(stores: &StoreSet) -> Result<Vec<(Store, Marker)>> {
 
 fn damaged_marker(store: &Store) -> RecoveryError {
     format!(
-        "the 'cluster' object in {} is damaged; restore it from a backup, or configure only one store",
+        "the 'cluster' object in {} is damaged or missing; restore it from a backup, or configure only one store",
         store.url()
     )
     .into()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aquifer_client::{ClientConfig, MetadataClient};
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
-use aquifer_image::{CreateTopic, Endpoint, Image, RegisterBroker, SecurityProtocol};
+use aquifer_image::{CreateTopic, DeleteTopic, Endpoint, Image, RegisterBroker, SecurityProtocol};
 use aquifer_objects::{SimulatedStore, Store, StoreFaults, StoreOptions};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Random, SimulatedClock, TaskGroup};
@@ -129,6 +129,12 @@ impl Broker {
         self.write().await;
         self.recovery.parts.streams.flush().await.unwrap();
         object_key(self.image().last_range(self.partition.0.id()).unwrap().object)
+    }
+
+    /// Deletes the topic, and lets the deletion delay of its objects pass.
+    pub(super) async fn delete_topic(&self) {
+        let id = self.image().topics().next().unwrap().id;
+        self.recovery.parts.metadata.propose(DeleteTopic { id, now_ms: 0 }).await.unwrap();
     }
 
     /// The end of the partition's uploaded records in an image.

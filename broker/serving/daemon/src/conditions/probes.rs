@@ -127,8 +127,8 @@ fn clock_skew(node: i32, clock: &Clock) -> Option<Finding> {
 
 fn overdue_restore_point(broker: &BrokerLayers, image: &Image) -> Option<Finding> {
     Some(Condition::RESTORE_POINT_OVERDUE.found(format!(
-        "no restore point has been written for {} s, so a restore would lack the later writes; run `aquifer store \
-         status`, and read the reason in the brokers' logs",
+        "no restore point has been written for {} s, so a restore would lack the later writes, and deleted \
+         data is not freed unless the store is full; run `aquifer store status`, and read the reason in the brokers' logs",
         broker.journal.overdue(image)?.as_secs()
     )))
 }
