@@ -163,6 +163,15 @@ EXTENDED = [
         minutes=2,
     ),
     Part(
+        "stores",
+        "Ceph, Garage and SeaweedFS, the examples for nginx and HAProxy, and the S3 policy",
+        tests=nextest.VENDORS,
+        installs=f"{NEXTEST} system minio mc ceph garage seaweedfs proxies",
+        covers="storage-backends/objects tests/services/src/s3.rs tests/services/install* "
+        "deploy/bare-metal/s3-policy.json deploy/bare-metal/store-proxy",
+        minutes=3,
+    ),
+    Part(
         "plan",
         "the planner's figures, compared with a running cluster",
         tests=matching("compat", "^plan::"),

@@ -25,8 +25,8 @@ usage() {
 usage: install.sh [--check | --prerequisites] [COMPONENT ...]
 
 Installs the services and clients that Aquifer's tests use, with the components that they depend on. Without a
-COMPONENT, all except 'kafka2', 'kafka3', 'flink' and 'released' are installed. Components that are already installed
-are not changed. The exit status is 1 if a component failed.
+COMPONENT, all except 'kafka2', 'kafka3', 'flink', 'released', 'ceph', 'garage', 'seaweedfs' and 'proxies' are
+installed. Components that are already installed are not changed. The exit status is 1 if a component failed.
 
   --check          install nothing; report the missing components, and fail if there are any
   --prerequisites  install nothing; print a line for each thing that the installation needs and this host lacks
@@ -42,6 +42,8 @@ To use their programs, put its directory tools/bin first on the PATH.
   glibc         glibc 2.28, against which the binary under test is linked
   minio         MinIO $minio_version, a real S3 store
   mc            MinIO's client $mc_version, which creates users and policies
+  garage        Garage $garage_version, an S3 store
+  seaweedfs     SeaweedFS $seaweedfs_version, an S3 store
   hdfs          Apache Hadoop ${jars[hdfs]}, NameNode and DataNode
   kms           Hadoop's key management server, for HDFS encryption zones
   kafka         Apache Kafka ${jars[kafka]}, broker and tools
@@ -70,6 +72,8 @@ Their services are neither started nor enabled. Without apt-get, install the pro
   kerberos      MIT Kerberos with its KDC, and the GSSAPI module of Cyrus SASL
   slapd         OpenLDAP's server and tools
   samba         Samba's Active Directory domain controller
+  ceph          Ceph's monitor, OSD and S3 gateway
+  proxies       nginx and HAProxy, in front of an S3 store
   faketime      libfaketime, for clocks that jump
   uml           User Mode Linux with dmsetup and kmod, for power cuts; x86-64 only
   browser       Chromium, playwright-core $playwright_version and axe-core $axe_version

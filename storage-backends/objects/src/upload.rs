@@ -119,7 +119,13 @@ impl Upload {
     pub fn finish(mut self) -> BoxFuture<'static, Result<(), StoreError>> {
         Box::pin(async move {
             self.alive()?;
-            if self.pending_bytes > 0 || self.next_part == 0 {
+            // An upload needs at least one part, and Garage rejects an empty part.
+            if self.size() == 0 {
+                let (store, key) = (self.store.clone(), self.key.clone());
+                self.abort().await.map_err(|error| StoreError { effect: Effect::None, ..error })?;
+                return store.put_new(&key, Vec::new()).await;
+            }
+            if self.pending_bytes > 0 {
                 self.send_part().await?;
             }
             self.settle(0).await?;

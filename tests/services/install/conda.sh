@@ -5,6 +5,8 @@ nextest_version=0.9.132
 deny_version=0.19.0
 minio_version=2025.01.20.14.49.07
 mc_version=2025.08.13.08.35.41
+garage_version=2.2.0
+seaweedfs_version=4.18
 micromamba_version=2.9.0
 rattler_version=0.28.0
 
@@ -31,7 +33,7 @@ declare -A linked=(
   [openssl]="openssl"
 )
 
-needs_conda() { [[ " ${!environments[*]} nextest deny minio mc glibc containers " == *" $1 "* ]]; }
+needs_conda() { [[ " ${!environments[*]} nextest deny minio mc garage seaweedfs glibc containers " == *" $1 "* ]]; }
 conda_client() { type -P micromamba || type -P mamba || type -P conda; }
 has_module() { python3 -c "import $1" 2>/dev/null; }
 can_get_conda() { conda_client >/dev/null || has_module pip || has_module ensurepip || has_apt; }
@@ -90,6 +92,12 @@ install_minio() { extract_program minio-server "$minio_version" "$cache/minio/mi
 
 has_mc() { [ -x "$cache/minio/mc-$mc_version" ]; }
 install_mc() { extract_program minio-client "$mc_version" "$cache/minio/mc"; }
+
+has_garage() { [ -x "$cache/tools/bin/garage-$garage_version" ]; }
+install_garage() { extract_program garage "$garage_version" "$cache/tools/bin/garage"; }
+
+has_seaweedfs() { [ -x "$cache/tools/bin/weed-$seaweedfs_version" ]; }
+install_seaweedfs() { extract_program seaweedfs "$seaweedfs_version" "$cache/tools/bin/weed"; }
 
 has_glibc() { [ -f "$cache/glibc/complete" ]; }
 install_glibc() { "$here/../../deploy/bare-metal/packages/sysroot" "$cache/glibc" >/dev/null; }

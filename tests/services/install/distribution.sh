@@ -10,6 +10,8 @@ declare -A host_files=(
     /usr/lib*/*/sasl2/libgssapiv2.so:libsasl2-modules-gssapi-mit"
   [slapd]="slapd:slapd ldapmodify:ldap-utils"
   [samba]="samba:samba-ad-dc samba-tool:samba-ad-dc /usr/share/samba/setup:samba-ad-provision"
+  [ceph]="ceph-mon:ceph-mon ceph-osd:ceph-osd radosgw:radosgw curl:curl"
+  [proxies]="nginx:nginx haproxy:haproxy"
   [faketime]="/usr/lib*/*/faketime/libfaketime.so.1:libfaketime"
   [uml]="linux.uml:user-mode-linux dmsetup:dmsetup insmod:kmod"
   [browser]="chromium:chromium"

@@ -37,6 +37,16 @@ pub enum Artifact {
     Minio,
     /// MinIO's client.
     Mc,
+    /// Ceph's S3 gateway, with the monitor and the OSD.
+    Ceph,
+    /// The `garage` program.
+    Garage,
+    /// The `weed` program.
+    Seaweedfs,
+    /// The `nginx` program.
+    Nginx,
+    /// The `haproxy` program.
+    Haproxy,
     /// The jars of HDFS.
     Hdfs,
     /// The jars that Hadoop's KMS needs in addition to those of HDFS.
@@ -102,6 +112,11 @@ impl fmt::Display for Artifact {
         f.write_str(match self {
             Artifact::Minio => "MinIO",
             Artifact::Mc => "MinIO's client",
+            Artifact::Ceph => "Ceph",
+            Artifact::Garage => "Garage",
+            Artifact::Seaweedfs => "SeaweedFS",
+            Artifact::Nginx => "nginx",
+            Artifact::Haproxy => "HAProxy",
             Artifact::Hdfs => "HDFS",
             Artifact::Kms => "Hadoop's KMS",
             Artifact::Kafka => "Apache Kafka",
@@ -141,6 +156,10 @@ impl Artifact {
         match self {
             Artifact::Minio => "minio",
             Artifact::Mc => "mc",
+            Artifact::Ceph => "ceph",
+            Artifact::Garage => "garage",
+            Artifact::Seaweedfs => "seaweedfs",
+            Artifact::Nginx | Artifact::Haproxy => "proxies",
             Artifact::Hdfs => "hdfs",
             Artifact::Kms => "kms",
             Artifact::Kafka => "kafka",
@@ -180,6 +199,11 @@ impl Artifact {
         let found = match self {
             Artifact::Minio => file(cache.join(MINIO)),
             Artifact::Mc => file(cache.join("minio/mc")),
+            Artifact::Ceph => on_path("ceph-mon").and(on_path("ceph-osd")).and(on_path("radosgw")),
+            Artifact::Garage => file(cache.join("tools/bin/garage")),
+            Artifact::Seaweedfs => file(cache.join("tools/bin/weed")),
+            Artifact::Nginx => file(sbin("nginx")),
+            Artifact::Haproxy => file(sbin("haproxy")),
             Artifact::Hdfs => jars(&cache.join(HDFS)),
             Artifact::Kms => jars(&cache.join(KMS)),
             Artifact::Kafka => jars(&cache.join(KAFKA)),

@@ -1,4 +1,4 @@
-//! Real programs for tests: MinIO, HDFS, a KDC, Apache Kafka, each started on free ports in a temporary
+//! Real programs for tests: S3 stores, HDFS, a KDC, Apache Kafka, each started on free ports in a temporary
 //! directory and ended with the test. Nothing here knows Aquifer.
 //!
 //! ```text
@@ -24,6 +24,7 @@ mod private_ca;
 mod process;
 mod proxy;
 mod ready;
+mod s3;
 mod skip;
 
 pub use artifact::{Artifact, QUICK_JVM, kcat, python, target_directory};
@@ -36,6 +37,7 @@ pub use private_ca::PrivateCa;
 pub use process::Process;
 pub use proxy::{Fault, Proxy};
 pub use ready::known_brokers;
+pub use s3::{Ceph, S3Server};
 pub use skip::{skip, test_name};
 
 use std::path::PathBuf;

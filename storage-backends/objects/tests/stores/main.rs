@@ -10,3 +10,4 @@ mod s3_dialects;
 mod s3_faults;
 mod simulated;
 mod suite;
+mod vendors;

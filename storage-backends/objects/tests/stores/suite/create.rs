@@ -2,7 +2,7 @@ use aquifer_objects::{Effect, ErrorKind};
 use bytes::Bytes;
 use futures::future::join_all;
 
-use super::{Subject, pattern};
+use super::{Conditions, Subject, pattern};
 
 pub(crate) async fn an_object_is_read_as_it_was_written(subject: &Subject) {
     let (store, whole) = (&subject.store, pattern(1, 3 << 20));
@@ -17,6 +17,11 @@ pub(crate) async fn an_object_is_read_as_it_was_written(subject: &Subject) {
 pub(crate) async fn an_object_is_created_once(subject: &Subject) {
     let store = &subject.store;
     store.put_new("create/once", vec![pattern(1, 100)]).await.expect("it is new");
+    if subject.conditions == Conditions::None {
+        store.put_new("create/once", vec![pattern(2, 100)]).await.expect("the condition is ignored");
+        assert_eq!(store.get("create/once").await.expect("it is there"), pattern(2, 100));
+        return;
+    }
     // A second write fails even with the same bytes, because it did not create the object.
     for seed in [1, 2] {
         let error = store.put_new("create/once", vec![pattern(seed, 100)]).await.expect_err("it exists");
@@ -30,10 +35,11 @@ pub(crate) async fn of_racing_writers_one_wins(subject: &Subject) {
     let writers = (0..16).map(|seed| store.put_new("create/race", vec![pattern(seed, 10_000)]));
     let outcomes = join_all(writers).await;
     let winners: Vec<u64> = (0..16).filter(|&i| outcomes[i as usize].is_ok()).collect();
-    assert_eq!(winners.len(), 1, "{outcomes:?}");
+    assert_eq!(winners.len(), if subject.conditions == Conditions::None { 16 } else { 1 }, "{outcomes:?}");
     let losers = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
     assert!(losers.clone().all(|error| error.kind == ErrorKind::AlreadyExists), "{outcomes:?}");
-    assert_eq!(store.get("create/race").await.expect("it is there"), pattern(winners[0], 10_000));
+    let stored = store.get("create/race").await.expect("it is there");
+    assert!(winners.iter().any(|&winner| stored == pattern(winner, 10_000)));
 }
 
 pub(crate) async fn an_empty_object_exists(subject: &Subject) {

@@ -22,6 +22,17 @@ pub(crate) struct Subject {
     pub(crate) many: usize,
     /// Which leftovers of a crash the store can find.
     pub(crate) orphans: Orphans,
+    pub(crate) conditions: Conditions,
+}
+
+/// Which writes the store rejects if the key exists. The other writes must replace the object atomically.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Conditions {
+    /// The write or deletion that began last wins, and cancels earlier streaming uploads of its key.
+    None,
+    /// The completion of a streaming upload is not conditional.
+    PutOnly,
+    All,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -35,13 +46,19 @@ pub(crate) enum Orphans {
 impl Subject {
     pub(crate) async fn open(url: &str, options: &StoreOptions, many: usize, orphans: Orphans) -> Self {
         let (store, crashing) = (open_store(url, options).await, open_store(url, options).await);
-        Self { store, crashing, many, orphans }
+        Self { store, crashing, many, orphans, conditions: Conditions::All }
     }
 
     /// One store in memory, as two processes reach it.
     pub(crate) fn simulated(simulated: &SimulatedStore, options: &StoreOptions, many: usize) -> Self {
         let attach = |seed| simulated.attach(options, Clock::system(), Random::seeded(seed)).0;
-        Self { store: attach(1), crashing: attach(2), many, orphans: Orphans::None }
+        Self {
+            store: attach(1),
+            crashing: attach(2),
+            many,
+            orphans: Orphans::None,
+            conditions: Conditions::All,
+        }
     }
 }
 

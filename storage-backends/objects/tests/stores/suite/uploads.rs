@@ -5,7 +5,7 @@ use aquifer_objects::{Effect, ErrorKind, Swept, Upload};
 use bytes::Bytes;
 use futures::future::join_all;
 
-use super::{Orphans, Subject, pattern};
+use super::{Conditions, Orphans, Subject, pattern};
 
 const MIB: usize = 1 << 20;
 
@@ -55,8 +55,16 @@ pub(crate) async fn a_stream_never_replaces_an_object(subject: &Subject) {
     let (store, first) = (&subject.store, pattern(4, 100));
     let upload = stream(subject, "upload/taken", &pattern(5, 6 * MIB), MIB).await;
     store.put_new("upload/taken", vec![first.clone()]).await.expect("it is new");
+    if subject.conditions == Conditions::PutOnly {
+        upload.finish().await.expect("the condition is ignored");
+        let stored = store.get("upload/taken").await.expect("it is there");
+        assert!(stored == pattern(5, 6 * MIB));
+        return;
+    }
     let error = upload.finish().await.expect_err("it is taken");
-    assert_eq!((error.kind, error.effect), (ErrorKind::AlreadyExists, Effect::None), "{error}");
+    let is_cancelled = subject.conditions == Conditions::None;
+    let kind = if is_cancelled { ErrorKind::Unavailable } else { ErrorKind::AlreadyExists };
+    assert_eq!((error.kind, error.effect), (kind, Effect::None), "{error}");
     assert_eq!(store.get("upload/taken").await.expect("it is there"), first);
 }
 
@@ -65,8 +73,9 @@ pub(crate) async fn of_racing_streams_one_wins(subject: &Subject) {
     let uploads = join_all(whole.iter().map(|whole| stream(subject, "upload/race", whole, 2 * MIB))).await;
     let outcomes = join_all(uploads.into_iter().map(Upload::finish)).await;
     let winners: Vec<usize> = (0..4).filter(|&i| outcomes[i].is_ok()).collect();
-    assert_eq!(winners.len(), 1, "{outcomes:?}");
-    assert!(subject.store.get("upload/race").await.expect("it is there") == whole[winners[0]]);
+    assert!(winners.len() == 1 || subject.conditions != Conditions::All, "{outcomes:?}");
+    let stored = subject.store.get("upload/race").await.expect("it is there");
+    assert!(winners.iter().any(|&winner| stored == whole[winner]));
 }
 
 pub(crate) async fn an_aborted_stream_leaves_nothing(subject: &Subject) {
@@ -90,7 +99,8 @@ pub(crate) async fn a_crashed_stream_is_discarded_by_key(subject: &Subject) {
     let store = &subject.store;
     crash(subject, "upload/crashed").await;
     let before = store.metrics().swept_orphans;
-    let left = u64::from(subject.orphans != Orphans::None);
+    // `discard` deletes the key first, which already cancels the upload in a store without conditions.
+    let left = u64::from(subject.orphans != Orphans::None && subject.conditions != Conditions::None);
     for _ in 0..2 {
         store.discard("upload/crashed").await.expect("it goes, or has gone");
         assert_eq!(store.metrics().swept_orphans, before + left);
