@@ -277,7 +277,7 @@ STANDARD = [
         "ignored",
         "the tests that cargo test ignores, because they need a service, root, Git or io_uring",
         function=nextest.ignored,
-        installs=f"{NEXTEST} system openssl minio hdfs kms kerberos",
+        installs=f"{NEXTEST} system openssl minio mc hdfs kms kerberos",
         needs="git root io_uring",
     ),
     remaining(

@@ -149,7 +149,10 @@ impl Minio {
     }
 
     /// Runs MinIO's client as the root user, with the alias `store` for this server.
-    fn mc(&self, arguments: &[&str]) {
+    ///
+    /// # Panics
+    /// If the command fails.
+    pub fn mc(&self, arguments: &[&str]) {
         let directory = self.directory.path();
         let output = Command::new("timeout")
             .arg(READY.as_secs().to_string())

@@ -29,7 +29,7 @@ async fn a_directory_and_memory_can_do_everything() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs MinIO"]
-async fn minio_is_usable_and_ignores_the_condition_of_a_delete() {
+async fn minio_is_usable_unless_a_rule_expires_objects() {
     let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("bucket");
     let s3 = S3Options {
@@ -48,9 +48,12 @@ async fn minio_is_usable_and_ignores_the_condition_of_a_delete() {
     {
         assert_eq!(*outcome(&report, name), Outcome::Works, "{name}");
     }
+
+    minio.mc(&["ilm", "rule", "add", "store/bucket", "--prefix", "p/data/", "--expire-days", "30"]);
     let s3 = S3Options { unsigned_payload: Some(true), ..s3 };
     let report = self::report("s3://bucket/p", &StoreOptions { s3, ..options() }).await;
     assert!(matches!(outcome(&report, "checksum"), Outcome::Limited(why) if why.contains("damaged")));
+    assert!(matches!(outcome(&report, "bucket rules"), Outcome::Fails(why) if why.contains("30 days")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

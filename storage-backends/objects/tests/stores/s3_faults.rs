@@ -303,7 +303,9 @@ async fn a_store_that_rejects_the_condition_receives_unconditional_uploads() {
     // MinIO would reject every conditional write after the first one.
     for _ in 0..2 {
         site.store.put_new("key", vec![pattern(1, 10)]).await.expect("written");
-        site.store.upload("key", 0).await.expect("begun").finish().await.expect("completed");
+        let mut upload = site.store.upload("key", 10).await.expect("begun");
+        upload.write(pattern(1, 10)).await.expect("buffered");
+        upload.finish().await.expect("completed");
     }
     assert_eq!(site.store.metrics().retries, 0);
 }

@@ -1,7 +1,9 @@
 //! Other vendors' S3 stores, and the policy and proxy configurations in `deploy/bare-metal`.
 
-use aquifer_objects::{ProbeReport, S3Options, Secret, StoreOptions, probe};
-use aquifer_services::{Ceph, Minio, S3Server, free_port};
+use std::net::SocketAddr;
+
+use aquifer_objects::{Outcome, ProbeReport, S3Options, Secret, StoreOptions, probe};
+use aquifer_services::{Ceph, Fault, Minio, Proxy, S3Server, free_port};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 
@@ -16,13 +18,14 @@ const LISTEN: &str = "192.0.2.10:9000";
 const URL: &str = "s3://aquifer/cluster-1";
 /// The user to whom the policy applies.
 const USER: &str = "aquifer";
-const ACTIONS: [&str; 7] = [
+const ACTIONS: [&str; 8] = [
     "s3:GetObject",
     "s3:PutObject",
     "s3:DeleteObject",
     "s3:AbortMultipartUpload",
     "s3:ListBucket",
     "s3:GetBucketVersioning",
+    "s3:GetLifecycleConfiguration",
     "s3:ListBucketMultipartUploads",
 ];
 
@@ -40,9 +43,31 @@ async fn probe_as(address: &str, access_key: &str) -> ProbeReport {
     probe(&open_store(URL, &options_for(address, access_key)).await).await
 }
 
+/// Damages the first upload of a process, a later one, and a part.
+async fn assert_damage_is_repaired(address: &str) {
+    let proxy = Proxy::start(address.parse::<SocketAddr>().expect("an address").port()).await;
+    let options = options_for(proxy.endpoint().trim_start_matches("http://"), S3Server::ACCESS_KEY);
+    let (store, bytes) = (open_store("s3://aquifer/damage", &options).await, pattern(1, 100_000));
+    for key in ["first", "second", "streamed"] {
+        proxy.inject(1, "PUT", key, Fault::DamageRequest);
+        if key == "streamed" {
+            let mut upload = store.upload(key, 0).await.expect("it begins");
+            upload.write(bytes.clone()).await.expect("it is buffered");
+            upload.finish().await.expect("the part is repeated");
+        } else {
+            store.put_new(key, vec![bytes.clone()]).await.expect("it is repeated");
+        }
+        assert!(proxy.heal() == 0 && store.get(key).await.expect("it is there") == bytes, "{key}");
+    }
+}
+
 async fn assert_conforms(address: &str, conditions: Conditions) {
     let report = probe_as(address, S3Server::ACCESS_KEY).await;
     assert!(report.usable(), "{report}");
+    let is_limited =
+        |name| report.checks.iter().any(|it| it.name.contains(name) && it.outcome != Outcome::Works);
+    assert!(!["checksum", "bucket rules", "size limit"].into_iter().any(is_limited), "{report}");
+    assert_damage_is_repaired(address).await;
     let subject = Subject::open(URL, &options_for(address, S3Server::ACCESS_KEY), 1100, Orphans::All).await;
     run(&Subject { conditions, ..subject }).await;
 }
@@ -83,6 +108,16 @@ async fn ceph_conforms_behind_nginx() {
     ceph.add_gateway(port).await;
     let nginx = S3Server::nginx(&with_gateways(NGINX, &ceph, port), LISTEN).await;
     assert_conforms(&nginx.address(), Conditions::PutOnly).await;
+
+    for (limit, is_usable) in [("size 16m;", true), ("size 1m;", false)] {
+        let nginx =
+            S3Server::nginx(&with_gateways(&NGINX.replace("size 0;", limit), &ceph, port), LISTEN).await;
+        let report = probe_as(&nginx.address(), S3Server::ACCESS_KEY).await;
+        assert!(
+            report.usable() == is_usable && report.to_string().contains("client_max_body_size"),
+            "{report}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -133,7 +168,8 @@ async fn assert_policy_is_minimal(address: &str, implied: Option<&str>, apply: i
     for removed in [None].into_iter().chain(ACTIONS.map(Some)) {
         apply(policy(removed));
         let report = probe_as(address, USER).await;
-        let named = named_actions(&report.to_string());
+        let problems = report.checks.iter().filter(|check| check.outcome != Outcome::Works);
+        let named = named_actions(&format!("{:?}", Vec::from_iter(problems)));
         let is_right = match removed {
             Some(action) if removed != implied => named.contains(&action),
             _ => report.usable() && named.is_empty(),
