@@ -3,10 +3,11 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Arc;
 
 use aquifer_options::Secret;
 use aquifer_runtime::Clock;
-use aquifer_tls::{ClientTls, RejectedCertificate, StoreOverrides, Tls, TlsOptions};
+use aquifer_tls::{ClientTls, RejectedCertificate, StoreOverrides, Tls, TlsOptions, https_client_config};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -14,6 +15,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsConnector;
 
 const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 const RSA: &str = "rsa -pkeyopt rsa_keygen_bits:2048";
@@ -228,6 +230,32 @@ async fn a_trusted_certificate_matches_by_its_bytes_and_keeps_its_limits() {
     site.write("old.key", key.serialize_pem());
     site.write("old.crt", params.self_signed(&key).expect("a certificate").pem());
     assert_rejected(site.user(&["old"], &["old"]).await, "CN=old", "expired");
+}
+
+#[tokio::test]
+#[ignore = "needs openssl"]
+async fn clients_trust_a_self_signed_server_only_if_the_truststore_has_its_certificate() {
+    let site = Site::new();
+    // `openssl req -x509` marks its certificates as CAs by default.
+    for is_ca in ["TRUE", "FALSE"] {
+        let extensions = format!("{LEAF}\nbasicConstraints=critical,CA:{is_ca}");
+        site.issue("server", "server", P256, &extensions, "");
+        site.write("namesake.crt", site.read("server.crt"));
+        site.issue("server", "server", P256, &extensions, "");
+        let listener = TlsOptions { client_auth: "none".to_owned(), ..site.side(&["server"], &["ca"]) };
+        let tls = Tls::load(listener, Clock::system()).expect("the listener's options are usable");
+        for (entry, is_trusted) in [("server", true), ("namesake", false)] {
+            let client = site.side(&["broker"], &[entry]);
+            assert_eq!(handshake_with(&tls, &client, true).await.1.is_ok(), is_trusted, "CA:{is_ca}");
+
+            let https = TlsConnector::from(Arc::new(https_client_config(&client).expect("a truststore")));
+            let socket = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let stream = TcpStream::connect(socket.local_addr().expect("bound")).await.expect("connected");
+            let accepting = tls.accept(socket.accept().await.expect("a client").0);
+            let connecting = https.connect("localhost".try_into().expect("a name"), stream);
+            assert_eq!(tokio::join!(accepting, connecting).1.is_ok(), is_trusted, "HTTPS, CA:{is_ca}");
+        }
+    }
 }
 
 #[tokio::test]
