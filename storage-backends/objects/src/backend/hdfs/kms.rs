@@ -55,8 +55,13 @@ pub(super) fn failure(message: &str) -> Option<AttemptError> {
     }
     let status = message.strip_prefix("KMS request failed (").and_then(|rest| rest.get(..3)?.parse().ok());
     let (kind, remedy) = match status {
+        // The client hides the cause of a failed request, and accepts no TLS configuration.
+        _ if message.starts_with("KMS HTTP error") && message.contains("url (https://") => (
+            ErrorKind::Unavailable,
+            "the Hadoop KMS cannot be reached; check its address, and that its certificate is trusted by this host or $SSL_CERT_FILE and does not have CA:TRUE",
+        ),
         _ if message.starts_with("KMS HTTP error") => {
-            (ErrorKind::Unavailable, "the Hadoop KMS cannot be reached; check its address and certificate")
+            (ErrorKind::Unavailable, "the Hadoop KMS cannot be reached; check its address")
         }
         _ if message.starts_with("KMS rejected SPNEGO") => {
             (ErrorKind::Denied, "the Hadoop KMS rejected the Kerberos login")
@@ -92,6 +97,12 @@ fn proxy_note(message: &str, is_set: impl Fn(&str) -> bool) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failed_https_request_names_the_requirements_for_the_certificate() {
+        let failure = failure("KMS HTTP error: error sending request for url (https://kms:9600/kms)");
+        assert!(failure.is_some_and(|failure| failure.detail.contains("CA:TRUE")));
+    }
 
     #[test]
     fn the_proxy_variable_of_a_failed_request_is_named() {
