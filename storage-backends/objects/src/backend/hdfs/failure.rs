@@ -67,9 +67,10 @@ fn java(class: &str, message: &str) -> AttemptError {
         | "SaslException"
         | "GSSException"
         | "InvalidToken" => AttemptError::none(ErrorKind::Denied, detail),
-        "DSQuotaExceededException" | "NSQuotaExceededException" | "QuotaExceededException" => {
-            AttemptError::none(ErrorKind::Full, detail)
-        }
+        "DSQuotaExceededException"
+        | "NSQuotaExceededException"
+        | "QuotaExceededException"
+        | "QuotaByStorageTypeExceededException" => AttemptError::none(ErrorKind::Full, detail),
         // Refused before anything was done: a starting, standby or overloaded NameNode.
         "SafeModeException" | "StandbyException" | "RetriableException" => {
             AttemptError::none(ErrorKind::Unavailable, detail)
@@ -86,6 +87,14 @@ fn java(class: &str, message: &str) -> AttemptError {
         "IOException" if message.contains("can't be moved") && message.contains("encryption zone") => {
             let remedy = "the store's whole directory must be inside one encryption zone";
             AttemptError::none(ErrorKind::Invalid, format!("{remedy}: {detail}"))
+        }
+        // Dead DataNodes cause the same error as full ones. Hadoop 2 writes "replicated".
+        "IOException"
+            if message.contains("could only be written to")
+                || message.contains("could only be replicated to") =>
+        {
+            let cause = "the DataNodes are full or unavailable; run `hdfs dfsadmin -report`";
+            AttemptError::none(ErrorKind::Unavailable, format!("{cause}: {detail}"))
         }
         _ => AttemptError::unknown(ErrorKind::Unavailable, detail),
     }

@@ -107,7 +107,7 @@ impl StagedFile {
             })
         });
         let ((path, writer), hdfs) = creating.await?;
-        Ok(Self { path, hdfs, step: Some(idle(writer)), written: 0, writer_bytes: u64::MAX })
+        Ok(Self { path, hdfs, step: Some(idle(Some(writer))), written: 0, writer_bytes: u64::MAX })
     }
 
     pub(super) async fn write(&mut self, clients: &Clients, pieces: &[Bytes]) -> Result<(), HdfsError> {
@@ -134,6 +134,8 @@ impl StagedFile {
 
     async fn reopen(&mut self, clients: &Clients) -> Result<(), HdfsError> {
         self.close().await?;
+        // If the append fails, `drop` must delete the file.
+        self.step = Some(idle(None));
         let (path, mut retries) = (self.path.as_str(), 0..APPEND_RETRIES);
         let mut backoff = Backoff::new(FIRST_APPEND_PAUSE, LONGEST_APPEND_PAUSE);
         let (writer, hdfs) = loop {
@@ -145,7 +147,7 @@ impl StagedFile {
             }
             tokio::time::sleep(backoff.next_delay()).await;
         };
-        (self.hdfs, self.step) = (hdfs, Some(idle(writer)));
+        (self.hdfs, self.step) = (hdfs, Some(idle(Some(writer))));
         Ok(())
     }
 
@@ -155,13 +157,14 @@ impl StagedFile {
         let step = AssertUnwindSafe(call(writer.expect("the previous call succeeded"))).catch_unwind();
         let step = step.map(move |ended| ended.unwrap_or_else(|_| (None, Err(hdfs.after_panic()))));
         let (writer, result) = self.step.insert(Box::pin(step)).await;
-        self.step = writer.map(idle);
+        // After a failure, `drop` must delete the file even without a writer, because its blocks occupy space and quota.
+        self.step = (writer.is_some() || result.is_err()).then(|| idle(writer));
         result
     }
 }
 
-fn idle(writer: FileWriter) -> Step {
-    Box::pin(ready((Some(writer), Ok(()))))
+fn idle(writer: Option<FileWriter>) -> Step {
+    Box::pin(ready((writer, Ok(()))))
 }
 
 async fn write(mut writer: FileWriter, bytes: Bytes) -> (Option<FileWriter>, Result<(), HdfsError>) {
@@ -177,7 +180,7 @@ impl Drop for StagedFile {
         let Some(step) = self.step.take() else { return };
         let (client, path) = (self.hdfs.client().clone(), std::mem::take(&mut self.path));
         self.hdfs.clean_up(Box::pin(async move {
-            // After an error, the sweep deletes the file.
+            // If the deletion fails, the sweep deletes the file.
             if let (Some(mut writer), _) = step.await {
                 let _ = Box::pin(writer.close()).await;
             }
