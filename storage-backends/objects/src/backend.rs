@@ -20,6 +20,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 
 pub(crate) use file::FileBackend;
 pub(crate) use hdfs::HdfsBackend;
+pub use hdfs::forward_library_logs;
 pub(crate) use isolated::IsolatedBackend;
 pub(crate) use memory::MemoryBackend;
 pub(crate) use s3::S3Backend;

@@ -36,6 +36,7 @@ mod store;
 mod upload;
 
 pub use aquifer_options::Secret;
+pub use backend::forward_library_logs;
 pub use download::Download;
 pub use error::{Effect, ErrorKind, OpenError, StoreError};
 pub use metrics::{Operation, OperationSnapshot, StoreSnapshot};

@@ -69,6 +69,7 @@ pub(crate) struct Metrics {
     retries: AtomicU64,
     waits_ms: AtomicU64,
     reduced_writes: AtomicU64,
+    corrupt_replica_reads: AtomicU64,
     swept: AtomicU64,
 }
 
@@ -99,6 +100,10 @@ impl Metrics {
         self.reduced_writes.fetch_add(1, Relaxed);
     }
 
+    pub(crate) fn corrupt_replica_read(&self) {
+        self.corrupt_replica_reads.fetch_add(1, Relaxed);
+    }
+
     pub(crate) fn swept(&self, orphans: u64) {
         self.swept.fetch_add(orphans, Relaxed);
     }
@@ -119,6 +124,7 @@ impl Metrics {
             retries: self.retries.load(Relaxed),
             retry_wait_seconds: self.waits_ms.load(Relaxed) as f64 / 1e3,
             reduced_writes: self.reduced_writes.load(Relaxed),
+            corrupt_replica_reads: self.corrupt_replica_reads.load(Relaxed),
             swept_orphans: self.swept.load(Relaxed),
             upload_bytes_in_flight: 0,
             download_bytes_in_flight: 0,
@@ -138,6 +144,8 @@ pub struct StoreSnapshot {
     pub retry_wait_seconds: f64,
     /// Objects written with fewer copies than configured, because DataNodes failed.
     pub reduced_writes: u64,
+    /// Reads of an HDFS file that found a corrupt replica.
+    pub corrupt_replica_reads: u64,
     /// Left-overs of interrupted uploads that were removed.
     pub swept_orphans: u64,
     /// Bytes of uploads in flight, including background uploads.

@@ -137,6 +137,9 @@ pub(super) fn verified(report: &VerifyReport, checksums: bool, status: Option<&S
     if report.uncopied_objects > 0 {
         lines.push(format!("not copied yet: {} in the previous store", objects(report.uncopied_objects)));
     }
+    if report.corrupt_replica_reads > 0 {
+        lines.push("warning: HDFS has corrupt replicas; search the broker's log for 'corrupt replica' to find the files and the remedy".to_owned());
+    }
     if report.is_intact() {
         lines.push("the store is intact".to_owned());
         lines.extend(status.filter(|status| status.is_attached).and_then(|status| match status.copy {
@@ -258,6 +261,8 @@ mod tests {
     fn a_failed_verification_names_objects_offsets_and_the_remedy() {
         let mut report = VerifyReport::default();
         assert!(verified(&report, false, None).ends_with("the store is intact"));
+        report.corrupt_replica_reads = 1;
+        assert!(verified(&report, true, None).contains("warning: HDFS has corrupt replicas"));
         report.totals.bad_objects = 1;
         report.bad_objects.push(BadObject { key: "data/7".to_owned(), problem: "missing".to_owned() });
         report.affected.push(AffectedRange {

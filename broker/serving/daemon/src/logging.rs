@@ -8,8 +8,8 @@ mod repeats;
 use std::fs::File;
 use std::sync::Arc;
 
+use tracing::Subscriber;
 use tracing_subscriber::layer::SubscriberExt as _;
-use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, fmt, registry};
 
 use self::format::{EscapedFields, FoldedLines};
@@ -31,8 +31,7 @@ pub fn start(level: &str) -> LogLevels {
         .log_internal_errors(false)
         .fmt_fields(EscapedFields)
         .event_format(FoldedLines::new(journal::is_stderr()).keeping(levels.recent.clone()));
-    registry().with(filter).with(layer).init();
-    log_panics();
+    install(registry().with(filter).with(layer));
     levels
 }
 
@@ -51,9 +50,14 @@ pub fn start_with_file(level: &str, file: File) -> LogLevels {
         .fmt_fields(EscapedFields)
         .event_format(FoldedLines::new(false).keeping(levels.recent.clone()))
         .with_filter(adjustable);
-    registry().with(kept).with(terminal).init();
-    log_panics();
+    install(registry().with(kept).with(terminal));
     levels
+}
+
+fn install(subscriber: impl Subscriber + Send + Sync) {
+    tracing::subscriber::set_global_default(subscriber).expect("logging starts only once");
+    aquifer_objects::forward_library_logs();
+    log_panics();
 }
 
 /// sled panics on some damaged files. The quorum handles that as damage, so the log must not present it as a crash.

@@ -1,4 +1,5 @@
 mod client;
+mod corruption;
 mod failure;
 mod kms;
 mod layout;
@@ -31,6 +32,7 @@ use crate::metrics::Metrics;
 use crate::options::HdfsOptions;
 use crate::store::{ObjectInfo, Priority};
 use client::{Clients, Connected};
+pub use corruption::forward_library_logs;
 use failure::failure;
 use reader::{OpenFile, Readers};
 use replication::{MINIMUM_FROM, REDUCED_FROM, ReducedReplication};
@@ -87,6 +89,7 @@ impl HdfsBackend {
             options.principal =
                 Some(ticket::principal(cache).map_err(|reason| ("hdfs.ticket.cache", reason))?);
         }
+        forward_library_logs();
         let clients = Clients::new(authority, &options, time_limit, &random);
         let clients = clients.map_err(|error| ("hdfs", failure(&error).detail))?;
         let files = Files {
@@ -312,11 +315,11 @@ impl Backend for HdfsBackend {
     }
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
-        self.readers.read(&self.files.clients, self.files.path(key), range).await
+        self.readers.read(&self.files, self.files.path(key), range).await
     }
 
     async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
-        let file = OpenFile::open(&self.files.clients, self.files.path(key)).await?;
+        let file = OpenFile::open(&self.files, self.files.path(key)).await?;
         Ok(self.readers.download(file, range).await)
     }
 

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use crate::hdfs_site::until;
 use crate::suite::{open_store, options, pattern};
 use aquifer_objects::{ErrorKind, HdfsOptions, RetryLimits, Store, StoreOptions};
 use aquifer_services::Hdfs;
+use tracing_log::log;
 
 const MIB: usize = 1 << 20;
 
@@ -119,6 +121,66 @@ async fn a_silent_datanode_holds_up_neither_reads_nor_writes() {
     }
     patient.put_new("after", vec![pattern(9, MIB)]).await.expect("with fewer copies");
     assert!(patient.get("after").await.expect("it is there") == pattern(9, MIB));
+}
+
+/// The detection depends on the text of a line that hdfs-native logs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
+async fn a_corrupt_replica_is_reported_and_a_dead_datanode_is_not() {
+    let mut hdfs = Hdfs::start_with_encrypted_transfers(2).await.expect("HDFS starts");
+    let retry = RetryLimits { attempts: 1, ..RetryLimits::default() };
+    let store = open_hdfs(&hdfs, &StoreOptions { retry, ..options() }).await;
+    store.put_new("corrupt", vec![pattern(1, MIB)]).await.expect("written");
+    store.put_new("intact", vec![pattern(2, 100)]).await.expect("written");
+    // As after the operator has turned off the log.
+    log::set_max_level(log::LevelFilter::Off);
+    // The NameNode decides which replica is read first.
+    until("a read meets the corrupt replica", async || {
+        for datanode in (0..2).take_while(|_| store.metrics().corrupt_replica_reads == 0) {
+            hdfs.corrupt_replicas(datanode, MIB).expect("damaged");
+            assert!(store.get("corrupt").await.expect("one replica is intact") == pattern(1, MIB));
+            hdfs.corrupt_replicas(datanode, MIB).expect("repaired");
+        }
+        store.metrics().corrupt_replica_reads > 0
+    })
+    .await;
+    assert_eq!(store.metrics().corrupt_replica_reads, 1);
+
+    hdfs.corrupt_replicas(0, MIB).expect("damaged");
+    hdfs.corrupt_replicas(1, MIB).expect("damaged");
+    let error = store.download("corrupt", 0..100).read(100).await.expect_err("no replica is intact");
+    assert!(error.detail.contains("a block is corrupt"), "{error}");
+
+    let before = store.metrics().corrupt_replica_reads;
+    hdfs.kill_datanode(0);
+    hdfs.kill_datanode(1);
+    let error = store.get("intact").await.expect_err("no DataNode is running");
+    assert!(!error.detail.contains("corrupt"), "{error}");
+    assert_eq!(store.metrics().corrupt_replica_reads, before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HDFS"]
+async fn a_write_without_space_names_the_cause_and_leaves_no_staged_file() {
+    let hdfs = Hdfs::start(1).await.expect("HDFS starts");
+    let retry = RetryLimits { attempts: 1, ..RetryLimits::default() };
+    // No disk has space for such a block.
+    let huge = HdfsOptions { block_size: Some(1 << 47), ..HdfsOptions::default() };
+    let store = open_hdfs(&hdfs, &StoreOptions { hdfs: huge, retry, ..options() }).await;
+    let full = store.put_new("object", vec![pattern(1, MIB)]).await.expect_err("the DataNode is full");
+
+    hdfs.change("/aquifer", "SETSTORAGEPOLICY&storagepolicy=HOT").await;
+    hdfs.change("/aquifer", "SETQUOTABYSTORAGETYPE&storagetype=DISK&storagespacequota=1").await;
+    let store = open_hdfs(&hdfs, &StoreOptions { retry, ..options() }).await;
+    let quota = store.put_new("object", vec![pattern(1, MIB)]).await.expect_err("the quota is exceeded");
+    assert_eq!((full.kind, quota.kind), (ErrorKind::Unavailable, ErrorKind::Full), "{full}; {quota}");
+    assert!(full.detail.contains("the DataNodes are full or unavailable"), "{full}");
+    assert_eq!(hdfs.files("/aquifer").await, Some(Vec::new()));
+
+    let mut upload = store.upload("stream", MIB as u64).await.expect("it begins");
+    upload.write(pattern(1, MIB)).await.expect("buffered");
+    upload.finish().await.expect_err("the quota is exceeded");
+    until("the staged file is deleted", async || hdfs.files("/aquifer").await == Some(Vec::new())).await;
 }
 
 /// A quota counts whole blocks while a file is written.

@@ -91,7 +91,7 @@ impl Site {
     }
 }
 
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + WAIT_LIMIT;
     while !holds().await {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");
@@ -117,6 +117,7 @@ async fn hdfs_works_as_sites_configure_it() {
     Box::pin(the_probe_reports_the_erasure_coding_policy(&site)).await;
     Box::pin(uploads_of_many_blocks_wait_for_block_reports(&site)).await;
     Box::pin(a_silent_kms_host_is_avoided_and_expired_tokens_are_replaced(&site)).await;
+    Box::pin(corrupt_erasure_coded_blocks_are_reported(&site)).await;
     Box::pin(erasure_coded_objects_are_read_once_and_without_a_datanode(&site)).await;
 
     sleep_until(expiry).await;
@@ -226,6 +227,19 @@ async fn a_silent_kms_host_is_avoided_and_expired_tokens_are_replaced(site: &Sit
     })
     .await;
     assert_eq!(site.kms.unanswered(), 1, "the silent host was not remembered");
+}
+
+async fn corrupt_erasure_coded_blocks_are_reported(site: &Site) {
+    // The file has one data block and two parity blocks of this size.
+    const BYTES: usize = 123_456;
+    let (store, content) = (site.open("/coded").await, site.content.slice(..BYTES));
+    store.put_new("corrupt", vec![content.clone()]).await.expect("written");
+    for datanode in 0..5 {
+        assert!(store.get("corrupt").await.ok().is_none_or(|read| read == content));
+        site.hdfs.corrupt_replicas(datanode, BYTES).expect("damaged");
+    }
+    let error = store.get("corrupt").await.expect_err("all blocks are corrupt");
+    assert!(error.detail.contains("a block is corrupt"), "{error}");
 }
 
 async fn erasure_coded_objects_are_read_once_and_without_a_datanode(site: &Site) {

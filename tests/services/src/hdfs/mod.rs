@@ -6,6 +6,7 @@ mod measured;
 mod site;
 
 use std::fs;
+use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -180,6 +181,26 @@ impl Hdfs {
     /// The directory in which the DataNode with this index stores its blocks.
     pub fn datanode_dir(&self, index: usize) -> PathBuf {
         self.site.path(&format!("datanode-{index}"))
+    }
+
+    /// Damages the replicas of exactly this size on the DataNode with this index. A second call repairs them.
+    ///
+    /// # Errors
+    /// If a block file cannot be changed.
+    pub fn corrupt_replicas(&self, index: usize, bytes: usize) -> io::Result<()> {
+        let mut directories = vec![self.datanode_dir(index)];
+        while let Some(directory) = directories.pop() {
+            for entry in fs::read_dir(directory)? {
+                let path = entry?.path();
+                if path.is_dir() {
+                    directories.push(path);
+                } else if path.metadata().is_ok_and(|file| file.len() == bytes as u64) {
+                    let inverted = !fs::read(&path)?[0];
+                    fs::File::options().write(true).open(path)?.write_all(&[inverted])?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The address of the KMS as `hadoop.security.key.provider.path` has it, if there is a KMS.

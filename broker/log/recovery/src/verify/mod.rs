@@ -74,6 +74,9 @@ pub struct VerifyReport {
     pub spooled_objects: u64,
     /// Objects that only the previous store has, because they have not been copied yet.
     pub uncopied_objects: u64,
+    /// The broker's reads that found a corrupt HDFS replica during the verification.
+    #[serde(default)]
+    pub corrupt_replica_reads: u64,
     /// The first of the missing or damaged objects.
     pub bad_objects: Vec<BadObject>,
     /// The first of the ranges that these objects contain.
@@ -108,6 +111,8 @@ impl Recovery {
             let (stores, folders, mut report) = self.survey(progress)?;
             let limiter = transfer_limiter(options.bytes_per_second.unwrap_or(u64::MAX));
             let limiter = options.checksums.then_some(&limiter);
+            let corrupt_reads = || stores.iter().map(|it| it.metrics().corrupt_replica_reads).sum::<u64>();
+            let corrupt_before = corrupt_reads();
 
             let mut bad = BTreeMap::new();
             let mut folders = pin!(inventory::find(&stores, folders));
@@ -143,6 +148,7 @@ impl Recovery {
                 listed.map(|(object, problem)| BadObject { key: object_key(object), problem }).collect();
             report.restore_point_problem =
                 self.check_restore_point(&image, stores[0]).await.err().map(|it| it.to_string());
+            report.corrupt_replica_reads = corrupt_reads() - corrupt_before;
             Ok(report)
         })
     }

@@ -195,6 +195,8 @@ catalog! {
         STORE_RETRIES: Counter "aquifer_store_retries_total" "Retries of requests to the object store.";
         STORE_REDUCED_WRITES: Counter "aquifer_store_reduced_writes_total"
             "Objects written to HDFS with fewer replicas than configured because DataNodes failed.";
+        STORE_CORRUPT_REPLICA_READS: Counter "aquifer_store_corrupt_replica_reads_total"
+            "Reads of an HDFS file that found a corrupt replica. The log names the file.";
         STORE_SWEPT_ORPHANS: Counter "aquifer_store_swept_orphans_total" "Leftovers of interrupted uploads that were removed.";
         STORE_TICKET_END: Gauge "aquifer_store_ticket_end_timestamp_seconds"
             "Expiry time of the Kerberos ticket in `store.hdfs.ticket.cache`, as a Unix timestamp. Present only if a ticket \

@@ -30,6 +30,7 @@ pub(super) fn write(out: &mut Encoder<'_>, store: &Store) -> Result {
     }
     out.single(catalog::STORE_RETRIES, snapshot.retries)?;
     out.single(catalog::STORE_REDUCED_WRITES, snapshot.reduced_writes)?;
+    out.single(catalog::STORE_CORRUPT_REPLICA_READS, snapshot.corrupt_replica_reads)?;
     out.single(catalog::STORE_SWEPT_ORPHANS, snapshot.swept_orphans)?;
     if let Some(end_ms) = snapshot.credentials_end_ms {
         out.single(catalog::STORE_TICKET_END, end_ms / 1000)?;

@@ -5,21 +5,25 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
+use hdfs_native::HdfsError;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
-use tracing::debug;
+use tracing::{debug, warn};
 
-use super::client::{Clients, Connected};
+use super::client::Connected;
 use super::failure::failure;
 use super::layout::Layout;
 use super::recent_files::Located;
+use super::{Files, corruption};
 use crate::backend::{Body, Chunks, Read, windows};
 use crate::error::{AttemptError, ErrorKind};
+use crate::metrics::Metrics;
 
 /// A download reads a replicated file in windows of this size. With one read of the whole range, the client would buffer 100 packets
 /// (6.4 MiB), and an idle download would occupy a thread of the DataNode.
@@ -34,18 +38,22 @@ const LONG_READS: usize = 4;
 const LAYOUT_PAUSE: Duration = Duration::from_secs(10);
 
 /// A closed file that has been opened for reading.
+#[derive(Clone)]
 pub(super) struct OpenFile {
     path: String,
     located: Arc<Located>,
     hdfs: Arc<Connected>,
+    metrics: Arc<Metrics>,
 }
 
 impl OpenFile {
-    pub(super) async fn open(clients: &Clients, path: String) -> Result<Self, AttemptError> {
+    pub(super) async fn open(files: &Files, path: String) -> Result<Self, AttemptError> {
         let name = path.as_str();
-        let opened = clients.with_key(|client| Box::pin(async move { client.read(name).await })).await;
+        let opened = files.clients.with_key(|client| Box::pin(async move { client.read(name).await })).await;
         let (reader, hdfs) = opened.map_err(|error| failure(&error).of_read())?;
-        Ok(Self { path, located: Arc::new(Located { reader, layout: OnceCell::new() }), hdfs })
+        let located =
+            Arc::new(Located { reader, layout: OnceCell::new(), has_corrupt_replica: false.into() });
+        Ok(Self { path, located, hdfs, metrics: Arc::clone(&files.metrics) })
     }
 
     fn size(&self) -> u64 {
@@ -65,10 +73,36 @@ impl OpenFile {
     fn stream(&self, range: &Range<u64>) -> Chunks {
         let chunks =
             self.located.reader.read_range_stream(range.start as usize, (range.end - range.start) as usize);
-        let hdfs = Arc::clone(&self.hdfs);
-        let chunks = AssertUnwindSafe(chunks).catch_unwind();
-        let chunks = chunks.map(move |chunk| chunk.unwrap_or_else(|_| Err(hdfs.after_panic())));
-        chunks.map_err(|error| failure(&error).of_read()).boxed()
+        let (file, mut chunks) = (self.clone(), AssertUnwindSafe(chunks).catch_unwind());
+        Box::pin(stream::poll_fn(move |context| {
+            let (polled, is_corrupt) = corruption::detect(|| chunks.poll_next_unpin(context));
+            if is_corrupt {
+                file.report_corrupt_replica();
+            }
+            let polled = polled.map(|next| Some(next?.unwrap_or_else(|_| Err(file.hdfs.after_panic()))));
+            polled.map_err(|error| file.failure(&error))
+        }))
+    }
+
+    fn report_corrupt_replica(&self) {
+        if !self.located.has_corrupt_replica.swap(true, Ordering::Relaxed) {
+            self.metrics.corrupt_replica_read();
+            warn!(
+                path = self.path,
+                "an HDFS file has a corrupt replica; to make the NameNode repair it, repeat `hdfs dfs -cat PATH >/dev/null` on this host until it logs a checksum error"
+            );
+        }
+    }
+
+    fn failure(&self, error: &HdfsError) -> AttemptError {
+        let is_exhausted =
+            matches!(error, HdfsError::DataTransferError(_) | HdfsError::ErasureCodingError(_));
+        if !is_exhausted || !self.located.has_corrupt_replica.load(Ordering::Relaxed) {
+            return failure(error).of_read();
+        }
+        // The object does not count as damaged, because an unavailable DataNode may have an intact replica.
+        let detail = "a block is corrupt, and no intact replica is available; if all DataNodes are running, restore the file from a backup";
+        AttemptError::none(ErrorKind::Unavailable, detail)
     }
 
     async fn read(&self, range: Range<u64>) -> Result<Bytes, AttemptError> {
@@ -123,17 +157,18 @@ impl Readers {
 
     pub(super) async fn read(
         &self,
-        clients: &Clients,
+        files: &Files,
         path: String,
         range: Option<Range<u64>>,
     ) -> Result<Read, AttemptError> {
-        let hdfs = clients.get();
+        let hdfs = files.clients.get();
         if let Some(Range { end, .. }) = range
             && let Some(located) = hdfs.recent_files.get(&path)
             // A truncated file may have been repaired meanwhile.
             && end <= located.reader.file_length() as u64
         {
-            let (file, began) = (OpenFile { path: path.clone(), located, hdfs }, Instant::now());
+            let file = OpenFile { path: path.clone(), located, hdfs, metrics: Arc::clone(&files.metrics) };
+            let began = Instant::now();
             let error = match self.read_file(&file, range.clone()).await {
                 Ok(read) => return Ok(read),
                 Err(error) => error,
@@ -149,7 +184,7 @@ impl Readers {
                 "could not read from the known block locations; opening the file again"
             );
         }
-        let file = OpenFile::open(clients, path).await?;
+        let file = OpenFile::open(files, path).await?;
         if range.is_some() && file.size() > WINDOW_BYTES {
             file.hdfs.recent_files.insert(&file.path, &file.located);
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use hdfs_native::file::FileReader;
@@ -16,10 +17,11 @@ use super::layout::Layout;
 const REUSED_FOR: Duration = Duration::from_secs(10);
 const MAX_FILES: usize = 1_024;
 
-/// What the NameNode has reported about a file.
+/// What is known about an open file.
 pub(super) struct Located {
     pub(super) reader: FileReader,
     pub(super) layout: OnceCell<Option<Layout>>,
+    pub(super) has_corrupt_replica: AtomicBool,
 }
 
 #[derive(Default)]
