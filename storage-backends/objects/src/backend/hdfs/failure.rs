@@ -11,6 +11,27 @@ const NO_KDC: [u32; 3] = [-1_765_328_228_i32 as u32, -1_765_328_230_i32 as u32, 
 
 /// Translates a client error. Java exceptions are distinguished by their class.
 pub(super) fn failure(error: &HdfsError) -> AttemptError {
+    let failure = translate(error);
+    if may_be_full(error) { failure } else { failure.not_full() }
+}
+
+/// A full DataNode closes or fails its transfer. The NameNode then finds no DataNode, or reports one of its own limits.
+fn may_be_full(error: &HdfsError) -> bool {
+    use io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
+    match error {
+        HdfsError::IOError(error) => {
+            !matches!(error.kind(), ConnectionRefused | HostUnreachable | NetworkUnreachable)
+        }
+        HdfsError::RPCError(class, message) => {
+            class.ends_with("ExceededException") || message.contains("could only be")
+        }
+        HdfsError::OperationFailed(message) => kms::failure(message).is_none(),
+        HdfsError::DataTransferError(_) | HdfsError::ErasureCodingError(_) => true,
+        _ => false,
+    }
+}
+
+fn translate(error: &HdfsError) -> AttemptError {
     match error {
         HdfsError::FileNotFound(path) => AttemptError::none(ErrorKind::NotFound, path.clone()),
         HdfsError::BlocksNotFound(detail) => {
@@ -103,6 +124,19 @@ fn java(class: &str, message: &str) -> AttemptError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn dead_servers_and_safe_mode_are_no_signs_of_a_full_store() {
+        let java = |class: &str, message: &str| HdfsError::RPCError(class.to_owned(), message.to_owned());
+        for (error, expected) in [
+            (java("IOException", "could only be written to 0 of the 1 minReplication nodes"), true),
+            (HdfsError::DataTransferError("connection closed".to_owned()), true),
+            (HdfsError::IOError(io::ErrorKind::ConnectionRefused.into()), false),
+            (java("SafeModeException", ""), false),
+        ] {
+            assert_eq!(failure(&error).may_be_full(), expected, "{error}");
+        }
+    }
 
     #[test]
     fn java_exceptions_are_told_apart_by_class_and_lose_their_stack() {
