@@ -94,7 +94,7 @@ impl Directory {
 
 impl Store {
     /// The settings of the store's directory or bucket that an operator should change. `existing` is the key of a typical object.
-    /// `None` if the settings cannot be queried now.
+    /// `None` if the directory cannot be queried now.
     pub fn warnings<'a>(&'a self, existing: &'a str) -> BoxFuture<'a, Option<Vec<String>>> {
         Box::pin(async move {
             let keeps_versions = matches!(self.keeps_versions().await, Some(Ok(true)));

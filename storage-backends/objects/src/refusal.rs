@@ -32,9 +32,11 @@ pub(crate) struct Refusals {
 #[derive(Debug)]
 struct Series {
     latest: Instant,
-    /// The size of the last rejected object. A full store may still accept smaller objects.
-    bytes: u64,
-    /// Since when every test of reads and deletions has succeeded.
+    /// The time and the size of the last rejected object. A full store may still accept smaller objects.
+    rejected: Option<(Instant, u64)>,
+    /// The time of the last failure that indicates an outage instead.
+    doubted: Option<Instant>,
+    /// The time of the first successful test of reads and deletions.
     responsive_since: Option<Instant>,
     is_full: bool,
 }
@@ -43,18 +45,32 @@ impl Refusals {
     pub(crate) fn attempt_failed(&mut self, failure: &AttemptError) {
         self.attempts += 1;
         if !failure.may_be_full() {
-            self.series = None;
+            self.doubt();
         } else if let Some(series) = self.series() {
             series.latest = Instant::now();
         } else {
-            self.series =
-                Some(Series { latest: Instant::now(), bytes: 0, responsive_since: None, is_full: false });
+            self.series = Some(Series {
+                latest: Instant::now(),
+                rejected: None,
+                doubted: None,
+                responsive_since: None,
+                is_full: false,
+            });
         }
     }
 
-    fn series(&mut self) -> Option<&mut Series> {
-        self.series.as_mut().filter(|series| series.latest.elapsed() < REFUSAL_LASTS)
+    /// Ends the series unless this sign of an outage is an isolated one, which a full store can show too.
+    fn doubt(&mut self) {
+        self.series.take_if(|series| series.doubted.replace(Instant::now()).is_some_and(is_recent));
     }
+
+    fn series(&mut self) -> Option<&mut Series> {
+        self.series.as_mut().filter(|series| is_recent(series.latest))
+    }
+}
+
+fn is_recent(at: Instant) -> bool {
+    at.elapsed() < REFUSAL_LASTS
 }
 
 impl Store {
@@ -62,7 +78,7 @@ impl Store {
     /// [`ErrorKind::Full`] if the store has reported that, or if [`examine_refusal`](Self::examine_refusal) has concluded it.
     pub fn refusal(&self) -> Option<StoreError> {
         let mut refusals = self.inner.attempts.refusals.lock();
-        let (_, mut error) = refusals.last.clone().filter(|(at, _)| at.elapsed() < REFUSAL_LASTS)?;
+        let (_, mut error) = refusals.last.clone().filter(|(at, _)| is_recent(*at))?;
         if error.kind != ErrorKind::Full && refusals.series().is_some_and(|series| series.is_full) {
             error.kind = ErrorKind::Full;
             error.detail.insert_str(0, "presumably, because only writes fail: ");
@@ -88,7 +104,9 @@ impl Store {
                 && attempts.run(call, |_| self.inner.backend.delete(key)).await.is_ok();
             let refusal = self.refusal();
             let mut refusals = attempts.refusals.lock();
-            refusals.series.take_if(|_| !is_responsive);
+            if !is_responsive {
+                return refusals.doubt();
+            }
             let Some(series) = refusals.series() else { return };
             let since = *series.responsive_since.get_or_insert_with(Instant::now);
             if let Some(error) =
@@ -104,20 +122,27 @@ impl Store {
         })
     }
 
+    /// Records that another process has shown that the store has space.
+    pub fn rule_out_full(&self) {
+        self.inner.attempts.refusals.lock().series = None;
+    }
+
     /// Records the result of writing an object of `bytes` bytes.
     pub(crate) fn noted(&self, written: Result<(), StoreError>, bytes: u64) -> Result<(), StoreError> {
         let mut refusals = self.inner.attempts.refusals.lock();
         match &written {
             Ok(()) => {
                 refusals.last = None;
-                refusals.series.take_if(|series| bytes >= series.bytes);
+                refusals.series.take_if(|series| {
+                    series.rejected.is_none_or(|(at, size)| bytes >= size || !is_recent(at))
+                });
             }
             // An existing key does not show whether the store accepts writes.
             Err(error) if error.kind == ErrorKind::AlreadyExists => {}
             Err(error) => {
                 refusals.last = Some((Instant::now(), error.clone()));
                 if let Some(series) = refusals.series() {
-                    series.bytes = bytes;
+                    series.rejected = Some((Instant::now(), bytes));
                 }
             }
         }
@@ -179,6 +204,26 @@ mod tests {
             let _ = store.noted(Ok(()), accepted);
             assert_eq!(reject(&store, &denied).await, Some(expected));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_repeated_timeouts_show_that_a_store_is_not_full() {
+        let (_, store) = site().await;
+        let [denied, timeout] =
+            [ErrorKind::Denied, ErrorKind::Timeout].map(|kind| AttemptError::none(kind, ""));
+        reject(&store, &denied).await;
+        for expected in [ErrorKind::Full, ErrorKind::Denied] {
+            reject(&store, &timeout).await;
+            assert_eq!(reject(&store, &denied).await, Some(expected));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_rejected_start_of_an_upload_is_a_refusal() {
+        let (backend, store) = site().await;
+        backend.set_faults(StoreFaults { denied: true, ..StoreFaults::default() });
+        assert!(store.background_upload("a", 1).await.is_err() && store.refusal().is_none());
+        assert!(store.upload("a", 1).await.is_err() && store.refusal().is_some());
     }
 
     #[tokio::test(start_paused = true)]

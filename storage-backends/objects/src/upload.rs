@@ -57,9 +57,12 @@ impl Upload {
             let begin = |PriorAttempts { failed_transfers, .. }| {
                 inner.backend.begin(key, UploadPlan { expected_bytes, failed_transfers, priority })
             };
-            let session = inner.retrier(priority).run(call, begin).await?;
+            let session = inner.retrier(priority).run(call, begin).await;
+            if let (Err(error), Priority::Foreground) = (&session, priority) {
+                store.noted(Err(error.clone()), expected_bytes)?;
+            }
             Ok(Self {
-                session,
+                session: session?,
                 priority,
                 key: key.to_owned(),
                 pending: Vec::new(),

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use aquifer_image::Level;
 use aquifer_objects::Store;
+use aquifer_types::ObjectId;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
@@ -130,7 +131,7 @@ pub fn run(access: Arc<StoreAccess>) -> BoxFuture<'static, Result<(), String>> {
         let watching = async {
             let mut is_verified = access.fence.is_verified();
             // Every process starts a generation, which locks out the copies of the metadata that were made before its start.
-            let mut seen = None;
+            let (mut seen, mut oldest_spooled) = (None, None);
             loop {
                 let confirmed = || access.context.metadata.image().generations().confirmed_number();
                 // One broker is enough: the others see the number change between their rounds.
@@ -143,6 +144,7 @@ pub fn run(access: Arc<StoreAccess>) -> BoxFuture<'static, Result<(), String>> {
                 }
                 seen = (is_verified || seen.is_some()).then(confirmed);
                 sleep(access.context.config.sweep_interval).await;
+                oldest_spooled = check_space(&access, oldest_spooled).await;
                 is_verified = poll(&access).await?;
             }
         };
@@ -150,10 +152,20 @@ pub fn run(access: Arc<StoreAccess>) -> BoxFuture<'static, Result<(), String>> {
     })
 }
 
-/// The periodic check. Returns whether the store is verified.
-async fn poll(access: &StoreAccess) -> Result<bool, String> {
+/// Examines whether a store that rejects writes is full. Returns the cluster's oldest spooled object, for the next call.
+async fn check_space(access: &StoreAccess, oldest_spooled: Option<ObjectId>) -> Option<ObjectId> {
+    let image = access.context.metadata.image();
+    // If only this broker's writes fail, the other brokers upload its spooled objects.
+    if oldest_spooled.is_some_and(|object| image.is_stored(object)) {
+        access.store().rule_out_full();
+    }
     let delay = Duration::from_millis(access.context.config.removal_delay_ms.unsigned_abs());
     access.store().examine_refusal(marker::MARKER, delay.clamp(FULL_AFTER.0, FULL_AFTER.1)).await;
+    image.backlog().next().map(|(object, _)| object)
+}
+
+/// The periodic check. Returns whether the store is verified.
+async fn poll(access: &StoreAccess) -> Result<bool, String> {
     if outage::answers(access.store()).await.is_err() {
         let is_known = !access.fence.is_verified();
         access.fence.distrust(CheckReason::Outage);

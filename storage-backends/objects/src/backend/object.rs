@@ -116,7 +116,6 @@ fn http_failure(http: &HttpFailure) -> AttemptError {
                 "remove the proxy's limit on the size of requests, such as nginx's client_max_body_size";
             AttemptError::none(ErrorKind::Invalid, format!("{http}; {remedy}")).not_full()
         }
-        (504, _) => AttemptError::unknown(ErrorKind::Unavailable, http.to_string()).not_full(),
         (401 | 403, _) | (400, "ExpiredToken" | "InvalidToken" | "TokenRefreshRequired") => {
             AttemptError::none(ErrorKind::Denied, http.to_string())
         }
@@ -133,8 +132,10 @@ fn http_failure(http: &HttpFailure) -> AttemptError {
         ) => AttemptError::none(ErrorKind::Unavailable, http.to_string()).not_full(),
         // 409: a concurrent conditional request for this key is in progress, and a retry will see its result.
         // 499: the store or a proxy considers this client disconnected.
-        (408 | 409 | 425 | 499, _) => AttemptError::unknown(ErrorKind::Unavailable, http.to_string()),
-        (400..500, _) => AttemptError::none(ErrorKind::Invalid, http.to_string()),
+        (408 | 409 | 425 | 499 | 501 | 504, _) => {
+            AttemptError::unknown(ErrorKind::Unavailable, http.to_string()).not_full()
+        }
+        (400..=499, _) => AttemptError::none(ErrorKind::Invalid, http.to_string()),
         _ => AttemptError::unknown(ErrorKind::Unavailable, http.to_string()),
     }
 }
@@ -178,7 +179,7 @@ pub(crate) fn io_failure(error: &io::Error, detail: &str) -> AttemptError {
         io::ErrorKind::NotFound => AttemptError::none(ErrorKind::NotFound, detail),
         io::ErrorKind::AlreadyExists => AttemptError::none(ErrorKind::AlreadyExists, ""),
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-            AttemptError::none(ErrorKind::Denied, detail)
+            AttemptError::none(ErrorKind::Denied, detail).not_full()
         }
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge => {
             AttemptError::none(ErrorKind::Full, detail)
@@ -291,4 +292,26 @@ pub(crate) async fn list(
         objects.take(PAGE).map_ok(info).try_collect().await.map_err(|error| failure(&error))?;
     let more = objects.len() == PAGE;
     Ok(Page { objects, more })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_errors_without_another_known_cause_may_mean_a_full_store() {
+        let of = |status, code: &str, message: &str| {
+            http_failure(&HttpFailure { status, code: code.into(), message: message.into(), permission: "" })
+        };
+        assert_eq!(of(403, "AccessDenied", "Forbidden: Bucket size quota is reached").kind, ErrorKind::Full);
+        for (status, code) in [(403, "AccessDenied"), (500, "InternalError"), (502, ""), (503, "")] {
+            assert!(of(status, code, "").may_be_full(), "{status} {code}");
+        }
+        for (status, code) in
+            [(413, ""), (429, ""), (500, "kms:InternalError"), (503, "SlowDownWrite"), (504, "")]
+        {
+            assert!(!of(status, code, "").may_be_full(), "{status} {code}");
+        }
+        assert!(!io_failure(&io::ErrorKind::PermissionDenied.into(), "").may_be_full());
+    }
 }

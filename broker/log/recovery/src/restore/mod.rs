@@ -274,7 +274,9 @@ async fn marked_stores(stores: &StoreSet) -> Result<Vec<(Store, Marker)>> {
             ));
             continue;
         }
-        if let Some((other, known)) = marked.iter().find(|(_, other)| other.cluster != marker.cluster) {
+        if let Some((other, known)) =
+            marked.iter().find(|(_, other)| other.cluster != marker.cluster || other.cluster.is_none())
+        {
             if marker.cluster.is_none() || known.cluster.is_none() {
                 return Err(damaged_marker(if marker.cluster.is_none() { store } else { other }));
             }

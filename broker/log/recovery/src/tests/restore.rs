@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use aquifer_image::Image;
 use aquifer_objects::StoreFaults;
-use aquifer_stream::Filler;
+use aquifer_stream::{Filler, StoreSet};
 use aquifer_types::{LogIndex, NodeId};
 
 use super::assert_fails;
@@ -135,6 +135,8 @@ async fn a_store_that_has_lost_its_marker_can_be_restored() {
     broker.write().await;
     broker.next_point().await;
     broker.backends[0].remove("cluster");
+    let both = StoreSet::new(broker.stores[0].clone(), Some(broker.stores[0].clone()));
+    assert_fails(RestorePlan::new(&both, RestoreOptions::default()).await, "configure only one store");
     assert_fails(
         ForcePlan::new(broker.recovery.parts.streams.stores(), None, &broker.image()).await,
         "cluster.id=",

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use aquifer_image::{Generation, Level};
-use aquifer_objects::{SimulatedStore, StoreFaults};
+use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
+use aquifer_runtime::Random;
 use aquifer_tier::marker::{MARKER, Marker, StoreCheck};
-use aquifer_tier::{UnusableStore, generation};
+use aquifer_tier::{UnusableStore, generation, object_key};
 use aquifer_types::TopicId;
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -231,6 +232,30 @@ async fn a_full_store_is_emptied_while_a_broker_without_a_spool_retries_its_uplo
     assert_eq!(stored_objects(&store), 0);
     store.set_faults(StoreFaults::default());
     check_nothing_is_lost(&world, node, topic, 100).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_is_not_full_if_another_broker_uploads_the_oldest_spooled_object() {
+    let (world, store) = world(211, SPOOL_BYTES).await;
+    let (node, _, owner) = begun(&world).await;
+    let (access, rejecting) =
+        (&node.streams.tier().access, StoreFaults { rejects_writes: true, ..StoreFaults::default() });
+    store.set_faults(rejecting.clone());
+    produce(&node, &owner, 3).await;
+    sleep(7 * MINUTE).await;
+    assert!(access.is_store_full());
+
+    let (other, _) = store.attach(&StoreOptions::default(), access.context.clock.clone(), Random::seeded(1));
+    let spool = access.spool.as_ref().expect("a spool");
+    let (object, bytes, _) = spool.held(&node.metadata.image()).next().expect("spooled");
+    let parts = spool.load(object, bytes).await.expect("readable");
+    store.set_faults(StoreFaults::default());
+    other.put_new(&object_key(object), parts).await.expect("written");
+    store.set_faults(rejecting);
+    spool.mark_stored(object).await.expect("recorded");
+    sleep(MINUTE / 4).await;
+    assert!(access.store().refusal().is_some() && !access.is_store_full());
+    world.kill(node).await;
 }
 
 #[tokio::test(start_paused = true)]

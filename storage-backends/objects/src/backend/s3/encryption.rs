@@ -81,6 +81,9 @@ pub(crate) fn failure(http: &HttpFailure) -> Option<AttemptError> {
             ErrorKind::Invalid,
             "the store cannot use the KMS key; check store.s3.encryption.kms.key.id, and that the key exists and is enabled",
         ),
+        (500.., _) if is_key_error(http) => {
+            return Some(AttemptError::unknown(ErrorKind::Unavailable, http.to_string()));
+        }
         _ => return None,
     };
     Some(AttemptError::none(kind, format!("{remedy}: {http}")))

@@ -4,8 +4,11 @@
 //! for almost nothing. Uploads use it once the store has returned it in a response, because a store that does not know the header
 //! ignores it. Some stores ignore the hash too, which a deliberately damaged upload reveals. They receive a `Content-MD5`.
 
+use std::time::Duration;
+
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
+use tokio::time::{Instant, timeout};
 use tracing::{debug, info, warn};
 
 use super::is_too_large;
@@ -13,6 +16,10 @@ use crate::error::{AttemptError, ErrorKind};
 
 /// The header of an upload and of its response.
 pub(super) const CRC_HEADER: &str = "x-amz-checksum-crc64nvme";
+
+/// Uploads wait for the test of the checksums, so a test without a result must be short, and is not repeated immediately.
+const TEST_LIMIT: Duration = Duration::from_secs(5);
+const TEST_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The warning about a store that ignores all checksums.
 pub(super) const NO_VERIFICATION: &str = "the store verifies no checksum, so it accepts an upload that was damaged in transit; use an https endpoint";
@@ -34,6 +41,7 @@ pub(super) struct Integrity {
     /// The protection of the next upload. It never returns to an earlier state.
     protection: Mutex<Protection>,
     needs_md5: OnceCell<bool>,
+    last_test: Mutex<Option<Instant>>,
     /// The operator has turned all checksums off.
     pub(super) is_off: bool,
 }
@@ -45,6 +53,7 @@ impl Integrity {
         Self {
             protection: Mutex::new(protection),
             needs_md5: OnceCell::new_with(is_off.then_some(false)),
+            last_test: Mutex::default(),
             is_off,
         }
     }
@@ -59,7 +68,7 @@ impl Integrity {
         &self,
         accepts_damage: impl Fn(bool) -> F,
     ) {
-        let tested = self.needs_md5.get_or_try_init(|| async {
+        let test = async {
             if !accepts_damage(false).await? {
                 return Ok::<_, AttemptError>(false);
             }
@@ -72,10 +81,17 @@ impl Integrity {
                 false => warn!("{NO_VERIFICATION}"),
             }
             Ok(is_verified)
+        };
+        let tested = self.needs_md5.get_or_try_init(|| async {
+            if self.last_test.lock().is_some_and(|at| at.elapsed() < TEST_INTERVAL) {
+                return Err(());
+            }
+            *self.last_test.lock() = Some(Instant::now());
+            let result = timeout(TEST_LIMIT, test).await.map_err(drop)?;
+            result.map_err(|failure| debug!(failure.detail, "could not test the store's checksums"))
         });
-        if let Err(failure) = tested.await {
-            debug!(failure.detail, "could not test the store's checksums; the next upload repeats the test");
-        }
+        // The upload itself reports a store that fails.
+        let _ = tested.await;
     }
 
     pub(super) fn protection(&self) -> Protection {
@@ -163,6 +179,18 @@ mod tests {
         assert_eq!(after(None, &[true, true]), Protection::Crc);
         assert_eq!(after(None, &[true, false, true]), Protection::Plain);
         assert_eq!([false, true].map(|option| after(Some(option), &[true])), [Protection::Plain; 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_test_without_a_result_delays_one_upload_and_is_repeated_later() {
+        let (integrity, began) = (Integrity::new(None), Instant::now());
+        for _ in 0..3 {
+            integrity.test(|_| std::future::pending()).await;
+        }
+        assert_eq!((began.elapsed(), integrity.needs_md5()), (TEST_LIMIT, false));
+        tokio::time::sleep(TEST_INTERVAL).await;
+        integrity.test(|with_md5| ready(Ok(!with_md5))).await;
+        assert_eq!((integrity.protection(), integrity.needs_md5()), (Protection::Plain, true));
     }
 
     #[tokio::test]
