@@ -130,7 +130,7 @@ impl Inspection {
         match self {
             Self::Permissions => "permissions",
             Self::Encryption | Self::RequestedEncryption => "encryption at rest",
-            Self::Expiry => "bucket rules: objects stay until they are deleted",
+            Self::Expiry => "bucket rules",
             Self::Checksum => "checksum: a damaged upload is rejected",
             Self::RequestSize => "size limit of requests",
             Self::ConditionalDelete => "conditional delete (not used)",

@@ -89,7 +89,7 @@ impl ErrorKind {
                 "check the credentials, this host's clock and the permissions on the bucket or directory"
             }
             ErrorKind::Untrusted => {
-                "set store.s3.ca.file to a PEM file with the certificate or with the CA that signed it, and use a host name that the certificate lists"
+                "set store.s3.ca.file to a PEM file with the certificate or with the CA that signed it, and use a host name that the certificate lists as a subjectAltName"
             }
             ErrorKind::Full => "free or add space in the store, or raise the quota",
             ErrorKind::Truncated => "the object is damaged; restore it from a backup",

@@ -61,11 +61,15 @@ pub fn probe(store: &Store) -> LocalBoxFuture<'_, ProbeReport> {
             for inspection in [Inspection::Expiry, Inspection::Checksum, Inspection::Encryption] {
                 checks.extend(probe.inspect(inspection).await);
             }
-            check(checks, format!("largest upload: {} MiB", LARGEST_PUT_BYTES / MIB), probe.largest_put())
-                .await;
+            check(
+                checks,
+                format!("largest upload: {} MiB", LARGEST_PUT_BYTES / MIB),
+                probe.large_put(LARGEST_PUT_BYTES),
+            )
+            .await;
             checks.extend(probe.inspect(Inspection::RequestSize).await);
             check(checks, "streaming upload: atomic, and does not overwrite", probe.upload()).await;
-            check(checks, "incomplete uploads: can be listed", probe.orphans()).await;
+            check(checks, "incomplete uploads: can be listed and aborted", probe.orphans()).await;
             checks.extend(probe.inspect(Inspection::ConditionalDelete).await);
             for load in LOADS {
                 match probe.measure(load).await {
@@ -95,6 +99,7 @@ pub fn try_out(store: &Store) -> BoxFuture<'_, ProbeReport> {
             check(checks, ONCE, probe.create_once()).await;
             check(checks, DELETE, probe.delete()).await;
             probe.versioning(checks).await;
+            check(checks, "upload of the size of a part", probe.large_put(store.inner.part_bytes)).await;
             // A rule must not block the restarts of an existing cluster.
             checks.extend(probe.inspect(Inspection::Expiry).await.map(Check::tolerated));
             checks.extend(probe.inspect(Inspection::RequestedEncryption).await);
@@ -222,8 +227,10 @@ impl<'a> Probe<'a> {
                 Err(text(error))
             }
             _ => {
+                // The first write to a new bucket can take longer than an inspection may.
+                let written = self.put("first", b"aquifer").await.map_err(text);
                 checks.extend(store.inspect(Inspection::Permissions, &self.key("permissions")).await);
-                self.put("first", b"aquifer").await.map_err(text)
+                written
             }
         };
         // The write creates the directory, whose policy can explain a failed read.
@@ -305,12 +312,12 @@ impl<'a> Probe<'a> {
         self.store.inspect(inspection, &self.key("once")).await
     }
 
-    async fn largest_put(&self) -> Finding {
-        let (key, piece) = (self.key("largest"), Bytes::from(vec![0x5a; MIB]));
-        self.store.put_new(&key, vec![piece; LARGEST_PUT_BYTES / MIB]).await.map_err(text)?;
+    async fn large_put(&self, bytes: usize) -> Finding {
+        let (key, piece) = (self.key("large"), Bytes::from(vec![0x5a; bytes]));
+        self.store.put_new(&key, vec![piece]).await.map_err(text)?;
         let size = self.store.head(&key).await.map_err(text)?.size;
         self.store.delete(&key).await.map_err(text)?;
-        ensure(size == LARGEST_PUT_BYTES as u64, "the stored object has a different size")
+        ensure(size == bytes as u64, "the stored object has a different size")
     }
 
     async fn ranges(&self) -> Finding {

@@ -17,6 +17,8 @@ use crate::store::Store;
 
 /// A failed writer retries within seconds, so this long without a retry means that nothing is left to write.
 const REFUSAL_LASTS: Duration = Duration::from_secs(60);
+/// A full store may still accept tiny objects.
+const TEST_BYTES: usize = 1 << 20;
 
 /// The failed writes of a store.
 #[derive(Debug, Default)]
@@ -122,7 +124,16 @@ impl Store {
         })
     }
 
-    /// Records that another process has shown that the store has space.
+    /// Writes and deletes an object, so that a process with nothing else to write learns of a [`refusal`](Self::refusal).
+    pub async fn test_write(&self) {
+        let written = self.put_new(SCRATCH_KEY, vec![vec![0; TEST_BYTES].into()]).await;
+        if written.err().is_none_or(|error| error.kind == ErrorKind::AlreadyExists) {
+            // The next test deletes an object that remains.
+            let _ = self.delete(SCRATCH_KEY).await;
+        }
+    }
+
+    /// Discards the evidence for a full store, because the rejections may affect only this process.
     pub fn rule_out_full(&self) {
         self.inner.attempts.refusals.lock().series = None;
     }

@@ -245,7 +245,7 @@ impl Configured<'_> {
                 Outcome::Fails(detail) => findings.problem(
                     STORE,
                     found(detail),
-                    format!("run `aquifer store probe {}` for a full test", report.url),
+                    format!("run `aquifer store probe {} --config FILE` for a full test", report.url),
                 ),
             }
         }

@@ -110,6 +110,13 @@ fn http_failure(http: &HttpFailure) -> AttemptError {
             let causes = "the secret key is wrong, or a proxy does not forward the Host header unchanged";
             AttemptError::none(ErrorKind::Denied, format!("403 SignatureDoesNotMatch: {causes}")).not_full()
         }
+        (400, "AuthorizationHeaderMalformed") => {
+            AttemptError::none(ErrorKind::Invalid, format!("{http}; check store.s3.region")).not_full()
+        }
+        (300..=399, _) => {
+            let remedy = "redirects are not followed, so check store.s3.endpoint and store.s3.region";
+            AttemptError::none(ErrorKind::Unavailable, format!("{http}; {remedy}")).not_full()
+        }
         // A proxy's response has no S3 code.
         (413, "") => {
             let remedy =
@@ -153,7 +160,7 @@ fn connect_failure(error: &HttpError, detail: &str) -> AttemptError {
         // A retry cannot fix the peer's certificate.
         Some(rustls::Error::InvalidCertificate(rustls::CertificateError::Other(rejection))) => {
             // The remedy after the reason names the options of a Kafka listener.
-            let text = rejection.to_string();
+            let text = rejection.to_string().replace("is a CA certificate", "is self-signed or a CA");
             return AttemptError::none(ErrorKind::Untrusted, text.split(';').next().unwrap_or(detail));
         }
         Some(rustls::Error::InvalidCertificate(_)) => {
@@ -308,7 +315,7 @@ mod tests {
             assert!(of(status, code, "").may_be_full(), "{status} {code}");
         }
         for (status, code) in
-            [(413, ""), (429, ""), (500, "kms:InternalError"), (503, "SlowDownWrite"), (504, "")]
+            [(307, ""), (413, ""), (429, ""), (500, "kms:InternalError"), (503, "SlowDownWrite"), (504, "")]
         {
             assert!(!of(status, code, "").may_be_full(), "{status} {code}");
         }

@@ -151,8 +151,7 @@ impl S3Backend {
 
     /// The protection of the next upload.
     async fn protection(&self) -> Protection {
-        self.integrity.test(|with_md5| self.accepts_damage(Protection::Plain, with_md5)).await;
-        self.integrity.protection()
+        self.integrity.test(|with_md5| self.accepts_damage(Protection::Plain, with_md5)).await
     }
 
     /// Whether the store accepts an upload that differs from its checksums.
@@ -329,11 +328,10 @@ impl Backend for S3Backend {
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
         let found = object::head(&*self.bucket, &self.full(key)).await;
-        // The response to a HEAD has no body, so only a GET distinguishes a missing object from a missing KMS key or permission.
-        if found
-            .as_ref()
-            .is_err_and(|failure| matches!(failure.kind, ErrorKind::NotFound | ErrorKind::Denied))
-        {
+        // The response to a HEAD has no body, so only a GET shows the cause, such as a missing KMS key or permission.
+        if found.as_ref().is_err_and(|failure| {
+            matches!(failure.kind, ErrorKind::NotFound | ErrorKind::Denied | ErrorKind::Invalid)
+        }) {
             self.read(key, Some(0..1)).await?;
             // The object has appeared since the first request.
             return object::head(&*self.bucket, &self.full(key)).await;

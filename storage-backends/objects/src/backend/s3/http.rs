@@ -131,7 +131,8 @@ impl S3Http {
                 return Err(HttpError::new(HttpErrorKind::Unknown, unverified));
             }
         }
-        if !(status.is_client_error() || status.is_server_error()) {
+        // Some stores respond with 304 to a conditional write of an existing key.
+        if status.is_success() || status == 304 {
             return Ok(response);
         }
         let (parts, body) = response.into_parts();
@@ -169,12 +170,16 @@ impl HttpConnector for S3Http {
 impl HttpService for S3Http {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let damaged = request.extensions().get::<Damaged>().copied();
-        if request.method() == "PUT" && damaged.map_or(self.integrity.needs_md5(), |damaged| damaged.with_md5)
+        if request.method() == "PUT"
+            && !request.headers().contains_key(CRC_HEADER)
+            && damaged.map_or(self.integrity.needs_md5(), |damaged| damaged.with_md5)
         {
             let md5 = content_md5(request.body().clone()).await;
             request.headers_mut().insert("content-md5", md5);
         }
         if damaged.is_some() {
+            // A store may close the connection after its rejection, which would fail the next request.
+            request.headers_mut().insert("connection", HeaderValue::from_static("close"));
             *request.body_mut() = vec![0; request.body().content_length()].into();
             return self.send(request).await;
         }

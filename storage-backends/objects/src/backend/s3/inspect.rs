@@ -71,7 +71,7 @@ impl S3Backend {
             return (!granted.is_empty()).then_some(Check { name, outcome: Outcome::Works });
         }
         let reason = format!(
-            "the credentials lack {}; see docs/operate/stores.md#preparing-a-bucket",
+            "the credentials lack {} for the bucket and prefix of this URL; see docs/operate/stores.md#preparing-a-bucket",
             missing.join(", ")
         );
         // Only the cleanup after failed uploads needs the permissions for multipart uploads.
@@ -100,13 +100,13 @@ impl S3Backend {
             },
         };
         Ok(Outcome::Fails(format!(
-            "{found}, which loses records and the state of partitions regardless of any topic's retention; remove the rule, or \
-             exclude the cluster's prefix from it"
+            "{found}, which loses records and the state of partitions regardless of any topic's retention; remove the rule, and \
+             see docs/operate/stores.md#expiry-rules"
         )))
     }
 
     async fn checksum(&self) -> Result<Outcome, AttemptError> {
-        let protection = self.integrity.protection();
+        let protection = self.protection().await;
         let reason = match protection {
             _ if !self.accepts_damage(protection, self.integrity.needs_md5()).await? => {
                 return Ok(Outcome::Works);

@@ -58,25 +58,29 @@ impl Integrity {
         }
     }
 
+    /// Whether an upload without a CRC has a `Content-MD5`. It does until a test shows that this is useless.
     pub(super) fn needs_md5(&self) -> bool {
-        self.needs_md5.get() == Some(&true)
+        self.needs_md5.get() != Some(&false)
     }
 
     /// Tests whether uploads need a `Content-MD5`, until a test has a result. `accepts_damage` sends a damaged upload with the hash,
-    /// and with or without an MD5.
+    /// and with or without an MD5. Returns the protection of the next upload.
     pub(super) async fn test<F: Future<Output = Result<bool, AttemptError>>>(
         &self,
         accepts_damage: impl Fn(bool) -> F,
-    ) {
+    ) -> Protection {
         let test = async {
-            if !accepts_damage(false).await? {
-                return Ok::<_, AttemptError>(false);
+            match accepts_damage(false).await {
+                Ok(true) => {}
+                // A bucket with object lock demands an MD5 or a CRC.
+                Err(failure) if failure.detail.contains("Content-MD5") => return Ok(true),
+                result => return result,
             }
             let is_verified = !accepts_damage(true).await?;
             *self.protection.lock() = Protection::Plain;
             match is_verified {
                 true => {
-                    info!("the store ignores the SHA-256 hash of a payload; uploads also have a Content-MD5")
+                    info!("the store ignores the SHA-256 hash of a payload; uploads also have a Content-MD5");
                 }
                 false => warn!("{NO_VERIFICATION}"),
             }
@@ -91,7 +95,7 @@ impl Integrity {
             result.map_err(|failure| debug!(failure.detail, "could not test the store's checksums"))
         });
         // The upload itself reports a store that fails.
-        let _ = tested.await;
+        tested.await.map_or(Protection::Plain, |_| self.protection())
     }
 
     pub(super) fn protection(&self) -> Protection {
@@ -159,6 +163,7 @@ pub(super) fn is_rejection(protection: Protection, error: &AttemptError) -> bool
 pub(super) fn is_mismatch(error: &AttemptError) -> bool {
     let text = error.detail.to_lowercase();
     error.has_response(&["400 "])
+        && !text.contains("required")
         && ["digest", "sha256", "checksum", "md5"].iter().any(|word| text.contains(word))
 }
 
@@ -185,12 +190,20 @@ mod tests {
     async fn a_test_without_a_result_delays_one_upload_and_is_repeated_later() {
         let (integrity, began) = (Integrity::new(None), Instant::now());
         for _ in 0..3 {
-            integrity.test(|_| std::future::pending()).await;
+            assert_eq!(integrity.test(|_| std::future::pending()).await, Protection::Plain);
         }
-        assert_eq!((began.elapsed(), integrity.needs_md5()), (TEST_LIMIT, false));
+        assert_eq!((began.elapsed(), integrity.needs_md5()), (TEST_LIMIT, true));
         tokio::time::sleep(TEST_INTERVAL).await;
         integrity.test(|with_md5| ready(Ok(!with_md5))).await;
         assert_eq!((integrity.protection(), integrity.needs_md5()), (Protection::Plain, true));
+    }
+
+    #[tokio::test]
+    async fn a_store_that_demands_a_checksum_receives_the_crc_or_an_md5() {
+        let demand = AttemptError::none(ErrorKind::Invalid, "400 InvalidRequest: Content-MD5 is required");
+        let integrity = Integrity::new(None);
+        assert_eq!(integrity.test(|_| ready(Err(demand.clone()))).await, Protection::Trial);
+        assert!(integrity.needs_md5() && !is_mismatch(&demand));
     }
 
     #[tokio::test]
