@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::change::{DETACHED, SWITCHED};
 use crate::damage::{AffectedRange, Damage};
-use crate::error::{RecoveryError, Result};
+use crate::error::Result;
 use crate::inventory;
 use crate::sources::{OtherPoint, Sources, ahead, exists, read_marker};
 
@@ -155,7 +155,7 @@ async fn available_stores<'a>(stores: &'a StoreSet, image: &Image) -> Result<Vec
             }
             Ok(marker) if marker.is_some_and(|it| it.cluster == expected.cluster) => other = Some(store),
             Ok(_) => {}
-            Err(error) => failure = failure.or(Some(RecoveryError::from(error))),
+            Err(error) => failure = failure.or(Some(error)),
         }
     }
     let url = stores.current(image).url();

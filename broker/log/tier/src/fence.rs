@@ -131,7 +131,7 @@ pub fn run(access: Arc<StoreAccess>) -> BoxFuture<'static, Result<(), String>> {
         let watching = async {
             let mut is_verified = access.fence.is_verified();
             // Every process starts a generation, which locks out the copies of the metadata that were made before its start.
-            let (mut seen, mut oldest_spooled) = (None, None);
+            let (mut seen, mut next_upload) = (None, ObjectId(0));
             loop {
                 let confirmed = || access.context.metadata.image().generations().confirmed_number();
                 // One broker is enough: the others see the number change between their rounds.
@@ -144,7 +144,7 @@ pub fn run(access: Arc<StoreAccess>) -> BoxFuture<'static, Result<(), String>> {
                 }
                 seen = (is_verified || seen.is_some()).then(confirmed);
                 sleep(access.context.config.sweep_interval).await;
-                oldest_spooled = check_space(&access, oldest_spooled).await;
+                next_upload = check_space(&access, next_upload).await;
                 is_verified = poll(&access).await?;
             }
         };
@@ -152,16 +152,22 @@ pub fn run(access: Arc<StoreAccess>) -> BoxFuture<'static, Result<(), String>> {
     })
 }
 
-/// Examines whether a store that rejects writes is full. Returns the cluster's oldest spooled object, for the next call.
-async fn check_space(access: &StoreAccess, oldest_spooled: Option<ObjectId>) -> Option<ObjectId> {
+/// Examines whether a store that rejects writes is full. Returns the `next` argument of the following call.
+///
+/// If only this broker's writes fail, other brokers store the object `next`, which is the oldest spooled object. Without a backlog,
+/// any new object shows the same.
+async fn check_space(access: &StoreAccess, next: ObjectId) -> ObjectId {
     let image = access.context.metadata.image();
-    // If only this broker's writes fail, the other brokers upload its spooled objects.
-    if oldest_spooled.is_some_and(|object| image.is_stored(object)) {
+    let oldest_spooled = image.backlog().next().map(|(object, _)| object);
+    let after_newest = || ObjectId(image.newest_stored().next().map_or(0, |newest| newest.get() + 1));
+    if image.is_stored(next) || (oldest_spooled.is_none() && after_newest() > next) {
         access.store().rule_out_full();
     }
+    let next = oldest_spooled.unwrap_or_else(after_newest);
+    drop(image);
     let delay = Duration::from_millis(access.context.config.removal_delay_ms.unsigned_abs());
     access.store().examine_refusal(marker::MARKER, delay.clamp(FULL_AFTER.0, FULL_AFTER.1)).await;
-    image.backlog().next().map(|(object, _)| object)
+    next
 }
 
 /// The periodic check. Returns whether the store is verified.

@@ -35,8 +35,17 @@ pub(super) enum Reason<'a> {
     SmallObjects,
     /// These objects are mostly deleted.
     Sparse(&'a BTreeSet<ObjectId>),
+    /// These objects are mostly deleted, and the store is full. The merged objects are in the spool.
+    FullStore(&'a BTreeSet<ObjectId>),
     /// These objects have removed records with a deadline. Even ranges that are about to expire are moved out of them.
     Erasure(&'a BTreeSet<ObjectId>),
+}
+
+impl Reason<'_> {
+    /// Objects for the spool are collected in memory, so they must be small.
+    pub(super) fn is_for_spool(self) -> bool {
+        matches!(self, Self::SpooledRanges | Self::FullStore(_))
+    }
 }
 
 /// A range that may be merged.
@@ -74,7 +83,7 @@ impl Survey<'_> {
     pub(super) fn candidates(&self, stream: &Stream, policy: &MergePolicy, reason: Reason<'_>) -> Candidates {
         let Self { image, config, now_ms, .. } = *self;
         let is_state = self.is_state(stream);
-        let range_bytes = match is_state || reason == Reason::SpooledRanges {
+        let range_bytes = match is_state || reason.is_for_spool() {
             true => config.upload_bytes / 4,
             false => policy.range_bytes(config.merged_object_bytes, config.upload_bytes),
         };
@@ -137,7 +146,9 @@ impl Survey<'_> {
             self.is_settled(range, &commit, live_ranges, range_bytes)
         };
         let is_wanted = match reason {
-            Reason::Sparse(objects) | Reason::Erasure(objects) => objects.contains(&range.object),
+            Reason::Sparse(objects) | Reason::FullStore(objects) | Reason::Erasure(objects) => {
+                objects.contains(&range.object)
+            }
             _ if is_settled => false,
             Reason::SmallRanges | Reason::SpooledRanges => self.is_small(range, &commit, live_ranges),
             Reason::SmallObjects => true,

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use aquifer_image::{Image, Level, ObjectState, Stream};
 use aquifer_runtime::Pool;
-use aquifer_spool::Quota;
+use aquifer_spool::{Quota, Spool};
 use aquifer_tier::{MergePolicy, OpenStreams, ReadError, Tier, object_of};
 use aquifer_types::{ObjectId, StreamId, TopicId};
 use futures::future::BoxFuture;
@@ -76,6 +76,7 @@ struct Merger {
     /// Whether the cluster's feature level allows manifests.
     may_seal: bool,
     next_object_search: Instant,
+    next_eviction: Instant,
     vacuum: Vacuum,
     unreadable: Unreadable,
     /// The number of objects that were postponed because of failed reads since the last successful pass.
@@ -96,6 +97,7 @@ impl Merger {
             has_changes: false,
             may_seal: false,
             next_object_search: Instant::now(),
+            next_eviction: Instant::now(),
             vacuum: Vacuum::default(),
             unreadable: Unreadable::default(),
             postponed_objects: 0,
@@ -119,6 +121,10 @@ impl Merger {
     /// Runs at most one pass and writes at most one object of manifests. Returns whether another round should follow immediately.
     async fn round(&mut self) -> bool {
         self.refresh();
+        let has_evicted = Box::pin(self.evict()).await.unwrap_or_else(|reason| {
+            warn!(reason, "could not move live records out of the full object store; retrying later");
+            false
+        });
         let result = match self.tier.access.outage.is_on() {
             true => self.merge_in_spool().await,
             false => self.merge_and_seal().await,
@@ -128,7 +134,7 @@ impl Merger {
             warn!(reason, "could not merge small ranges into larger objects; retrying later");
         });
         self.has_changes = has_worked != Ok(false);
-        has_worked == Ok(true)
+        has_evicted || has_worked == Ok(true)
     }
 
     fn refresh(&mut self) {
@@ -232,9 +238,40 @@ impl Merger {
         self.execute(plan, Destination::Store).await.map(|_| true)
     }
 
+    /// Moves the live ranges of some sparse objects from a full store to the spool, so that the objects can be deleted. Returns whether
+    /// a pass has run. The broker that uploads the oldest spooled object does this, because it certainly knows that the store is full.
+    async fn evict(&mut self) -> Result<bool, String> {
+        let Tier { context, access, .. } = self.tier.clone();
+        let is_responsible = |spool: &&Spool| {
+            let image = context.metadata.image();
+            let oldest = image.backlog().next().map(|(object, _)| object);
+            spool
+                .held(&image)
+                .next()
+                .is_some_and(|(object, _, first)| Some(object) == oldest && first == context.node)
+        };
+        let is_due = access.is_store_full() && access.can_park() && Instant::now() >= self.next_eviction;
+        let Some(spool) = access.spool.as_ref().filter(|_| is_due).filter(is_responsible) else {
+            return Ok(false);
+        };
+        let selection = self.vacuum.select_for_full_store(&self.tier, &mut self.unreadable.objects).await;
+        let selection = selection.map_err(|error| error.to_string())?;
+        let streams: Vec<_> = selection.streams.into_iter().collect();
+        let Some(plan) = self.plan(&streams, Reason::FullStore(&selection.objects)) else { return Ok(false) };
+        self.execute(plan, Destination::Spool(Quota::Reserve)).await?;
+        let status = spool.status();
+        // Until the objects have been deleted, producers need the second half of the spool, and takeovers need its reserve.
+        if status.room_bytes < context.config.upload_bytes {
+            self.next_eviction =
+                Instant::now() + Duration::from_millis(context.config.removal_delay_ms.unsigned_abs());
+        } else if status.room_bytes < status.used_bytes {
+            self.next_eviction = Instant::now() + context.config.sweep_interval;
+        }
+        Ok(true)
+    }
+
     async fn merge_in_spool(&mut self) -> Result<bool, String> {
-        let status =
-            self.tier.access.spool.as_ref().filter(|spool| spool.is_on()).map(aquifer_spool::Spool::status);
+        let status = self.tier.access.spool.as_ref().filter(|spool| spool.is_on()).map(Spool::status);
         let Some(status) = status else { return Ok(false) };
         let plan = self.plan(&self.led(), Reason::SpooledRanges);
         // An overloaded store has many short outages, which must not clear the backlog.

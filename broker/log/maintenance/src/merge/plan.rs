@@ -88,7 +88,7 @@ impl<'a> Planner<'a> {
                 .or_else(|| self.plan_short_runs()),
             Reason::SmallObjects => self.plan_by_group(self.candidates(), self.growth()),
             Reason::SpooledRanges => self.plan_by_stream().or_else(|| self.plan_by_density()),
-            Reason::Sparse(objects) | Reason::Erasure(objects) => {
+            Reason::Sparse(objects) | Reason::FullStore(objects) | Reason::Erasure(objects) => {
                 let runs = self.runs(objects);
                 (!runs.is_empty()).then(|| self.lay_out(runs, false))
             }
@@ -219,7 +219,7 @@ impl<'a> Planner<'a> {
     }
 
     fn object_bytes(&self, class: Class) -> u64 {
-        match class == Class::State || self.reason == Reason::SpooledRanges {
+        match class == Class::State || self.reason.is_for_spool() {
             true => self.config.upload_bytes,
             false => self.config.merged_object_bytes,
         }

@@ -33,6 +33,8 @@ pub(super) struct Vacuum {
     postponed: BTreeSet<ObjectId>,
     /// The first object of the last selection for an erasure that failed. It is tried again after all later objects.
     failed_erasure: Option<ObjectId>,
+    /// The first object of the last selection for a full store. The next selection starts after it, so that no object blocks the others.
+    last_evicted: Option<ObjectId>,
 }
 
 /// Objects to rewrite together, and the streams that have listed ranges in them.
@@ -78,6 +80,24 @@ impl Vacuum {
             self.failed_erasure = first;
         }
         selection
+    }
+
+    /// Like [`Self::select`], but without a delay, and among the objects of all brokers.
+    pub(super) async fn select_for_full_store(
+        &mut self,
+        tier: &Tier,
+        unreadable: &mut BTreeSet<ObjectId>,
+    ) -> Result<Selection, UnsealError> {
+        let image = tier.context.metadata.image();
+        let is_due = |object: &ObjectId| {
+            Some(*object) > self.last_evicted && image.is_stored(*object) && !unreadable.contains(object)
+        };
+        let due = image.sparse_objects().filter(is_due).take(TRACKED_OBJECTS).collect();
+        // A pass is small, because the spool may be nearly full.
+        let due = first_objects(due, |object| live_bytes(&image, object), tier.context.config.upload_bytes);
+        drop(image);
+        self.last_evicted = due.first().copied();
+        select_among(tier, due, unreadable).await
     }
 
     pub(super) fn postpone(&mut self, tier: &Tier, objects: &BTreeSet<ObjectId>) {
@@ -130,10 +150,7 @@ async fn select_among(
             listed.take(tier.context.config.max_merge_sources()).collect()
         }
     };
-    let live_bytes = |object| match tier.context.metadata.image().object(object) {
-        Some(ObjectState::Committed { live_bytes, .. }) => *live_bytes,
-        _ => 0,
-    };
+    let live_bytes = |object| live_bytes(&tier.context.metadata.image(), object);
     let objects = first_objects(objects, live_bytes, tier.context.config.merged_object_bytes);
     let (mut streams, mut manifests) = (BTreeSet::new(), BTreeMap::new());
     let reads = stream::iter(objects.clone()).map(|object| ranges_in(&tier.cold, object));
@@ -155,6 +172,13 @@ async fn select_among(
     manifest::unseal_where(&tier.cold, &tier.merging, &manifests, |range| objects.contains(&range.object))
         .await?;
     Ok(Selection { objects, streams })
+}
+
+fn live_bytes(image: &Image, object: ObjectId) -> u64 {
+    match image.object(object) {
+        Some(ObjectState::Committed { live_bytes, .. }) => *live_bytes,
+        _ => 0,
+    }
 }
 
 /// The first objects, up to the one with which their live bytes reach `limit`. Uploads are not merged during a pass, so a long pass would

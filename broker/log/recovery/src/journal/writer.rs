@@ -22,6 +22,8 @@ const TICK: Duration = Duration::from_millis(500);
 /// The first pause after a failure. It doubles, because each attempt may pause the coordinators.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
+/// The other brokers test the store when a point is overdue by this time.
+const TEST_AFTER: Duration = Duration::from_secs(30);
 /// The shortest interval between points while the newest one delays an erasure.
 const ERASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long the brokers may take to upload their parts of a point.
@@ -72,6 +74,7 @@ impl<'a> Writer<'a> {
             sleep(TICK).await;
             if !self.is_due() {
                 warn_at = None;
+                Box::pin(self.test_store_if_overdue()).await;
                 continue;
             }
             let Err(error) = Box::pin(self.take()).await else {
@@ -81,6 +84,7 @@ impl<'a> Writer<'a> {
                 backoff.reset();
                 continue;
             };
+            self.leave_verdict_to_others();
             if Instant::now() >= *warn_at.get_or_insert_with(|| Instant::now() + WARNING_INTERVAL) {
                 (warn_at, has_warned) = (None, true);
                 warn!(%error, "could not write a restore point; a restore would lose all writes since the last one");
@@ -88,6 +92,35 @@ impl<'a> Writer<'a> {
                 debug!(%error, "could not write a restore point; retrying");
             }
             sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// If nothing is spooled, a failed point may be the only write of the cluster, and its cause may be this broker's own route to the
+    /// store. The other brokers then decide whether the store is full.
+    fn leave_verdict_to_others(&self) {
+        let image = self.parts.metadata.image();
+        if image.backlog().next().is_none() && image.brokers().filter(|broker| broker.serves()).count() > 1 {
+            self.parts.streams.stores().current(&image).rule_out_full();
+        }
+    }
+
+    /// Finds out whether the store accepts writes, while deleted data waits for another broker's point.
+    async fn test_store_if_overdue(&self) {
+        let RecoveryParts { journal, streams_config, streams, metadata, .. } = self.parts;
+        let image = metadata.image();
+        let is_overdue = image.restore_point().is_some()
+            && self.seen.1.elapsed() >= journal.interval_with(streams_config.upload_age) + TEST_AFTER;
+        let has_deleted_data = || {
+            image.deleted_topics().next().is_some()
+                || image.marked_until(i64::MAX).any(|object| image.is_protected(object))
+        };
+        if is_overdue
+            && image.backlog().next().is_none()
+            && streams.outage_reason().is_none()
+            && has_deleted_data()
+        {
+            streams.stores().current(&image).test_write().await;
+            sleep(LONGEST_PAUSE).await;
         }
     }
 

@@ -63,10 +63,15 @@ async fn join(random: &Random, tasks: &TaskGroup) -> MetadataClient {
     let network = Router::new(random.clone()).endpoint(NODE);
     let quorum = Quorum::start(config, network, random, tasks).await.unwrap();
     let metadata = MetadataClient::start(quorum, ClientConfig::default(), random, tasks).await.unwrap();
-    let (listener, host) = ("PLAINTEXT".to_owned(), "localhost".to_owned());
-    let endpoint = Endpoint { listener, host, port: 9092, security: SecurityProtocol::Plaintext };
-    metadata.propose(RegisterBroker::new(NODE, random.uuid(), vec![endpoint], None)).await.unwrap();
+    register(&metadata, NODE, random).await;
     metadata
+}
+
+pub(super) async fn register(metadata: &MetadataClient, node: NodeId, random: &Random) {
+    let (listener, host) = ("PLAINTEXT".to_owned(), "localhost".to_owned());
+    let endpoint =
+        Endpoint { listener, host, port: 9091 + node.get() as u16, security: SecurityProtocol::Plaintext };
+    metadata.propose(RegisterBroker::new(node, random.uuid(), vec![endpoint], None)).await.unwrap();
 }
 
 async fn create_partition(metadata: &MetadataClient, streams: &Streams, id: TopicId) -> Arc<Partition> {

@@ -6,7 +6,7 @@ use aquifer_stream::{Filler, StoreSet};
 use aquifer_types::{LogIndex, NodeId};
 
 use super::assert_fails;
-use super::broker::{Broker, batch};
+use super::broker::{Broker, batch, register};
 use crate::error::Result;
 use crate::{
     AffectedRange, ForcePlan, RecoveryError, RestoreOptions, RestorePlan, RestoreTarget, newer_points,
@@ -167,6 +167,31 @@ async fn the_objects_of_the_newest_point_are_deleted_only_from_a_full_store() {
         tokio::time::sleep(Duration::from_secs(30)).await;
         aquifer_maintenance::sweep_once(broker.recovery.parts.streams.tier()).await;
         assert_eq!(broker.stores[0].head(&key).await.is_err(), is_freed, "{minutes} minutes of {faults:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_store_is_full_only_if_a_broker_that_writes_no_points_says_so() {
+    // The broker with the lowest id writes the points.
+    for (other, is_full) in [(NodeId(0), true), (NodeId(2), false)] {
+        let broker = Broker::start().await;
+        let parts = &broker.recovery.parts;
+        broker.upload().await;
+        broker.next_point().await;
+        broker.backends[0].set_faults(StoreFaults { rejects_writes: true, ..StoreFaults::default() });
+        register(&parts.metadata, other, &parts.random).await;
+        broker.delete_topic().await;
+        // The other broker never joins a point, so these writes take the place of the journal's.
+        let writing = async {
+            loop {
+                if !is_full {
+                    broker.stores[0].test_write().await;
+                }
+                tokio::time::sleep(Duration::from_secs(5)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_mins(10), writing).await.unwrap_err();
+        assert_eq!(parts.streams.tier().access.is_store_full(), is_full);
     }
 }
 
