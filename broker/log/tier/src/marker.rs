@@ -31,7 +31,7 @@ const RESTART_WAIT: Duration = Duration::from_secs(1);
 const ANSWERED_WAIT: Duration = Duration::from_secs(5);
 /// How long a new broker waits for the marker that another founding broker is writing, and how often it
 /// polls.
-const FOUNDER_WAIT: Duration = Duration::from_secs(10);
+const FOUNDER_WAIT: Duration = Duration::from_secs(30);
 const FOUNDER_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause between two requests to a store that does not answer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -171,6 +171,11 @@ async fn brokers_that_see_different_stores_are_noticed() {
     let stores = world.store.clone().into();
     let other = StoreCheck::new(&stores, &node.metadata, OTHERS[0], broker_epoch);
     assert!(other.check_once().await.is_ok(), "both see the same");
+    // A store can take long for its first write, so a new broker waits for the founder's marker.
+    let (empty, limit) = (memory_store(&world.clock, 20).await.into(), Duration::from_secs(60));
+    let start =
+        StoreCheck::new(&empty, &node.metadata, OTHERS[0], broker_epoch).check_at_start(true, false, limit);
+    assert!(tokio::time::timeout(limit / 3, start).await.is_err());
     world.stop(node).await;
 
     world.store = memory_store(&world.clock, 13).await;
