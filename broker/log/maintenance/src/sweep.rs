@@ -76,11 +76,14 @@ pub(crate) async fn run(sweeper: Sweeper) -> Result<(), String> {
 /// Whether an upload that is older than the time limit of a prepared object may be aborted. Only the copy from another store can
 /// take that long, because its rate is limited.
 fn may_abort_upload(key: &str, copy: Option<&StoreCopy>) -> bool {
-    let is_uncopied = |object| {
-        copy.is_some_and(|copy| (copy.lanes[StoreCopy::lane_of(object)]..copy.end).contains(&object))
-    };
+    let is_uncopied = |object| copy.is_some_and(|copy| is_uncopied(copy, object));
     let is_bookkeeping = [generation::FOLDER, JOURNAL_FOLDER].iter().any(|it| key.starts_with(it));
     key == marker::MARKER || is_bookkeeping || object_of(key).is_some_and(|object| !is_uncopied(object))
+}
+
+/// Whether an object may still be only in the previous store.
+pub(crate) fn is_uncopied(copy: &StoreCopy, object: ObjectId) -> bool {
+    (copy.lanes[StoreCopy::lane_of(object)]..copy.end).contains(&object)
 }
 
 /// Logs the warnings about the store's settings that the previous check has not `logged`.

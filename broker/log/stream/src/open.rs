@@ -224,6 +224,7 @@ fn start_tasks(shared: &Arc<Shared>, old_segments: Option<OldSegments>) {
         };
         tasks.spawn("catch-up", OnEnd::StopGroup, catch_up::run(uploader, spool.clone()));
         tasks.spawn("excerpts", OnEnd::StopGroup, excerpts::run(cold.clone(), spool.clone()));
+        tasks.spawn("spooled-batches", OnEnd::StopGroup, shared.clone().cover_spooled());
     }
 }
 

@@ -146,6 +146,8 @@ impl Survey<'_> {
             self.is_settled(range, &commit, live_ranges, range_bytes)
         };
         let is_wanted = match reason {
+            // A range is never split, and would be in memory as a whole.
+            Reason::FullStore(_) if range.bytes > 2 * self.config.upload_bytes => false,
             Reason::Sparse(objects) | Reason::FullStore(objects) | Reason::Erasure(objects) => {
                 objects.contains(&range.object)
             }

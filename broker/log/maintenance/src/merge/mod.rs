@@ -11,6 +11,7 @@
 //! compare-and-set command, so a step that fails, or that conflicts with another broker's, only wastes work.
 
 mod candidates;
+mod eviction;
 mod pass;
 mod plan;
 mod source;
@@ -33,6 +34,7 @@ use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use self::candidates::{Reason, Survey};
+use self::eviction::Eviction;
 use self::pass::{Destination, PassError};
 use self::plan::{Plan, Planner};
 use self::unreadable::Unreadable;
@@ -76,7 +78,7 @@ struct Merger {
     /// Whether the cluster's feature level allows manifests.
     may_seal: bool,
     next_object_search: Instant,
-    next_eviction: Instant,
+    eviction: Eviction,
     vacuum: Vacuum,
     unreadable: Unreadable,
     /// The number of objects that were postponed because of failed reads since the last successful pass.
@@ -97,7 +99,7 @@ impl Merger {
             has_changes: false,
             may_seal: false,
             next_object_search: Instant::now(),
-            next_eviction: Instant::now(),
+            eviction: Eviction::default(),
             vacuum: Vacuum::default(),
             unreadable: Unreadable::default(),
             postponed_objects: 0,
@@ -236,38 +238,6 @@ impl Merger {
         let streams: Vec<_> = selection.streams.into_iter().collect();
         let Some(plan) = self.plan(&streams, Reason::Erasure(&selection.objects)) else { return Ok(false) };
         self.execute(plan, Destination::Store).await.map(|_| true)
-    }
-
-    /// Moves the live ranges of some sparse objects from a full store to the spool, so that the objects can be deleted. Returns whether
-    /// a pass has run. The broker that uploads the oldest spooled object does this, because it certainly knows that the store is full.
-    async fn evict(&mut self) -> Result<bool, String> {
-        let Tier { context, access, .. } = self.tier.clone();
-        let is_responsible = |spool: &&Spool| {
-            let image = context.metadata.image();
-            let oldest = image.backlog().next().map(|(object, _)| object);
-            spool
-                .held(&image)
-                .next()
-                .is_some_and(|(object, _, first)| Some(object) == oldest && first == context.node)
-        };
-        let is_due = access.is_store_full() && access.can_park() && Instant::now() >= self.next_eviction;
-        let Some(spool) = access.spool.as_ref().filter(|_| is_due).filter(is_responsible) else {
-            return Ok(false);
-        };
-        let selection = self.vacuum.select_for_full_store(&self.tier, &mut self.unreadable.objects).await;
-        let selection = selection.map_err(|error| error.to_string())?;
-        let streams: Vec<_> = selection.streams.into_iter().collect();
-        let Some(plan) = self.plan(&streams, Reason::FullStore(&selection.objects)) else { return Ok(false) };
-        self.execute(plan, Destination::Spool(Quota::Reserve)).await?;
-        let status = spool.status();
-        // Until the objects have been deleted, producers need the second half of the spool, and takeovers need its reserve.
-        if status.room_bytes < context.config.upload_bytes {
-            self.next_eviction =
-                Instant::now() + Duration::from_millis(context.config.removal_delay_ms.unsigned_abs());
-        } else if status.room_bytes < status.used_bytes {
-            self.next_eviction = Instant::now() + context.config.sweep_interval;
-        }
-        Ok(true)
     }
 
     async fn merge_in_spool(&mut self) -> Result<bool, String> {

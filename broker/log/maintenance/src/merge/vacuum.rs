@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::lost_object;
 use crate::contents::ranges_in;
+use crate::sweep::is_uncopied;
 
 /// The number of sparse objects that a broker tracks at a time.
 const TRACKED_OBJECTS: usize = 10_000;
@@ -90,7 +91,10 @@ impl Vacuum {
     ) -> Result<Selection, UnsealError> {
         let image = tier.context.metadata.image();
         let is_due = |object: &ObjectId| {
-            Some(*object) > self.last_evicted && image.is_stored(*object) && !unreadable.contains(object)
+            Some(*object) > self.last_evicted
+                && !image.store_copy().is_some_and(|copy| is_uncopied(copy, *object))
+                && image.is_stored(*object)
+                && !unreadable.contains(object)
         };
         let due = image.sparse_objects().filter(is_due).take(TRACKED_OBJECTS).collect();
         // A pass is small, because the spool may be nearly full.

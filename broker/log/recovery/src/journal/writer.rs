@@ -112,6 +112,7 @@ impl<'a> Writer<'a> {
             && self.seen.1.elapsed() >= journal.interval_with(streams_config.upload_age) + TEST_AFTER;
         let has_deleted_data = || {
             image.deleted_topics().next().is_some()
+                || image.sparse_objects().next().is_some()
                 || image.marked_until(i64::MAX).any(|object| image.is_protected(object))
         };
         if is_overdue

@@ -1,10 +1,11 @@
 //! Tracks which batches of a stream are covered by a checkpoint, and requests checkpoints that must not be deferred.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::{Stream, StreamInner};
@@ -80,6 +81,28 @@ impl Shared {
         if timeout(CHECKPOINT_WAIT, flushed).await.is_err() {
             debug!(partitions, "checkpoints were not uploaded in time; continuing without them");
         }
+    }
+
+    /// Covers the batches that were moved from a full store to the spool, until the streams stop. Their objects stay in the spool until
+    /// then, and an idle stream would defer its checkpoint for hours.
+    pub(crate) async fn cover_spooled(self: Arc<Self>) -> Result<(), Infallible> {
+        let covering = async {
+            loop {
+                sleep(self.context.config.sweep_interval).await;
+                let image = self.context.metadata.image();
+                if image.backlog().next().is_none() {
+                    continue;
+                }
+                let spooled_end = |stream: Arc<StreamInner>| {
+                    let mut replayed = image.ranges(stream.data, image.stream(stream.data)?.replay_from?);
+                    Some((stream, replayed.rfind(|range| image.parked(range.object).is_some())?.end))
+                };
+                let streams: Vec<_> = self.streams.lock().values().cloned().collect();
+                self.cover(streams.into_iter().filter_map(spooled_end).collect()).await;
+            }
+        };
+        self.context.stop.run_until_cancelled(covering).await;
+        Ok(())
     }
 
     /// Writes all deferred checkpoints, so that the next start replays nothing.

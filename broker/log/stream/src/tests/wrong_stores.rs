@@ -235,25 +235,31 @@ async fn a_full_store_is_emptied_while_a_broker_without_a_spool_retries_its_uplo
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_store_is_freed_of_objects_that_a_deleted_topic_shares() {
-    let (world, store) = world(212, SPOOL_BYTES).await;
-    let (node, kept, owner) = begun(&world).await;
-    let deleted = node.create_topic("deleted", 1).await;
-    let large = node.open(deleted, 0).await;
-    for _ in 0..3 {
-        owner.write(10, 10_000).await;
-        large.write(10, 500_000).await;
-        node.streams.flush().await.expect("flushed");
+async fn a_full_store_is_freed_of_objects_that_a_deleted_topic_shares_with_an_idle_one() {
+    for has_backlog in [true, false] {
+        let (world, store) = world(212, SPOOL_BYTES).await;
+        let (node, idle, owner) = begun(&world).await;
+        let (deleted, busy) = (node.create_topic("deleted", 1).await, node.create_topic("busy", 1).await);
+        let (large, busy) = (node.open(deleted, 0).await, node.open(busy, 0).await);
+        *owner.defers.lock() = true;
+        for _ in 0..3 {
+            owner.write(10, 10_000).await;
+            large.write(10, 500_000).await;
+            node.streams.flush().await.expect("flushed");
+        }
+        store.set_faults(StoreFaults { full: true, ..StoreFaults::default() });
+        match has_backlog {
+            true => produce(&node, &busy, 3).await,
+            false => world.store.test_write().await,
+        }
+        node.delete_topic(deleted, 0).await;
+        sleep(3 * MINUTE).await;
+        world.hand.advance(world.config.removal_delay_ms + 1);
+        sleep(MINUTE).await;
+        assert!(store.objects().into_values().sum::<u64>() < 100_000, "{:?}", store.objects());
+        store.set_faults(StoreFaults::default());
+        check_nothing_is_lost(&world, node, idle, 130).await;
     }
-    store.set_faults(StoreFaults { full: true, ..StoreFaults::default() });
-    produce(&node, &owner, 3).await;
-    node.delete_topic(deleted, 0).await;
-    sleep(3 * MINUTE).await;
-    world.hand.advance(world.config.removal_delay_ms + 1);
-    sleep(MINUTE).await;
-    assert!(store.objects().into_values().sum::<u64>() < 100_000, "{:?}", store.objects());
-    store.set_faults(StoreFaults::default());
-    check_nothing_is_lost(&world, node, kept, 430).await;
 }
 
 #[tokio::test(start_paused = true)]
