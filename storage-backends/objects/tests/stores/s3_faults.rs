@@ -331,7 +331,8 @@ async fn a_denied_read_means_a_missing_object_only_if_a_listing_confirms_it() {
     let site = site().await;
     site.store.put_new("key-1", vec![pattern(1, 10)]).await.expect("it is new");
     site.proxy.inject_one_of(1, "", "/key", Fault::Answer(403, "AccessDenied"));
-    assert_eq!(site.store.head("key").await.expect_err("missing").kind, ErrorKind::NotFound);
+    site.proxy.inject(1, "GET", "list-type", Fault::LoseRequest);
+    assert_eq!(site.store.head_once("key").await.expect_err("missing").kind, ErrorKind::NotFound);
     let error = site.store.head("key-1").await.expect_err("denied");
     assert!(error.kind == ErrorKind::Denied && error.detail.contains("s3:GetObject"), "{error}");
     site.proxy.inject_one_of(1, "GET", "list-type", Fault::Answer(403, "AccessDenied"));

@@ -120,7 +120,17 @@ impl S3Http {
         let crc = request.headers().get(CRC_HEADER).cloned();
         let is_unsigned =
             request.headers().get("x-amz-content-sha256").is_some_and(|hash| hash == "UNSIGNED-PAYLOAD");
-        let response = self.client.call(request).await?;
+        // MinIO closes a connection after some errors without announcing it, so the request that follows an error can fail.
+        let repeated =
+            matches!(request.method().as_str(), "GET" | "HEAD" | "DELETE").then(|| request.clone());
+        let response = match (self.client.call(request).await, repeated) {
+            (Err(error), Some(request))
+                if !matches!(error.kind(), HttpErrorKind::Connect | HttpErrorKind::Timeout) =>
+            {
+                self.client.call(request).await?
+            }
+            (response, _) => response?,
+        };
         let status = response.status();
         if crc.is_some() && status.is_success() {
             let is_confirmed = response.headers().get(CRC_HEADER) == crc.as_ref();

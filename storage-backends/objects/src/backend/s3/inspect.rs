@@ -71,7 +71,7 @@ impl S3Backend {
             return (!granted.is_empty()).then_some(Check { name, outcome: Outcome::Works });
         }
         let reason = format!(
-            "the credentials lack {} for the bucket and prefix of this URL; see docs/operate/stores.md#preparing-a-bucket",
+            "access denied: the credentials lack {} for the bucket and prefix of this URL; see docs/operate/stores.md#preparing-a-bucket",
             missing.join(", ")
         );
         // Only the cleanup after failed uploads needs the permissions for multipart uploads.
