@@ -179,7 +179,7 @@ fn configs(call: &Call, topic: &NewTopic) -> Vec<CreatableTopicConfigs> {
     let config = call.config();
     let sources = ConfigSources::new(&image, config.node, &config.options, Some(&own));
     sources
-        .listed()
+        .listed(&topic.name)
         .map(|definition| {
             let effective = sources.describe(definition);
             CreatableTopicConfigs::default()

@@ -140,7 +140,7 @@ fn topic(
     let config = call.config();
     let sources = ConfigSources::new(image, config.node, &config.options, Some(&topic.configs));
     Ok(sources
-        .listed()
+        .listed(&topic.name)
         .map(|definition| {
             let effective = sources.describe(definition);
             let from = effective.described_source();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use aquifer_image::{ConfigResource, Configs, Image};
+use aquifer_image::{ConfigResource, Configs, Image, is_internal};
 use aquifer_options::Texts;
 use aquifer_types::NodeId;
 
@@ -83,12 +83,14 @@ impl<'a> ConfigSources<'a> {
         }
     }
 
-    /// The configs that clients are shown. Internal ones have no default, and are listed only if the topic sets them.
-    pub fn listed(&self) -> impl Iterator<Item = &'static Definition> + use<'a> {
-        let own = self.topic;
+    /// The configs of a topic that clients are shown. Those without a built-in default are listed only if they have a value, which an
+    /// internal topic does not inherit.
+    pub fn listed(&self, topic: &str) -> impl Iterator<Item = &'static Definition> + use<'a> {
+        let (sources, inherits) = (*self, !is_internal(topic));
         TOPIC_CONFIGS.iter().filter(move |definition| {
             definition.option.default.is_some()
-                || own.is_some_and(|own| own.contains_key(definition.option.name))
+                || sources.topic.is_some_and(|own| own.contains_key(definition.option.name))
+                || (inherits && sources.of_brokers(definition).next().is_some())
         })
     }
 

@@ -22,7 +22,7 @@ use aquifer_group_configs::GroupOptions;
 use aquifer_groups::GroupConfig;
 use aquifer_ldap::LdapOptions;
 use aquifer_objects::StoreOptions;
-use aquifer_options::{Effect, Options, Owner, Secret, Spec};
+use aquifer_options::{Effect, Options, Owner, Secret, Spec, Update};
 use aquifer_partition::PartitionsConfig;
 use aquifer_partition::config::BrokerOptions;
 use aquifer_server::{BrokerOption, ServerConfig};
@@ -157,20 +157,20 @@ fn check(raw: &RawConfig, problems: &mut Problems) -> Option<Settings> {
     let mut group_warnings = Vec::new();
     let groups = groups(raw, node.map(NodeId), &mut group_warnings, problems);
     let transactions = read(raw, problems);
-    let (node, kafka_options, storage) = (NodeId(node?), broker_options(raw), storage?);
+    let (node, by_name, storage) = (NodeId(node?), broker_options(raw), storage?);
     let server = ServerConfig {
         node,
         limits: limits?,
         listeners: listeners.iter().flatten().map(|listener| listener.name.clone()).collect(),
         quotas: read(raw, problems)?,
         log_dir: storage.log_dir(),
-        options: kafka_options.clone(),
+        options: by_name.clone(),
         broker_options: shown(raw),
         tokens: read(raw, problems)?,
         groups: Arc::clone(&groups.as_ref()?.options),
         ..read(raw, problems)?
     };
-    let partitions = PartitionsConfig { node, options: kafka_options, ..read(raw, problems)? };
+    let partitions = PartitionsConfig { node, options: by_name, ..read(raw, problems)? };
     let mut settings = Settings {
         node,
         roles: roles?,
@@ -240,10 +240,11 @@ fn groups(
     }
 }
 
-/// The configured Kafka options in canonical form. Some of them set topic defaults.
+/// The configured options that the broker looks up by name, in canonical form: Kafka's options, and all dynamic ones.
 fn broker_options(raw: &RawConfig) -> BrokerOptions {
-    let kafka_options = raw.specs().filter(|(_, spec)| spec.owner == Owner::Kafka && !spec.is_secret());
-    kafka_options.filter_map(|(name, _)| Some((name.to_owned(), raw.shown_value(name)?))).collect()
+    let is_looked_up = |spec: &Spec| spec.owner == Owner::Kafka || spec.update != Update::ReadOnly;
+    let options = raw.specs().filter(|(_, spec)| is_looked_up(spec) && !spec.is_secret());
+    options.filter_map(|(name, _)| Some((name.to_owned(), raw.shown_value(name)?))).collect()
 }
 
 /// All options as DescribeConfigs shows them, with an additional entry for each per-listener value.
@@ -263,6 +264,8 @@ fn shown(raw: &RawConfig) -> Vec<BrokerOption> {
         .collect()
 }
 
+#[cfg(test)]
+mod default_tests;
 #[cfg(test)]
 mod security_tests;
 #[cfg(test)]
