@@ -91,7 +91,7 @@ pub(crate) enum Command {
     /// --bootstrap-server, --command-config or --profile selects.
     #[command(subcommand)]
     Link(crate::link::LinkCommand),
-    /// Show the progress of the erasure of removed records. See docs/operate/compliance.md.
+    /// Follow the erasure of removed records, and erase purged topics. See docs/operate/compliance.md.
     ///
     /// Uses the admin socket of a running broker on this host, or the cluster that --bootstrap-server, --command-config or --profile
     /// selects.

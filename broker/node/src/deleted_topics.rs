@@ -125,9 +125,16 @@ async fn purge(Purge { selection, yes, dry_run, broker }: &Purge) -> Outcome {
     let (path, body) =
         (format!("/v1/topics/{topic}/purge"), serde_json::to_vec(&PurgeRequest { id, deleted_ms })?);
     let purged: DeletedTopicReport = client.send(Method::POST, &path, body).await?;
-    let text = format!(
-        "purged topic '{topic}' ({size}); the brokers remove its records from the store in the background"
-    );
+    let rest = match purged.erase_deadline_ms {
+        Some(deadline_ms) => format!(
+            "the brokers are erasing its records, with the deadline {}\nnext: follow the erasure with `aquifer erase status {topic}`",
+            timestamp(deadline_ms)
+        ),
+        None => "its records may stay in objects that other topics share\nnext: to erase them, run `aquifer feature upgrade` and \
+                 `aquifer erase purged`"
+            .to_owned(),
+    };
+    let text = format!("purged topic '{topic}' ({size}); {rest}");
     broker.print(&purged, &text);
     Ok(())
 }
@@ -206,6 +213,7 @@ mod tests {
     #[test]
     fn a_shared_name_requires_the_id() {
         let deleted = |topic: &str, id: &str| DeletedTopicReport {
+            erase_deadline_ms: None,
             topic: topic.to_owned(),
             id: id.to_owned(),
             partitions: 1,

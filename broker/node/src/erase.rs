@@ -1,11 +1,11 @@
-//! `aquifer erase status`, which uses the admin API of a running broker.
+//! `aquifer erase`, which uses the admin API of a running broker.
 
 use std::error::Error;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use aquifer_admin::{EraseStatus, PendingErasure, TopicStatus};
+use aquifer_admin::{EraseStatus, PendingCompaction, PendingErasure, StartedErasure, TopicStatus};
 use aquifer_types::Counted;
 use clap::Subcommand;
 use hyper::Method;
@@ -28,33 +28,52 @@ pub(crate) enum EraseCommand {
         #[command(flatten)]
         broker: BrokerArgs,
     },
+    /// Erase the records of all topics that were purged without an erasure deadline.
+    ///
+    /// The brokers read the index of every object, and rewrite the objects that these topics share with others. Deleted topics in
+    /// their grace period are unaffected.
+    Purged(BrokerArgs),
 }
 
-pub(crate) async fn run(
-    EraseCommand::Status { topic, broker }: &EraseCommand,
-) -> Result<ExitCode, Box<dyn Error>> {
+pub(crate) async fn run(command: &EraseCommand) -> Result<ExitCode, Box<dyn Error>> {
+    match command {
+        EraseCommand::Status { topic, broker } => status(topic.as_deref(), broker).await,
+        EraseCommand::Purged(broker) => {
+            let started: StartedErasure =
+                broker.client()?.ask(Method::POST, "/v1/purged-topics/erase").await?;
+            let text = format!(
+                "the brokers are erasing the purged topics, with the deadline {}\nnext: follow the erasure with `aquifer erase status`",
+                timestamp(started.deadline_ms)
+            );
+            broker.print(&started, &text);
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+async fn status(topic: Option<&str>, broker: &BrokerArgs) -> Result<ExitCode, Box<dyn Error>> {
     let mut status: EraseStatus = broker.client()?.ask(Method::GET, "/v1/erasure").await?;
     if let Some(name) = topic {
-        status.topics.retain(|found| found.topic == *name);
+        status.topics.retain(|found| found.topic == name);
         if status.topics.is_empty() {
             return Err(format!(
-                "topic '{name}' does not exist, or has no erasure deadline; removed records may stay in the store until you set one with \
-                 `aquifer config alter topic {name} --set erase.max.delay.ms=MS`"
+                "topic '{name}' does not exist, or has no erasure deadline, so removed records may stay in the store; if it exists, run \
+                 `aquifer config alter topic {name} --set erase.max.delay.ms=MS`; if it is deleted, run `aquifer topic purge {name}` \
+                 during its grace period, or `aquifer erase purged` afterwards"
             )
             .into());
         }
     }
     broker.print(&status, &text(&status));
-    let is_overdue =
-        status.topics.iter().flat_map(|topic| &topic.pending).any(|it| it.deadline_ms < status.now_ms);
+    let is_overdue = status.topics.iter().any(|topic| topic.is_overdue(status.now_ms));
     Ok(if is_overdue { ExitCode::from(OVERDUE) } else { ExitCode::SUCCESS })
 }
 
 fn text(status: &EraseStatus) -> String {
-    if status.topics.is_empty() {
-        return "no topic has an erasure deadline (erase.max.delay.ms)".to_owned();
-    }
     let mut sections: Vec<_> = status.topics.iter().map(|topic| topic_text(topic, status.now_ms)).collect();
+    if sections.is_empty() {
+        sections.push("no topic has an erasure deadline (erase.max.delay.ms)".to_owned());
+    }
     for (title, lines) in [("Obstacles", &status.obstacles), ("Not verified", &status.not_verified)] {
         sections.extend((!lines.is_empty()).then(|| format!("{title}:\n  - {}", lines.join("\n  - "))));
     }
@@ -97,21 +116,45 @@ fn topic_text(topic: &TopicStatus, now_ms: i64) -> String {
         ));
     }
     for erasure in &topic.pending {
-        let left = match erasure.deadline_ms - now_ms {
-            left_ms @ 0.. => format!("in {}", span(left_ms)),
-            left_ms => format!("OVERDUE by {}", span(-left_ms)),
-        };
-        let (removed, deadline) = (timestamp(erasure.removed_ms), timestamp(erasure.deadline_ms));
+        let (removed, deadline) = (timestamp(erasure.removed_ms), deadline(erasure.deadline_ms, now_ms));
         line(format!(
-            "records that were removed from {removed} on: in the stage '{}', deadline {deadline} ({left})",
+            "records that were removed from {removed} on: in the stage '{}', {deadline}",
             erasure.stage
         ));
         line(format!("  copies may remain in {}", copies(erasure)));
     }
-    if topic.pending.is_empty() {
+    if let Some(compaction) = &topic.compaction {
+        let next = topic.compaction_deadline_ms().map(|at_ms| format!("next {}", deadline(at_ms, now_ms)));
+        line(format!(
+            "records that compaction has not removed yet: {}",
+            next.as_deref().unwrap_or("no deadline")
+        ));
+        remains(compaction).for_each(|remains| line(format!("  {remains}")));
+    }
+    if topic.is_erased {
         line("no erasure is pending".to_owned());
+    } else if topic.delay_ms.is_none() && topic.pending.is_empty() {
+        line("records that were removed later may remain".to_owned());
     }
     text
+}
+
+fn deadline(deadline_ms: i64, now_ms: i64) -> String {
+    match deadline_ms.saturating_sub(now_ms) {
+        left_ms @ 0.. => format!("deadline {} (in {})", timestamp(deadline_ms), span(left_ms)),
+        left_ms => format!("deadline {} (OVERDUE by {})", timestamp(deadline_ms), span(left_ms)),
+    }
+}
+
+fn remains(compaction: &PendingCompaction) -> impl Iterator<Item = String> {
+    let kinds = [
+        ("deleted keys and replaced values may remain in", compaction.unexamined_partitions),
+        ("tombstones keep deleted keys for delete.retention.ms in", compaction.tombstone_partitions),
+        ("warning: no leader has reported on", compaction.unchecked_partitions),
+    ];
+    let kinds = kinds.into_iter().filter(|(_, count)| *count > 0);
+    let obstacles = compaction.obstacles.iter().map(|obstacle| format!("warning: {obstacle}"));
+    kinds.map(|(kind, count)| format!("{kind} {}", Counted(count, "partition"))).chain(obstacles)
 }
 
 fn copies(erasure: &PendingErasure) -> String {

@@ -18,10 +18,12 @@ use aquifer_types::{LogIndex, NodeId, ObjectId, StreamId, TopicId};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::{Image, ObjectState, StreamKind};
+use crate::{Image, ObjectState, Stream, StreamKind};
 
 /// The topic config that sets a deadline.
 pub const ERASE_DELAY_CONFIG: &str = "erase.max.delay.ms";
+/// The pseudo-topic whose erasures cover all topics that were purged without a deadline.
+pub const PURGED_TOPICS: TopicId = TopicId::ZERO;
 /// Removals are collected for at most this fraction of the delay, which bounds the rewriting.
 const COLLECTIONS_PER_DELAY: i64 = 4;
 /// An unreferenced object stays readable for this fraction of the delay.
@@ -38,10 +40,24 @@ pub(crate) struct Erasures {
     pub(crate) purged: OrdMap<StreamId, TopicId>,
     /// The entry that each broker had applied when it began its last complete scrub.
     pub(crate) scrubbed: OrdMap<NodeId, LogIndex>,
+    /// The last report for each compacted stream, so that a new leader need not read the stream again.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) tombstones: OrdMap<StreamId, Tombstones>,
+}
+
+/// The tombstones that a compaction has left. Each of them holds the key of a deleted record.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tombstones {
+    /// The offset at which the compaction ended.
+    pub end: u64,
+    /// When the first of them may be removed.
+    pub expiry_ms: Option<i64>,
+    /// Whether one of them stays regardless of its expiry, because it is the last record.
+    pub keeps_last: bool,
 }
 
 /// The erasures of one topic, which may have been purged.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicErasure {
     /// The topic's latest name.
     pub name: Arc<str>,
@@ -49,6 +65,9 @@ pub struct TopicErasure {
     pub delay_ms: i64,
     /// Whether further removals get a deadline.
     pub is_active: bool,
+    /// Whether a purge without a deadline has followed the erasures. It is recorded from [`Level::FULL_ERASURE`](crate::Level::FULL_ERASURE) on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub misses_purge: bool,
     /// The incomplete erasures, oldest first.
     pub pending: Vec<Erasure>,
     /// The newest complete erasure.
@@ -146,13 +165,26 @@ impl Image {
         self.erasure_topics().flat_map(|(id, topic)| topic.pending.iter().map(move |erasure| (id, erasure)))
     }
 
+    /// The time by which all incomplete erasures of a topic must be complete, if it has any.
+    pub fn erasure_deadline_ms(&self, topic: TopicId) -> Option<i64> {
+        self.topic_erasure(topic)?.pending.iter().map(|erasure| erasure.deadline_ms).max()
+    }
+
     /// The topic of a data stream, if its stale ranges are recorded. The topic may have been purged.
     pub fn erasure_topic_of(&self, stream: StreamId) -> Option<TopicId> {
         let topic = match self.stream(stream) {
             Some(stream) => (stream.kind == StreamKind::Data).then_some(stream.topic)?,
-            None => *self.erasures.purged.get(&stream)?,
+            None => self.erasures.purged.get(&stream).copied().unwrap_or(PURGED_TOPICS),
         };
         self.topic_erasure(topic)?.tracks_copies().then_some(topic)
+    }
+
+    /// The tombstones in the compacted part of a stream. `None` if its last compaction has not reported them.
+    pub fn tombstones(&self, stream: &Stream) -> Option<Tombstones> {
+        if stream.compacted <= stream.start {
+            return Some(Tombstones::default());
+        }
+        self.erasures.tombstones.get(&stream.id).copied().filter(|it| it.end == stream.compacted)
     }
 
     /// The objects that have stale ranges of a topic, by id.

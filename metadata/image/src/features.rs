@@ -37,7 +37,7 @@ use crate::entities::Broker;
 use crate::image::Image;
 use crate::rejection::Rejection;
 use crate::supported::Supported;
-use crate::{ERASE_DELAY_CONFIG, PointStep, Stage};
+use crate::{ERASE_DELAY_CONFIG, Erase, EraseStep, PointStep, PurgeTopic, Stage};
 
 /// A level of `aquifer.version`: which commands and which fields may be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -78,6 +78,8 @@ impl Level {
     pub const ERASURE: Self = Self::THROUGHPUT;
     /// The records and calls by which nodes detect that a disk has lost data.
     pub const INTEGRITY: Self = Self(12);
+    /// The erasure of topics that are purged without a deadline, and the expiry times of tombstones.
+    pub const FULL_ERASURE: Self = Self::INTEGRITY;
     /// The highest level, at which new clusters start.
     pub const NEWEST: Self = Self::INTEGRITY;
 }
@@ -146,6 +148,10 @@ impl Command {
             Self::PauseBalancing(_) | Self::MarkDegraded(_) | Self::UnpinPartitions(_) => Level::BALANCING,
             Self::TakePoint(take) if matches!(take.step, PointStep::Reached(_, Stage::Ready)) => {
                 Level::THROUGHPUT
+            }
+            Self::PurgeTopic(PurgeTopic { erase_delay_ms: Some(_), .. })
+            | Self::Erase(Erase { step: EraseStep::Compacted(_) | EraseStep::ErasePurged { .. }, .. }) => {
+                Level::FULL_ERASURE
             }
             Self::TakePoint(_)
             | Self::SoftDeleteTopic(_)

@@ -66,7 +66,9 @@ pub use entities::{
     Broker, Commit, CommittedRange, Endpoint, Leaving, Moving, ObjectState, Parked, Partition, Reassignment,
     SecurityProtocol, Segment, SegmentMember, SegmentState, Share, Stream, StreamKind, Topic,
 };
-pub use erasure::{ERASE_DELAY_CONFIG, Erased, Erasure, ErasureStage, TopicErasure};
+pub use erasure::{
+    ERASE_DELAY_CONFIG, Erased, Erasure, ErasureStage, PURGED_TOPICS, Tombstones, TopicErasure,
+};
 pub use features::Level;
 pub use generations::{ConfirmGeneration, Generation, Generations, ReserveGeneration};
 pub use image::{Changed, Configs, Image};

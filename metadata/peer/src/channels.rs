@@ -117,6 +117,8 @@ channels! {
     69 LINK_PROGRESS "link-progress": Bulk, PackedMap => PackedMap, 64 * MIB, 128 * MIB, 16;
     /// The conditions that a node observes.
     72 HEALTH "health": Control, Empty => Json, MIB, 4 * MIB, 16;
+    /// What compaction has yet to remove from a broker's partitions.
+    73 ERASURE "erasure": Bulk, Empty => PackedMap, 64 * MIB, 64 * MIB, 16;
 }
 
 const _: () = {
@@ -173,6 +175,7 @@ mod tests {
         "68 copy-delays Bulk Empty PackedMap 65536 65536 4",
         "69 link-progress Bulk PackedMap PackedMap 67108864 134217728 16",
         "72 health Control Empty Json 1048576 4194304 16",
+        "73 erasure Bulk Empty PackedMap 67108864 67108864 16",
     ];
 
     #[test]

@@ -17,6 +17,8 @@ from confluent_kafka.admin import AdminClient
 from common import QUIET, ROOT, Aquifer, check, clusters, finish, free_port, metric, say, spawn, until
 
 DEADLINE = ["erase.max.delay.ms=120000"]
+COMPACT = ["cleanup.policy=compact", "max.compaction.lag.ms=2000", "delete.retention.ms=1000"]
+NOTHING_PENDING = "no erasure is pending"
 STORE = ROOT / "aquifer-store"
 # Ranges are merged and sealed within seconds. The timers of deletion keep their defaults.
 options: dict[str, object] = {
@@ -91,7 +93,8 @@ def write(*batch: tuple[str, str, bytes | None]) -> None:
 for topic, configs in {
     "cut": DEADLINE,
     "expiring": DEADLINE,
-    "people": [*DEADLINE, "cleanup.policy=compact", "max.compaction.lag.ms=2000"],
+    "people": [*DEADLINE, *COMPACT],
+    "keys": [*DEADLINE, *COMPACT],
     "purged": DEADLINE,
     "spooled": DEADLINE,
     "late": [],
@@ -102,7 +105,7 @@ for topic, configs in {
 source = random.Random(1)
 markers = {
     name: f"{name}-{source.randbytes(6).hex()}".encode()
-    for name in ["early", "cut", "expiring", "people", "purged", "spooled", "late"]
+    for name in ["early", "cut", "expiring", "people", "keys", "purged", "spooled", "late"]
 }
 kept = []
 for step in range(30):
@@ -115,9 +118,11 @@ for step in range(30):
 write(*((topic, "", value) for topic in ["cut", "late"] for value in [markers[topic], b"first", b"second"]))
 write(
     *((topic, "user-17", markers[topic]) for topic in ["expiring", "people", "purged"]),
+    ("keys", "user-17", b"someone"),
+    ("keys", markers["keys"].decode(), b"someone else"),
     ("other", "", b"last"),
 )
-for name in ["cut", "late", "expiring", "people", "purged"]:
+for name in ["cut", "late", "expiring", "people", "keys", "purged"]:
 
     def is_everywhere(marker: bytes = markers[name]) -> bool:
         return all(
@@ -146,10 +151,13 @@ cluster.run("config", "alter", "topic", "late", "--set", DEADLINE[0])
 cluster.run("config", "alter", "topic", "expiring", "--set", "retention.ms=1")
 write(("people", "user-17", None))
 write(("people", "user-99", b"someone"))
+write(("keys", markers["keys"].decode(), None))
+check(NOTHING_PENDING not in cluster.run("erase", "status", "keys"), "the status hides a deleted key")
 cluster.run("topic", "delete", "purged", "--yes")
+check(NOTHING_PENDING not in cluster.run("erase", "status", "purged"), "the status hides a deleted topic")
 cluster.run("topic", "purge", "purged", "--yes")
 until(
-    lambda: sum(bool(topic["pending"] or topic["erased_at_ms"]) for topic in status()["topics"]) == 6, status
+    lambda: sum(bool(topic["pending"] or topic["erased_at_ms"]) for topic in status()["topics"]) == 7, status
 )
 check(metric(cluster, 0, "aquifer_erasures_pending") >= 5, "the metric lacks pending erasures")
 check("erase.max.delay.ms" in cluster.run("erase", "status", "other", expect=1), "'other' has no deadline")
@@ -160,13 +168,13 @@ until(lambda: any("broker 2 is down" in obstacle for obstacle in status()["obsta
 say(cluster.run("erase", "status", "cut"))
 cluster.start(1)
 
-until(lambda: (topics := status()["topics"]) and not any(topic["pending"] for topic in topics), status, 180)
+until(lambda: (topics := status()["topics"]) and all(topic["is_erased"] for topic in topics), status, 180)
 say(cluster.run("erase", "status"))
 check(not any(topic["was_late"] for topic in status()["topics"]), "a deadline was missed")
 for name, marker in markers.items():
     check(not holders(marker), f"'{name}' remains in", holders(marker))
 audited = {json.loads(line)["resource"] for line in (ROOT / "audit.log").open() if '"action":"Erase"' in line}
-check(len(audited) == 6, "the audit log has erasures of", audited)
+check(len(audited) == 7, "the audit log has erasures of", audited)
 
 say("all nodes restart, so that the remaining records come from the store")
 cluster.stop()
@@ -178,4 +186,5 @@ check(records("cut") == [(31, b"first"), (32, b"second")], records("cut"))
 check(records("late") == [(1, b"first"), (2, b"second")], records("late"))
 check(records("spooled") == [(1, b"first")], records("spooled"))
 check([value for _, value in records("people")].count(b"someone") == 30, records("people"))
+check(records("keys") == [(0, b"someone")], records("keys"))
 finish()

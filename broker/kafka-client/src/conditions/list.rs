@@ -103,6 +103,8 @@ conditions! {
         "A certificate revocation list has expired, or cannot be reloaded.";
     ERASURE_LATE "erasure-late": critical, 0, "docs/operate/compliance.md#erasure-deadlines",
         "An erasure has taken more than three quarters of the time until its deadline.";
+    COMPACTION_LATE "compaction-late": warning, 300, "docs/operate/compliance.md#compacted-topics",
+        "Compaction has not removed deleted keys or replaced values by their erasure deadline.";
 }
 
 #[cfg(test)]

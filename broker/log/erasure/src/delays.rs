@@ -7,7 +7,7 @@ use std::time::Duration;
 use aquifer_image::{EraseStep, Image, Level, TopicChange};
 use aquifer_types::TopicId;
 use tokio::time::sleep;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use crate::{Eraser, ITEMS_PER_STEP};
 
@@ -16,6 +16,13 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Runs until the metadata ends.
 pub(crate) async fn follow(eraser: &Eraser) {
     let mut images = eraser.context().metadata.changes();
+    if eraser.context().metadata.image().level() < Level::ERASURE
+        && eraser.partitions.default_erase_delay_ms().is_some()
+    {
+        warn!(
+            "log.erase.max.delay.ms has no effect at this feature level; raise the level with `aquifer feature upgrade`"
+        );
+    }
     // The image whose delays this broker has copied.
     let mut copied: Option<Image> = None;
     'images: loop {

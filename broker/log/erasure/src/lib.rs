@@ -10,12 +10,15 @@
 //! | `cut` | The leader of the partition | Rewrites the range that contains a start offset |
 //! | `objects` | Each | Gives up unfinished objects, and prompts the merger and the sweeper |
 //! | `scrub` | Each | Removes old records from its WAL, its mirror log and its spool, and deletes orphaned objects |
+//! | `compaction` | Each | Counts the partitions whose compaction is late |
 //!
-//! All tasks except `delays` sleep while no erasure is pending.
+//! All tasks except `delays` and `compaction` sleep while no erasure is pending.
 
+mod compaction;
 mod cut;
 mod delays;
 mod objects;
+mod purge;
 mod scrub;
 mod search;
 mod stages;
@@ -25,19 +28,22 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aquifer_client::ProposeError;
 use aquifer_image::{Erase, EraseStep, Erased, Image};
+use aquifer_partition::Partitions;
 use aquifer_runtime::{OnEnd, TaskGroup};
 use aquifer_stream::Streams;
 use aquifer_tier::{Context, Tier, is_responsible};
 use aquifer_wal::MirrorStore;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, join3};
 use tokio::time::sleep;
 use tracing::warn;
 
+pub use self::compaction::{BrokerReport, BrokerReports, PendingCompaction};
 pub use self::status::{EraseStatus, PendingErasure, TopicStatus};
 
 /// A task checks its work this many times within the shortest delay of a pending erasure.
@@ -54,10 +60,12 @@ type Round = for<'a> fn(&'a Eraser, Arc<Image>) -> BoxFuture<'a, Result>;
 #[derive(Clone)]
 pub struct Eraser {
     streams: Streams,
+    partitions: Partitions,
     mirror: Option<MirrorStore>,
     /// The directories in which the broker keeps damaged files with records.
     set_aside: Vec<PathBuf>,
     listener: Arc<OnceLock<Listener>>,
+    late_compactions: Arc<AtomicUsize>,
 }
 
 impl fmt::Debug for Eraser {
@@ -67,17 +75,29 @@ impl fmt::Debug for Eraser {
 }
 
 impl Eraser {
-    /// Starts the tasks, which end when `tasks` stops. The streams must have their [merge policy](Streams::set_merge_policy).
+    /// Starts the tasks, which end when `tasks` stops.
     pub fn start(
         streams: Streams,
+        partitions: Partitions,
         mirror: Option<MirrorStore>,
         set_aside: Vec<PathBuf>,
         tasks: &TaskGroup,
     ) -> Self {
-        let eraser = Self { streams, mirror, set_aside, listener: Arc::default() };
+        let eraser = Self {
+            streams,
+            partitions,
+            mirror,
+            set_aside,
+            listener: Arc::default(),
+            late_compactions: Arc::default(),
+        };
         let (task, stopping) = (eraser.clone(), tasks.stopping().clone());
         tasks.spawn("erasure", OnEnd::StopGroup, async move {
-            let following = futures::future::join(Box::pin(delays::follow(&task)), Box::pin(task.erase()));
+            let following = join3(
+                Box::pin(delays::follow(&task)),
+                Box::pin(compaction::watch(&task)),
+                Box::pin(task.erase()),
+            );
             stopping.run_until_cancelled(following).await;
             Ok::<_, Infallible>(())
         });

@@ -1,15 +1,16 @@
 //! The report of `aquifer erase status`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::features::AQUIFER_VERSION;
-use aquifer_image::{Erasure, ErasureStage, Image, Level, TopicErasure};
+use aquifer_image::{Erasure, ErasureStage, Image, Level, TopicErasure, is_internal};
 use aquifer_tier::object_key;
 use aquifer_types::{Counted, NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 
-use crate::Eraser;
+use crate::{BrokerReports, Eraser, PendingCompaction};
 
 const CONFIRMATION_LIMIT: Duration = Duration::from_secs(5);
 
@@ -47,6 +48,28 @@ pub struct TopicStatus {
     pub was_late: bool,
     /// The incomplete erasures, oldest first.
     pub pending: Vec<PendingErasure>,
+    /// The deleted keys and the replaced values that compaction may still have to remove.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compaction: Option<PendingCompaction>,
+    /// Whether everything that was deleted from the topic is known to be erased. Earlier releases do not check this.
+    #[serde(default)]
+    pub is_erased: bool,
+}
+
+impl TopicStatus {
+    /// When the records that the next compaction removes must be erased.
+    pub fn compaction_deadline_ms(&self) -> Option<i64> {
+        Some(self.compaction.as_ref()?.due_ms?.saturating_add(self.delay_ms?))
+    }
+
+    /// Whether copies may remain after their deadline.
+    pub fn is_overdue(&self, now_ms: i64) -> bool {
+        self.pending
+            .iter()
+            .map(|it| it.deadline_ms)
+            .chain(self.compaction_deadline_ms())
+            .any(|at_ms| at_ms < now_ms)
+    }
 }
 
 /// The remaining copies of the records that a topic has lost in one period.
@@ -69,16 +92,13 @@ pub struct PendingErasure {
 }
 
 impl Eraser {
-    /// Reports all erasures, from metadata that the quorum has just confirmed.
+    /// Reports all erasures, from metadata that the quorum has just confirmed. That metadata is newer than the `reports`, so a record
+    /// that compaction removes meanwhile appears in at least one of the two.
     ///
     /// # Errors
     /// The metadata cannot be confirmed, or the feature level is too low.
-    pub async fn status(&self) -> Result<EraseStatus, String> {
-        let context = self.context();
-        let confirmed = context.metadata.catch_up(CONFIRMATION_LIMIT).await;
-        confirmed
-            .map_err(|error| format!("cannot confirm that this broker's metadata is current: {error}"))?;
-        let image = context.metadata.image();
+    pub async fn status(&self, reports: &BrokerReports) -> Result<EraseStatus, String> {
+        let image = self.confirmed_image().await?;
         if image.level() < Level::ERASURE {
             let needed = Level::ERASURE.0;
             return Err(format!(
@@ -87,20 +107,44 @@ impl Eraser {
         }
         let mut objects = BTreeMap::<TopicId, usize>::new();
         image.stale_objects().for_each(|(_, topic)| *objects.entry(topic).or_default() += 1);
-        let describe = |(id, topic)| self.describe(&image, id, topic, objects.get(&id).copied().unwrap_or(0));
+        let describe =
+            |(id, topic)| self.describe(&image, id, topic, objects.get(&id).copied().unwrap_or(0), reports);
         let mut topics: Vec<_> = image.erasure_topics().map(describe).collect();
         topics.sort_by(|a, b| a.topic.cmp(&b.topic));
-        let (obstacles, not_verified) = (self.obstacles(&image), self.not_verified(&image).await);
-        Ok(EraseStatus { now_ms: context.clock.wall_ms(), topics, obstacles, not_verified })
+        let (obstacles, not_verified) =
+            ([self.obstacles(&image), of_brokers(reports)].concat(), self.not_verified(&image).await);
+        Ok(EraseStatus { now_ms: self.context().clock.wall_ms(), topics, obstacles, not_verified })
     }
 
-    fn describe(&self, image: &Image, id: TopicId, topic: &TopicErasure, objects: usize) -> TopicStatus {
+    pub(crate) async fn confirmed_image(&self) -> Result<Arc<Image>, String> {
+        let metadata = &self.context().metadata;
+        let confirmed = metadata.catch_up(CONFIRMATION_LIMIT).await;
+        confirmed
+            .map_err(|error| format!("cannot confirm that this broker's metadata is current: {error}"))?;
+        Ok(metadata.image())
+    }
+
+    fn describe(
+        &self,
+        image: &Image,
+        id: TopicId,
+        topic: &TopicErasure,
+        objects: usize,
+        reports: &BrokerReports,
+    ) -> TopicStatus {
+        let max_compaction_lag_ms = self.tier().merging.policy(image, id).max_compaction_lag_ms;
+        let compacted = image.topic(id).filter(|_| topic.is_active && max_compaction_lag_ms.is_some());
+        let compaction = compacted.and_then(|it| PendingCompaction::of(id, it.partition_count, reports));
+        let purge_ms = image.deleted_topic(id).map(|deleted| deleted.purge_ms);
+        let is_followed = topic.is_active || (image.topic(id).is_none() && !topic.misses_purge);
         TopicStatus {
+            is_erased: is_followed && purge_ms.is_none() && compaction.is_none() && topic.pending.is_empty(),
+            compaction,
             topic: topic.name.to_string(),
             id: id.to_string(),
             delay_ms: topic.is_active.then_some(topic.delay_ms),
-            purge_ms: image.deleted_topic(id).map(|deleted| deleted.purge_ms),
-            max_compaction_lag_ms: self.tier().merging.policy(image, id).max_compaction_lag_ms,
+            purge_ms,
+            max_compaction_lag_ms,
             erased_until_ms: topic.erased.map(|erased| erased.removed_ms),
             erased_at_ms: topic.erased.map(|erased| erased.at_ms),
             was_late: topic.erased.is_some_and(|erased| erased.at_ms > erased.deadline_ms),
@@ -149,6 +193,16 @@ impl Eraser {
 
     async fn not_verified(&self, image: &Image) -> Vec<String> {
         let mut places = Vec::new();
+        let has_deadline = |id| image.topic_erasure(id).is_some_and(|topic| topic.is_active);
+        let topics = image.topics().chain(image.deleted_topics().map(|deleted| &*deleted.topic));
+        let others = topics.filter(|topic| !is_internal(&topic.name) && !has_deadline(topic.id)).count();
+        if others > 0 {
+            places.push(format!("{} without a deadline", Counted(others, "topic")));
+        }
+        places.push(
+            "topics that were purged without a deadline, unless `aquifer erase purged` has run since then"
+                .to_owned(),
+        );
         match self.tier().access.store().keeps_versions().await {
             Some(Ok(true)) => places.push(
                 "the bucket has versioning, so it keeps deleted objects until a lifecycle rule removes their versions"
@@ -174,6 +228,27 @@ impl Eraser {
         );
         places
     }
+}
+
+/// The obstacles that only a comparison of the brokers reveals.
+fn of_brokers(reports: &BrokerReports) -> Vec<String> {
+    let (mut obstacles, mut defaults) = (Vec::new(), BTreeMap::new());
+    for (node, report) in reports {
+        match report {
+            Ok(report) => _ = defaults.entry(report.default_delay_ms).or_insert(node),
+            Err(reason) => {
+                obstacles.push(format!("the partitions of broker {node} were not checked: {reason}"))
+            }
+        }
+    }
+    if defaults.len() > 1 {
+        let nodes: Vec<_> = defaults.values().map(ToString::to_string).collect();
+        obstacles.push(format!(
+            "brokers {} differ in log.erase.max.delay.ms, and the serving broker with the lowest id sets the deadlines; use one value on all brokers",
+            nodes.join(", ")
+        ));
+    }
+    obstacles
 }
 
 fn pending(image: &Image, erasure: &Erasure, objects: usize) -> PendingErasure {

@@ -74,7 +74,7 @@ async fn propose_purge(purger: &Purger, deleted: &DeletedTopic) -> bool {
     let purged = purger
         .context
         .metadata
-        .propose(PurgeTopic { id, deleted_at, now_ms: purger.context.clock.wall_ms() })
+        .propose(PurgeTopic { id, deleted_at, now_ms: purger.context.clock.wall_ms(), erase_delay_ms: None })
         .await;
     purged.inspect_err(|error| debug!(%error, "could not purge a deleted topic")).is_ok()
 }

@@ -65,7 +65,9 @@ mod write;
 
 pub use aborted::AbortedTransaction;
 pub use aquifer_stream::JoinedLimits;
-pub use compaction::{CompactionConfig, CompactionStats, StartCut, Uncompacted, filler, lost_filler};
+pub use compaction::{
+    Backlog, CompactionConfig, CompactionStats, Obstacle, StartCut, Uncompacted, filler, lost_filler,
+};
 pub use epochs::EpochStart;
 pub use error::{
     AppendError, DeleteError, EndError, EpochError, LookupError, OpenError, ReadError, Unsettled,

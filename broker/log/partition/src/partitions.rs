@@ -143,7 +143,7 @@ impl Partitions {
         let removal_delay_ms = streams.tier().context.config.removal_delay_ms;
         streams.set_merge_policy(move |image, topic| {
             let sources = ConfigSources::new(image, node, &options, Some(&topic.configs));
-            TopicConfig::of_topic(&topic.name, &sources).merge_policy(&topic.name, removal_delay_ms)
+            TopicConfig::of_topic(&topic.name, &sources).merge_policy(removal_delay_ms)
         });
         let lead = LeadershipCheck::new(config.node, metadata.clone());
         let (check_compressed, decompressors) = (config.check_compressed, Decompressors::default());

@@ -30,6 +30,9 @@ pub struct DeletedTopicReport {
     pub deleted_ms: i64,
     /// When its grace period ends.
     pub purge_ms: i64,
+    /// After its purge, the time by which its records must be erased, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erase_deadline_ms: Option<i64>,
 }
 
 /// The body of an undelete request.
@@ -109,10 +112,13 @@ async fn purge(broker: &OpenBroker, call: Call) -> Result<DeletedTopicReport, St
             "the topic has been undeleted and deleted again; check `aquifer topic deleted`".to_owned()
         );
     }
-    let command =
-        PurgeTopic { id: deleted.topic.id, deleted_at: deleted.deleted_at, now_ms: broker.clock.wall_ms() };
+    let (id, deleted_at) = (deleted.topic.id, deleted.deleted_at);
+    let erase_delay_ms = broker.eraser.purge_delay_ms(&image, id);
+    let is_erased = erase_delay_ms.is_some() || image.topic_erasure(id).is_some_and(|topic| topic.is_active);
+    let command = PurgeTopic { id, deleted_at, now_ms: broker.clock.wall_ms(), erase_delay_ms };
     broker.metadata.propose(command).await.map_err(|error| error.to_string())?;
-    Ok(report(&image, deleted))
+    let erase_deadline_ms = broker.metadata.image().erasure_deadline_ms(id).filter(|_| is_erased);
+    Ok(DeletedTopicReport { erase_deadline_ms, ..report(&image, deleted) })
 }
 
 /// The topic name in the path must match, because the audit log records it.
@@ -144,6 +150,7 @@ fn report(image: &Image, deleted: &DeletedTopic) -> DeletedTopicReport {
         bytes: image.deleted_bytes(deleted),
         deleted_ms: deleted.deleted_ms,
         purge_ms: deleted.purge_ms,
+        erase_deadline_ms: None,
     }
 }
 

@@ -20,6 +20,7 @@ mod bundle;
 mod client;
 mod conditions;
 mod deleted_topics;
+mod erasure;
 mod explain;
 mod health;
 mod http;
@@ -47,7 +48,7 @@ use std::sync::Arc;
 
 use aquifer_audit::Audit;
 use aquifer_client::Source;
-pub use aquifer_erasure::{EraseStatus, PendingErasure, TopicStatus};
+pub use aquifer_erasure::{EraseStatus, Eraser, PendingCompaction, PendingErasure, TopicStatus};
 use aquifer_heartbeat::Port;
 use aquifer_rebalancing::BalancerHandle;
 pub use aquifer_recovery::{
@@ -71,6 +72,7 @@ pub use self::bundle::{BundleFiles, ClusterBundle};
 pub use self::client::{AdminClient, AdminError};
 pub use self::conditions::{ConditionsReport, serve_conditions};
 pub use self::deleted_topics::{DeletedTopicReport, PurgeRequest, UndeleteRequest};
+pub use self::erasure::StartedErasure;
 pub use self::explain::{Decision, ExplainRequest, ExplainedResource, Explanation};
 pub use self::health::{Diagnostics, Health, RecentLog};
 pub use self::http::serve_connection;
@@ -221,13 +223,14 @@ pub fn start(
     let jobs = Jobs::new(Random::from_os(), tasks.clone());
     let collector = Collector::start(settings, check.clone(), port.cloned(), &open, log);
     let router = collector.routes(routes(&operations, takeover_watch, open, jobs));
+    let router = erasure::routes(router, settings.node, &operations.broker, port);
     let service = Arc::new(AdminService { router, audit, tasks: tasks.clone() });
     let remote = RemoteAdmin::new(&service, settings.server.remote_access);
     socket::serve(&settings.metadata_dir.join(SOCKET), service)?;
     Ok((operations, remote))
 }
 
-/// The routes of the API, except those of support bundles.
+/// The routes of the API, except those of support bundles and erasures.
 fn routes(
     operations: &NodeOperations,
     takeover_watch: TakeoverWatch,
@@ -297,16 +300,10 @@ fn routes(
         let broker = explaining.get();
         async move { Reply::from(async { explain::explain(&*broker?, call.json()?).await }.await) }
     };
-    let erasing = broker.clone();
-    let erasure = move |_: Call| {
-        let broker = erasing.get();
-        async move { Reply::from(async { broker?.eraser.status().await }.await) }
-    };
     let router = store_change::routes(links::routes(Router::default(), &broker), &broker, jobs, &audit);
     balance_relay::routes(deleted_topics::routes(router, &broker), &operations.balance)
         .route(Method::GET, "/v1/state", state)
         .route(Method::GET, "/v1/conditions", conditions)
-        .route(Method::GET, "/v1/erasure", erasure)
         .route(Method::POST, "/v1/acls/explain", explain)
         .route(Method::GET, "/v1/legacy-clients", legacy_clients)
         .route(Method::POST, "/v1/access", access(false))

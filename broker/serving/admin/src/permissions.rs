@@ -37,6 +37,7 @@ pub(super) fn required<'a>(method: &Method, path: &'a str) -> Option<Required<'a
             | ["balance", "pause" | "resume"]
             | ["links", _, "change"]
             | ["users", "import"]
+            | ["purged-topics", "erase"]
             | ["store", "jobs", "step" | "verify" | "accept-loss"],
         ) => (Alter, None),
         ("POST", ["topics", topic, "unpin"]) => (Alter, Some((Describe, *topic))),

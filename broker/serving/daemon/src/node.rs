@@ -344,6 +344,7 @@ fn measured_layers(
         share_sessions,
         streams: broker.streams.clone(),
         partitions: broker.partitions.clone(),
+        eraser: broker.eraser.clone(),
         transactions: broker.transactions.clone(),
         journal,
         takeovers: broker.takeovers.clone(),

@@ -389,7 +389,13 @@ impl Start<'_> {
         };
         let recovery = Recovery::start(recovery, &tasks.serving);
         let copies = mirror.as_ref().map(|mirror| mirror.server.store().clone());
-        let eraser = Eraser::start(streams.clone(), copies, self.host.set_aside_paths(), &tasks.serving);
+        let eraser = Eraser::start(
+            streams.clone(),
+            partitions.clone(),
+            copies,
+            self.host.set_aside_paths(),
+            &tasks.serving,
+        );
         Broker {
             node,
             epoch,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aquifer_types::{NodeId, TopicId};
 
 use super::registry::check_config;
-use super::topics;
+use super::{erasure, topics};
 use crate::{
     Broker, DeletedTopic, Image, Outcome, Partition, PurgeTopic, Rejection, SoftDeleteTopic, Topic,
     UndeleteTopic, check_topic_name, is_internal,
@@ -22,13 +22,19 @@ pub(super) fn soft_delete(image: &mut Image, command: &SoftDeleteTopic) -> Resul
 }
 
 pub(super) fn purge(image: &mut Image, command: &PurgeTopic) -> Result<Outcome, Rejection> {
-    let PurgeTopic { id, deleted_at, now_ms } = *command;
+    let PurgeTopic { id, deleted_at, now_ms, erase_delay_ms } = *command;
     let deleted = in_grace(image, id)?;
     if deleted.deleted_at != deleted_at {
         return Err(not_in_grace(id));
     }
+    if erase_delay_ms.is_some() {
+        erasure::set_delay(image, id, erase_delay_ms, now_ms);
+    }
     image.recovery.deleted.remove(&id);
     topics::remove_streams(image, &deleted.partitions, now_ms);
+    if erase_delay_ms.is_some() {
+        erasure::stop_collecting(image, id);
+    }
     image.changed.topics = image.applied;
     Ok(Outcome::Done)
 }

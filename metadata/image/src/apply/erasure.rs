@@ -9,7 +9,8 @@ use imbl::OrdMap;
 
 use super::{check_epoch, objects};
 use crate::{
-    Erase, EraseStep, Erased, Erasure, ErasureStage, Image, Outcome, Partition, Rejection, TopicErasure,
+    Erase, EraseStep, Erased, Erasure, ErasureStage, Image, Level, Outcome, PURGED_TOPICS, Partition,
+    Rejection, Stream, TopicErasure,
 };
 
 /// How long the last erasure of a topic without a deadline, such as a purged one, stays in the image.
@@ -44,6 +45,14 @@ pub(super) fn step(image: &mut Image, command: &Erase) -> Result<Outcome, Reject
             let known = image.erasures.scrubbed.entry(node).or_default();
             *known = (*known).max(*at);
         }
+        EraseStep::Compacted(reports) => {
+            for &(stream, tombstones) in reports {
+                if image.stream(stream).is_some_and(|it| it.compacted == tombstones.end) {
+                    image.erasures.tombstones.insert(stream, tombstones);
+                }
+            }
+        }
+        EraseStep::ErasePurged { delay_ms } => erase_purged(image, *delay_ms, now_ms),
     }
     Ok(Outcome::Done)
 }
@@ -52,7 +61,7 @@ fn topic_mut(image: &mut Image, topic: TopicId) -> Option<&mut TopicErasure> {
     image.erasures.topics.get_mut(&topic).map(Arc::make_mut)
 }
 
-fn set_delay(image: &mut Image, id: TopicId, delay_ms: Option<i64>, now_ms: i64) {
+pub(super) fn set_delay(image: &mut Image, id: TopicId, delay_ms: Option<i64>, now_ms: i64) {
     let Some(delay_ms) = delay_ms else {
         if let Some(topic) = topic_mut(image, id) {
             topic.is_active = false;
@@ -66,15 +75,7 @@ fn set_delay(image: &mut Image, id: TopicId, delay_ms: Option<i64>, now_ms: i64)
     };
     let streams: Vec<_> = partitions.iter().filter_map(|it| image.stream(it.data).copied()).collect();
     let next_object = image.next_object();
-    let new = || TopicErasure {
-        name: Arc::clone(&name),
-        delay_ms,
-        is_active: false,
-        pending: Vec::new(),
-        erased: None,
-    };
-    let topic = Arc::make_mut(image.erasures.topics.entry(id).or_insert_with(|| Arc::new(new())));
-    (topic.name, topic.delay_ms) = (name, delay_ms);
+    let topic = with_delay(image, id, name, delay_ms);
     for erasure in &mut topic.pending {
         erasure.deadline_ms = erasure.deadline_ms.min(now_ms.saturating_add(delay_ms));
     }
@@ -83,6 +84,35 @@ fn set_delay(image: &mut Image, id: TopicId, delay_ms: Option<i64>, now_ms: i64)
         let erasure = collecting(topic, now_ms);
         erasure.unsearched = ObjectId(0)..next_object;
         erasure.uncut.extend(streams.iter().filter(|it| it.start > 0).map(|it| (it.id, it.start)));
+    }
+}
+
+/// Creates or updates the entry of a topic.
+fn with_delay(image: &mut Image, id: TopicId, name: Arc<str>, delay_ms: i64) -> &mut TopicErasure {
+    let topic = Arc::make_mut(image.erasures.topics.entry(id).or_default());
+    (topic.name, topic.delay_ms) = (name, delay_ms);
+    topic
+}
+
+/// The image has forgotten the purged topics, but each range of a stream that no longer exists belongs to one of them.
+fn erase_purged(image: &mut Image, delay_ms: i64, now_ms: i64) {
+    if image.topic_erasure(PURGED_TOPICS).is_some_and(TopicErasure::tracks_copies) {
+        return;
+    }
+    let is_forgotten = |id: &StreamId| image.stream(*id).is_none() && !image.erasures.purged.contains_key(id);
+    let sealed = image.releasable().filter(is_forgotten).map(|stream| (stream, u64::MAX)).collect();
+    let objects = ObjectId(0)..image.next_object();
+    let topic = with_delay(image, PURGED_TOPICS, "(purged topics)".into(), delay_ms);
+    topic.misses_purge = false;
+    let erasure = collecting(topic, now_ms);
+    (erasure.stage, erasure.uncut, erasure.unsearched) = (ErasureStage::Cutting, sealed, objects);
+}
+
+/// Starts the work for a topic that can have no further removals.
+pub(super) fn stop_collecting(image: &mut Image, id: TopicId) {
+    let last = topic_mut(image, id).and_then(|topic| topic.pending.last_mut());
+    if let Some(erasure) = last.filter(|erasure| erasure.stage == ErasureStage::Collecting) {
+        erasure.stage = ErasureStage::Cutting;
     }
 }
 
@@ -194,9 +224,23 @@ pub(super) fn note_compacted(image: &mut Image, stream: StreamId, now_ms: i64) {
 
 /// Notes that the streams of a topic's partitions are about to be removed.
 pub(super) fn note_purged(image: &mut Image, partitions: &[Partition], now_ms: i64) {
-    let Some(id) = partitions.first().and_then(|partition| image.erasure_topic_of(partition.data)) else {
+    let Some(&Stream { id: stream, topic: id, .. }) = partitions.first().and_then(|it| image.stream(it.data))
+    else {
         return;
     };
+    for partition in partitions {
+        image.erasures.tombstones.remove(&partition.data);
+    }
+    if active_topic(image, stream).is_none() && image.level() >= Level::FULL_ERASURE {
+        for id in [id, PURGED_TOPICS] {
+            if let Some(topic) = topic_mut(image, id) {
+                topic.misses_purge = true;
+            }
+        }
+    }
+    if image.erasure_topic_of(stream).is_none() {
+        return;
+    }
     for partition in partitions {
         note_trimmed(image, partition.data, u64::MAX, now_ms);
         image.erasures.purged.insert(partition.data, id);

@@ -3,6 +3,8 @@
 use aquifer_types::{BrokerEpoch, LogIndex, NodeId, ObjectId, StreamId, TopicId};
 use serde::{Deserialize, Serialize};
 
+use crate::Tombstones;
+
 /// See [`Command::Erase`](crate::Command::Erase). Every step may be repeated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Erase {
@@ -40,4 +42,11 @@ pub enum EraseStep {
     Abandon(Vec<ObjectId>),
     /// The proposer's disks have no records that were stale at this entry.
     Scrubbed(LogIndex),
+    /// Compactions have left these tombstones.
+    Compacted(Vec<(StreamId, Tombstones)>),
+    /// Starts an erasure of [`PURGED_TOPICS`](crate::PURGED_TOPICS), unless one is pending.
+    ErasePurged {
+        /// The time until its deadline.
+        delay_ms: i64,
+    },
 }

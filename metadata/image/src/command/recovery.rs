@@ -65,6 +65,9 @@ pub struct PurgeTopic {
     pub deleted_at: LogIndex,
     /// The proposer's wall clock.
     pub now_ms: i64,
+    /// Starts an erasure with this delay immediately, even if the topic has had no deadline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erase_delay_ms: Option<i64>,
 }
 
 /// See [`Command::ChangeStore`](crate::Command::ChangeStore).

@@ -64,7 +64,7 @@ fn a_partition_whose_leader_has_left_returns_to_another_broker() {
 #[test]
 fn a_purge_releases_the_objects_unless_it_belongs_to_an_earlier_deletion() {
     let (mut cluster, id, stream, object) = with_deleted();
-    let late = PurgeTopic { id, deleted_at: cluster.image.applied(), now_ms: 200 };
+    let late = PurgeTopic { id, deleted_at: cluster.image.applied(), now_ms: 200, erase_delay_ms: None };
     cluster.ok(undelete(id, "events"));
     cluster.ok(SoftDeleteTopic { id, now_ms: 300, grace_ms: 50 });
     let purge = PurgeTopic { deleted_at: cluster.image.applied(), ..late.clone() };

@@ -145,3 +145,47 @@ fn a_stopped_broker_does_not_make_the_list_of_erasures_grow() {
     let deadlines = cluster.image.pending_erasures().map(|(_, erasure)| erasure.deadline_ms);
     assert!(deadlines.eq([COLLECTED_MS + DELAY_MS, 2 * COLLECTED_MS + DELAY_MS]));
 }
+
+#[test]
+fn a_purge_with_a_delay_searches_the_objects_immediately() {
+    let mut cluster = Cluster::new();
+    let (id, object) = (cluster.topic("t"), cluster.commit(vec![range(cluster.data(0), 0, 10)]));
+    cluster.ok(SoftDeleteTopic { id, now_ms: 0, grace_ms: i64::MAX });
+    let purge =
+        PurgeTopic { id, deleted_at: cluster.image.applied(), now_ms: 5, erase_delay_ms: Some(DELAY_MS) };
+    assert_eq!(Command::from(purge.clone()).level(), Level::FULL_ERASURE);
+    cluster.ok(purge);
+    assert_eq!(advance(&mut cluster, 5), [ErasureStage::Cutting]);
+    let topic = cluster.image.topic_erasure(id).unwrap();
+    assert!(topic.pending[0].unsearched.contains(&object) && !topic.is_active && !topic.misses_purge);
+    assert_eq!(cluster.image.erasure_deadline_ms(id), Some(5 + DELAY_MS));
+}
+
+#[test]
+fn the_erasure_of_purged_topics_does_not_claim_a_later_purge() {
+    let mut cluster = Cluster::new();
+    let stream = cluster.data(0);
+    for now_ms in [0, 5] {
+        step(&mut cluster, NODE, now_ms, EraseStep::ErasePurged { delay_ms: DELAY_MS });
+    }
+    assert_eq!(cluster.image.erasure_deadline_ms(PURGED_TOPICS), Some(DELAY_MS), "the step may be repeated");
+    assert_eq!(cluster.image.erasure_topic_of(stream), None);
+    cluster.ok(cluster.delete_topic("t"));
+    assert!(cluster.image.topic_erasure(PURGED_TOPICS).unwrap().misses_purge);
+}
+
+#[test]
+fn reported_tombstones_count_only_until_the_next_compaction() {
+    let mut cluster = Cluster::new();
+    let (stream, report) = (cluster.data(0), Tombstones { end: 5, expiry_ms: Some(7), keeps_last: false });
+    cluster.commit(vec![range(stream, 0, 10)]);
+    for (end, known) in [(5, Some(report)), (10, None)] {
+        cluster.ok(MarkCompacted {
+            node: NODE,
+            broker_epoch: cluster.epoch(NODE),
+            streams: vec![(stream, end)],
+        });
+        step(&mut cluster, NODE, 0, EraseStep::Compacted(vec![(stream, report)]));
+        assert_eq!(cluster.image.tombstones(&cluster.stream(stream)), known);
+    }
+}

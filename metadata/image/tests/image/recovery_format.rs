@@ -31,7 +31,7 @@ fn commands(cluster: &Cluster) -> Vec<Command> {
     let topics = [
         SoftDeleteTopic { id, now_ms: 10, grace_ms: 11 }.into(),
         UndeleteTopic { id, name: "t".to_owned(), configs: vec![("a".to_owned(), "b".to_owned())] }.into(),
-        PurgeTopic { id, deleted_at: at, now_ms: 12 }.into(),
+        PurgeTopic { id, deleted_at: at, now_ms: 12, erase_delay_ms: None }.into(),
     ];
     let stores =
         stores.map(|step| ChangeStore { node: NODE, broker_epoch: cluster.epoch(NODE), step }.into());

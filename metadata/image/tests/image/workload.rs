@@ -180,7 +180,7 @@ fn checksum_of(seed: u64) -> u32 {
             1 => workload.apply(SoftDeleteTopic { id: topic.id, now_ms, grace_ms: 1 }),
             _ => {
                 let deleted_at = base.deleted_topic(topic.id).expect("it is deleted").deleted_at;
-                workload.apply(PurgeTopic { id: topic.id, deleted_at, now_ms });
+                workload.apply(PurgeTopic { id: topic.id, deleted_at, now_ms, erase_delay_ms: None });
             }
         }
         (now_ms..now_ms + 100).for_each(|now_ms| workload.step(now_ms));

@@ -83,7 +83,7 @@ impl Topics {
 
     pub(crate) fn purge(&mut self, id: TopicId) {
         let deleted_at = self.image.deleted_topic(id).expect("it is in its grace period").deleted_at;
-        self.apply(PurgeTopic { id, deleted_at, now_ms: 0 });
+        self.apply(PurgeTopic { id, deleted_at, now_ms: 0, erase_delay_ms: None });
     }
 
     pub(crate) fn restore(&mut self) {

@@ -180,7 +180,7 @@ fn the_state_of_a_topic_in_its_grace_period_lasts_until_it_is_purged_or_the_grou
     assert_eq!(Scene::load(&scene.log, undeleted.clone()).read(6).map(|state| state.state_epoch), Ok(3));
 
     let deleted_at = image.applied();
-    apply(&mut image, PurgeTopic { id: TOPIC, deleted_at, now_ms: 0 });
+    apply(&mut image, PurgeTopic { id: TOPIC, deleted_at, now_ms: 0, erase_delay_ms: None });
     assert!(Scene::load(&scene.log, image).shard.states.is_empty());
 
     assert_eq!(scene.run(0, Operation::Delete), Ok(Outcome::Done));

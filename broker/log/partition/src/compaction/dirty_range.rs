@@ -10,7 +10,7 @@ use crate::partition::{Partition, stream_offset};
 /// The largest share of a large range that may consist of replaced values after a compaction.
 const MAX_TOLERANCE: f64 = 0.05;
 /// The longest time between two checks of a partition with dirty records. Merges and retention change its ranges without notice.
-const MAX_CHECK_INTERVAL_MS: i64 = 600_000;
+pub(super) const MAX_CHECK_INTERVAL_MS: i64 = 600_000;
 
 /// How far the last compaction by this leader got. This exceeds the compacted offset in the metadata if rewrites were deferred.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,7 +21,7 @@ pub(super) struct Examined {
 }
 
 /// The offsets of a partition that are eligible for compaction.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct DirtyRange {
     /// Everything before this offset is compacted.
     pub(crate) from: u64,
@@ -70,18 +70,36 @@ impl Partition {
         };
         let Unexamined { compacted, first, ranges, earlier_bytes, end } = unexamined;
         let stable = stream_offset(self.last_stable_offset().min(self.needed_from()));
-        let active = *self.compaction.active.lock();
+        let mut active = *self.compaction.active.lock();
+        let (late_ms, expiry_ms) = self.compaction_deadlines(image, rules, now_ms);
+        if late_ms.is_some_and(|late_ms| late_ms <= now_ms) {
+            active.overdue_end = end;
+        }
         let dirty = dirty_range(&ranges, earlier_bytes, first, stable, &active, rules, now_ms);
-        let dirty = dirty.map(|dirty| DirtyRange {
+        let mut dirty = dirty.map(|dirty| DirtyRange {
             from: compacted,
             records: dirty.records.saturating_add(first - compacted),
             ..dirty
         });
+        let has_expired = expiry_ms.is_some_and(|expiry_ms| expiry_ms <= now_ms) && compacted <= stable;
+        if has_expired && !dirty.is_some_and(|dirty| dirty.is_due) {
+            // The dirty records are left out. Otherwise the expiry of their tombstones would start the next compaction, and so on.
+            let (from, examined, to, min_lag_ms) = (compacted, compacted, compacted, rules.min_lag_ms);
+            dirty = Some(DirtyRange {
+                from,
+                examined,
+                to,
+                records: 0,
+                is_due: true,
+                min_lag_ms,
+                ..dirty.unwrap_or_default()
+            });
+        }
         // An upload does not schedule a check.
         let awaits_upload = end < stream_offset(self.high_watermark());
         let next_ms =
             if awaits_upload { Some(i64::MIN) } else { next_change_ms(&ranges, &active, rules, now_ms) };
-        (dirty, next_ms)
+        (dirty, [next_ms, late_ms, expiry_ms].into_iter().flatten().min())
     }
 
     fn unexamined(&self, image: &Image, rules: &CompactionRules) -> Option<Unexamined> {
@@ -109,9 +127,13 @@ impl Partition {
     }
 }
 
-/// With `max.compaction.lag.ms`, every replaced value has a deadline for its removal, so no rewrite is deferred.
+/// No rewrite is deferred if replaced values have a deadline.
 fn tolerance(rules: &CompactionRules) -> f64 {
-    if rules.max_lag_ms == i64::MAX { rules.min_dirty_ratio.min(MAX_TOLERANCE) } else { 0.0 }
+    if rules.max_lag_ms == i64::MAX && rules.deadline.is_none() {
+        rules.min_dirty_ratio.min(MAX_TOLERANCE)
+    } else {
+        0.0
+    }
 }
 
 /// Computes the dirty range from ranges with known times. Ranges after `compacted` are dirty, and those at or
@@ -227,6 +249,7 @@ mod tests {
         min_dirty_ratio: 0.5,
         segment_bytes: 1_000,
         segment_ms: 1_000,
+        deadline: None,
     };
 
     /// Ranges of ten records each, with these bytes and times.

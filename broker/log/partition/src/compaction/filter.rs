@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use aquifer_image::Tombstones;
 use aquifer_record::{
     BatchError, BatchHeader, EndMarker, KeyedRecord, MAX_DECOMPRESSED_BYTES, OpenBatch, Retained,
 };
@@ -46,6 +47,10 @@ pub(super) struct Filter {
     /// The last stable offset. The record before it stays, as it does in Kafka's active segment: clients that advance only by records
     /// could not reach the end of the log without it.
     pub(super) stable: u64,
+    /// Whether that record is removed nevertheless if it is an expired tombstone.
+    pub(super) expires_last: bool,
+    /// The tombstones that the pass has left so far.
+    pub(super) tombstones: Tombstones,
     pub(super) now_ms: i64,
     /// The delete horizon for tombstones that this pass sees for the first time.
     pub(super) horizon_ms: i64,
@@ -156,10 +161,15 @@ impl Filter {
         }
         let open = OpenBatch::new(&batch.payload, MAX_DECOMPRESSED_BYTES)?;
         let has_expired = self.has_expired(header);
-        let end = kafka_offset(self.end).min(kafka_offset(self.stable) - 1);
+        let horizon_ms = header.delete_horizon_ms().unwrap_or(self.horizon_ms);
+        let (end, last) = (kafka_offset(self.end), kafka_offset(self.stable) - 1);
         let retained = open.retain(self.horizon_ms, false, |KeyedRecord { offset, key, is_tombstone }| {
             changes.is_required |= is_tombstone && header.delete_horizon_ms().is_none();
             if offset >= end {
+                return true;
+            }
+            if offset >= last && !(is_tombstone && self.expires_last) {
+                self.tombstones.keeps_last |= is_tombstone;
                 return true;
             }
             // Records without a key are from before the topic was compacted.
@@ -167,7 +177,13 @@ impl Filter {
                 changes.is_required = true;
                 return false;
             };
-            let Some(newest) = self.keys.newer(key, offset.unsigned_abs()) else { return true };
+            let Some(newest) = self.keys.newer(key, offset.unsigned_abs()) else {
+                if is_tombstone {
+                    self.tombstones.expiry_ms =
+                        Some(horizon_ms.min(self.tombstones.expiry_ms.unwrap_or(i64::MAX)));
+                }
+                return true;
+            };
             // A tombstone may be removed only after all older records of its key.
             changes.is_required |= is_tombstone || newest.has_tombstone;
             changes.first_successor = Some(newest.offset.min(changes.first_successor.unwrap_or(u64::MAX)));

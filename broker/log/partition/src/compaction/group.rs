@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use aquifer_image::Tombstones;
 use aquifer_runtime::blocking;
 use aquifer_stream::{Batch, ReadError, Scan};
 use futures::StreamExt;
@@ -34,8 +35,10 @@ struct Member {
 enum State {
     /// The partition has to be read, or read again because its ranges were replaced.
     Pending,
-    /// The ranges before this offset are compacted.
-    Rewritten(u64),
+    /// The stored checkpoint covers none of the dirty records.
+    Skipped,
+    /// The ranges before [`Tombstones::end`] are compacted.
+    Rewritten(Tombstones),
     Failed(CompactionError),
 }
 
@@ -66,8 +69,7 @@ struct Loaded {
 struct Changed {
     member: usize,
     runs: VecDeque<Run>,
-    /// The end of the compacted offsets.
-    end: u64,
+    tombstones: Tombstones,
 }
 
 /// Compacts partitions that fit into memory together.
@@ -87,9 +89,7 @@ pub(super) async fn compact(
     }
     let mut marks = Vec::new();
     for member in &members {
-        if let State::Rewritten(end) = member.state
-            && end > member.job.dirty.from
-        {
+        if let State::Rewritten(Tombstones { end, .. }) = member.state {
             marks.push((member.job.partition.stream().clone(), end));
         }
     }
@@ -98,7 +98,10 @@ pub(super) async fn compact(
     }
     finished.extend(members.into_iter().map(|Member { job, left_out, state }| {
         let result = match state {
-            State::Rewritten(end) => Ok(CompactionOutcome { left_out, end }),
+            State::Rewritten(left) => {
+                Ok(CompactionOutcome { left_out, end: left.end, tombstones: Some(left) })
+            }
+            State::Skipped => Ok(CompactionOutcome { left_out, end: job.dirty.from, tombstones: None }),
             State::Pending => Err(CompactionError::Replaced),
             State::Failed(error) => Err(error),
         };
@@ -135,8 +138,7 @@ async fn prepare(
     for (job, partition) in loaded {
         match job {
             Ok(job) => {
-                let from = job.dirty.from;
-                let state = if from < job.to { State::Pending } else { State::Rewritten(from) };
+                let state = if job.passes(job.dirty.from) { State::Pending } else { State::Skipped };
                 members.push(Member { job, left_out: 0, state });
             }
             Err(error) => failed.push((partition, Err(error))),
@@ -165,11 +167,11 @@ async fn attempt(members: &mut [Member], context: &CompactionContext<'_>) -> Res
     }
     // An object holds one range of each stream. Only topics with time-based retention can need more than one object.
     loop {
-        changed.retain(|Changed { member, runs, end }| {
+        changed.retain(|Changed { member, runs, tombstones }| {
             let member = &mut members[*member];
             match member.job.check_allowed() {
                 Err(error) => member.fail(error),
-                Ok(()) if runs.is_empty() => member.state = State::Rewritten(*end),
+                Ok(()) if runs.is_empty() => member.state = State::Rewritten(*tombstones),
                 Ok(()) => return true,
             }
             false
@@ -250,7 +252,7 @@ fn filter(loaded: Loaded, keys_bytes: u64) -> Result<Changed, CompactionError> {
             changed.push_back(Run { scan, batches, left_out: changes.records });
         }
     }
-    Ok(Changed { member, runs: changed, end })
+    Ok(Changed { member, runs: changed, tombstones: filter.tombstones })
 }
 
 /// Writes the first run of each member into one object, and commits it.

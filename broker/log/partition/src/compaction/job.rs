@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use aquifer_client::MetadataClient;
+use aquifer_image::Tombstones;
 use aquifer_record::{BatchError, BatchHeader, MAX_DECOMPRESSED_BYTES, OpenBatch};
 use aquifer_runtime::Unfinished;
 use aquifer_stream::{Batch, ReadError, RewriteError, Streams};
@@ -15,6 +16,7 @@ use super::filter::{Aborts, Filter};
 use super::gauges::Gauges;
 use super::keys::Keys;
 use super::throttle::Throttle;
+use crate::config::Deadline;
 use crate::partition::{Partition, kafka_offset, stream_offset};
 
 /// How often ranges are read if merges keep replacing them.
@@ -105,6 +107,8 @@ pub(super) struct CompactionOutcome {
     pub(super) left_out: u64,
     /// All records before this offset were examined, and none of them belongs to an aborted transaction.
     pub(super) end: u64,
+    /// `None` if no record could be examined.
+    pub(super) tombstones: Option<Tombstones>,
 }
 
 /// The compaction of one partition.
@@ -128,6 +132,11 @@ impl Job {
         Ok(Self { partition, dirty, to, stored_aborts })
     }
 
+    /// Whether the checkpoint allows progress beyond an offset. The dirty range is empty if only tombstones have to be removed.
+    pub(super) fn passes(&self, offset: u64) -> bool {
+        self.to > offset || self.to == self.dirty.to
+    }
+
     /// An empty table for the keys from offset `from` on.
     pub(super) fn keys(&self, from: u64, keys_bytes: u64) -> Keys {
         Keys::new(from, self.dirty.records, keys_bytes)
@@ -135,13 +144,15 @@ impl Job {
 
     /// The filter for a pass that has read the keys up to `end`.
     pub(super) fn filter(&self, keys: Keys, end: u64) -> Filter {
-        let now_ms = self.partition.now_ms();
+        let (now_ms, rules) = (self.partition.now_ms(), self.partition.config().compaction);
         Filter {
             keys: Arc::new(keys),
             end,
             stable: stream_offset(self.partition.last_stable_offset()),
+            expires_last: rules.deadline == Some(Deadline::Configured),
+            tombstones: Tombstones { end, ..Tombstones::default() },
             now_ms: self.partition.shared.clock.expiry_ms(),
-            horizon_ms: now_ms.saturating_add(self.partition.config().compaction.delete_retention_ms),
+            horizon_ms: now_ms.saturating_add(rules.delete_retention_ms),
             aborts: Aborts::default(),
             stored_aborts: self.stored_aborts.clone(),
             undecided: HashSet::new(),

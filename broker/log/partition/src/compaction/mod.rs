@@ -13,6 +13,7 @@
 //! log's end is exempt from compaction, like Kafka's active segment.
 
 mod active;
+mod deadline;
 mod dirty_range;
 mod fill;
 mod filter;
@@ -44,6 +45,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
+pub use self::deadline::{Backlog, Obstacle};
 use self::dirty_range::DirtyRange;
 pub use self::fill::{filler, lost_filler};
 use self::gauges::Gauges;
@@ -137,15 +139,19 @@ impl Inner {
         CompactionConfig::read(&options).unwrap_or_default()
     }
 
+    fn is_compaction_paused(&self) -> bool {
+        self.streams.outage().is_some() || self.shared.clock.guard().is_some_and(|it| it.is_uncertain())
+    }
+
     /// Compacts each due partition once, and returns the number of compacted partitions.
     pub(crate) async fn apply_compaction(&self) -> usize {
         let _round = self.compaction.rounds.lock().await;
         self.compaction.forget_aborted(self.config.forget_aborted_after);
         let config = self.compaction_config();
-        if !config.enable || config.threads == 0 || self.metadata.image().level() < Level::TRANSACTIONS {
-            return 0;
-        }
-        if self.streams.outage().is_some() || self.shared.clock.guard().is_some_and(|it| it.is_uncertain()) {
+        if !config.is_enabled()
+            || self.metadata.image().level() < Level::TRANSACTIONS
+            || self.is_compaction_paused()
+        {
             return 0;
         }
         let checked = self.roll_scheduled().await;
@@ -269,6 +275,7 @@ impl Inner {
                 vec![(partition, result)]
             }
         };
+        Box::pin(self.report_tombstones(&finished)).await;
         finished
             .into_iter()
             .map(|(partition, result)| usize::from(self.record(&partition, result, began)))
@@ -285,7 +292,7 @@ impl Inner {
         let (topic, index) = (partition.id().topic.clone(), partition.id().index);
         let (mut failures, key) = (self.compaction.failures(), key(partition.id()));
         match compacted {
-            Ok(CompactionOutcome { left_out, end }) => {
+            Ok(CompactionOutcome { left_out, end, .. }) => {
                 failures.remove(&key);
                 self.compaction.gauges.compacted(left_out);
                 let emptied = (Instant::now(), Arc::downgrade(partition), kafka_offset(end));

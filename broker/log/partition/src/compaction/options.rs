@@ -27,3 +27,9 @@ options! {
             kafka("log.cleaner.backoff.ms", long(0)).default("15000").update(Update::ClusterWide),
     }
 }
+
+impl CompactionConfig {
+    pub(super) fn is_enabled(&self) -> bool {
+        self.enable && self.threads > 0
+    }
+}

@@ -25,8 +25,8 @@ pub(super) async fn compact(
     let job = Job::prepare(partition, dirty).await?;
     let (partition, stream) = (&job.partition, job.partition.stream());
     let (mut from, mut left_out) = (dirty.from, 0);
-    if job.to <= dirty.examined {
-        return Ok(CompactionOutcome { left_out, end: dirty.examined });
+    if !job.passes(dirty.examined) {
+        return Ok(CompactionOutcome { left_out, end: dirty.examined, tombstones: None });
     }
     loop {
         let (keys, end) = Box::pin(read_keys(&job, from, context)).await?;
@@ -46,8 +46,8 @@ pub(super) async fn compact(
         (from, left_out) = (end, pass.left_out);
         // Each pass reads the clean part. As in Kafka, the rest waits unless it is due by itself.
         let rest = partition.dirty_range(&context.metadata.image(), partition.shared.clock.expiry_ms());
-        if end == job.to || !rest.is_some_and(|rest| rest.is_due) {
-            return Ok(CompactionOutcome { left_out, end });
+        if end == job.to || !rest.is_some_and(|rest| rest.is_due && rest.to > end) {
+            return Ok(CompactionOutcome { left_out, end, tombstones: Some(pass.filter.tombstones) });
         }
     }
 }

@@ -21,6 +21,8 @@ pub(super) fn key(id: &PartitionId) -> Key {
 pub(crate) struct CompactionState {
     pub(super) active: Mutex<ActiveSegment>,
     pub(super) examined: Mutex<Examined>,
+    /// The first offset that is not compacted, and a time at which its record had already arrived.
+    pub(super) oldest: Mutex<Option<(u64, i64)>>,
     /// Whether the next committed append has to schedule a check.
     awaits_append: AtomicBool,
 }
@@ -29,7 +31,12 @@ impl CompactionState {
     /// For a partition whose log ends at `end`.
     pub(crate) fn new(end: u64, now_ms: i64) -> Self {
         let active = Mutex::new(ActiveSegment::new(end, now_ms));
-        Self { active, examined: Mutex::default(), awaits_append: AtomicBool::new(false) }
+        Self {
+            active,
+            examined: Mutex::default(),
+            oldest: Mutex::default(),
+            awaits_append: AtomicBool::new(false),
+        }
     }
 
     /// Must precede a check. Both sides swap the flag, so either the check sees an append, or the append schedules another check.

@@ -53,6 +53,8 @@ fn pass(log: Vec<Batch>, end: u64, now_ms: i64, portion: usize) -> (Vec<Batch>, 
         assert!(key.is_none_or(|key| keys.note(&[key], offset.unsigned_abs(), value.is_none())));
     }
     let filter = Filter {
+        expires_last: false,
+        tombstones: aquifer_image::Tombstones::default(),
         keys: Arc::new(keys),
         end,
         stable: log.last().map_or(0, |batch| batch.end) + 1,

@@ -13,4 +13,4 @@ mod topic;
 pub use check::{InvalidConfig, check_topic_configs};
 pub use definition::{BrokerDefault, Definition, TOPIC_CONFIGS, broker_defaults};
 pub use effective::{BrokerOptions, ConfigSource, ConfigSources, EffectiveConfig, SynonymValue};
-pub use topic::{CompactionRules, TopicConfig};
+pub use topic::{CompactionRules, Deadline, TopicConfig, implied_erase_delay_ms};

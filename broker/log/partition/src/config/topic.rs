@@ -26,6 +26,17 @@ pub struct CompactionRules {
     pub segment_bytes: u64,
     /// `segment.ms`.
     pub segment_ms: i64,
+    /// The topic's erasure deadline. With one, compaction neither defers a removal nor waits for further records.
+    pub deadline: Option<Deadline>,
+}
+
+/// The reason why a compacted topic has an erasure deadline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deadline {
+    /// It has `max.compaction.lag.ms`.
+    Implied,
+    /// It has `erase.max.delay.ms`. A tombstone then expires even if it is the last record of its partition.
+    Configured,
 }
 
 /// The configs of a topic that its partitions act upon.
@@ -77,45 +88,53 @@ impl TopicConfig {
         let min_insync_replicas = i32::try_from(number(sources, "min.insync.replicas")).unwrap_or(1);
         let delete = entries(&policy).any(|entry| entry == "delete");
         let ratio = text(sources, "min.cleanable.dirty.ratio");
+        let erase_delay_ms = text(sources, ERASE_DELAY_CONFIG).parse::<i64>().ok();
+        let max_lag_ms = number(sources, "max.compaction.lag.ms");
+        let implied = (max_lag_ms < i64::MAX).then_some(Deadline::Implied);
         let compaction = CompactionRules {
             delete_retention_ms: number(sources, "delete.retention.ms"),
             min_lag_ms: number(sources, "min.compaction.lag.ms"),
-            max_lag_ms: number(sources, "max.compaction.lag.ms"),
+            max_lag_ms,
             min_dirty_ratio: ratio.parse().unwrap_or(0.5),
             segment_bytes: text(sources, "internal.segment.bytes")
                 .parse()
                 .unwrap_or_else(|_| number(sources, "segment.bytes").unsigned_abs()),
             segment_ms: number(sources, "segment.ms"),
+            deadline: erase_delay_ms.map(|_| Deadline::Configured).or(implied).filter(|_| compact),
         };
-        let erase_delay_ms = text(sources, ERASE_DELAY_CONFIG).parse().ok();
         Self { rules, compact, compaction, delete, retention, min_insync_replicas, erase_delay_ms }
     }
 
     /// The configs of the topic `name`. Retention or compaction of `__share_group_state` would lose acknowledgements, so that topic
-    /// ignores its `cleanup.policy`.
+    /// ignores its `cleanup.policy`. No internal topic has an erasure deadline.
     pub(crate) fn of_topic(name: &str, sources: &ConfigSources<'_>) -> Self {
-        let config = Self::new(sources);
+        let mut config = Self::new(sources);
+        if is_internal(name) {
+            (config.erase_delay_ms, config.compaction.deadline) = (None, None);
+        }
         if name == SHARE_STATE_TOPIC { Self { compact: false, delete: false, ..config } } else { config }
     }
 
     /// How the topic's ranges may be merged. Compaction judges a range by its newest record, so a range must not span much of any time
     /// limit that compaction has to respect.
-    pub(crate) fn merge_policy(&self, name: &str, removal_delay_ms: i64) -> MergePolicy {
+    pub(crate) fn merge_policy(&self, removal_delay_ms: i64) -> MergePolicy {
         let CompactionRules { min_lag_ms, max_lag_ms, segment_ms, .. } = self.compaction;
         let min_lag_span_ms = if min_lag_ms > 0 { min_lag_ms / 2 } else { i64::MAX };
-        // Kafka deletes a segment soon after its compaction. This delay leaves `store.delete.delay.ms` in force.
-        let implied_ms = removal_delay_ms
-            .saturating_mul(8)
-            .max(max_lag_ms / 10)
-            .clamp(MIN_ERASE_DELAY_MS, MAX_ERASE_DELAY_MS);
-        let implied_ms = (self.compact && max_lag_ms < i64::MAX).then_some(implied_ms);
+        // Kafka deletes a segment soon after its compaction.
+        let implied_ms =
+            self.compaction.deadline.map(|_| implied_erase_delay_ms(max_lag_ms / 10, removal_delay_ms));
         MergePolicy {
-            erase_delay_ms: self.erase_delay_ms.or(implied_ms).filter(|_| !is_internal(name)),
+            erase_delay_ms: self.erase_delay_ms.or(implied_ms),
             max_compaction_lag_ms: self.compact.then_some(max_lag_ms),
             retention: if self.delete { self.retention } else { Retention::default() },
             uncompacted_span_ms: self.compact.then_some(segment_ms.min(max_lag_ms / 4).min(min_lag_span_ms)),
         }
     }
+}
+
+/// The delay of an erasure for which no operator has chosen one. It is long enough to leave `store.delete.delay.ms` in force.
+pub fn implied_erase_delay_ms(wanted_ms: i64, removal_delay_ms: i64) -> i64 {
+    removal_delay_ms.saturating_mul(8).max(wanted_ms).clamp(MIN_ERASE_DELAY_MS, MAX_ERASE_DELAY_MS)
 }
 
 fn target_compression(sources: &ConfigSources<'_>) -> TargetCompression {

@@ -10,6 +10,7 @@ mod batches;
 mod checkpoints;
 mod compaction;
 mod compaction_cost;
+mod deadlines;
 mod deaths;
 mod durable_in_store;
 mod excerpts;

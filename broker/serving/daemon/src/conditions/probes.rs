@@ -30,6 +30,7 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
         found.extend(below_min_insync_replicas(node, broker));
         found.extend(damaged_objects(node, &broker.streams));
         found.extend(missing_objects(node, &broker.streams));
+        found.extend(late_compactions(node, broker));
         found.extend(overdue_restore_point(broker, &image));
         found.extend(stopped_links(node, broker));
         found.extend(unavailable_directory(node, broker));
@@ -160,6 +161,17 @@ fn offline_partitions(image: &Image) -> Option<Finding> {
     (offline > 0).then(|| {
         let partitions = Counted(offline, "partition");
         Condition::PARTITIONS_OFFLINE.found(format!("{partitions} without a leader; start the offline nodes"))
+    })
+}
+
+fn late_compactions(node: i32, broker: &BrokerLayers) -> Option<Finding> {
+    let count = broker.eraser.late_compactions();
+    (count > 0).then(|| {
+        let partitions = Counted(count, "partition");
+        Condition::COMPACTION_LATE.found_on(
+            node,
+            format!("compaction is overdue in {partitions}; run `aquifer erase status` for the reason"),
+        )
     })
 }
 

@@ -96,6 +96,7 @@ pub(crate) struct BrokerLayers {
     pub(crate) share_sessions: ShareSessions,
     pub(crate) streams: Streams,
     pub(crate) partitions: Partitions,
+    pub(crate) eraser: aquifer_admin::Eraser,
     pub(crate) transactions: Transactions,
     pub(crate) journal: JournalMonitor,
     pub(crate) links: aquifer_link::Links,

@@ -3,6 +3,7 @@
 mod bank;
 pub(crate) mod clients;
 pub(crate) mod cluster;
+mod erasure;
 mod majority;
 mod records;
 mod restore;
