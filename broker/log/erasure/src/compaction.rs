@@ -44,13 +44,22 @@ pub type BrokerReports = BTreeMap<NodeId, Result<BrokerReport, String>>;
 
 impl PendingCompaction {
     /// The sum for a topic. `None` if every partition is known to have neither deleted keys nor replaced values.
-    pub(crate) fn of(topic: TopicId, partitions: i32, reports: &BrokerReports) -> Option<Self> {
-        let (mut sum, mut checked) = (Self::default(), BTreeSet::<i32>::new());
-        for (indexes, part) in reports.values().flatten().filter_map(|report| report.topics.get(&topic)) {
-            checked.extend(indexes);
+    /// `leaders` has each partition's index and current leader. A former leader does not know the newest records.
+    pub(crate) fn of(
+        topic: TopicId,
+        leaders: impl Iterator<Item = (i32, Option<NodeId>)>,
+        reports: &BrokerReports,
+    ) -> Option<Self> {
+        let (mut sum, mut unchecked) = (Self::default(), BTreeSet::from_iter(leaders));
+        for (node, report) in reports {
+            let Some((indexes, part)) = report.as_ref().ok().and_then(|report| report.topics.get(&topic))
+            else {
+                continue;
+            };
+            indexes.iter().for_each(|index| _ = unchecked.remove(&(*index, Some(*node))));
             sum.add(part.clone());
         }
-        sum.unchecked_partitions = (0..partitions).filter(|index| !checked.contains(index)).count();
+        sum.unchecked_partitions = unchecked.len();
         (sum != Self::default()).then_some(sum)
     }
 
@@ -135,11 +144,11 @@ mod tests {
                 });
                 reports.insert(NodeId(node), Ok(report));
             }
-            PendingCompaction::of(topic, 2, &reports)
+            PendingCompaction::of(topic, [(0, Some(NodeId(1))), (1, Some(NodeId(2)))].into_iter(), &reports)
                 .map(|it| (it.unchecked_partitions, it.tombstone_partitions, it.due_ms))
         };
         assert_eq!(sum(&[(0, None), (1, None)]), None);
-        assert_eq!(sum(&[(0, None), (0, None)]), Some((1, 0, None)), "a moving partition is reported twice");
+        assert_eq!(sum(&[(1, None), (0, None)]), Some((2, 0, None)), "both partitions have moved");
         assert_eq!(sum(&[(0, Some(7)), (1, Some(5))]), Some((0, 2, Some(5))));
     }
 }

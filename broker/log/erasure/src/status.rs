@@ -134,7 +134,8 @@ impl Eraser {
     ) -> TopicStatus {
         let max_compaction_lag_ms = self.tier().merging.policy(image, id).max_compaction_lag_ms;
         let compacted = image.topic(id).filter(|_| topic.is_active && max_compaction_lag_ms.is_some());
-        let compaction = compacted.and_then(|it| PendingCompaction::of(id, it.partition_count, reports));
+        let leaders = image.partitions_of(id).map(|(index, partition)| (index, partition.leader));
+        let compaction = compacted.and_then(|_| PendingCompaction::of(id, leaders, reports));
         let purge_ms = image.deleted_topic(id).map(|deleted| deleted.purge_ms);
         let is_followed = topic.is_active || (image.topic(id).is_none() && !topic.misses_purge);
         TopicStatus {

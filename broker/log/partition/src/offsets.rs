@@ -85,7 +85,7 @@ impl Partition {
                 Ok(FoundOffset { offset: limit, timestamp_ms: -1, leader_epoch })
             }
             OffsetSpec::Earliest | OffsetSpec::EarliestLocal => {
-                let offset = self.log_start_offset();
+                let offset = self.emptied_end().unwrap_or_else(|| self.log_start_offset());
                 Ok(FoundOffset { offset, timestamp_ms: -1, leader_epoch: self.epoch_at(offset) })
             }
             OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => Ok(FoundOffset::NONE),

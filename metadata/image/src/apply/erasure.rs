@@ -99,6 +99,11 @@ fn erase_purged(image: &mut Image, delay_ms: i64, now_ms: i64) {
     if image.topic_erasure(PURGED_TOPICS).is_some_and(TopicErasure::tracks_copies) {
         return;
     }
+    let is_superseded = |(id, topic): &(TopicId, Arc<TopicErasure>)| {
+        *id != PURGED_TOPICS && topic.misses_purge && !topic.tracks_copies()
+    };
+    image.erasures.topics =
+        image.erasures.topics.clone().into_iter().filter(|it| !is_superseded(it)).collect();
     let is_forgotten = |id: &StreamId| image.stream(*id).is_none() && !image.erasures.purged.contains_key(id);
     let sealed = image.releasable().filter(is_forgotten).map(|stream| (stream, u64::MAX)).collect();
     let objects = ObjectId(0)..image.next_object();

@@ -69,6 +69,13 @@ fn an_erasure_is_complete_only_after_the_deletion_and_a_later_scrub_of_every_bro
     assert_eq!(advance(&mut cluster, COLLECTED_MS), []);
     let erased = cluster.image.topic_erasure(cluster.topic("t")).unwrap().erased;
     assert_eq!(erased, Some(Erased { removed_ms: 20, deadline_ms: 20 + DELAY_MS, at_ms: COLLECTED_MS }));
+
+    let id = cluster.topic("t");
+    set_delay(&mut cluster, None);
+    cluster.ok(cluster.delete_topic("t"));
+    assert!(cluster.image.topic_erasure(id).unwrap().misses_purge);
+    step(&mut cluster, NODE, COLLECTED_MS, EraseStep::ErasePurged { delay_ms: DELAY_MS });
+    assert_eq!(cluster.image.topic_erasure(id), None, "it is now one of the purged topics");
 }
 
 #[test]

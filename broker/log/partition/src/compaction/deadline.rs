@@ -80,6 +80,14 @@ impl Partition {
         (self.late_ms(image, stream, rules, now_ms), expiry_ms)
     }
 
+    /// The end of the log, if compaction has removed all its records. New consumers begin there, because some clients cannot pass an
+    /// empty batch. The log start stays, because a consumer that is out of range may reset to the latest offset and skip new records.
+    pub(crate) fn emptied_end(&self) -> Option<i64> {
+        let (image, end) = (self.shared.lead.image(), self.high_watermark());
+        let stream = image.stream(self.stream_id())?;
+        (stream.records == 0 && stream.compacted == stream_offset(end)).then_some(end)
+    }
+
     /// When the oldest dirty record exceeds `max.compaction.lag.ms`. Its arrival counts, because producers choose the timestamps.
     fn late_ms(&self, image: &Image, stream: &Stream, rules: &CompactionRules, now_ms: i64) -> Option<i64> {
         let first = stream.compacted.max(stream.start);
@@ -151,7 +159,11 @@ impl Inner {
         let is_dirty = stream.compacted.max(stream.start) < stream_offset(partition.log_end_offset());
         let (is_unexamined, has_tombstones) =
             (is_dirty || known.is_none(), left.keeps_last || left.expiry_ms.is_some());
-        let due_ms = partition.late_ms(image, stream, &rules, now_ms).into_iter().chain(left.expiry_ms).min();
+        // The minimum lag applies to the newest record of a range, and a range can span half of its age.
+        let protected_ms = (rules.min_lag_ms.saturating_add(rules.min_lag_ms / 2) - rules.max_lag_ms).max(0);
+        let late_ms =
+            partition.late_ms(image, stream, &rules, now_ms).map(|at_ms| at_ms.saturating_add(protected_ms));
+        let due_ms = late_ms.into_iter().chain(left.expiry_ms).min();
         let is_due = due_ms.is_some_and(|due_ms| due_ms <= now_ms);
         let obstacles = [
             (!is_enabled).then_some(Obstacle::Disabled),

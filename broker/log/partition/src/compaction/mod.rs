@@ -67,6 +67,9 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(300);
 const UPLOAD_WAIT: Duration = Duration::from_secs(10);
 /// The minimum interval between rounds, regardless of the configured backoff.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
+/// The number of large partitions that a round reads only to find their tombstones. A new default deadline makes all of them due, and
+/// partitions that become dirty wait for the end of the round.
+const FIRST_READS_PER_ROUND: usize = 2;
 /// The memory that a range needs in a group, in addition to its batches.
 const RANGE_OVERHEAD_BYTES: u64 = 256;
 
@@ -227,13 +230,20 @@ impl Inner {
             if size_in_group(&image, &partition, &dirty, limits).is_some() {
                 small.push(partition);
             } else {
-                large.push((partition, dirty.ratio));
+                large.push((partition, dirty));
             }
         }
         failures.retain(|key, _| self.opened(*key).is_some_and(|partition| partition.config().compact));
         self.compaction.gauges.saw(schedule.max_ratio());
         small.sort_by_key(|partition| partition.stream_id());
-        large.sort_by(|(p, a), (q, b)| b.total_cmp(a).then_with(|| key(p.id()).cmp(&key(q.id()))));
+        large.sort_by(|(p, a), (q, b)| {
+            b.ratio.total_cmp(&a.ratio).then_with(|| key(p.id()).cmp(&key(q.id())))
+        });
+        let mut first_reads = 0..FIRST_READS_PER_ROUND;
+        large.retain(|(partition, dirty)| {
+            let known = image.stream(partition.stream_id()).and_then(|stream| image.tombstones(stream));
+            dirty.from < dirty.to || known.is_some() || first_reads.next().is_some()
+        });
         (small, large.into_iter().map(|(partition, _)| partition).collect())
     }
 

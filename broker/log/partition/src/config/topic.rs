@@ -26,7 +26,7 @@ pub struct CompactionRules {
     pub segment_bytes: u64,
     /// `segment.ms`.
     pub segment_ms: i64,
-    /// The topic's erasure deadline. With one, compaction neither defers a removal nor waits for further records.
+    /// The topic's erasure deadline. With one, no rewrite is deferred, and compacted tombstones expire without further records.
     pub deadline: Option<Deadline>,
 }
 

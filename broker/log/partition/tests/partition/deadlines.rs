@@ -1,6 +1,6 @@
 //! Compaction of topics with an erasure deadline.
 
-use aquifer_partition::{Obstacle, Partition, PartitionsConfig};
+use aquifer_partition::{Obstacle, OffsetSpec, Partition, PartitionsConfig};
 use aquifer_record::{BatchBuilder, Compression, EndMarker, NewRecord};
 
 use crate::batches::{append_admitted, consume_committed, produce};
@@ -80,6 +80,23 @@ async fn a_new_deadline_finds_earlier_tombstones_and_only_a_configured_one_remov
     node.set("t", ERASED.0, ERASED.1).await;
     assert_eq!(round_after(10, &machine, &node).await, 1);
     assert_eq!((read(&partition, 0).await, backlog(&node)), (vec![], (false, false, None)));
+    assert_eq!(partition.list_offset(OffsetSpec::Earliest, false, None).await.unwrap().offset, 2);
+}
+
+#[tokio::test]
+async fn the_search_for_earlier_tombstones_leaves_rounds_short() {
+    let mut machine = Machine::new(306).await;
+    machine.streams.upload_bytes = 1 << 20;
+    let node = machine.start().await;
+    node.create("t", 3, &COMPACT).await;
+    for partition in node.partitions.open() {
+        write(&partition, &[("a", Some(&"1".repeat(100_000)))]).await;
+    }
+    assert_eq!(round_after(10, &machine, &node).await, 3);
+    node.set("t", ERASED.0, ERASED.1).await;
+    for expected in [2, 1, 0] {
+        assert_eq!(round_after(10, &machine, &node).await, expected);
+    }
 }
 
 #[tokio::test]
@@ -125,11 +142,13 @@ async fn a_future_timestamp_delays_compaction_only_by_the_minimum_lag() {
 }
 
 #[tokio::test]
-async fn a_disabled_cleaner_is_reported() {
+async fn a_disabled_cleaner_is_reported_with_the_time_at_which_it_is_needed() {
     let machine = Machine::new(305).await;
     let options = [("log.cleaner.threads".to_owned(), "0".to_owned())].into();
     let node = machine.start_with(PartitionsConfig { options, ..PartitionsConfig::new(NODE) }).await;
     write(&*node.create("t", 1, &[COMPACT[0], MAX_LAG]).await, &[("a", None)]).await;
     assert_eq!(backlog(&node), (true, false, Some(Obstacle::Disabled)));
     assert_eq!(node.partitions.compaction_backlogs()[0].due_ms, Some(START_MS + 5_001));
+    node.set("t", "min.compaction.lag.ms", MAX_LAG.1).await;
+    assert_eq!(node.partitions.compaction_backlogs()[0].due_ms, Some(START_MS + 7_501));
 }
