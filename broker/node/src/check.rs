@@ -67,6 +67,14 @@ fn on_any_host(settings: &Settings, skip: &[Service]) -> Result<Vec<String>, Box
         warnings
             .extend(failures.iter().map(|failure| format!("a server of ldap.url is unavailable: {failure}")));
     }
+    // Only a warning, because a node starts without its provider, and this host may have no access to the provider.
+    for listener in settings.listeners.iter().filter(|_| !skip.contains(&Service::IdentityProvider)) {
+        match ask(async { Ok(keys::check_identity_provider(listener).await) })? {
+            Some(Ok(place)) => show(&format!("listener '{}': read the JWKS at {place}", listener.name)),
+            Some(Err(error)) => warnings.push(format!("listener '{}': {error}", listener.name)),
+            None => {}
+        }
+    }
     Ok(warnings)
 }
 

@@ -15,6 +15,7 @@ use aquifer_types::NodeId;
 use parking_lot::Mutex;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -49,6 +50,7 @@ impl TlsFiles {
         load(self, node).map(drop)
     }
 
+    /// The revocation lists come last.
     fn versions(&self) -> Vec<Option<FileVersion>> {
         [&self.certificate, &self.key, &self.ca]
             .into_iter()
@@ -64,7 +66,7 @@ pub struct NodeTls {
     files: TlsFiles,
     node: NodeId,
     loaded: Mutex<Arc<Loaded>>,
-    reload_failure: Mutex<Option<String>>,
+    crl_failure: Mutex<Option<String>>,
     pub(crate) connections: Connections,
 }
 
@@ -72,10 +74,18 @@ pub struct NodeTls {
 struct Loaded {
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
-    validity: (i64, i64),
+    identity: Identity,
     own_rejection: Option<RejectedCertificate>,
     truststore: Arc<Truststore>,
     versions: Vec<Option<FileVersion>>,
+}
+
+/// A node's certificates and key.
+#[derive(Clone, Debug)]
+struct Identity {
+    chain: Vec<CertificateDer<'static>>,
+    key: Arc<SingleCertAndKey>,
+    validity: (i64, i64),
 }
 
 impl NodeTls {
@@ -89,7 +99,7 @@ impl NodeTls {
             files: files.clone(),
             node,
             loaded,
-            reload_failure: Mutex::default(),
+            crl_failure: Mutex::default(),
             connections: Connections::default(),
         };
         tls.close_untrusted();
@@ -112,16 +122,17 @@ impl NodeTls {
     /// Reads the files again if they have changed, and returns whether it did. Blocks.
     ///
     /// # Errors
-    /// The changed files cannot be used; the previous certificates stay in use.
+    /// The changed files cannot be used; the previous certificates stay in use, with the new revocation lists if those are usable.
     pub fn reload(&self) -> Result<bool, SetupError> {
         let reloaded = self.load_changed();
-        *self.reload_failure.lock() = reloaded.as_ref().err().map(ToString::to_string);
+        let failure = if reloaded.is_err() { self.reload_lists().err() } else { None };
+        *self.crl_failure.lock() = failure.map(|error| error.to_string());
         reloaded
     }
 
-    /// Why the last [`reload`](Self::reload) failed, if it did.
-    pub fn reload_failure(&self) -> Option<String> {
-        self.reload_failure.lock().clone()
+    /// Why the last [`reload`](Self::reload) could not apply the revocation lists.
+    pub fn crl_failure(&self) -> Option<String> {
+        self.crl_failure.lock().clone()
     }
 
     fn load_changed(&self) -> Result<bool, SetupError> {
@@ -134,6 +145,25 @@ impl NodeTls {
         Ok(true)
     }
 
+    /// Applies changed revocation lists to the present certificates, so that an unusable store does not delay a revocation.
+    fn reload_lists(&self) -> Result<(), SetupError> {
+        let (Some(path), present) = (&self.files.crl, self.loaded()) else { return Ok(()) };
+        // Without the versions of the stores, every check tries the stores again.
+        let versions = vec![FileVersion::of(path)];
+        if !present.versions.ends_with(&versions) {
+            let trusted = with_lists(&present.truststore, path)?;
+            tracing::info!(
+                revoked = trusted.revoked(),
+                "reloaded only the revocation lists: {}",
+                path.display()
+            );
+            let new = configure(&self.files, present.identity.clone(), trusted, versions)?;
+            *self.loaded.lock() = Arc::new(new);
+            self.close_untrusted();
+        }
+        Ok(())
+    }
+
     /// Where the certificates are read from.
     pub fn files(&self) -> &TlsFiles {
         &self.files
@@ -141,7 +171,7 @@ impl NodeTls {
 
     /// Start and end of the node's certificate, in seconds since 1970.
     pub fn validity(&self) -> (i64, i64) {
-        self.loaded().validity
+        self.loaded().identity.validity
     }
 
     /// Why a node with the same truststore would have rejected this node's certificate when it was loaded.
@@ -166,7 +196,6 @@ impl NodeTls {
 fn load(files: &TlsFiles, node: NodeId) -> Result<Loaded, SetupError> {
     // Before reading, so that a file that is replaced meanwhile is read again.
     let versions = files.versions();
-    let provider = Arc::new(provider());
     let chain = certificates(&files.certificate)?;
     match node_of(&chain[0]) {
         Ok(found) if found == node => {}
@@ -176,20 +205,33 @@ fn load(files: &TlsFiles, node: NodeId) -> Result<Loaded, SetupError> {
     let validity = validity(&chain[0]).unwrap_or((i64::MIN, i64::MAX));
     let trusted = Truststore::new(&certificates(&files.ca)?);
     let trusted = trusted.map_err(|error| unfit_file(&files.ca, error.to_string()))?;
-    // An expired list must never stop the quorum.
-    let trusted = Arc::new(match &files.crl {
-        Some(path) => trusted
-            .with_revocations(path, false)
-            .map_err(|error| SetupError::Crl { path: path.clone(), error })?,
+    let trusted = match &files.crl {
+        Some(path) => with_lists(&trusted, path)?,
         None => trusted,
-    });
+    };
     let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| match error {
         pem::Error::Io(source) => SetupError::File { path: files.key.clone(), source },
         error => unfit_file(&files.key, format!("could not read a private key: {error}")),
     })?;
+    let key = certified_key(chain.clone(), &key)
+        .map_err(|error| unfit_file(&files.certificate, error.to_string()))?;
+    configure(files, Identity { chain, key, validity }, trusted, versions)
+}
+
+fn with_lists(trusted: &Truststore, path: &Path) -> Result<Truststore, SetupError> {
+    // An expired list must never stop the quorum.
+    trusted.with_revocations(path, false).map_err(|error| SetupError::Crl { path: path.to_owned(), error })
+}
+
+fn configure(
+    files: &TlsFiles,
+    identity: Identity,
+    trusted: Truststore,
+    versions: Vec<Option<FileVersion>>,
+) -> Result<Loaded, SetupError> {
+    let (Identity { chain, key, .. }, trusted, provider) =
+        (&identity, Arc::new(trusted), Arc::new(provider()));
     let own_rejection = trusted.verify_for_both_roles(&chain[0], &chain[1..], UnixTime::now()).err();
-    let own =
-        certified_key(chain, &key).map_err(|error| unfit_file(&files.certificate, error.to_string()))?;
     let unfit = |error: rustls::Error| unfit_file(&files.certificate, error.to_string());
 
     // Nodes are known by id, not by the address under which they were reached: the caller checks the id.
@@ -198,18 +240,18 @@ fn load(files: &TlsFiles, node: NodeId) -> Result<Loaded, SetupError> {
         .map_err(unfit)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trusted.clone(), false)))
-        .with_client_cert_resolver(own.clone());
+        .with_client_cert_resolver(key.clone());
     let mut server = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(unfit)?
         .with_client_cert_verifier(Arc::new(ClientVerifier::new(trusted.clone(), true)))
-        .with_cert_resolver(own);
+        .with_cert_resolver(key.clone());
     // Connections are long-lived, so session resumption would only prolong old authentications.
     server.send_tls13_tickets = 0;
     Ok(Loaded {
         client: Arc::new(client),
         server: Arc::new(server),
-        validity,
+        identity,
         own_rejection,
         truststore: trusted,
         versions,

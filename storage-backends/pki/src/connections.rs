@@ -106,8 +106,8 @@ impl Peer {
     fn verify(&self, truststore: &Truststore) -> Result<(), RejectedCertificate> {
         // The handshake has decided about the algorithms.
         let algorithms = [ALGORITHMS.all, &[RSA_SHA1]].concat();
-        let verified =
-            truststore.verify((&self.chain[0], &self.chain[1..]), self.role, &algorithms, self.since);
+        let chain = (&self.chain[0], &self.chain[1..]);
+        let verified = truststore.verify_since(chain, self.role, &algorithms, self.since, UnixTime::now());
         verified.map_err(|reason| RejectedCertificate::new(&self.chain[0], reason))
     }
 }

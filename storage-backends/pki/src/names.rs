@@ -1,9 +1,10 @@
-//! Formats a certificate's subject as Java does, because principal mapping rules expect that format.
+//! Formats a certificate's subject as Java does, because principal mapping rules expect that format, and compares names.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use icu_normalizer::ComposingNormalizerBorrowed;
 use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, GeneralName, X509Certificate, X509Name};
 
@@ -50,6 +51,51 @@ pub(crate) fn rfc2253(name: &X509Name<'_>) -> String {
     // RFC 2253 begins with the last one.
     parts.reverse();
     parts.join(",")
+}
+
+/// A name in the form in which RFC 5280, 7.1, compares it: a sequence of sets of attribute types with their prepared values.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ComparableName(Vec<BTreeSet<(String, ComparableValue)>>);
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ComparableValue {
+    Text(String),
+    Encoded(Vec<u8>),
+}
+
+impl ComparableName {
+    pub(crate) fn of(name: &X509Name<'_>) -> Self {
+        let comparable = |attribute: &AttributeTypeAndValue<'_>| {
+            let value = match text(attribute).or_else(|| universal_text(attribute)) {
+                Some(text) => ComparableValue::Text(prepared(&text)),
+                None => ComparableValue::Encoded(tagged(attribute)),
+            };
+            (attribute.attr_type().to_id_string(), value)
+        };
+        Self(name.iter_rdn().map(|rdn| rdn.iter().map(comparable).collect()).collect())
+    }
+}
+
+/// Removes the differences that RFC 4518 ignores: invisible characters, case, Unicode composition, and insignificant spaces.
+fn prepared(text: &str) -> String {
+    let is_invisible = |letter: char| {
+        (letter.is_control() && !letter.is_whitespace())
+            || matches!(u32::from(letter), 0xad | 0x34f | 0x6dd | 0x70f | 0x1806 | 0x180b..=0x180e | 0x200b..=0x200f)
+            || matches!(u32::from(letter), 0x202a..=0x202e | 0x2060..=0x206f | 0xfe00..=0xfe0f | 0xfeff | 0xfff9..=0xfffc)
+    };
+    let nfkc = ComposingNormalizerBorrowed::new_nfkc();
+    // The step through upper case folds letters such as 'ß'.
+    let folded = nfkc.normalize(&text.replace(is_invisible, "")).to_uppercase().to_lowercase();
+    nfkc.normalize(&folded).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn universal_text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let (Tag::UniversalString, (units, [])) =
+        (attribute.attr_value().tag(), attribute.as_slice().as_chunks())
+    else {
+        return None;
+    };
+    units.iter().map(|unit| char::from_u32(u32::from_be_bytes(*unit))).collect()
 }
 
 /// The value of an attribute, if it has one of the string types that Java prints as text.
@@ -146,6 +192,23 @@ mod tests {
         assert_eq!(common_name(0x1e, b"\0K\0\xf6\x04\x16"), "CN=KöЖ");
         assert_eq!(common_name(0x0c, "Köln".as_bytes()), "CN=Köln");
         assert_eq!(common_name(0x1c, b"\0\0\0a"), "CN=#1c0400000061");
+    }
+
+    #[test]
+    fn names_are_compared_by_their_prepared_values() {
+        let name = |attributes: &[(u8, u8, &[u8])]| {
+            let encoded = attributes.iter().flat_map(|(id, tag, value)| {
+                der_value(0x30, &[der_value(0x06, &[0x55, 4, *id]), der_value(*tag, value)].concat())
+            });
+            let name = der_value(0x30, &der_value(0x31, &encoded.collect::<Vec<_>>()));
+            ComparableName::of(&X509Name::from_der(&name).expect("a name").1)
+        };
+        let utf8 = |text: &str| name(&[(3, 0x0c, text.as_bytes())]);
+        assert_eq!(utf8("Große Köln"), utf8(" GROS\u{ad}SE \u{a0}Ko\u{308}ln "));
+        assert_eq!(utf8("A"), name(&[(3, 0x1c, b"\0\0\0a")]));
+        assert_eq!(name(&[(3, 0x0c, b"a"), (97, 0x0c, b"b")]), name(&[(97, 0x13, b"B"), (3, 0x1e, b"\0a")]));
+        assert_ne!(utf8("a b"), utf8("ab"));
+        assert_ne!(utf8("a"), name(&[(10, 0x0c, b"a")]));
     }
 
     #[test]

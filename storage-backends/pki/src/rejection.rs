@@ -47,7 +47,8 @@ pub enum Reason {
     Revoked,
     /// Its revocation status is unknown.
     #[error(
-        "its issuer has no current revocation list, which ssl.crl.required demands; update the file of ssl.crl.location"
+        "no current revocation list covers it, which ssl.crl.required demands; add the list of its issuer's key and of its \
+         distribution point to ssl.crl.location"
     )]
     NoCurrentList,
     /// The certificate is not valid yet.

@@ -12,6 +12,7 @@ use crate::algorithms::{ALGORITHMS, Algorithm};
 use crate::names::rfc2253;
 use crate::rejection::{Reason, RejectedCertificate};
 use crate::revocation::{CrlError, Revocations, serial_from};
+use crate::signer::TrustedBy;
 use crate::version1::Relabelled;
 
 /// Trusted certificates. Each entry is trusted itself, byte for byte. Only entries that are CAs also vouch for what they sign.
@@ -22,7 +23,7 @@ pub struct Truststore {
     /// The encoded subjects of all entries.
     subjects: BTreeSet<Vec<u8>>,
     revocations: Option<Revocations>,
-    /// Whether a certificate is rejected unless its issuer has a current revocation list.
+    /// Whether a certificate is rejected unless a current revocation list covers it.
     requires_list: bool,
 }
 
@@ -156,24 +157,36 @@ impl Truststore {
     /// Decides whether a peer's certificate is trusted. Host names are not checked here.
     pub(crate) fn verify(
         &self,
-        (certificate, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        chain: (&CertificateDer<'_>, &[CertificateDer<'_>]),
         role: Role,
         algorithms: &[Algorithm],
         now: UnixTime,
     ) -> Result<(), Reason> {
+        self.verify_since(chain, role, algorithms, now, now)
+    }
+
+    /// The same for a connection that has been open `since` an earlier time. Later expiries are ignored, but later lists count.
+    pub(crate) fn verify_since(
+        &self,
+        (certificate, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        role: Role,
+        algorithms: &[Algorithm],
+        since: UnixTime,
+        now: UnixTime,
+    ) -> Result<(), Reason> {
         let Some(revocations) = &self.revocations else {
-            return self.verify_path((certificate, intermediates), role, algorithms, now);
+            return self.verify_path((certificate, intermediates), role, algorithms, since).map(drop);
         };
         if revocations.has(certificate) {
             return Err(Reason::Revoked);
         }
         // Another path may remain without the revoked intermediates.
         let usable: Vec<_> = intermediates.iter().filter(|it| !revocations.has(it)).cloned().collect();
-        let verified = self.verify_path((certificate, &usable), role, algorithms, now);
-        verified
+        let verified = self.verify_path((certificate, &usable), role, algorithms, since);
+        let by = verified
             .map_err(|reason| if usable.len() < intermediates.len() { Reason::Revoked } else { reason })?;
-        let is_known =
-            !self.requires_list || revocations.is_current_for(certificate, now.as_secs().cast_signed());
+        let [since, now] = [since, now].map(|time| time.as_secs().cast_signed());
+        let is_known = !self.requires_list || revocations.covers(certificate, &by, since, now);
         if is_known { Ok(()) } else { Err(Reason::NoCurrentList) }
     }
 
@@ -183,9 +196,9 @@ impl Truststore {
         role: Role,
         algorithms: &[Algorithm],
         now: UnixTime,
-    ) -> Result<(), Reason> {
+    ) -> Result<TrustedBy, Reason> {
         if self.entries.contains(certificate.as_ref()) {
-            return verify_entry(certificate, role, now);
+            return verify_entry(certificate, role, now).map(|()| TrustedBy::Entry);
         }
         let validate = |certificate: &CertificateDer<'_>,
                         algorithms: &[&dyn SignatureVerificationAlgorithm]| {
@@ -194,9 +207,10 @@ impl Truststore {
                 Role::Server => KeyUsage::server_auth(),
             };
             let parsed = EndEntityCert::try_from(certificate)?;
-            parsed
-                .verify_for_usage(algorithms, &self.anchors, intermediates, now, usage, None, None)
-                .map(drop)
+            let path =
+                parsed.verify_for_usage(algorithms, &self.anchors, intermediates, now, usage, None, None)?;
+            let issuer = path.intermediate_certificates().next();
+            Ok(issuer.map_or(TrustedBy::Anchor, |issuer| TrustedBy::Intermediate(issuer.der().to_vec())))
         };
         let validated = match Relabelled::of(certificate) {
             None => validate(certificate, algorithms),

@@ -34,7 +34,12 @@ class Audited(Aquifer):
 
 cluster = Audited(
     size=3,
-    more={"audit.logins": "true", "audit.access.topics": "payments.*,ledger", "audit.on.failure": "reject"},
+    more={
+        "audit.logins": "true",
+        "audit.access.topics": "payments.*,ledger",
+        "audit.on.failure": "reject",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-256,SCRAM-SHA-512",
+    },
 )
 cluster.wait()
 for topic, partitions in [("payments.eu", 3), ("ledger", 1), ("ledger2", 1)]:
@@ -170,6 +175,9 @@ for action, user, topic, expected in [
         time.sleep(0.5)
 logins = {event["user"] for event in events() if (event["event"], event["outcome"]) == ("login", "done")}
 check(logins == {f"User:{user}" for user in ["writer", "reader", "sharer", "viewer"]}, logins)
+# The console must not try SCRAM-SHA-512, for which the viewer has no password.
+refusals = [event for event in events() if (event["event"], event["outcome"]) == ("login", "refused")]
+check(not [event for event in refusals if event.get("user") == "User:viewer"], "false refusals", refusals)
 
 say("the log of the leader becomes unwritable")
 cluster.run("partition", "move", "ledger", "ledger2", "--to", 1, "--execute")

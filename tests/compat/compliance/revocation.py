@@ -1,6 +1,7 @@
 """Clients and a node are revoked, and the internal CA is replaced, while Java and librdkafka clients run."""
 
 import contextlib
+import json
 import shutil
 import socket
 import ssl
@@ -10,6 +11,7 @@ from pathlib import Path
 from common import (
     CA,
     CERTS,
+    KEYSTORE,
     ROOT,
     RdkafkaReader,
     Ticker,
@@ -68,6 +70,7 @@ class Revoking(TlsCluster):
     def own_options(self, index: int) -> dict[str, object]:
         shutil.copytree(CERTS / f"node-{index + 1}", ROOT / f"tls-{index}")
         return {
+            "audit.log": ROOT / f"audit-{index}.log",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:SSL",
             "listener.name.controller.ssl.keystore.location": ROOT / f"tls-{index}/keystore.pem",
             "listener.name.controller.ssl.truststore.location": ROOT / f"tls-{index}/truststore.pem",
@@ -159,6 +162,9 @@ lose_access(ticker, revoked)
 ann.keeps_reading(ticker)
 check(not is_served(idle) and not is_served(resumed), "an open connection is still served")
 check(not is_served(connect(context, cluster.sasl_ports[0], session)), "a session was resumed")
+audited = [line for path in ROOT.glob("audit-*.log") for line in path.read_text().splitlines()]
+closed = {json.loads(line)["user"] for line in audited if "closed an open connection" in line}
+check(closed == {"User:CN=bob", "User:CN=pinned"}, "the audit log lacks closed connections", closed)
 check("has expired" in check_configuration(expect=0), "the check ignores an expired list")
 check(metric(cluster, 0, "aquifer_crl_next_update_timestamp_seconds") < CRL.stat().st_mtime + 2, "the metric")
 cluster.until_condition("crl-unusable")
@@ -202,8 +208,15 @@ check(
     in aquifer("certs", "revoke", "--dir", NEW, CERTS / "node-3/keystore.pem", expect=1),
     "another CA",
 )
+say("unusable keystores do not delay a revocation")
+issue("eve")
+context.load_cert_chain(ROOT / "eve.both")
+check(is_served(connect(context, cluster.sasl_ports[0])), "eve is not served")
+for keystore in [KEYSTORE, *ROOT.glob("tls-*/keystore.pem")]:
+    replace(keystore)
 aquifer("certs", "revoke", "--dir", NEW, NEW / "node-3/keystore.pem")
-publish(own=NEW)
+publish("eve", own=NEW)
+until(lambda: not is_served(connect(context, cluster.sasl_ports[0])), "eve to be refused", 30)
 
 
 def is_excluded() -> bool:

@@ -100,7 +100,9 @@ conditions! {
     DIRECTORY_UNAVAILABLE "directory-unavailable": critical, 0, "docs/operate/compliance.md#when-the-directory-is-unavailable",
         "A broker cannot use the LDAP directory.";
     CRL_UNUSABLE "crl-unusable": warning, 0, "docs/operate/compliance.md#revoking-certificates",
-        "A certificate revocation list has expired, or cannot be reloaded.";
+        "A certificate revocation list has expired, is not valid yet, or cannot be reloaded.";
+    IDENTITY_PROVIDER_UNAVAILABLE "identity-provider-unavailable": critical, 10, "docs/operate/security.md#oauth",
+        "A broker cannot load the signing keys of the OAuth identity provider.";
     ERASURE_LATE "erasure-late": critical, 0, "docs/operate/compliance.md#erasure-deadlines",
         "An erasure has taken more than three quarters of the time until its deadline.";
     COMPACTION_LATE "compaction-late": warning, 300, "docs/operate/compliance.md#compacted-topics",

@@ -20,6 +20,8 @@ pub(crate) struct Accepted {
     pub(crate) until_ms: i64,
     /// The groups that it claims.
     pub(crate) groups: BTreeSet<String>,
+    /// Whether a groups claim is configured, and the token does not have it.
+    pub(crate) lacks_groups_claim: bool,
 }
 
 /// Why a token is rejected. Only the log gets the reason; the client learns only that the token is invalid.
@@ -109,7 +111,9 @@ impl TokenRules {
             Some(name) => groups(claims, name).ok_or_else(|| malformed(name))?,
             None => BTreeSet::new(),
         };
-        Ok(Accepted { user, until_ms, groups })
+        let lacks_groups_claim =
+            options.groups_claim.as_ref().is_some_and(|name| nested(claims, name).is_none());
+        Ok(Accepted { user, until_ms, groups, lacks_groups_claim })
     }
 }
 
@@ -118,16 +122,18 @@ impl TokenRules {
 fn groups(claims: &Map<String, Value>, claim: &str) -> Option<BTreeSet<String>> {
     let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some())
         || claims.contains_key("hasgroups");
-    let nested = || {
-        let (outer, path) = claim.split_once('.')?;
-        path.split('.').try_fold(claims.get(outer)?, |value, name| value.get(name))
-    };
-    match claims.get(claim).or_else(nested) {
+    match nested(claims, claim) {
         None | Some(Value::Null) => (!is_elsewhere).then(BTreeSet::new),
         Some(Value::String(name)) => Some([name.clone()].into()),
         Some(Value::Array(names)) => names.iter().map(|name| name.as_str().map(str::to_owned)).collect(),
         Some(_) => None,
     }
+}
+
+/// The value at a path of names that dots separate. A name may contain dots itself, as client ids and URLs do; the longest one wins.
+fn nested<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    let below = |(at, _)| nested(object.get(&path[..at])?.as_object()?, &path[at + 1..]);
+    object.get(path).or_else(|| path.rmatch_indices('.').find_map(below))
 }
 
 /// The names in a claim that is a string or an array.
@@ -173,6 +179,23 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_groups_claim_may_be_nested_and_its_names_may_contain_dots() {
+        let claims = json!({
+            "realm_access": {"roles": ["realm"]},
+            "https://example.org/groups": ["url"],
+            "resource_access": {"kafka": {"roles": ["short"]}, "kafka.example.org": {"roles": ["dotted"]}},
+        });
+        for (path, group) in [
+            ("realm_access.roles", "realm"),
+            ("https://example.org/groups", "url"),
+            ("resource_access.kafka.roles", "short"),
+            ("resource_access.kafka.example.org.roles", "dotted"),
+        ] {
+            assert_eq!(groups(claims.as_object().expect("an object"), path), Some([group.to_owned()].into()));
+        }
+    }
+
     /// Valid claims with `changes` applied. A null removes a claim.
     fn claims(changes: &[(&str, Value)]) -> Value {
         let now = NOW_MS / 1000;
@@ -194,7 +217,12 @@ mod tests {
 
     #[test]
     fn a_right_token_names_its_user_and_its_end() {
-        let right = Accepted { user: "ann".to_owned(), until_ms: NOW_MS + 60_000, groups: BTreeSet::new() };
+        let right = Accepted {
+            user: "ann".to_owned(),
+            until_ms: NOW_MS + 60_000,
+            groups: BTreeSet::new(),
+            lacks_groups_claim: false,
+        };
         assert_eq!(checked(&[]).as_ref(), Ok(&right));
         assert_eq!(checked(&[("aud", json!("kafka")), ("scope", json!("a b"))]), Ok(right));
     }

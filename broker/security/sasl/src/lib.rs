@@ -27,7 +27,7 @@ pub use browser::{browser_address, console_client_id};
 pub use groups::{Account, AccountState, GroupName, Membership, Refusal, fold_case};
 pub use jaas::{JaasError, LoginModule, parse_jaas};
 pub use kerberos_names::KerberosNames;
-pub use mechanism::{Identity, Mechanism, Negotiation, Proof, SaslError, Step};
+pub use mechanism::{Identity, Mechanism, Negotiation, Preparation, Proof, SaslError, Step};
 pub use plain::PlainUsers;
 pub use principal::Principal;
 pub use scram::{ScramCredential, ScramError, ScramMechanism};

@@ -7,6 +7,7 @@
 //! ```
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use crate::{Principal, ScramCredential, ScramError, ScramMechanism};
@@ -17,8 +18,16 @@ pub trait Mechanism: fmt::Debug + Send + Sync {
     fn begin(self: Arc<Self>) -> Box<dyn Negotiation>;
 }
 
+/// A wait for another system, which occupies no thread.
+pub type Preparation = Pin<Box<dyn Future<Output = ()> + Send>>;
+
 /// One authentication in progress. The caller drops it after [`Step::Done`] or an error.
 pub trait Negotiation: Send {
+    /// Returns a bounded wait that must precede the [`step`](Self::step) for this token, if there is one. Does not block.
+    fn prepare(&mut self, _token: &[u8]) -> Option<Preparation> {
+        None
+    }
+
     /// Processes the client's next token. May block.
     ///
     /// # Errors

@@ -23,7 +23,7 @@ mod renewal;
 mod store;
 mod tls;
 
-pub use aquifer_pki::{Reason, RejectedCertificate, Revocations, serial_from};
+pub use aquifer_pki::{Reason, RejectedCertificate, Revocations, Truststore, serial_from};
 pub use client::{ClientTls, https_client_config};
 pub use error::{StoreSource, TlsError, ValidityProblem};
 pub use http::{http_client, http_failure};

@@ -34,10 +34,11 @@ pub struct Tls {
     loaded: Mutex<Arc<Loaded>>,
     /// Held while files are read, so that a slow reload cannot overwrite a later one.
     reloading: Mutex<()>,
-    reload_failure: Mutex<Option<String>>,
+    crl_failure: Mutex<Option<String>>,
     connections: Connections,
 }
 
+#[derive(Clone)]
 struct Loaded {
     config: Arc<ServerConfig>,
     /// `None` if clients are not asked for certificates.
@@ -49,6 +50,16 @@ struct Loaded {
     overrides: Option<StoreOverrides>,
     files: Vec<Option<FileVersion>>,
     notices: Vec<String>,
+}
+
+impl Loaded {
+    /// The same certificate with another truststore.
+    fn trusting(&self, options: &TlsOptions, truststore: Option<Arc<Truststore>>) -> Self {
+        let (builder, _) = config_builder(options, truststore.clone())
+            .expect("the protocols were accepted at the start and cannot change");
+        let config = Arc::new(builder.with_cert_resolver(self.config.cert_resolver.clone()));
+        Self { config, truststore, ..self.clone() }
+    }
 }
 
 impl fmt::Debug for Tls {
@@ -73,7 +84,7 @@ impl Tls {
             overrides: OnceLock::new(),
             loaded,
             reloading: Mutex::new(()),
-            reload_failure: Mutex::default(),
+            crl_failure: Mutex::default(),
             connections,
         };
         tls.install(first);
@@ -189,60 +200,67 @@ impl Tls {
         let present = self.loaded();
         let options = overrides.apply(&self.options);
         if present.overrides.as_ref() == Some(&overrides) && versions_of(&options) == present.files {
-            *self.reload_failure.lock() = None;
+            *self.crl_failure.lock() = None;
             return false;
         }
         let keeps_truststore =
             present.overrides.as_ref().is_some_and(|old| old.has_truststore_of(&overrides));
-        let loaded = load(&self.options, overrides);
-        *self.reload_failure.lock() = loaded.as_ref().err().map(ToString::to_string);
-        match loaded {
+        let (is_reloaded, failure) = match load(&self.options, overrides) {
             Ok(new) => {
                 let revoked = new.truststore.as_ref().and_then(|truststore| truststore.revoked());
                 info!(ends_at = new.validity.1, revoked, "reloaded TLS certificates: {}", new.place);
                 self.install(Arc::new(new));
-                true
+                (true, None)
             }
             // Files may be half-way through being replaced: the next reload tries again.
             Err(error) if keeps_truststore => {
                 warn!("cannot load the changed TLS certificates; the previous ones remain in use: {error}");
-                false
+                (false, self.reload_lists(&options, &present).err())
             }
             Err(error) => {
                 warn!(
                     "cannot apply the dynamic TLS configs; the listener's current certificate remains in use: {error}"
                 );
-                self.replace_truststore(&options, &present);
-                false
+                (false, self.replace_truststore(&options, &present).err())
             }
-        }
+        };
+        *self.crl_failure.lock() = failure.filter(|_| options.crl.is_some()).map(|error| error.to_string());
+        is_reloaded
     }
 
-    /// Why the last [`reload`](Self::reload) failed, if it did.
-    pub fn reload_failure(&self) -> Option<String> {
-        self.reload_failure.lock().clone()
+    /// Why the last [`reload`](Self::reload) could not apply the revocation lists.
+    pub fn crl_failure(&self) -> Option<String> {
+        self.crl_failure.lock().clone()
+    }
+
+    /// Applies changed revocation lists to the present certificates, so that an unusable store does not delay a revocation.
+    fn reload_lists(&self, options: &TlsOptions, present: &Loaded) -> Result<(), TlsError> {
+        let (Some(path), Some(trusted)) = (&options.crl, &present.truststore) else { return Ok(()) };
+        // Without the versions of the stores, every check tries the stores again.
+        let files = vec![FileVersion::of(path)];
+        if !present.files.ends_with(&files) {
+            let trusted = trusted.with_revocations(path, options.requires_crl);
+            let trusted = trusted.map_err(|error| TlsError::Crl { path: path.clone(), error })?;
+            info!(revoked = trusted.revoked(), "reloaded only the revocation lists: {}", path.display());
+            self.install(Arc::new(Loaded { files, ..present.trusting(options, Some(Arc::new(trusted))) }));
+        }
+        Ok(())
     }
 
     /// Replaces only the truststore, with an empty one if that of `options` cannot be read. The present truststore may have been
     /// replaced to withdraw a CA, so it must not stay in use.
-    fn replace_truststore(&self, options: &TlsOptions, present: &Loaded) {
-        let trusted = (options.client_auth != "none").then(|| {
-            required_truststore(options).unwrap_or_else(|error| {
-                error!("every client certificate is rejected until the truststore can be read: {error}");
-                Arc::default()
-            })
+    fn replace_truststore(&self, options: &TlsOptions, present: &Loaded) -> Result<(), TlsError> {
+        let read = (options.client_auth != "none").then(|| required_truststore(options)).transpose();
+        let trusted = read.as_ref().cloned().unwrap_or_else(|error| {
+            error!("every client certificate is rejected until the truststore can be read: {error}");
+            Some(Arc::default())
         });
-        let (builder, notices) = config_builder(options, trusted.clone())
-            .expect("the protocols were accepted at the start and cannot change");
         self.install(Arc::new(Loaded {
-            config: Arc::new(builder.with_cert_resolver(present.config.cert_resolver.clone())),
-            truststore: trusted,
-            place: present.place.clone(),
-            validity: present.validity,
             overrides: None,
             files: Vec::new(),
-            notices,
+            ..present.trusting(options, trusted)
         }));
+        read.map(drop)
     }
 
     fn concern_of(&self, loaded: &Loaded) -> Option<ValidityProblem> {
@@ -265,6 +283,7 @@ impl Renewable for Tls {
     }
 }
 
+/// The revocation lists come last.
 fn versions_of(options: &TlsOptions) -> Vec<Option<FileVersion>> {
     options
         .keystore

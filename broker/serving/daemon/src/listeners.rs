@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use aquifer_image::Endpoint;
+use aquifer_oauth::OAuthBearer;
 use aquifer_peer::{Reserved, listen_on, reserve};
 use aquifer_runtime::{Clock, TaskGroup};
 use aquifer_settings::{HttpSettings, Listener, bound_host};
@@ -89,6 +90,14 @@ impl Bound {
     /// The certificates by listener name.
     pub(crate) fn certificates(&self) -> Vec<(String, Arc<Tls>)> {
         let of = |bound: &BoundListener| Some((bound.endpoint.listener.clone(), bound.tls.clone()?));
+        self.0.iter().filter_map(of).collect()
+    }
+
+    /// The OAUTHBEARER mechanisms by listener name.
+    pub(crate) fn identity_providers(&self) -> Vec<(String, Arc<OAuthBearer>)> {
+        let of = |bound: &BoundListener| {
+            Some((bound.endpoint.listener.clone(), bound.logins.as_ref()?.oauth.clone()?))
+        };
         self.0.iter().filter_map(of).collect()
     }
 

@@ -33,7 +33,7 @@ fn kerberos(listener: &str, settings: &SaslSettings) -> Result<Option<Arc<Gssapi
 /// The SASL mechanisms of a listener, and the state that refreshes their keys.
 pub(crate) struct Logins {
     sasl: Sasl,
-    oauth: Option<Arc<OAuthBearer>>,
+    pub(crate) oauth: Option<Arc<OAuthBearer>>,
 }
 
 impl Logins {

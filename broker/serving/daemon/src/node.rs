@@ -83,6 +83,7 @@ impl Node {
         let clients = Bound::to(&settings.listeners).await?;
         let http_socket = bind_http(&settings.http).await?;
         let mut certificates = certificates(&clients, http_socket.as_ref().map(|(_, how)| how));
+        let identity_providers = clients.identity_providers();
         let (takeovers, takeover_watch) = watch::channel(None);
         let health = Arc::new(NodeHealth::new(build, monitor(settings, takeover_watch.clone())));
         watch_conditions(health.clone(), serving);
@@ -163,6 +164,7 @@ impl Node {
                 quorum: quorum.clone(),
                 balancer,
                 certificates,
+                identity_providers,
                 lags,
                 clock,
                 options,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use aquifer_audit::Audit;
 use aquifer_runtime::{LowWater, OnEnd, TaskGroup};
+use aquifer_tls::RejectedCertificate;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -24,6 +25,7 @@ use crate::config::ServerConfig;
 use crate::connection::{self, ConnectionError};
 use crate::context::Context;
 use crate::errors::FatalRequestError;
+use crate::frame::FrameError;
 use crate::handlers::produce::forwarded;
 use crate::legacy::LegacyClient;
 use crate::listener::{Listener, NewConnection, Open};
@@ -237,7 +239,21 @@ impl Server {
     }
 }
 
-fn report(context: &Context, NewConnection { ip, listener, .. }: &NewConnection, error: &ConnectionError) {
+fn report(context: &Context, connection: &NewConnection, error: &ConnectionError) {
+    let NewConnection { ip, listener, certified, .. } = connection;
+    if let ConnectionError::Frame(FrameError::Io(cause)) | ConnectionError::Write(cause) = error
+        && let Some(rejection) = RejectedCertificate::of(cause)
+    {
+        // On a SASL listener, the certificate does not determine the user.
+        let user = certified.get().filter(|_| connection.sasl.is_none()).map_or("", |user| user.name());
+        refused_login(
+            &context.services.audit,
+            *ip,
+            listener,
+            user,
+            format!("closed an open connection: {rejection}"),
+        );
+    }
     // Other error kinds mean that the peer disconnected, as load balancer probes do.
     if let ConnectionError::Opening(reason) = error
         && matches!(reason.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied)

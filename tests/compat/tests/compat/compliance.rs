@@ -37,6 +37,12 @@ async fn revoked_clients_and_nodes_lose_their_connections() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenSSL and librdkafka"]
+async fn the_groups_of_a_token_decide_and_a_new_key_works_immediately() {
+    run("oauth.py", &[], &[]).await;
+}
+
+#[tokio::test]
 #[ignore = "needs MinIO and librdkafka"]
 async fn removed_records_leave_minio_before_their_deadline() {
     run("erasure.py", &["minio"], &[Artifact::Minio]).await;

@@ -22,6 +22,10 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
     found.extend(
         page.certificates.iter().filter_map(|(listener, it)| unusable_crl(node, listener, it, now_ms)),
     );
+    found.extend(page.identity_providers.iter().filter_map(|(listener, provider)| {
+        let message = format!("listener '{listener}': {}", provider.problem()?);
+        Some(Condition::IDENTITY_PROVIDER_UNAVAILABLE.found_on(node, message))
+    }));
     found.extend(clock_skew(node, &page.clock));
     let image = page.broker.as_ref().map(|broker| broker.metadata.image());
     let Some(image) = image.or_else(|| Some(Arc::new(page.quorum.as_ref()?.image()))) else { return found };
@@ -62,10 +66,10 @@ fn blocked_takeovers(monitor: &Monitor) -> impl Iterator<Item = Finding> {
 fn unusable_crl(node: i32, listener: &str, certificate: &Certificate, now_ms: i64) -> Option<Finding> {
     let problem = match certificate.crl_reload_failure() {
         Some(reason) => format!("cannot reload its revocation lists, and ignores new revocations: {reason}"),
-        None if certificate.crl_next_update()? < now_ms / 1000 => {
-            "has an expired revocation list; replace the file in ssl.crl.location".to_owned()
-        }
-        None => return None,
+        None => format!(
+            "lacks a current list: {}",
+            certificate.truststore()?.revocations()?.problems(now_ms / 1000).next()?
+        ),
     };
     Some(Condition::CRL_UNUSABLE.found_on(node, format!("listener '{listener}' {problem}")))
 }

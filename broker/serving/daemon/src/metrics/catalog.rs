@@ -46,7 +46,12 @@ catalog! {
         CERTIFICATE_END: Gauge "aquifer_certificate_end_timestamp_seconds" [listener]
             "Expiry time of a listener's TLS certificate, as a Unix timestamp. Present only for listeners that use TLS.";
         CRL_NEXT_UPDATE: Gauge "aquifer_crl_next_update_timestamp_seconds" [listener]
-            "When the first of a listener's revocation lists expires, as a Unix timestamp. Present only with `ssl.crl.location`.";
+            "When the first of a listener's revocation lists expires, as a Unix timestamp. Each key of a CA and each part of a list \
+             counts separately, and yields 0 if its list is not valid yet. Present only with `ssl.crl.location`.";
+        IDENTITY_PROVIDER_AVAILABLE: Gauge "aquifer_identity_provider_available" [listener]
+            "1 if the latest attempt to load the JWKS returned a usable key. Present only for listeners with OAUTHBEARER.";
+        LOGINS_WITHOUT_GROUPS_CLAIM: Counter "aquifer_oauth_missing_groups_claim_total" [listener]
+            "Accepted tokens that lacked the claim in `sasl.oauthbearer.groups.claim.name`. Present only for listeners with OAUTHBEARER.";
         PROCESS_CPU: Counter "process_cpu_seconds_total" "User and system CPU time used by the process.";
         PROCESS_RESIDENT_MEMORY: Gauge "process_resident_memory_bytes" "Resident memory of the process.";
         PROCESS_OPEN_FDS: Gauge "process_open_fds" "Open file descriptors.";

@@ -23,6 +23,7 @@ use aquifer_client::MetadataClient;
 use aquifer_group_apis::ShareSessions;
 use aquifer_kafka_client::{Condition, Finding};
 use aquifer_mirror::{PeerCopies, Takeovers};
+use aquifer_oauth::OAuthBearer;
 use aquifer_objects::Store;
 use aquifer_partition::Partitions;
 use aquifer_peer::NodeTls;
@@ -31,7 +32,7 @@ use aquifer_rebalancing::BalancerHandle;
 use aquifer_server::Server;
 use aquifer_settings::MetricsOptions;
 use aquifer_stream::Streams;
-use aquifer_tls::{Revocations, Tls};
+use aquifer_tls::{Tls, Truststore};
 use aquifer_transactions::Transactions;
 use tokio::sync::watch;
 
@@ -51,6 +52,8 @@ pub(crate) struct Page {
     /// Present on a controller of a cluster.
     pub(crate) balancer: Option<BalancerHandle>,
     pub(crate) certificates: Vec<(String, Certificate)>,
+    /// By listener.
+    pub(crate) identity_providers: Vec<(String, Arc<OAuthBearer>)>,
     /// Absent on a node that is only a controller.
     pub(crate) lags: Option<watch::Receiver<Arc<Lags>>>,
     pub(crate) clock: aquifer_runtime::Clock,
@@ -66,19 +69,23 @@ pub(crate) enum Certificate {
 }
 
 impl Certificate {
-    /// Why changed files were not loaded, if the listener checks revocation lists.
+    /// Why changed revocation lists were not loaded.
     pub(crate) fn crl_reload_failure(&self) -> Option<String> {
         match self {
-            Self::Listener(tls) => tls.options().crl.as_ref().and(tls.truststore()).and(tls.reload_failure()),
-            Self::Internal(tls) => tls.files().crl.as_ref().and(tls.reload_failure()),
+            Self::Listener(tls) => tls.crl_failure(),
+            Self::Internal(tls) => tls.crl_failure(),
         }
     }
 
-    pub(crate) fn crl_next_update(&self) -> Option<i64> {
+    pub(crate) fn truststore(&self) -> Option<Arc<Truststore>> {
         match self {
-            Self::Listener(tls) => tls.truststore()?.revocations().map(Revocations::next_update),
-            Self::Internal(tls) => tls.truststore().revocations().map(Revocations::next_update),
+            Self::Listener(tls) => tls.truststore(),
+            Self::Internal(tls) => Some(tls.truststore()),
         }
+    }
+
+    fn crl_next_update(&self) -> Option<i64> {
+        Some(self.truststore()?.revocations()?.next_update(aquifer_runtime::Clock::system().wall_ms() / 1000))
     }
 
     fn ends_at(&self) -> i64 {
@@ -171,7 +178,23 @@ impl Page {
                 family.series(&[listener], next_update)?;
             }
         }
+        self.write_identity_providers(out)?;
         self.write_topics_and_groups(out)
+    }
+
+    fn write_identity_providers(&self, out: &mut Encoder<'_>) -> Result {
+        if self.identity_providers.is_empty() {
+            return Ok(());
+        }
+        let mut family = out.family(catalog::IDENTITY_PROVIDER_AVAILABLE)?;
+        for (listener, provider) in &self.identity_providers {
+            family.series(&[listener], provider.problem().is_none())?;
+        }
+        let mut family = out.family(catalog::LOGINS_WITHOUT_GROUPS_CLAIM)?;
+        for (listener, provider) in &self.identity_providers {
+            family.series(&[listener], provider.logins_without_groups_claim())?;
+        }
+        Ok(())
     }
 
     /// The metrics that have a series for each topic, partition or group.

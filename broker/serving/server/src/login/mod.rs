@@ -181,6 +181,9 @@ impl Login {
         let mut state = std::mem::replace(&mut self.state, LoginState::Failed);
         let context = self.context.clone();
         let is_from_directory = self.ask_directory(&mut state, &token).await;
+        if let Some(preparation) = state.prepare(&token) {
+            preparation.await;
+        }
         // Some mechanisms read files or compute for milliseconds, which must not delay other connections.
         let permit = self.context.logins.acquire().await;
         let stepped = blocking(move || {

@@ -13,7 +13,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_sasl::{Identity, Mechanism, Negotiation, Principal, Proof, Refusal, SaslError, Step};
+use aquifer_sasl::{
+    Identity, Mechanism, Negotiation, Preparation, Principal, Proof, Refusal, SaslError, Step,
+};
 use aquifer_types::LogIndex;
 use kafka_protocol::messages::ApiKey;
 
@@ -161,6 +163,14 @@ impl LoginState {
         };
         *self = Self::exchanging(session, Exchange { mechanism, framing, negotiation });
         Ok(())
+    }
+
+    /// The wait that the mechanism needs before it can process this token.
+    pub(super) fn prepare(&mut self, token: &[u8]) -> Option<Preparation> {
+        let (Self::Authenticating(exchange) | Self::Reauthenticating(_, exchange)) = self else {
+            return None;
+        };
+        exchange.negotiation.prepare(token)
     }
 
     /// Processes the client's next token. May block.

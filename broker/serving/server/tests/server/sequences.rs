@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aquifer_audit::AuditOptions;
 use aquifer_record::{BatchBuilder, Compression, NewRecord};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::DeleteTopicsRequest;
@@ -9,7 +10,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use crate::client::{Client, batch, produce, topic, transactional_batch};
-use crate::node::{NOW_MS, Node};
+use crate::node::{NOW_MS, Node, Setup};
 use crate::transactions::{add, id, init, send};
 
 /// After a refusal, a missing sequence is reported as a retriable error for less than this.
@@ -108,5 +109,31 @@ async fn a_request_with_two_epochs_of_a_producer_is_refused() {
     let response = client.call(12, &both).await.responses.remove(0).partition_responses;
     let codes: Vec<_> = response.iter().map(|partition| partition.error_code).collect();
     assert_eq!(codes, [Code::InvalidProducerIdMapping.code(); 2]);
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_was_refused_for_the_audit_log_is_not_overtaken() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let audit = AuditOptions {
+        log: Some(dir.path().join("audit.log").display().to_string()),
+        topics: vec!["t".to_owned()],
+        on_failure: "reject".to_owned(),
+        ..AuditOptions::default()
+    };
+    let node = Node::start_as(Setup { audit, ..Setup::default() }).await;
+    let mut client = node.client();
+    client.create("t", 1).await;
+    client.produce("t", batch(&["earlier"])).await;
+    // The writer must be idle, or it could create the file again during the removal.
+    sleep(Duration::from_millis(1500)).await;
+    std::fs::remove_dir_all(&dir).expect("removed");
+    sleep(RETRY_WINDOW).await;
+    assert_eq!(send_idempotent(&mut client, 7, 0).await, Code::KafkaStorageError.code());
+    std::fs::create_dir(&dir).expect("created");
+    sleep(RETRY_WINDOW).await;
+    assert_eq!(send_idempotent(&mut client, 7, 1).await, out_of_order());
+    assert_eq!(send_idempotent(&mut client, 7, 0).await, 0);
+    assert_eq!(send_idempotent(&mut client, 7, 1).await, 0);
     node.stop().await;
 }

@@ -16,6 +16,7 @@ LOCAL = {
     "crl-unusable",
     "directory-unavailable",
     "disk-suspect",
+    "identity-provider-unavailable",
     "store-unavailable",
     "uploads-behind",
 }

@@ -2,38 +2,58 @@
 //!
 //! `webpki` checks a list only while it builds a path. That would miss the certificates that are truststore entries themselves, and the
 //! version 1 lists that `openssl ca` writes by default. A certificate is therefore looked up by its issuer's name and its serial number.
+//!
+//! An entry revokes a certificate whichever list of that name has it, because some renewed CAs list the certificates of all their keys
+//! together. The absence of an entry is proof only in a current list of the right [`Signer`] and [`Scope`].
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject as _;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::oid_registry::{OID_X509_EXT_DELTA_CRL_INDICATOR, OID_X509_EXT_ISSUER_DISTRIBUTION_POINT};
-use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate, X509Name};
+use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
 
-use crate::algorithms::{ALGORITHMS, RSA_SHA1};
-use crate::names::rfc2253;
+use crate::names::{ComparableName, rfc2253};
+use crate::scope::{ALL_REASONS, Scope};
+use crate::signer::{Signed, Signer, TrustedBy, key};
 
 /// The tag with which a file in DER begins.
 const SEQUENCE: u8 = 0x30;
 /// A tag that occurs in every list in DER, and in no text.
 const OBJECT_IDENTIFIER: u8 = 0x06;
+/// How many seconds a CA's clock may be ahead, so that a new list does not lock clients out.
+const MAX_CLOCK_SKEW_S: i64 = 300;
 
 /// The lists of one file.
 #[derive(Debug, Default)]
 pub struct Revocations {
-    /// By the [comparable] name of the issuer.
-    issuers: HashMap<String, Issuer>,
-    /// The issuers whose lists have unchecked signatures.
-    unverified: Vec<String>,
+    issuers: BTreeMap<ComparableName, Issuer>,
 }
 
 #[derive(Debug, Default)]
 struct Issuer {
     serials: HashSet<Vec<u8>>,
-    /// When its newest list for clients and nodes expires, in seconds since 1970.
-    next_update: Option<i64>,
+    lists: Vec<List>,
+}
+
+/// A list without its entries. Times are in seconds since 1970.
+#[derive(Debug)]
+struct List {
+    /// Identifies the list in messages.
+    label: String,
+    signer: Signer,
+    scope: Scope,
+    this_update: i64,
+    next_update: i64,
+}
+
+impl List {
+    /// `None` if the list is dated after `now`.
+    fn valid_until(&self, now: i64) -> Option<i64> {
+        (self.this_update - MAX_CLOCK_SKEW_S <= now).then_some(self.next_update)
+    }
 }
 
 /// Why a file of revocation lists cannot be used.
@@ -71,9 +91,11 @@ impl Revocations {
     /// The file, or one of its lists, is unusable.
     pub fn read(path: &Path, trusted: &[&[u8]]) -> Result<Self, CrlError> {
         let bytes = std::fs::read(path)?;
-        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
+        // Windows tools write byte order marks and UTF-16, and a concatenation has them anywhere.
+        let text: Vec<u8> = bytes.iter().copied().filter(|byte| (1..0x80).contains(byte)).collect();
+        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&text).collect();
         let mut lists = lists.map_err(|error| CrlError::Malformed(error.to_string()))?;
-        let begun = bytes
+        let begun = text
             .windows(b"-----BEGIN X509 CRL".len())
             .filter(|window| *window == b"-----BEGIN X509 CRL")
             .count();
@@ -91,7 +113,7 @@ impl Revocations {
         let mut revocations = Self::default();
         for der in &lists {
             match CertificateRevocationList::from_der(der) {
-                Ok(([], list)) => revocations.add(&list, &trusted)?,
+                Ok((rest, list)) if rest.trim_ascii().is_empty() => revocations.add(&list, &trusted)?,
                 Ok(_) => return Err(CrlError::Mixed),
                 Err(error) => return Err(CrlError::Malformed(error.to_string())),
             }
@@ -108,55 +130,90 @@ impl Revocations {
         if let Some(kind) = unsupported(list) {
             return Err(CrlError::Unsupported { issuer: name, kind });
         }
-        let signers: Vec<_> =
-            trusted.iter().filter(|certificate| may_have_signed(certificate, list)).collect();
-        let is_signer = |signer: &&X509Certificate<'_>| {
-            has_signed(signer, list.tbs_cert_list.as_ref(), &list.signature_value.data)
-        };
-        if signers.is_empty() {
-            self.unverified.push(name);
-        } else if !signers.iter().any(is_signer) {
-            return Err(CrlError::Signature(name));
-        }
-        let issuer = self.issuers.entry(comparable(list.issuer())).or_default();
+        let scope = Scope::of(list);
+        let part = scope.uri().map(|uri| format!(" for {uri}")).unwrap_or_default();
+        let issuer = self.issuers.entry(ComparableName::of(list.issuer())).or_default();
+        issuer.lists.push(List {
+            label: format!("the revocation list of '{name}'{part} (dated {})", list.last_update()),
+            signer: Signer::of(list, trusted).ok_or(CrlError::Signature(name))?,
+            scope,
+            this_update: list.last_update().timestamp(),
+            next_update: list.next_update().map_or(i64::MAX, |time| time.timestamp()),
+        });
         issuer
             .serials
             .extend(list.iter_revoked_certificates().map(|entry| serial(entry.raw_serial()).to_vec()));
-        let ends = list.next_update().map_or(i64::MAX, |time| time.timestamp());
-        issuer.next_update = issuer.next_update.max((!is_partial(list)).then_some(ends));
         Ok(())
     }
 
     /// Whether a list names a certificate. An expired list still counts.
     pub fn has(&self, certificate: &[u8]) -> bool {
         X509Certificate::from_der(certificate).is_ok_and(|(_, certificate)| {
-            let issuer = self.issuers.get(&comparable(certificate.issuer()));
+            let issuer = self.issuers.get(&ComparableName::of(certificate.issuer()));
             issuer.is_some_and(|issuer| issuer.serials.contains(serial(certificate.raw_serial())))
         })
     }
 
-    /// Whether a certificate's issuer has a list that has not expired at a time in seconds since 1970.
-    pub(crate) fn is_current_for(&self, certificate: &[u8], now: i64) -> bool {
-        X509Certificate::from_der(certificate).is_ok_and(|(_, certificate)| {
-            self.issuers
-                .get(&comparable(certificate.issuer()))
-                .is_some_and(|issuer| Some(now) <= issuer.next_update)
+    /// Whether a certificate is covered for all reasons by lists that were issued by `now`, and had not expired at `since`.
+    pub(crate) fn covers(&self, certificate: &[u8], by: &TrustedBy, since: i64, now: i64) -> bool {
+        let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return false };
+        let Some(issuer) = self.issuers.get(&ComparableName::of(certificate.issuer())) else { return false };
+        let mut missing = ALL_REASONS;
+        for list in issuer.lists.iter().filter(|list| list.valid_until(now) >= Some(since)) {
+            let reasons = list.scope.reasons_for(&certificate) & missing;
+            if reasons != 0 && list.signer.is_responsible_for(&certificate, by) {
+                missing &= !reasons;
+            }
+        }
+        missing == 0
+    }
+
+    /// For each issuer, key and scope, the list that stays valid longest.
+    fn latest(&self, now: i64) -> impl Iterator<Item = &List> {
+        self.issuers.values().flat_map(move |issuer| {
+            let mut latest = BTreeMap::new();
+            for list in &issuer.lists {
+                let best = latest.entry((list.signer.id(), &list.scope)).or_insert(list);
+                *best = std::cmp::max_by_key(*best, list, |list| list.valid_until(now));
+            }
+            latest.into_values()
         })
     }
 
-    /// When the first issuer's list expires, in seconds since 1970.
-    pub fn next_update(&self) -> i64 {
-        self.issuers.values().filter_map(|issuer| issuer.next_update).min().unwrap_or(i64::MAX)
+    /// When the first key or scope loses its last current list, or 0 if one has only future lists. Times are in seconds since 1970.
+    pub fn next_update(&self, now: i64) -> i64 {
+        self.latest(now).map(|list| list.valid_until(now).unwrap_or(0)).min().unwrap_or(i64::MAX)
+    }
+
+    /// A message for each key and scope without a current list, at a time in seconds since 1970.
+    pub fn problems(&self, now: i64) -> impl Iterator<Item = String> {
+        self.latest(now).filter_map(move |list| {
+            let problem = match list.valid_until(now) {
+                None => "is not valid yet; check the clocks of this host and of the CA",
+                Some(end) if end < now => {
+                    "has expired, so recent revocations may be missing; replace it in ssl.crl.location"
+                }
+                Some(_) => return None,
+            };
+            Some(format!("{} {problem}", list.label))
+        })
     }
 
     /// What an operator should know about these lists at a time in seconds since 1970.
     pub fn notices(&self, now: i64) -> Vec<String> {
-        let unverified = self.unverified.iter().map(|issuer| {
-            format!("the revocation list of '{issuer}' applies, but its signature is not checked, because the truststore lacks that CA")
+        let of_signers = self.latest(now).filter_map(|list| {
+            let limit = match list.signer {
+                Signer::Unknown { .. } => {
+                    "its signature is not checked, because the truststore lacks that CA"
+                }
+                Signer::Trusted { may_sign_lists: false, .. } => {
+                    "cannot satisfy ssl.crl.required; reissue the CA's certificate with the key usage cRLSign"
+                }
+                Signer::Trusted { .. } => return None,
+            };
+            Some(format!("{} applies, but {limit}", list.label))
         });
-        let expired = (self.next_update() < now)
-            .then(|| "a list in ssl.crl.location has expired, so recent revocations may be missing; replace the file".to_owned());
-        unverified.chain(expired).collect()
+        of_signers.chain(self.problems(now)).collect()
     }
 
     /// The serial numbers in all lists.
@@ -169,25 +226,7 @@ impl Revocations {
 pub fn serial_from(issuer: &[u8], certificate: &[u8]) -> Option<Vec<u8>> {
     let ((_, issuer), (_, certificate)) =
         X509Certificate::from_der(issuer).ok().zip(X509Certificate::from_der(certificate).ok())?;
-    has_signed(&issuer, certificate.tbs_certificate.as_ref(), &certificate.signature_value.data)
-        .then(|| serial(certificate.raw_serial()).to_vec())
-}
-
-/// RFC 5280 compares names without regard to their string types and their case.
-fn comparable(name: &X509Name<'_>) -> String {
-    rfc2253(name).to_lowercase()
-}
-
-/// Whether a list omits the certificates of clients, or some reasons. Its absence of an entry then proves nothing.
-fn is_partial(list: &CertificateRevocationList<'_>) -> bool {
-    list.extensions().iter().any(|extension| match extension.parsed_extension() {
-        ParsedExtension::IssuingDistributionPoint(point) => {
-            point.only_contains_ca_certs
-                || point.only_contains_attribute_certs
-                || point.only_some_reasons.is_some()
-        }
-        _ => false,
-    })
+    Signed::of(&certificate).is_by(key(&issuer)).then(|| serial(certificate.raw_serial()).to_vec())
 }
 
 /// Some CAs pad their serial numbers.
@@ -205,25 +244,5 @@ fn unsupported(list: &CertificateRevocationList<'_>) -> Option<&'static str> {
     })
 }
 
-/// Whether the names match, and so do the key identifiers if both have one. A CA that replaces another may have the same name.
-fn may_have_signed(certificate: &X509Certificate<'_>, list: &CertificateRevocationList<'_>) -> bool {
-    let own = certificate.extensions().iter().find_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0),
-        _ => None,
-    });
-    let named = list.extensions().iter().find_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::AuthorityKeyIdentifier(id) => Some(id.key_identifier.as_ref()?.0),
-        _ => None,
-    });
-    comparable(certificate.subject()) == comparable(list.issuer())
-        && own.zip(named).is_none_or(|(own, named)| own == named)
-}
-
-fn has_signed(signer: &X509Certificate<'_>, message: &[u8], signature: &[u8]) -> bool {
-    let key = &signer.public_key().subject_public_key.data;
-    ALGORITHMS
-        .all
-        .iter()
-        .chain([&RSA_SHA1])
-        .any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
-}
+#[cfg(test)]
+mod tests;
