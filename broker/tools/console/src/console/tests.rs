@@ -185,6 +185,15 @@ async fn who_has_not_signed_in_is_asked_to_and_goes_on_where_they_wanted() {
     assert_eq!(to(&asked(&console, Method::GET, "/", &[], "").await), "/console/");
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_delay_between_sign_in_attempts_ignores_letter_case() {
+    let console = console(AccessMode::Login(Box::default()));
+    assert!(console.attempts.begin(HERE.address, "ann", Instant::now()));
+    let reply =
+        asked(&console, Method::POST, "/console/sign-in", &[], "account=kafka&user=ANN&password=a").await;
+    assert_eq!(reply.status(), StatusCode::TOO_MANY_REQUESTS);
+}
+
 #[tokio::test]
 async fn a_session_begins_with_a_cookie_that_scripts_and_other_sites_do_not_get() {
     let console = with_login();
