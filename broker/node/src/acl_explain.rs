@@ -1,15 +1,22 @@
 //! `aquifer acl explain`, which uses the admin API of a running broker.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
-use aquifer_admin::{ExplainRequest, ExplainedResource, Explanation};
+use aquifer_admin::{AdminClient, ExplainRequest, ExplainedResource, Explanation, MAX_PRINCIPALS};
 use aquifer_cli::acl::AclArguments;
 use aquifer_cli::{Outcome, Table};
+use aquifer_kafka_client::Client;
 use clap::{Args, Subcommand};
+use futures::future::LocalBoxFuture;
 use hyper::Method;
+use tokio::time::timeout;
 
 use crate::broker_admin::BrokerArgs;
 use crate::extended::Extended;
+
+/// A slow directory must not hold up a command that has created its ACLs.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(10);
 
 /// The subcommands of `aquifer acl`: those of `aquifer-cli`, and `explain`.
 pub(crate) type AclCommand = Extended<AclArguments, ExplainCommand>;
@@ -80,14 +87,15 @@ pub(crate) async fn run(ExplainCommand::Explain(arguments): &ExplainCommand) -> 
 fn text(Explanation { principal, account, groups, ambiguous_groups, decisions }: &Explanation) -> String {
     let mut lines = vec![match account.as_deref() {
         None => format!("{principal} (the broker has no directory)"),
+        Some("local") => format!("{principal} (in ldap.local.users, so the directory does not apply)"),
         Some("absent") => format!("{principal} (not in the directory)"),
         Some(state) => format!("{principal} ({state} in the directory)"),
     }];
-    lines.extend(groups.iter().map(|group| format!("  Group:{}", group.escape_debug())));
+    lines.extend(groups.iter().map(|group| format!("  Group:{}", printable(group))));
     let ambiguous = |group: &String| {
         format!(
             "  Group:{} (matches only Deny ACLs, because several groups have this name)",
-            group.escape_debug()
+            printable(group)
         )
     };
     lines.extend(ambiguous_groups.iter().map(ambiguous));
@@ -97,4 +105,29 @@ fn text(Explanation { principal, account, groups, ambiguous_groups, decisions }:
         table.row([decision.operation.clone(), access.to_owned(), decision.reason.clone()]);
     }
     format!("{}\n\n{table}", lines.join("\n"))
+}
+
+/// Keeps backslashes and quotes, so that the name can be copied into an ACL.
+fn printable(name: &str) -> String {
+    let shown = |letter: char| {
+        if "\\'\"".contains(letter) { letter.to_string() } else { letter.escape_debug().to_string() }
+    };
+    name.chars().map(shown).collect()
+}
+
+/// Looks up principals in a broker's directory. See [`aquifer_cli::acl::PrincipalCheck`].
+pub(crate) fn check_principals(
+    client: Client,
+    principals: Vec<String>,
+) -> LocalBoxFuture<'static, Option<Vec<String>>> {
+    Box::pin(async move {
+        let (client, mut warnings) = (AdminClient::remote(client), Vec::new());
+        for chunk in principals.chunks(MAX_PRINCIPALS) {
+            let request =
+                client.send(Method::POST, "/v1/principals/explain", serde_json::to_vec(chunk).ok()?);
+            let found: Option<Vec<String>> = timeout(LOOKUP_LIMIT, request).await.ok()?.ok()?;
+            warnings.extend(found?.iter().map(|warning| printable(warning)));
+        }
+        Some(warnings)
+    })
 }

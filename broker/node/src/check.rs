@@ -64,8 +64,7 @@ fn on_any_host(settings: &Settings, skip: &[Service]) -> Result<Vec<String>, Box
         let checked = ask(async { Ok(keys::check_directory(settings).await) })?;
         let failures = checked.map_err(|error| format!("the node cannot use the directory: {error}"))?;
         show("the directory accepts the service account, and its users and groups can be read");
-        warnings
-            .extend(failures.iter().map(|failure| format!("a server of ldap.url is unavailable: {failure}")));
+        warnings.extend(failures.iter().map(|failure| format!("directory: {failure}")));
     }
     // Only a warning, because a node starts without its provider, and this host may have no access to the provider.
     for listener in settings.listeners.iter().filter(|_| !skip.contains(&Service::IdentityProvider)) {

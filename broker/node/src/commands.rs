@@ -197,7 +197,9 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Topic(TopicCommand::Admin(command)) => ask(deleted_topics::run(&command)),
         Command::Group(arguments) => ask(group::run(&arguments)),
         Command::Config(arguments) => ask(config::run(&arguments)),
-        Command::Acl(AclCommand::Kafka(arguments)) => ask(acl::run(&arguments)),
+        Command::Acl(AclCommand::Kafka(arguments)) => {
+            ask(acl::run(&arguments, crate::acl_explain::check_principals))
+        }
         Command::Acl(AclCommand::Admin(command)) => ask(crate::acl_explain::run(&command)),
         Command::User(arguments) => ask(user::run(&arguments)),
         Command::Profile(arguments) => aquifer_cli::profile::run(&arguments),

@@ -2,19 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::fmt::Write as _;
+use std::time::Duration;
 
-use aquifer_sasl::{Account, AccountState, fold_case};
-use ldap3::{SearchEntry, ldap_escape};
+use aquifer_sasl::{Account, AccountState, PasswordVersion, fold_group};
+use ldap3::{Scope, SearchEntry, ldap_escape};
+use tokio::time::Instant;
 
-use crate::servers::Servers;
+use crate::connection::Connection;
+use crate::entry::{MODIFIED, PasswordState, number, time, values};
+use crate::history::Reading;
 use crate::{LdapError, LdapOptions};
 
 /// The number of alternatives in one filter.
 const TERMS_PER_SEARCH: usize = 100;
 /// The bit of `userAccountControl` that disables an account.
 const ACCOUNT_DISABLED: u32 = 2;
-/// The milliseconds from 1601, the epoch of `accountExpires`, to 1970.
-const WINDOWS_EPOCH_MS: i64 = 11_644_473_600_000;
+/// The seconds for which Active Directory accepts the previous password by default, plus the clock skew that it tolerates.
+const PREVIOUS_PASSWORD_PERIOD: i64 = 65 * 60;
+/// The two searches for a user and its groups lack an index if they take this much longer than two reads of an entry.
+const SLOW_SEARCH: Duration = Duration::from_millis(20);
 /// The `pwdAccountLockedTime` of an account that an administrator has locked. A lock after wrong passwords does not count, or anybody
 /// could end a user's connections.
 const LOCKED_PERMANENTLY: &str = "000001010000Z";
@@ -26,6 +32,9 @@ pub(crate) struct Schema {
     user_base: String,
     group_base: String,
     name_attribute: String,
+    /// The tree around the subtree of the users, if it is larger.
+    domain: Option<String>,
+    login_filter: Option<String>,
 }
 
 /// A user's entry.
@@ -33,6 +42,14 @@ pub(crate) struct User {
     entry: SearchEntry,
     /// The name as the directory spells it.
     pub(crate) name: String,
+    pub(crate) is_disabled: bool,
+    pub(crate) password: PasswordState,
+}
+
+struct Group {
+    /// The folded short names.
+    names: Vec<String>,
+    modified: Option<i64>,
 }
 
 impl User {
@@ -49,6 +66,8 @@ impl Schema {
         Self {
             is_active_directory,
             group_base: options.group_base.clone().unwrap_or_else(|| user_base.clone()),
+            domain: Some(options.domain()).filter(|domain| *domain != fold_group(&user_base)),
+            login_filter: options.login_filter.clone(),
             user_base,
             name_attribute: options.name_attribute.clone().unwrap_or_else(|| usual_attribute.to_owned()),
         }
@@ -65,23 +84,35 @@ impl Schema {
         match self.is_active_directory {
             true => ("(objectClass=group)(groupType:1.2.840.113556.1.4.803:=2147483648)", "sAMAccountName"),
             false => (
-                "(|(objectClass=groupOfNames)(objectClass=groupOfUniqueNames)(objectClass=posixGroup))",
+                "(|(objectClass=groupOfNames)(objectClass=groupOfMembers)(objectClass=groupOfUniqueNames)(objectClass=posixGroup))",
                 "cn",
             ),
         }
     }
 
-    /// The only user with this name.
-    pub(crate) async fn user(&self, servers: &Servers, name: &str) -> Result<Option<User>, LdapError> {
+    fn user_attributes(&self) -> Vec<&str> {
         let state: &[&str] = match self.is_active_directory {
             true => &["userAccountControl", "accountExpires", "objectSid", "primaryGroupID"],
-            false => &["pwdAccountLockedTime", "nsAccountLock", "gidNumber"],
+            false => {
+                &["nsAccountLock", "pwdStartTime", "pwdEndTime", "krbPrincipalExpiration", "uid", "gidNumber"]
+            }
         };
-        let attributes = [&[self.name_attribute.as_str()], state].concat();
-        let mut found = servers
-            .search(&self.user_base, &self.user_filter(&ldap_escape(name)), &attributes, Some(2))
-            .await?;
-        let Some(entry) = found.pop() else { return Ok(None) };
+        let mut all = [state, &PasswordState::attributes()].concat();
+        all.retain(|name| !name.eq_ignore_ascii_case(&self.name_attribute));
+        all.push(&self.name_attribute);
+        all
+    }
+
+    /// The only user with this name. A directory hides unreadable entries, so an empty result counts only while others are visible.
+    pub(crate) async fn user(
+        &self,
+        connection: &Connection,
+        name: &str,
+        now: i64,
+    ) -> Result<Option<User>, LdapError> {
+        let filter = self.user_filter(&ldap_escape(name));
+        let mut found = connection.search(&self.user_base, &filter, &self.user_attributes(), Some(2)).await?;
+        let Some(entry) = found.pop() else { return self.any_user(connection).await.map(|_| None) };
         if let Some(other) = found.first() {
             return Err(LdapError::Failed(format!(
                 "both '{}' and '{}' have the user name {name:?}",
@@ -95,53 +126,151 @@ impl Schema {
         };
         let name = names.iter().find(is_in_dn).or_else(|| names.iter().min()).cloned();
         let name = name.ok_or_else(|| unreadable(&entry, &self.name_attribute))?;
-        Ok(Some(User { entry, name }))
+        let (is_disabled, password) = (self.is_disabled(&entry, now)?, PasswordState::of(&entry, now));
+        Ok(Some(User { entry, name, is_disabled, password }))
     }
 
-    /// The state and the groups of a user.
-    async fn state(&self, servers: &Servers, user: &User, now_ms: i64) -> Result<AccountState, LdapError> {
-        if self.is_disabled(&user.entry, now_ms)? {
-            return Ok(AccountState::Disabled);
+    /// `None` if the user may not log in with a password.
+    pub(crate) async fn password_version(
+        &self,
+        connection: &Connection,
+        user: &User,
+        now: i64,
+    ) -> Result<Option<PasswordVersion>, LdapError> {
+        if let Some(filter) = &self.login_filter
+            && connection.find((user.dn(), Scope::Base), filter, &["1.1"]).await?.is_empty()
+        {
+            return Ok(None);
         }
-        let (mut groups, mut terms) =
-            (BTreeMap::<String, Vec<String>>::new(), self.direct_terms(&user.entry)?);
+        let changed = user.password.changed;
+        let accepts_previous =
+            self.is_active_directory && changed.is_some_and(|at| now - at < PREVIOUS_PASSWORD_PERIOD);
+        Ok((!user.is_disabled).then_some(PasswordVersion { changed, accepts_previous }))
+    }
+
+    /// The state and the groups of a name.
+    pub(crate) async fn read(
+        &self,
+        connection: &Connection,
+        name: &str,
+        now: i64,
+    ) -> Result<Reading, LdapError> {
+        let reading = |state, password| Reading {
+            state,
+            password,
+            server: connection.server,
+            at: now,
+            ..Reading::default()
+        };
+        let Some(user) = self.user(connection, name, now).await? else {
+            return Ok(match self.disabled_elsewhere(connection, name, now).await? {
+                Some(entry) => reading(AccountState::Disabled, PasswordState::of(&entry, now)),
+                None => reading(AccountState::Absent, PasswordState::default()),
+            });
+        };
+        if user.is_disabled {
+            return Ok(reading(AccountState::Disabled, user.password));
+        }
+        let groups = self.nested_groups(connection, &user).await?;
+        let names: BTreeSet<&String> = groups.values().flat_map(|group| &group.names).collect();
+        let terms: Vec<_> = names.iter().map(|name| self.named(name)).collect();
+        let namesakes = self.groups(connection, &terms).await?;
+        let is_unique =
+            |name: &String| namesakes.values().filter(|group| group.names.contains(name)).count() <= 1;
+        let (mut unique, ambiguous): (BTreeSet<_>, _) = names.into_iter().cloned().partition(is_unique);
+        let groups_modified = groups.values().filter_map(|group| group.modified).max();
+        let groups: BTreeSet<_> = groups.keys().map(|dn| fold_group(dn)).collect();
+        unique.extend(groups.iter().cloned());
+        let password = self.password_version(connection, &user, now).await?;
+        let account = Account { name: user.name, groups: unique, ambiguous, password };
+        Ok(Reading { groups, groups_modified, ..reading(AccountState::Enabled(account), user.password) })
+    }
+
+    /// Sites move the accounts of former staff out of the subtree of the users.
+    async fn disabled_elsewhere(
+        &self,
+        connection: &Connection,
+        name: &str,
+        now: i64,
+    ) -> Result<Option<SearchEntry>, LdapError> {
+        let Some(domain) = &self.domain else { return Ok(None) };
+        let filter = self.user_filter(&ldap_escape(name));
+        let found = connection.find((domain, Scope::Subtree), &filter, &self.user_attributes()).await?;
+        Ok(found.into_iter().find(|entry| matches!(self.is_disabled(entry, now), Ok(true))))
+    }
+
+    async fn nested_groups(
+        &self,
+        connection: &Connection,
+        user: &User,
+    ) -> Result<BTreeMap<String, Group>, LdapError> {
+        let (mut groups, mut terms) = (BTreeMap::<String, Group>::new(), self.direct_terms(&user.entry)?);
         // Each round finds one level of nesting. A group is followed once, so a cycle ends the search.
         while !terms.is_empty() {
-            for (dn, names) in self.groups(servers, &std::mem::take(&mut terms)).await? {
+            for (dn, group) in self.groups(connection, &std::mem::take(&mut terms)).await? {
                 if let btree_map::Entry::Vacant(new) = groups.entry(dn) {
                     terms.push(self.containing(new.key()));
-                    new.insert(names);
+                    new.insert(group);
                 }
             }
         }
-        let names: BTreeSet<&String> = groups.values().flatten().collect();
-        let name_attribute = self.group_class().1;
-        let terms: Vec<_> =
-            names.iter().map(|name| format!("({name_attribute}={})", ldap_escape(*name))).collect();
-        let namesakes = self.groups(servers, &terms).await?;
-        let is_unique = |name: &String| namesakes.values().filter(|names| names.contains(name)).count() <= 1;
-        let (mut unique, ambiguous): (BTreeSet<_>, _) = names.into_iter().cloned().partition(is_unique);
-        unique.extend(groups.keys().map(|dn| fold_case(dn)));
-        Ok(AccountState::Enabled(Account { name: user.name.clone(), groups: unique, ambiguous }))
+        if groups.is_empty() {
+            self.require_groups(connection).await?;
+        }
+        Ok(groups)
     }
 
-    /// The groups that match any of the terms, with their folded names.
+    /// The distinguished names of the groups that the name in a `Group:` principal denotes.
+    pub(crate) async fn resolve(
+        &self,
+        connection: &Connection,
+        name: &str,
+    ) -> Result<Vec<String>, LdapError> {
+        let name = fold_group(name);
+        let found: Vec<_> = if name.contains('=') {
+            let filter = format!("(&{})", self.group_class().0);
+            let entries = connection.find((&name, Scope::Base), &filter, &["1.1"]).await?;
+            let is_in_base = format!(",{name}").ends_with(&format!(",{}", fold_group(&self.group_base)));
+            entries.iter().map(|entry| fold_group(&entry.dn)).filter(|dn| is_in_base && *dn == name).collect()
+        } else {
+            let groups = self.groups(connection, &[self.named(&name)]).await?;
+            groups
+                .iter()
+                .filter(|(_, group)| group.names.contains(&name))
+                .map(|(dn, _)| fold_group(dn))
+                .collect()
+        };
+        if found.is_empty() {
+            self.require_groups(connection).await?;
+        }
+        Ok(found)
+    }
+
+    fn named(&self, name: &str) -> String {
+        format!("({}={})", self.group_class().1, ldap_escape(name))
+    }
+
+    /// The groups that match any of the terms.
     async fn groups(
         &self,
-        servers: &Servers,
+        connection: &Connection,
         terms: &[String],
-    ) -> Result<BTreeMap<String, Vec<String>>, LdapError> {
+    ) -> Result<BTreeMap<String, Group>, LdapError> {
         let ((class, name_attribute), mut groups) = (self.group_class(), BTreeMap::new());
         for terms in terms.chunks(TERMS_PER_SEARCH) {
             let filter = format!("(&{class}(|{}))", terms.concat());
-            for entry in servers.search(&self.group_base, &filter, &[name_attribute], None).await? {
+            for entry in
+                connection.search(&self.group_base, &filter, &[name_attribute, MODIFIED], None).await?
+            {
                 let names: Vec<_> =
-                    values(&entry, name_attribute).iter().map(|name| fold_case(name)).collect();
+                    values(&entry, name_attribute).iter().map(|name| fold_group(name)).collect();
                 if names.is_empty() {
                     return Err(unreadable(&entry, name_attribute));
                 }
                 // Whoever names a group must not be able to give it the distinguished name of another.
-                groups.insert(entry.dn, names.into_iter().filter(|name| !name.contains('=')).collect());
+                let names = names.into_iter().filter(|name| !name.contains('=')).collect();
+                let modified = time(&entry, MODIFIED);
+                groups.insert(entry.dn, Group { names, modified });
             }
         }
         Ok(groups)
@@ -152,7 +281,8 @@ impl Schema {
         if self.is_active_directory {
             format!("(member={dn})")
         } else {
-            format!("(member={dn})(uniqueMember={dn})")
+            // `uniqueMember` often has no index. Its class keeps the server from scanning the other groups.
+            format!("(member={dn})(&(objectClass=groupOfUniqueNames)(uniqueMember={dn}))")
         }
     }
 
@@ -165,11 +295,10 @@ impl Schema {
                 primary_group(user).ok_or_else(|| unreadable(user, "primaryGroupID"))?
             ));
         } else {
-            terms.extend(
-                values(user, &self.name_attribute)
-                    .iter()
-                    .map(|name| format!("(memberUid={})", ldap_escape(name))),
-            );
+            // RFC 2307 lists members by `uid`, whichever name they log in with.
+            let names: BTreeSet<_> =
+                values(user, "uid").iter().chain(values(user, &self.name_attribute)).collect();
+            terms.extend(names.iter().map(|name| format!("(memberUid={})", ldap_escape(*name))));
             terms.extend(
                 values(user, "gidNumber").iter().map(|id| format!("(gidNumber={})", ldap_escape(id))),
             );
@@ -177,53 +306,73 @@ impl Schema {
         Ok(terms)
     }
 
-    fn is_disabled(&self, user: &SearchEntry, now_ms: i64) -> Result<bool, LdapError> {
+    fn is_disabled(&self, user: &SearchEntry, now: i64) -> Result<bool, LdapError> {
         let has = |attribute, value: &str| {
             values(user, attribute).iter().any(|found| found.eq_ignore_ascii_case(value))
         };
+        let has_passed = |attribute| time(user, attribute).is_some_and(|at| at <= now);
         if !self.is_active_directory {
-            return Ok(has("pwdAccountLockedTime", LOCKED_PERMANENTLY) || has("nsAccountLock", "true"));
+            return Ok(has("pwdAccountLockedTime", LOCKED_PERMANENTLY)
+                || has("nsAccountLock", "true")
+                || has_passed("pwdEndTime")
+                || has_passed("krbPrincipalExpiration")
+                || time(user, "pwdStartTime") > Some(now));
         }
-        let number = |attribute| values(user, attribute).first().and_then(|value| value.parse::<i64>().ok());
-        let control = number("userAccountControl").ok_or_else(|| unreadable(user, "userAccountControl"))?;
-        let has_expired =
-            number("accountExpires").is_some_and(|at| at != 0 && at / 10_000 - WINDOWS_EPOCH_MS <= now_ms);
-        Ok(control & i64::from(ACCOUNT_DISABLED) != 0 || has_expired)
+        let control =
+            number(user, "userAccountControl").ok_or_else(|| unreadable(user, "userAccountControl"))?;
+        Ok(control & i64::from(ACCOUNT_DISABLED) != 0 || has_passed("accountExpires"))
     }
 
     /// Checks that the service account can read a user, that user's groups, and any group.
-    pub(crate) async fn check(&self, servers: &Servers, now_ms: i64) -> Result<(), LdapError> {
-        self.read(servers, &self.any_user(servers).await?, now_ms).await?;
-        self.require_groups(servers).await
+    pub(crate) async fn check(&self, connection: &Connection, now: i64) -> Result<(), LdapError> {
+        self.read(connection, &self.any_user(connection).await?, now).await?;
+        self.require_groups(connection).await
     }
 
-    /// The state of a name. A directory hides unreadable entries, so an empty result counts only while other entries are visible.
-    pub(crate) async fn read(
+    /// Returns a warning if no account can log in, or if a lookup is expensive for the server.
+    pub(crate) async fn advise(
         &self,
-        servers: &Servers,
-        name: &str,
-        now_ms: i64,
-    ) -> Result<AccountState, LdapError> {
-        let Some(user) = self.user(servers, name).await? else {
-            return self.any_user(servers).await.map(|_| AccountState::Absent);
-        };
-        let state = self.state(servers, &user, now_ms).await?;
-        if matches!(&state, AccountState::Enabled(account) if account.groups.is_empty()) {
-            self.require_groups(servers).await?;
+        connection: &Connection,
+        now: i64,
+    ) -> Result<Option<String>, LdapError> {
+        if let Some(filter) = &self.login_filter
+            && connection.search(&self.user_base, filter, &["1.1"], Some(1)).await?.is_empty()
+        {
+            return Ok(Some(
+                "ldap.login.filter matches no account, so no directory password is accepted".to_owned(),
+            ));
         }
-        Ok(state)
+        let Some(user) = self.user(connection, &self.any_user(connection).await?, now).await? else {
+            return Ok(None);
+        };
+        let (mut read, mut lookup) = (Duration::MAX, Duration::MAX);
+        // The fastest of several rounds is the least affected by other load.
+        for _ in 0..3 {
+            let began = Instant::now();
+            connection.find((user.dn(), Scope::Base), "(objectClass=*)", &["1.1"]).await?;
+            let between = Instant::now();
+            self.user(connection, &user.name, now).await?;
+            self.groups(connection, &self.direct_terms(&user.entry)?).await?;
+            (read, lookup) = (read.min(between - began), lookup.min(between.elapsed()));
+        }
+        let others = match self.is_active_directory {
+            true => "member",
+            false => "objectClass, cn, member, uniqueMember, memberUid, gidNumber",
+        };
+        Ok((lookup > 2 * read + SLOW_SEARCH).then(|| format!("a lookup takes {} ms, and each broker repeats it for every connected user; check the equality indexes of {others} and {}", lookup.as_millis(), self.name_attribute)))
     }
 
-    async fn any_user(&self, servers: &Servers) -> Result<String, LdapError> {
-        let users =
-            servers.search(&self.user_base, &self.user_filter("*"), &[&self.name_attribute], Some(1)).await?;
+    async fn any_user(&self, connection: &Connection) -> Result<String, LdapError> {
+        let users = connection
+            .search(&self.user_base, &self.user_filter("*"), &[&self.name_attribute], Some(1))
+            .await?;
         let name = users.first().and_then(|user| values(user, &self.name_attribute).first());
         name.cloned().ok_or_else(|| invisible("user", &self.user_base, "ldap.user.base.dn"))
     }
 
-    async fn require_groups(&self, servers: &Servers) -> Result<(), LdapError> {
+    async fn require_groups(&self, connection: &Connection) -> Result<(), LdapError> {
         let filter = format!("(&{}(|(member=*)(uniqueMember=*)(memberUid=*)))", self.group_class().0);
-        match servers.search(&self.group_base, &filter, &["1.1"], Some(1)).await?.is_empty() {
+        match connection.search(&self.group_base, &filter, &["1.1"], Some(1)).await?.is_empty() {
             true => Err(invisible("group with members", &self.group_base, "ldap.group.base.dn")),
             false => Ok(()),
         }
@@ -234,15 +383,6 @@ fn invisible(what: &str, base: &str, option: &str) -> LdapError {
     LdapError::Failed(format!(
         "found no {what} below '{base}'; check {option}, ldap.schema and the permissions of ldap.bind.dn"
     ))
-}
-
-/// Attribute names are case-insensitive.
-fn values<'a>(entry: &'a SearchEntry, attribute: &str) -> &'a [String] {
-    entry
-        .attrs
-        .iter()
-        .find(|(name, _)| name.eq_ignore_ascii_case(attribute))
-        .map_or(&[], |(_, values)| values)
 }
 
 fn unreadable(entry: &SearchEntry, attribute: &str) -> LdapError {
@@ -276,11 +416,17 @@ mod tests {
     fn an_account_is_disabled_by_an_administrator_or_by_its_expiry_but_not_by_wrong_passwords() {
         let is_disabled = |schema: &str, attributes: &[_]| {
             let options = LdapOptions { schema: schema.to_owned(), ..LdapOptions::default() };
-            Schema::new(&options).is_disabled(&entry(attributes), 1_800_000_000_000).ok()
+            Schema::new(&options).is_disabled(&entry(attributes), 1_800_000_000).ok()
         };
         assert_eq!(is_disabled("openldap", &[("pwdaccountlockedtime", LOCKED_PERMANENTLY)]), Some(true));
         assert_eq!(is_disabled("openldap", &[("nsAccountLock", "TRUE")]), Some(true));
         assert_eq!(is_disabled("openldap", &[("pwdAccountLockedTime", "20270101000000Z")]), Some(false));
+        for (attribute, expected) in
+            [("pwdEndTime", true), ("krbPrincipalExpiration", true), ("pwdStartTime", false)]
+        {
+            assert_eq!(is_disabled("openldap", &[(attribute, "20200101000000Z")]), Some(expected));
+            assert_eq!(is_disabled("openldap", &[(attribute, "20400101000000Z")]), Some(!expected));
+        }
         for (control, expires, expected) in [
             ("512", "0", false),
             ("512", "9223372036854775807", false),

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aquifer_runtime::{Clock, boxed};
@@ -14,7 +13,9 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::account::Schema;
-use crate::passwords::Passwords;
+use crate::connection::{Connection, Verdict};
+use crate::history::{History, Reading};
+use crate::passwords::{CredentialHash, Login, Passwords};
 use crate::servers::Servers;
 use crate::{LdapError, LdapOptions};
 
@@ -24,20 +25,20 @@ const REFRESH: Duration = Duration::from_secs(15);
 const IN_FLIGHT: usize = 16;
 /// No directory has longer user names or passwords.
 const MAX_CREDENTIAL_BYTES: usize = 1_024;
+/// The brokers spread their binds with a previous password over this time, so that each sees the failures of the others.
+const SPREAD_MS: u64 = 3_000;
 
 /// A directory, with the results of recent queries.
 #[derive(Debug)]
 pub struct Directory {
-    servers: Servers,
+    servers: Arc<Servers>,
     schema: Schema,
-    urls: Vec<String>,
-    max_age: Duration,
-    clock: Clock,
+    options: LdapOptions,
     users: Mutex<HashMap<Arc<str>, KnownUser>>,
     passwords: Mutex<Passwords>,
     /// The logins of one user take turns, so that the connections of a client cause one bind.
     turns: ([tokio::sync::Mutex<()>; IN_FLIGHT], RandomState),
-    is_available: AtomicBool,
+    health: Mutex<Result<Vec<String>, LdapError>>,
 }
 
 #[derive(Debug)]
@@ -46,42 +47,116 @@ struct KnownUser {
     membership: Arc<Membership>,
     /// When the query that returned it began.
     read_at: Instant,
+    history: History,
+}
+
+impl KnownUser {
+    fn new(read_at: Instant) -> Self {
+        Self { membership: Arc::default(), read_at, history: History::default() }
+    }
+
+    /// An outage must not enable an account again.
+    fn is_current(&self, max_age: Duration) -> bool {
+        self.read_at.elapsed() < max_age
+            || matches!(*self.membership.get(), AccountState::Disabled | AccountState::Removed)
+    }
 }
 
 impl Directory {
-    /// Reads the truststore, and connects to no server yet. Blocks.
+    /// Reads the truststore and the password file, and connects to no server yet. Blocks.
     ///
     /// # Errors
-    /// The truststore is unusable.
+    /// A file is unusable.
     pub fn new(options: &LdapOptions, clock: Clock) -> Result<Self, LdapError> {
         Ok(Self {
-            servers: Servers::new(options)?,
+            servers: Arc::new(Servers::new(options, clock)?),
             schema: Schema::new(options),
-            urls: options.urls.clone(),
-            max_age: options.max_age,
-            clock,
+            options: options.clone(),
             users: Mutex::default(),
             passwords: Mutex::new(Passwords::new()),
             turns: Default::default(),
-            is_available: AtomicBool::new(true),
+            health: Mutex::new(Ok(Vec::new())),
         })
     }
 
-    /// Tests each server, the service account and both subtrees. Returns the failures of servers that others make up for.
+    /// The directory's options.
+    pub fn options(&self) -> &LdapOptions {
+        &self.options
+    }
+
+    /// Tests the service account, both subtrees and the cost of a lookup on each server. Returns the problems of single servers.
     ///
     /// # Errors
     /// The directory cannot be used.
     #[boxed]
     pub async fn check(&self) -> Result<Vec<String>, LdapError> {
-        self.schema.check(&self.servers, self.clock.wall_ms()).await?;
-        let connections =
-            futures::future::join_all(self.urls.iter().map(|url| self.servers.connect(url))).await;
-        Ok(connections.into_iter().filter_map(Result::err).collect())
+        let test = |connection: Arc<Connection>| async move {
+            self.schema.check(&connection, self.servers.now()).await?;
+            self.schema.advise(&connection, self.servers.now()).await
+        };
+        self.servers.test(test).await
     }
 
-    /// Whether the latest periodic test of the directory has succeeded.
+    /// The problems that the latest periodic test has found in a usable directory.
+    ///
+    /// # Errors
+    /// The directory cannot be used.
+    pub fn health(&self) -> Result<Vec<String>, LdapError> {
+        self.health.lock().clone()
+    }
+
+    /// Whether the latest periodic test has found a usable server.
     pub fn is_available(&self) -> bool {
-        self.is_available.load(Ordering::Relaxed)
+        self.health.lock().is_ok()
+    }
+
+    /// Returns a warning if a principal of an ACL or of `super.users` cannot match as intended.
+    ///
+    /// # Errors
+    /// The directory has failed.
+    #[boxed]
+    pub async fn check_principal(
+        &self,
+        principal: &str,
+        has_scram_password: bool,
+    ) -> Result<Option<String>, LdapError> {
+        let problem = match principal.split_once(':') {
+            Some(("Group", name)) => {
+                let resolve =
+                    |connection: Arc<Connection>| async move { self.schema.resolve(&connection, name).await };
+                match self.servers.query(resolve).await?.as_slice() {
+                    [] => {
+                        "matches no group in the directory; check the name and ldap.group.base.dn".to_owned()
+                    }
+                    [_] => return Ok(None),
+                    several => format!(
+                        "grants nothing, because several groups have this name; use Group:{}",
+                        several.join(" or Group:")
+                    ),
+                }
+            }
+            Some(("User", name)) if !["*", "ANONYMOUS"].contains(&name) && !self.options.is_local(name) => {
+                let find = |connection: Arc<Connection>| async move {
+                    self.schema.user(&connection, name, self.servers.now()).await
+                };
+                match self.servers.query(find).await? {
+                    Some(user) if user.name != name => {
+                        format!("matches no user; use the directory's spelling, User:{}", user.name)
+                    }
+                    Some(user) if has_scram_password => format!(
+                        "is both a SCRAM user and the account '{}'; if they are unrelated, add the user to ldap.local.users",
+                        user.dn()
+                    ),
+                    None if self.options.is_account_required => {
+                        "has no account in the directory; check the name, or add it to ldap.local.users"
+                            .to_owned()
+                    }
+                    _ => return Ok(None),
+                }
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(format!("{principal} {problem}")))
     }
 
     /// Verifies a password, and returns the user under the directory's spelling of the name.
@@ -90,36 +165,82 @@ impl Directory {
     /// The credentials are wrong, or cannot be verified now.
     #[boxed]
     pub async fn log_in(&self, name: &str, password: &str) -> Result<Principal, SaslError> {
+        // RFC 4513 makes a bind with an empty password an unauthenticated one, which many servers accept.
+        if password.is_empty() || name.len().max(password.len()) > MAX_CREDENTIAL_BYTES {
+            return Err(SaslError::InvalidCredentials);
+        }
         let attempt = self.passwords.lock().attempt(name, password);
         let (turns, hasher) = &self.turns;
         let _turn = turns[hasher.hash_one(fold_case(name)) as usize % IN_FLIGHT].lock().await;
-        if name.len().max(password.len()) > MAX_CREDENTIAL_BYTES
-            || self.passwords.lock().is_rejected(&attempt)
-        {
-            return Err(SaslError::InvalidCredentials);
+        let remembered = |max_age| self.passwords.lock().accepted(&attempt, max_age);
+        let principal = |(account, version): Login| Principal::user(account).with_password(version);
+        if let Some(login) = remembered(REFRESH).filter(|login| self.agrees_with(login)) {
+            return Ok(principal(login));
         }
-        if let Some(account) = self.passwords.lock().accepted(&attempt, REFRESH) {
-            return Ok(Principal::user(account));
+        let unavailable =
+            |error| SaslError::Unavailable(format!("cannot verify a password in the directory: {error}"));
+        let login =
+            match self.servers.query(|connection| self.verify(connection, (name, password), attempt)).await {
+                Ok(login) => login.ok_or(SaslError::InvalidCredentials)?,
+                Err(error) => {
+                    return remembered(self.options.max_age).map(principal).ok_or_else(|| unavailable(error));
+                }
+            };
+        if !self.agrees_with(&login) {
+            self.read(&login.0).await.map_err(unavailable)?;
         }
-        let verified = async {
-            let Some(user) = self.schema.user(&self.servers, name).await? else { return Ok(None) };
-            let is_accepted = self.servers.accepts(user.dn(), password).await?;
-            Ok::<_, LdapError>(is_accepted.then(|| Arc::<str>::from(user.name)))
+        Ok(principal(login))
+    }
+
+    /// Whether the last known state of the account has the password of this login.
+    fn agrees_with(&self, (name, version): &Login) -> bool {
+        let state = self.users.lock().get(name).map(|user| user.membership.get());
+        matches!(state.as_deref(), Some(AccountState::Enabled(account)) if account.password == Some(*version))
+    }
+
+    /// A rejection is not an error, so a wrong password reaches only one server.
+    async fn verify(
+        &self,
+        connection: Arc<Connection>,
+        (name, password): (&str, &str),
+        attempt: CredentialHash,
+    ) -> Result<Option<Login>, LdapError> {
+        let now = self.servers.now();
+        let find = || self.schema.user(&connection, name, now);
+        let user = find().await?;
+        let version = match &user {
+            Some(user) => self.schema.password_version(&connection, user, now).await?,
+            None => None,
         };
-        let (verified, mut passwords) = (verified.await, self.passwords.lock());
-        match verified {
-            Ok(Some(account)) => {
-                passwords.accept(attempt, Arc::clone(&account));
-                Ok(Principal::user(account))
-            }
-            Ok(None) => {
-                passwords.reject(attempt);
-                Err(SaslError::InvalidCredentials)
-            }
-            Err(error) => passwords.accepted(&attempt, self.max_age).map(Principal::user).ok_or_else(|| {
-                SaslError::Unavailable(format!("cannot verify a password in the directory: {error}"))
-            }),
+        let Some((user, version)) = user.zip(version) else {
+            self.passwords.lock().forget(&attempt);
+            return Ok(None);
+        };
+        if let Some(known) = self.users.lock().get(user.name.as_str()) {
+            known.history.check_entry(connection.server, &user.password)?;
         }
+        let refuses = |state| self.passwords.lock().refuses(&attempt, &state, Instant::now());
+        if refuses(user.password) {
+            return Ok(None);
+        }
+        if self.passwords.lock().is_previous(&attempt, &user.password) {
+            sleep(Duration::from_millis(self.turns.1.hash_one(attempt) % SPREAD_MS)).await;
+            if find().await?.is_none_or(|user| refuses(user.password)) {
+                return Ok(None);
+            }
+        }
+        let verdict = self.servers.verify(connection.server, user.dn(), password).await?;
+        if verdict == Verdict::Accepted {
+            let login = (Arc::from(user.name), version);
+            self.passwords.lock().accept(attempt, login.clone());
+            return Ok(Some(login));
+        }
+        // The account may have been locked, unlocked or given this password during the bind.
+        let mut state = find().await.ok().flatten().map_or(user.password, |user| user.password);
+        state.changed = user.password.changed;
+        state.is_locked |= user.password.is_locked && state.failures == 0;
+        self.passwords.lock().reject(attempt, verdict, state, Instant::now());
+        Ok(None)
     }
 
     /// The membership of a user, which stays current for as long as it is referenced. If the directory fails, an earlier result is used
@@ -129,18 +250,20 @@ impl Directory {
     /// The user's groups are unknown. The membership that comes with the error becomes known when the directory answers again.
     #[boxed]
     pub async fn membership(&self, name: &str) -> Result<Arc<Membership>, (LdapError, Arc<Membership>)> {
-        let known = |max_age| {
-            let users = self.users.lock();
-            let user = users.get(name).filter(|user| user.read_at.elapsed() < max_age)?;
-            (*user.membership.get() != AccountState::Unknown).then(|| Arc::clone(&user.membership))
-        };
-        if let Some(membership) = known(REFRESH) {
-            return Ok(membership);
+        let is_known = |user: &KnownUser| *user.membership.get() != AccountState::Unknown;
+        if let Some(user) =
+            self.users.lock().get(name).filter(|user| user.read_at.elapsed() < REFRESH && is_known(user))
+        {
+            return Ok(Arc::clone(&user.membership));
         }
         self.read(name).await.or_else(|error| {
-            let disabled = || known(Duration::MAX).filter(|it| *it.get() == AccountState::Disabled);
-            let last = known(self.max_age).or_else(disabled);
-            last.ok_or_else(|| (error, self.record(name, AccountState::Unknown, Instant::now())))
+            let mut users = self.users.lock();
+            let user = users.entry(name.into()).or_insert_with(|| KnownUser::new(Instant::now()));
+            if is_known(user) && user.is_current(self.options.max_age) {
+                return Ok(Arc::clone(&user.membership));
+            }
+            user.membership.set(AccountState::Unknown);
+            Err((error, Arc::clone(&user.membership)))
         })
     }
 
@@ -150,21 +273,30 @@ impl Directory {
     /// The directory has failed.
     #[boxed]
     pub async fn read(&self, name: &str) -> Result<Arc<Membership>, LdapError> {
-        let began = Instant::now();
-        let state = self.schema.read(&self.servers, name, self.clock.wall_ms()).await?;
-        Ok(self.record(name, state, began))
+        let read = |connection: Arc<Connection>| async move {
+            let began = Instant::now();
+            self.record(name, self.schema.read(&connection, name, self.servers.now()).await?, began)
+        };
+        self.servers.query(read).await
     }
 
-    fn record(&self, name: &str, state: AccountState, read_at: Instant) -> Arc<Membership> {
+    fn record(&self, name: &str, reading: Reading, read_at: Instant) -> Result<Arc<Membership>, LdapError> {
         let mut users = self.users.lock();
-        let user =
-            users.entry(name.into()).or_insert_with(|| KnownUser { membership: Arc::default(), read_at });
+        let user = users.entry(name.into()).or_insert_with(|| KnownUser::new(read_at));
+        let previous = user.membership.get();
         // A slow query must not replace the result of a later one.
-        if read_at >= user.read_at || *user.membership.get() == AccountState::Unknown {
+        if read_at >= user.read_at || *previous == AccountState::Unknown {
+            let state = user.history.admit(reading)?;
+            if let AccountState::Enabled(account) = &state
+                && !account.ambiguous.is_empty()
+                && !matches!(&*previous, AccountState::Enabled(old) if old.ambiguous == account.ambiguous)
+            {
+                warn!(user = ?name, groups = ?account.ambiguous, "several groups in the directory have the same name, which therefore matches only Deny ACLs; use their distinguished names in ACLs");
+            }
             user.read_at = read_at;
             user.membership.set(state);
         }
-        Arc::clone(&user.membership)
+        Ok(Arc::clone(&user.membership))
     }
 
     /// Keeps the memberships of connected users current. Runs until the future is dropped.
@@ -175,6 +307,11 @@ impl Directory {
                 futures::future::join(self.refresh(), sleep(REFRESH)).await;
             }
         };
+        let testing = async {
+            loop {
+                futures::future::join(self.test(), sleep(REFRESH)).await;
+            }
+        };
         // A slow directory must not delay the expiry of its results.
         let expiring = async {
             loop {
@@ -182,38 +319,52 @@ impl Directory {
                 self.expire();
             }
         };
-        futures::future::join(refreshing, expiring).await;
+        futures::future::join3(testing, refreshing, expiring).await;
+    }
+
+    async fn test(&self) {
+        let servers = Arc::clone(&self.servers);
+        let Ok(reloaded) = tokio::task::spawn_blocking(move || servers.reload()).await else { return };
+        let test = |connection: Arc<Connection>| async move {
+            self.schema.check(&connection, self.servers.now()).await.map(|()| None)
+        };
+        let mut health = self.servers.test(test).await;
+        match (&mut health, reloaded) {
+            (_, Ok(())) => {}
+            (Ok(problems), Err(file)) => problems.push(file.to_string()),
+            (Err(error), Err(file)) => *error = LdapError::Failed(format!("{file}; {error}")),
+        }
+        let previous = std::mem::replace(&mut *self.health.lock(), health.clone());
+        match health {
+            _ if previous.as_ref().ok() == health.as_ref().ok() => {}
+            Err(error) => {
+                warn!(%error, "the directory cannot be used; users are refused once their last known groups are older than ldap.cache.max.age.ms");
+            }
+            Ok(problems) if problems.is_empty() => info!("the directory can be used again"),
+            Ok(problems) => {
+                warn!(problems = problems.join("; "), "the directory can be used, but needs attention");
+            }
+        }
     }
 
     async fn refresh(&self) {
-        let checked = self.schema.check(&self.servers, self.clock.wall_ms()).await;
-        match (self.is_available.swap(checked.is_ok(), Ordering::Relaxed), &checked) {
-            (true, Err(error)) => {
-                warn!(%error, "the directory cannot be used; users are refused once their last known groups are older than ldap.cache.max.age.ms");
-            }
-            (false, Ok(())) => info!("the directory can be used again"),
-            _ => {}
-        }
         let is_connected = |(_, user): &(_, &KnownUser)| Arc::strong_count(&user.membership) > 1;
         let names: Vec<_> =
             self.users.lock().iter().filter(is_connected).map(|(name, _)| Arc::clone(name)).collect();
         let reads: Vec<_> = names.iter().map(|name| self.read(name)).collect();
         let results: Vec<_> = stream::iter(reads).buffer_unordered(IN_FLIGHT).collect().await;
-        if let (Ok(()), Some(error)) = (checked, results.into_iter().find_map(Result::err)) {
+        if let Some(error) = results.into_iter().find_map(Result::err).filter(|_| self.is_available()) {
             warn!(%error, "could not read the groups of a user from the directory");
         }
     }
 
     fn expire(&self) {
-        self.passwords.lock().expire(self.max_age);
         self.users.lock().retain(|_, user| {
-            // An outage must not enable an account again.
-            let is_recent =
-                user.read_at.elapsed() < self.max_age || *user.membership.get() == AccountState::Disabled;
-            if !is_recent {
+            let is_recent = user.is_current(self.options.max_age);
+            if !is_recent && *user.membership.get() != AccountState::Unknown {
                 user.membership.set(AccountState::Unknown);
             }
-            is_recent || Arc::strong_count(&user.membership) > 1
+            is_recent || user.history.had_account || Arc::strong_count(&user.membership) > 1
         });
     }
 }

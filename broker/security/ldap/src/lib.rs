@@ -8,10 +8,14 @@
 //! The authorizer answers from memory, so a user's groups are resolved at the login. This crate does not know requests or ACLs.
 
 mod account;
+mod connection;
 mod directory;
+mod entry;
+mod history;
 mod options;
 mod passwords;
 mod servers;
+mod service_password;
 
 pub use directory::Directory;
 pub use options::LdapOptions;

@@ -2,6 +2,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use aquifer_options::{Kind, Secret, options, ours};
+use aquifer_sasl::fold_group;
 
 options! {
     /// The directory that has the users and their groups.
@@ -16,13 +17,25 @@ options! {
         pub bind_dn: Option<String> = ours("ldap.bind.dn", Kind::Text),
         /// The password of the service account.
         pub bind_password: Option<Secret> = ours("ldap.bind.password", Kind::Secret),
+        /// A file with the password of the service account, instead of `ldap.bind.password`. A change applies within 15 s.
+        pub bind_password_file: Option<PathBuf> = ours("ldap.bind.password.file", Kind::Text),
         /// The subtree that contains the users.
         pub user_base: Option<String> = ours("ldap.user.base.dn", Kind::Text),
         /// The subtree that contains the groups, including those through which a membership is nested. Default: `ldap.user.base.dn`.
         pub group_base: Option<String> = ours("ldap.group.base.dn", Kind::Text),
         /// The attribute with a user's name. Default: `uid`, or `sAMAccountName` in Active Directory.
         pub name_attribute: Option<String> = ours("ldap.user.name.attribute", Kind::Text),
-        /// PEM file with the CAs of the directory's servers. By default, the CAs of the operating system are trusted.
+        /// An LDAP filter that an account must match to log in with its directory password, such as
+        /// `(memberOf=cn=kafka,ou=groups,dc=example,dc=org)`. By default, every enabled account can log in.
+        pub login_filter: Option<String> = ours("ldap.login.filter", Kind::Text),
+        /// Whether a user without an account in the directory is refused, with every mechanism. The users that `ldap.local.users` or
+        /// `super.users` lists by name need no account.
+        pub is_account_required: bool = ours("ldap.account.required", Kind::Bool).default("false"),
+        /// Users that are unrelated to the directory, separated by semicolons, such as `User:connect;User:CN=app,O=Example`. They
+        /// have no directory groups and work during an outage, and an account with the same name cannot log in with its password.
+        pub local_users: Option<String> = ours("ldap.local.users", Kind::Text),
+        /// PEM file with the CAs of the directory's servers. A change applies within 15 s. By default, the CAs of the operating
+        /// system are trusted.
         pub truststore: Option<PathBuf> = ours("ldap.ssl.truststore.location", Kind::Text),
         /// How long a user's last known groups and password remain in use while the directory is unavailable. The user is refused
         /// afterwards.
@@ -37,6 +50,21 @@ impl LdapOptions {
         !self.urls.is_empty()
     }
 
+    /// Whether `ldap.local.users` lists a user.
+    pub fn is_local(&self, name: &str) -> bool {
+        self.local_principals().any(|principal| principal.strip_prefix("User:") == Some(name))
+    }
+
+    fn local_principals(&self) -> impl Iterator<Item = &str> {
+        self.local_users.iter().flat_map(|list| list.split(';')).map(str::trim).filter(|it| !it.is_empty())
+    }
+
+    /// The domain or organization that contains the subtree of the users, [folded](fold_group).
+    pub(crate) fn domain(&self) -> String {
+        let base = format!(",{}", fold_group(self.user_base.as_deref().unwrap_or_default()));
+        base[base.find(",dc=").or_else(|| base.find(",o=")).unwrap_or(0) + 1..].to_owned()
+    }
+
     /// The first option that is missing or invalid, and what is expected of it.
     pub fn invalid(&self) -> Option<(&'static str, &'static str)> {
         let is_url = |url: &String| {
@@ -47,6 +75,7 @@ impl LdapOptions {
         };
         let is_attribute =
             |name: &String| name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
+        let has_password = self.bind_password.as_ref().is_some_and(|password| !password.reveal().is_empty());
         let checks = [
             (
                 "ldap.url",
@@ -60,8 +89,24 @@ impl LdapOptions {
             ),
             (
                 "ldap.bind.password",
-                self.bind_password.as_ref().is_some_and(|password| !password.reveal().is_empty()),
-                "the password of the service account",
+                has_password || self.bind_password_file.is_some(),
+                "the password of the service account, unless ldap.bind.password.file is set",
+            ),
+            (
+                "ldap.bind.password.file",
+                !has_password || self.bind_password_file.is_none(),
+                "no value, because ldap.bind.password is set",
+            ),
+            (
+                "ldap.login.filter",
+                self.login_filter.iter().all(|filter| ldap3::parse_filter(filter).is_ok()),
+                "an LDAP filter such as (employeeType=staff)",
+            ),
+            (
+                "ldap.local.users",
+                self.local_principals()
+                    .all(|it| it.starts_with("User:") && it != "User:*" && it.matches("User:").count() == 1),
+                "principals such as User:connect, separated by semicolons",
             ),
             (
                 "ldap.user.base.dn",

@@ -1,39 +1,41 @@
-//! Connections to the directory's servers, always over TLS.
+//! Chooses among the directory's servers, and keeps the service account connected to each.
 
+use std::fs;
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use aquifer_tls::{RejectedCertificate, TlsOptions, https_client_config};
-use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, Scope, SearchEntry, SearchOptions};
+use aquifer_options::Secret;
+use aquifer_runtime::Clock;
+use aquifer_tls::{TlsOptions, https_client_config};
+use ldap3::{Scope, ldap_escape};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::LdapOptions;
+use crate::connection::{Connection, Verdict, for_directory};
+use crate::entry::PasswordState;
+use crate::service_password::{REMEDY, ServicePassword};
 
-/// The time limit of a connection attempt and of an operation.
-const LIMIT: Duration = Duration::from_secs(4);
-/// After all servers have failed, requests fail immediately for this long.
+/// After a server was unreachable, connections to it fail immediately for this long.
 const PAUSE: Duration = Duration::from_secs(2);
-const PORT_REMEDY: &str =
-    "check that the server runs, and that the port suits the scheme: 636 for ldaps://, or 389 for ldap://";
-/// Result codes of RFC 4511.
-const SIZE_LIMIT_EXCEEDED: u32 = 4;
-/// 389 Directory Server returns this for a locked account.
-const CONSTRAINT_VIOLATION: u32 = 19;
-const NO_SUCH_OBJECT: u32 = 32;
-const INVALID_CREDENTIALS: u32 = 49;
+/// A server that has failed is tried after the others for this long, in which it can catch up with them.
+const PROBATION: Duration = Duration::from_secs(300);
 
 /// Why the directory gave no answer.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LdapError {
-    /// The truststore is unusable.
+    /// The truststore or the password file is unusable.
     #[error("cannot use {0}")]
-    Truststore(String),
-    /// No server accepts the service account's connection. The text has the reason of each.
+    File(String),
+    /// All servers have failed. The text has the reason of each.
     #[error("no server of ldap.url can be used: {0}")]
     Unavailable(String),
-    /// A server has failed an operation.
+    /// A server has not responded.
+    #[error("{0}")]
+    Unreachable(String),
+    /// A server's response is an error, or cannot be used.
     #[error("{0}")]
     Failed(String),
 }
@@ -41,180 +43,227 @@ pub enum LdapError {
 #[derive(Debug)]
 pub(crate) struct Servers {
     options: LdapOptions,
-    tls: Arc<ClientConfig>,
-    state: Mutex<State>,
-    /// Held while the service account connects.
-    connecting: tokio::sync::Mutex<()>,
+    clock: Clock,
+    tls: Mutex<Arc<ClientConfig>>,
+    password: Mutex<ServicePassword>,
+    /// Held during a bind of the service account, so that a wrong password reaches only one server.
+    binding: tokio::sync::Mutex<()>,
+    servers: Vec<Server>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    /// The service account's connection, which concurrent searches share.
-    connection: Option<Ldap>,
-    /// The position of the server that is tried first.
-    preferred: usize,
-    failure: Option<(Instant, LdapError)>,
+struct Server {
+    session: Mutex<Option<Session>>,
+    failure: Mutex<Option<(Instant, LdapError)>>,
+    connecting: tokio::sync::Mutex<()>,
+}
+
+/// A connection of the service account. It stays usable after a change of the password.
+#[derive(Clone, Debug)]
+struct Session {
+    connection: Arc<Connection>,
+    generation: u64,
+    bound_at: i64,
+    password_changed: Option<i64>,
 }
 
 impl Servers {
-    /// Reads the truststore. Blocks.
-    pub(crate) fn new(options: &LdapOptions) -> Result<Self, LdapError> {
-        let trust = TlsOptions {
-            truststore: options.truststore.clone(),
-            truststore_type: "PEM".to_owned(),
-            ..TlsOptions::default()
+    /// Reads the truststore and the password. Blocks.
+    pub(crate) fn new(options: &LdapOptions, clock: Clock) -> Result<Self, LdapError> {
+        let servers = Self {
+            options: options.clone(),
+            clock,
+            tls: Mutex::new(read_truststore(options)?),
+            password: Mutex::default(),
+            binding: tokio::sync::Mutex::default(),
+            servers: options.urls.iter().map(|_| Server::default()).collect(),
         };
-        let tls =
-            https_client_config(&trust).map_err(|error| LdapError::Truststore(for_directory(&error)))?;
-        let (state, connecting) = (Mutex::default(), tokio::sync::Mutex::default());
-        Ok(Self { options: options.clone(), tls: Arc::new(tls), state, connecting })
+        servers.load_password()?;
+        Ok(servers)
     }
 
-    /// The entries of a subtree that match a filter. Referrals are not followed. A result that the server has truncated is an error,
-    /// unless it has the `most` entries that were requested.
-    pub(crate) async fn search(
-        &self,
-        base: &str,
-        filter: &str,
-        attributes: &[&str],
-        most: Option<i32>,
-    ) -> Result<Vec<SearchEntry>, LdapError> {
-        let mut retried = false;
-        loop {
-            let mut ldap = self.connection().await?;
-            ldap.with_search_options(SearchOptions::new().sizelimit(most.unwrap_or(0)));
-            let reason = match timeout(LIMIT, ldap.search(base, Scope::Subtree, filter, attributes)).await {
-                Ok(Ok(ldap3::SearchResult(entries, result))) => {
-                    let is_full = result.rc == SIZE_LIMIT_EXCEEDED
-                        && most.is_some_and(|most| entries.len() >= most as usize);
-                    if result.rc == 0 || is_full {
-                        return Ok(entries.into_iter().map(SearchEntry::construct).collect());
-                    }
-                    return Err(LdapError::Failed(match result.rc {
-                        NO_SUCH_OBJECT => format!(
-                            "'{base}' does not exist or is hidden; check ldap.user.base.dn and ldap.group.base.dn"
-                        ),
-                        _ => format!("the search below '{base}' failed: {result}"),
-                    }));
-                }
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("no response within {LIMIT:?}"),
+    /// Reads the files again. An unusable file leaves its previous content in use. Blocks.
+    pub(crate) fn reload(&self) -> Result<(), LdapError> {
+        let loaded = self.load_password();
+        if self.options.truststore.is_some() {
+            *self.tls.lock() = read_truststore(&self.options)?;
+        }
+        loaded
+    }
+
+    fn load_password(&self) -> Result<(), LdapError> {
+        if let Some(path) = &self.options.bind_password_file {
+            let (password, written) = read_password(path).map_err(|error| {
+                LdapError::File(format!("ldap.bind.password.file {}: {error}", path.display()))
+            })?;
+            self.password.lock().load(password, Some(written));
+        } else if let Some(password) = &self.options.bind_password {
+            self.password.lock().load(password.clone(), None);
+        }
+        Ok(())
+    }
+
+    /// The Unix time in seconds.
+    pub(crate) fn now(&self) -> i64 {
+        self.clock.wall_ms() / 1_000
+    }
+
+    /// Runs a query on one server after the other, until it succeeds.
+    pub(crate) async fn query<T, F>(&self, query: impl Fn(Arc<Connection>) -> F) -> Result<T, LdapError>
+    where
+        F: Future<Output = Result<T, LdapError>>,
+    {
+        let (mut order, mut reasons) = (Vec::from_iter(0..self.servers.len()), Vec::new());
+        order.sort_by_cached_key(|at| {
+            self.servers[*at].failure.lock().as_ref().map(|(at, _)| *at).filter(|at| at.elapsed() < PROBATION)
+        });
+        for at in order {
+            let error = match self.session(at).await {
+                Ok(session) => match Box::pin(query(session.connection)).await {
+                    Ok(result) => return Ok(result),
+                    Err(error @ LdapError::Unreachable(_)) => self.failed(at, error),
+                    // The error may concern only one entry, so the periodic test judges the server.
+                    Err(error) => error,
+                },
+                Err(error) => error,
             };
-            // Servers close idle connections, so the first failure says little.
-            self.disconnect();
-            if std::mem::replace(&mut retried, true) {
-                return Err(self.failed(format!("the search below '{base}' failed: {reason}")));
-            }
+            reasons.push(format!("{}: {error}", self.options.urls[at]));
         }
+        Err(LdapError::Unavailable(reasons.join("; ")))
     }
 
-    /// Whether the directory accepts a password. The bind has a connection of its own, because it changes the connection's identity.
-    pub(crate) async fn accepts(&self, dn: &str, password: &str) -> Result<bool, LdapError> {
-        // RFC 4513 makes this an unauthenticated bind, which many servers accept.
-        if password.is_empty() {
-            return Ok(false);
+    /// Runs a test, which may return a warning, on every server. Returns the warnings and the failures, unless all servers fail.
+    pub(crate) async fn test<F>(&self, test: impl Fn(Arc<Connection>) -> F) -> Result<Vec<String>, LdapError>
+    where
+        F: Future<Output = Result<Option<String>, LdapError>>,
+    {
+        let (mut is_usable, mut problems) = (false, Vec::new());
+        for (at, url) in self.options.urls.iter().enumerate() {
+            let tested = async {
+                let session = self.session(at).await?;
+                let warning =
+                    test(Arc::clone(&session.connection)).await.map_err(|error| self.failed(at, error))?;
+                is_usable = true;
+                self.follow_rotation(&session).await.map(|()| warning)
+            };
+            let problem = Box::pin(tested).await.unwrap_or_else(|error| Some(error.to_string()));
+            problems.extend(problem.map(|problem| format!("{url}: {problem}")));
         }
-        let url = &self.options.urls[self.state.lock().preferred];
-        match self.bind(url, dn, password).await {
-            Ok(Ok(mut ldap)) => {
-                drop(timeout(LIMIT, ldap.unbind()).await);
-                Ok(true)
-            }
-            Ok(Err(result)) if matches!(result.rc, INVALID_CREDENTIALS | CONSTRAINT_VIOLATION) => Ok(false),
-            Ok(Err(result)) => Err(LdapError::Failed(format!("{url} could not check a password: {result}"))),
-            Err(reason) => {
-                self.disconnect();
-                Err(LdapError::Unavailable(format!("{url}: {reason}")))
-            }
-        }
+        if is_usable { Ok(problems) } else { Err(LdapError::Unavailable(problems.join("; "))) }
     }
 
-    /// Connects the service account to one server.
-    pub(crate) async fn connect(&self, url: &str) -> Result<Ldap, String> {
-        let LdapOptions { bind_dn, bind_password, .. } = &self.options;
-        let password = bind_password.as_ref().map_or("", |password| password.reveal());
-        match self.bind(url, bind_dn.as_deref().unwrap_or_default(), password).await {
-            Ok(Ok(ldap)) => Ok(ldap),
-            Ok(Err(result)) => Err(format!(
-                "{url} rejects the service account; check ldap.bind.dn and ldap.bind.password: {result}"
-            )),
-            Err(reason) => Err(format!("{url}: {reason}")),
-        }
+    /// Checks a user's password. The bind has a connection of its own, because it changes the connection's identity.
+    pub(crate) async fn verify(&self, server: usize, dn: &str, password: &str) -> Result<Verdict, LdapError> {
+        let connection = self.open(server).await?;
+        let (verdict, _) = connection.bind(dn, password).await?;
+        connection.close().await;
+        Ok(verdict)
     }
 
-    /// The inner error is the server's rejection.
-    async fn bind(
-        &self,
-        url: &str,
-        dn: &str,
-        password: &str,
-    ) -> Result<Result<Ldap, ldap3::LdapResult>, String> {
-        let binding = async {
-            let settings = LdapConnSettings::new().set_config(Arc::clone(&self.tls)).set_starttls(true);
-            let (connection, mut ldap) = LdapConnAsync::with_settings(settings, url).await?;
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "the task ends when the connection's last handle is dropped"
-            )]
-            tokio::spawn(connection.drive());
-            let result = ldap.simple_bind(dn, password).await?;
-            Ok::<_, ldap3::LdapError>(if result.rc == 0 { Ok(ldap) } else { Err(result) })
+    /// Notices a new password of the service account without a failed bind, and binds again once the node has that password.
+    async fn follow_rotation(&self, session: &Session) -> Result<(), LdapError> {
+        let (state, at) = (self.own_password(&session.connection).await?, session.connection.server);
+        // A domain controller accepts a new password before replication has brought it the time of the change.
+        if state.changed == session.password_changed || state.changed < Some(session.bound_at) {
+            self.password.lock().confirm(session.generation, at);
+            return Ok(());
+        }
+        self.password.lock().outdate(session.generation);
+        self.password_for(at)?;
+        if !state.tolerates_failure() {
+            return Err(LdapError::Failed(format!(
+                "the service account's new password is untested, because the account has recent failed logins; {REMEDY}"
+            )));
+        }
+        self.connect(at).await.map(drop)
+    }
+
+    async fn own_password(&self, connection: &Connection) -> Result<PasswordState, LdapError> {
+        let (name, attributes) =
+            (self.options.bind_dn.as_deref().unwrap_or_default(), PasswordState::attributes());
+        let found = if name.contains('=') {
+            connection.find((name, Scope::Base), "(objectClass=*)", &attributes).await
+        } else {
+            // Active Directory also accepts `name@domain` and `DOMAIN\name`.
+            let short = name.rsplit('\\').next().and_then(|name| name.split('@').next()).unwrap_or(name);
+            let filter = format!(
+                "(|(userPrincipalName={})(sAMAccountName={}))",
+                ldap_escape(name),
+                ldap_escape(short)
+            );
+            connection.find((&self.options.domain(), Scope::Subtree), &filter, &attributes).await
         };
-        let bound = timeout(LIMIT, Box::pin(binding)).await;
-        bound
-            .map_err(|_| format!("no response within {LIMIT:?}; {PORT_REMEDY}"))?
-            .map_err(|error| described(&error))
-    }
-
-    async fn connection(&self) -> Result<Ldap, LdapError> {
-        let _connecting = self.connecting.lock().await;
-        let first = {
-            let state = self.state.lock();
-            match (&state.connection, &state.failure) {
-                (Some(ldap), _) => return Ok(ldap.clone()),
-                (None, Some((at, error))) if at.elapsed() < PAUSE => return Err(error.clone()),
-                (None, _) => state.preferred,
-            }
-        };
-        let (urls, mut reasons) = (&self.options.urls, Vec::new());
-        for at in (first..urls.len()).chain(0..first) {
-            match self.connect(&urls[at]).await {
-                Ok(ldap) => {
-                    *self.state.lock() =
-                        State { connection: Some(ldap.clone()), preferred: at, failure: None };
-                    return Ok(ldap);
-                }
-                Err(reason) => reasons.push(reason),
-            }
-        }
-        Err(self.failed(reasons.join("; ")))
-    }
-
-    /// Drops the connection. The next one tries another server first.
-    fn disconnect(&self) {
-        let mut state = self.state.lock();
-        if state.connection.take().is_some() {
-            state.preferred = (state.preferred + 1) % self.options.urls.len();
+        match found.as_deref() {
+            Ok([entry]) => Ok(PasswordState::of(entry, self.now())),
+            // The account need not be able to read its own entry.
+            Ok(_) | Err(LdapError::Failed(_)) => Ok(PasswordState::default()),
+            Err(error) => Err(error.clone()),
         }
     }
 
-    fn failed(&self, reason: String) -> LdapError {
-        let error = LdapError::Unavailable(reason);
-        self.state.lock().failure = Some((Instant::now(), error.clone()));
+    async fn session(&self, at: usize) -> Result<Session, LdapError> {
+        let server = &self.servers[at];
+        let _connecting = server.connecting.lock().await;
+        if let Some(session) = server.session.lock().clone().filter(|session| session.connection.is_open()) {
+            return Ok(session);
+        }
+        if let Some((_, error)) = server.failure.lock().clone().filter(|(at, _)| at.elapsed() < PAUSE) {
+            return Err(error);
+        }
+        self.password_for(at)?;
+        Box::pin(self.connect(at)).await.map_err(|error| self.failed(at, error))
+    }
+
+    async fn connect(&self, at: usize) -> Result<Session, LdapError> {
+        let connection = self.open(at).await?;
+        let binding = self.binding.lock().await;
+        let ((password, generation), bound_at) = (self.password_for(at)?, self.now());
+        let name = self.options.bind_dn.as_deref().unwrap_or_default();
+        let (verdict, result) = connection.bind(name, password.reveal()).await?;
+        // The directory counts no failure for an account that is barred, so that bind may be repeated.
+        if verdict == Verdict::Wrong {
+            self.password.lock().reject(generation, at, Instant::now());
+        }
+        if verdict != Verdict::Accepted {
+            return Err(LdapError::Failed(format!("it rejects the service account: {result}; {REMEDY}")));
+        }
+        self.password.lock().confirm(generation, at);
+        drop(binding);
+        let password_changed = self.own_password(&connection).await?.changed;
+        let session = Session { connection: Arc::new(connection), generation, bound_at, password_changed };
+        *self.servers[at].session.lock() = Some(session.clone());
+        Ok(session)
+    }
+
+    async fn open(&self, at: usize) -> Result<Connection, LdapError> {
+        let tls = Arc::clone(&self.tls.lock());
+        Connection::open(at, &self.options.urls[at], tls).await
+    }
+
+    fn password_for(&self, at: usize) -> Result<(Secret, u64), LdapError> {
+        let password = self.password.lock().for_server(at, Instant::now());
+        password.map_err(|reason| LdapError::Failed(format!("{reason}; {REMEDY}")))
+    }
+
+    fn failed(&self, at: usize, error: LdapError) -> LdapError {
+        *self.servers[at].failure.lock() = Some((Instant::now(), error.clone()));
         error
     }
 }
 
-/// A failure to connect, with its remedy.
-fn described(error: &ldap3::LdapError) -> String {
-    let ldap3::LdapError::Io { source } = error else { return error.to_string() };
-    match RejectedCertificate::of(source) {
-        Some(rejected) => for_directory(rejected),
-        None => format!("{source}; {PORT_REMEDY}"),
-    }
+fn read_truststore(options: &LdapOptions) -> Result<Arc<ClientConfig>, LdapError> {
+    let trust = TlsOptions {
+        truststore: options.truststore.clone(),
+        truststore_type: "PEM".to_owned(),
+        ..TlsOptions::default()
+    };
+    https_client_config(&trust).map(Arc::new).map_err(|error| LdapError::File(for_directory(&error)))
 }
 
-/// A message about TLS, with the name of the directory's option.
-fn for_directory(message: &impl ToString) -> String {
-    message.to_string().replace("ssl.truststore.", "ldap.ssl.truststore.")
+fn read_password(path: &Path) -> std::io::Result<(Secret, SystemTime)> {
+    let written = fs::metadata(path)?.modified()?;
+    match fs::read_to_string(path)?.trim_end_matches(['\r', '\n']) {
+        "" => Err(std::io::Error::other("the file is empty")),
+        password => Ok((Secret::new(password), written)),
+    }
 }

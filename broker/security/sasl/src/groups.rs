@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
+use crate::fold_group;
+
 /// What the directory last said about a user. It is shared by all connections of that user, so that a change applies to them at once.
 #[derive(Debug, Default)]
 pub struct Membership(RwLock<Arc<AccountState>>);
@@ -17,13 +19,15 @@ pub enum AccountState {
     Unknown,
     /// The directory has no such user.
     Absent,
+    /// The directory had such a user earlier.
+    Removed,
     /// The account is disabled or has expired.
     Disabled,
     /// The account can be used.
     Enabled(Account),
 }
 
-/// An enabled account. The names of its groups are [folded](fold_case).
+/// An enabled account. The names of its groups are [folded](fold_group).
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Account {
     /// The user name as the directory spells it.
@@ -32,6 +36,17 @@ pub struct Account {
     pub groups: BTreeSet<String>,
     /// The short names that other groups have too. They match only Deny ACLs.
     pub ambiguous: BTreeSet<String>,
+    /// `None` if the account may not log in with its password.
+    pub password: Option<PasswordVersion>,
+}
+
+/// Changes whenever the directory stops accepting a password of an account.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PasswordVersion {
+    /// The Unix time in seconds at which the password was set, if the directory records it.
+    pub changed: Option<i64>,
+    /// Whether the directory may still accept the previous password.
+    pub accepts_previous: bool,
 }
 
 /// Why an authenticated user has no access.
@@ -40,9 +55,17 @@ pub enum Refusal {
     /// See [`AccountState::Disabled`].
     #[error("the user's account in the directory is disabled or has expired")]
     Disabled,
-    /// The account existed at the login.
-    #[error("the user's account was deleted from the directory")]
+    /// The account existed earlier.
+    #[error("the user's account was deleted from the directory, or moved out of ldap.user.base.dn")]
     Deleted,
+    /// The user needs an account.
+    #[error("the user has no account in the directory, and is not in ldap.local.users")]
+    NoAccount,
+    /// The user has logged in with a password of the directory, and must do so again.
+    #[error(
+        "the user's password in the directory has changed, or ldap.login.filter no longer matches the account"
+    )]
+    PasswordChanged,
     /// See [`AccountState::Unknown`].
     #[error(
         "the user's groups are unknown, because the directory has been unavailable for ldap.cache.max.age.ms"
@@ -60,7 +83,7 @@ pub struct GroupName {
 impl GroupName {
     /// `None` for a principal of another type.
     pub fn of(principal: &str) -> Option<Self> {
-        principal.strip_prefix("Group:").map(|name| Self { exact: name.to_owned(), folded: fold_case(name) })
+        principal.strip_prefix("Group:").map(|name| Self { exact: name.to_owned(), folded: fold_group(name) })
     }
 }
 

@@ -10,6 +10,7 @@
 //! sockets, requests, ACLs or where credentials are stored.
 
 mod browser;
+mod distinguished_name;
 mod groups;
 mod jaas;
 mod java_regex;
@@ -24,7 +25,8 @@ mod tls_names;
 mod tokens;
 
 pub use browser::{browser_address, console_client_id};
-pub use groups::{Account, AccountState, GroupName, Membership, Refusal, fold_case};
+pub use distinguished_name::fold_group;
+pub use groups::{Account, AccountState, GroupName, Membership, PasswordVersion, Refusal, fold_case};
 pub use jaas::{JaasError, LoginModule, parse_jaas};
 pub use kerberos_names::KerberosNames;
 pub use mechanism::{Identity, Mechanism, Negotiation, Preparation, Proof, SaslError, Step};

@@ -3,7 +3,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use crate::{AccountState, GroupName, Membership, Refusal};
+use crate::{AccountState, GroupName, Membership, PasswordVersion, Refusal};
 
 /// The user that a connection acts as. Displayed as in Kafka: `User:alice`. Principals with the same name are equal, whatever their groups.
 #[derive(Clone, Debug)]
@@ -12,12 +12,14 @@ pub struct Principal {
     /// The groups in the token with which the user has logged in.
     claimed_groups: Option<Arc<BTreeSet<String>>>,
     directory: Option<InDirectory>,
+    /// The directory password with which the user has logged in.
+    password: Option<PasswordVersion>,
 }
 
 #[derive(Clone, Debug)]
 struct InDirectory {
     membership: Arc<Membership>,
-    had_account: bool,
+    needs_account: bool,
     /// Whether the user keeps its access while the directory is unavailable.
     outlasts_outage: bool,
 }
@@ -25,7 +27,7 @@ struct InDirectory {
 impl Principal {
     /// The user of that name.
     pub fn user(name: impl Into<Arc<str>>) -> Self {
-        Self { name: name.into(), claimed_groups: None, directory: None }
+        Self { name: name.into(), claimed_groups: None, directory: None, password: None }
     }
 
     /// The principal of unauthenticated clients.
@@ -53,28 +55,36 @@ impl Principal {
     /// user's Deny ACLs.
     #[must_use]
     pub fn in_directory(self, membership: Arc<Membership>, outlasts_outage: bool) -> Self {
-        let (name, had_account) = match &*membership.get() {
+        let (name, needs_account) = match &*membership.get() {
             AccountState::Enabled(account) => (account.name.as_str().into(), true),
             _ => (self.name, false),
         };
-        Self { name, directory: Some(InDirectory { membership, had_account, outlasts_outage }), ..self }
+        Self { name, directory: Some(InDirectory { membership, needs_account, outlasts_outage }), ..self }
     }
 
     /// The same user, who has access only for as long as the directory has its account.
     #[must_use]
     pub fn needing_account(mut self) -> Self {
-        self.directory.iter_mut().for_each(|directory| directory.had_account = true);
+        self.directory.iter_mut().for_each(|directory| directory.needs_account = true);
         self
+    }
+
+    /// The same user, who has access only for as long as this password is valid in the directory.
+    #[must_use]
+    pub fn with_password(self, version: PasswordVersion) -> Self {
+        Self { password: Some(version), ..self }
     }
 
     /// Why the directory currently rules out all access of this user.
     pub fn refusal(&self) -> Option<Refusal> {
         let directory = self.directory.as_ref()?;
-        match *directory.membership.get() {
+        match &*directory.membership.get() {
             AccountState::Disabled => Some(Refusal::Disabled),
-            AccountState::Absent => directory.had_account.then_some(Refusal::Deleted),
+            AccountState::Absent => directory.needs_account.then_some(Refusal::NoAccount),
+            AccountState::Removed => Some(Refusal::Deleted),
             AccountState::Unknown => (!directory.outlasts_outage).then_some(Refusal::Unknown),
-            AccountState::Enabled(_) => None,
+            AccountState::Enabled(account) => (self.password.is_some() && self.password != account.password)
+                .then_some(Refusal::PasswordChanged),
         }
     }
 
@@ -93,7 +103,7 @@ impl Principal {
                 AccountState::Enabled(account) => {
                     account.groups.contains(&group.folded) || account.ambiguous.contains(&group.folded)
                 }
-                AccountState::Unknown | AccountState::Disabled => true,
+                AccountState::Unknown | AccountState::Disabled | AccountState::Removed => true,
                 AccountState::Absent => false,
             })
     }

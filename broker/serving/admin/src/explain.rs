@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-use aquifer_access::{DecisionBasis, Requester, Resource};
+use aquifer_access::{Authorizer as _, DecisionBasis, Requester, Resource};
 use aquifer_sasl::{AccountState, Principal};
 use serde::{Deserialize, Serialize};
 
 use super::access::described;
 use super::open_broker::ServingBroker;
+
+/// The number of principals that one request can look up in the directory.
+pub const MAX_PRINCIPALS: usize = 100;
 
 /// The body of a request for an explanation.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -42,7 +45,7 @@ pub enum ExplainedResource {
 pub struct Explanation {
     /// The principal, as the directory spells it.
     pub principal: String,
-    /// `enabled`, `disabled` or `absent`; `None` without a directory.
+    /// `enabled`, `disabled`, `absent`, or `local` for a user in `ldap.local.users`; `None` without a directory.
     pub account: Option<String>,
     /// The user's groups.
     pub groups: BTreeSet<String>,
@@ -70,7 +73,14 @@ pub(super) async fn explain(broker: &ServingBroker, request: ExplainRequest) -> 
         .ok_or("the broker has no authorizer (authorizer.class.name), so every client may do everything")?;
     let mut principal = Principal::user(user).claiming(claimed_groups.clone());
     let (mut account, mut groups, mut ambiguous_groups) = (None, claimed_groups, BTreeSet::new());
-    if let Some(directory) = &broker.directory {
+    if broker.directory.as_ref().is_some_and(|directory| directory.options().is_local(principal.name())) {
+        account = Some("local".to_owned());
+    } else if let Some(directory) = &broker.directory {
+        let by_name =
+            Requester { principal: &Principal::user(principal.name()), host: Ipv4Addr::UNSPECIFIED.into() };
+        let needs_account = directory.options().is_account_required
+            && principal != Principal::anonymous()
+            && !authorizer.is_unlimited(by_name);
         let membership = directory.read(principal.name()).await;
         let membership =
             membership.map_err(|error| format!("cannot read the groups of {principal}: {error}"))?;
@@ -81,9 +91,12 @@ pub(super) async fn explain(broker: &ServingBroker, request: ExplainRequest) -> 
                 "enabled".to_owned()
             }
             AccountState::Disabled => "disabled".to_owned(),
-            AccountState::Absent | AccountState::Unknown => "absent".to_owned(),
+            AccountState::Absent | AccountState::Removed | AccountState::Unknown => "absent".to_owned(),
         });
         principal = principal.in_directory(membership, false);
+        if needs_account {
+            principal = principal.needing_account();
+        }
     }
     let resource = match &resource {
         ExplainedResource::Cluster => Resource::Cluster,
@@ -107,4 +120,24 @@ pub(super) async fn explain(broker: &ServingBroker, request: ExplainRequest) -> 
     };
     let decisions = resource.operations().iter().map(decide).collect();
     Ok(Explanation { principal: principal.to_string(), account, groups, ambiguous_groups, decisions })
+}
+
+/// The warnings about principals that cannot match as intended. `None` without a directory.
+pub(super) async fn principals(
+    broker: &ServingBroker,
+    principals: BTreeSet<String>,
+) -> Result<Option<Vec<String>>, String> {
+    let Some(directory) = &broker.directory else { return Ok(None) };
+    if principals.len() > MAX_PRINCIPALS {
+        return Err(format!("one request can check at most {MAX_PRINCIPALS} principals"));
+    }
+    let (image, mut warnings) = (broker.metadata.image(), Vec::new());
+    for principal in &principals {
+        let name = principal.strip_prefix("User:");
+        let has_scram = image.security().scram.keys().any(|(user, _)| Some(user.as_str()) == name);
+        warnings.extend(
+            directory.check_principal(principal, has_scram).await.map_err(|error| error.to_string())?,
+        );
+    }
+    Ok(Some(warnings))
 }

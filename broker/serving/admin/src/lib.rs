@@ -73,7 +73,7 @@ pub use self::client::{AdminClient, AdminError};
 pub use self::conditions::{ConditionsReport, serve_conditions};
 pub use self::deleted_topics::{DeletedTopicReport, PurgeRequest, UndeleteRequest};
 pub use self::erasure::StartedErasure;
-pub use self::explain::{Decision, ExplainRequest, ExplainedResource, Explanation};
+pub use self::explain::{Decision, ExplainRequest, ExplainedResource, Explanation, MAX_PRINCIPALS};
 pub use self::health::{Diagnostics, Health, RecentLog};
 pub use self::http::serve_connection;
 pub use self::jobs::JobState;
@@ -300,11 +300,17 @@ fn routes(
         let broker = explaining.get();
         async move { Reply::from(async { explain::explain(&*broker?, call.json()?).await }.await) }
     };
+    let resolving = broker.clone();
+    let principals = move |call: Call| {
+        let broker = resolving.get();
+        async move { Reply::from(async { explain::principals(&*broker?, call.json()?).await }.await) }
+    };
     let router = store_change::routes(links::routes(Router::default(), &broker), &broker, jobs, &audit);
     balance_relay::routes(deleted_topics::routes(router, &broker), &operations.balance)
         .route(Method::GET, "/v1/state", state)
         .route(Method::GET, "/v1/conditions", conditions)
         .route(Method::POST, "/v1/acls/explain", explain)
+        .route(Method::POST, "/v1/principals/explain", principals)
         .route(Method::GET, "/v1/legacy-clients", legacy_clients)
         .route(Method::POST, "/v1/access", access(false))
         .route(Method::POST, "/v1/access/preview", access(true))

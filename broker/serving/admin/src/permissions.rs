@@ -28,7 +28,7 @@ pub(super) fn required<'a>(method: &Method, path: &'a str) -> Option<Required<'a
             | ["balance", "plan"]
             | ["store" | "links", "progress"],
         )
-        | ("POST", ["acls", "explain"]) => (Describe, None),
+        | ("POST", ["acls" | "principals", "explain"]) => (Describe, None),
         // Logs and the results of jobs name any topic, group or user.
         ("GET", ["cluster", "bundle"] | ["nodes", _, "bundle"] | ["store", "jobs", _, "progress"])
         | (

@@ -60,12 +60,21 @@ pub fn check(settings: &Settings) -> Findings {
     findings
 }
 
-/// Tests the servers and the settings of the directory, which must be configured. Returns the failures of single servers.
+/// Tests the servers and the settings of the directory, which must be configured. Returns the warnings.
 ///
 /// # Errors
 /// The directory cannot be used.
 pub async fn check_directory(settings: &Settings) -> Result<Vec<String>, aquifer_ldap::LdapError> {
-    aquifer_ldap::Directory::new(&settings.ldap, aquifer_runtime::Clock::system())?.check().await
+    let directory = aquifer_ldap::Directory::new(&settings.ldap, aquifer_runtime::Clock::system())?;
+    let mut warnings = directory.check().await?;
+    for group in
+        settings.access.iter().flat_map(|access| &access.super_users).filter(|it| it.starts_with("Group:"))
+    {
+        warnings.extend(
+            directory.check_principal(group, false).await?.map(|warning| format!("super.users: {warning}")),
+        );
+    }
+    Ok(warnings)
 }
 
 /// Reads the JWKS of a listener, and returns its location or the failure. `None` if the listener does not offer OAUTHBEARER.

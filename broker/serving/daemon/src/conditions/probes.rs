@@ -37,7 +37,7 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
         found.extend(late_compactions(node, broker));
         found.extend(overdue_restore_point(broker, &image));
         found.extend(stopped_links(node, broker));
-        found.extend(unavailable_directory(node, broker));
+        found.extend(directory_problem(node, broker));
     }
     found.extend(degraded_brokers(&image));
     found.extend(offline_partitions(&image));
@@ -148,11 +148,17 @@ fn stopped_links(node: i32, broker: &BrokerLayers) -> impl Iterator<Item = Findi
     })
 }
 
-fn unavailable_directory(node: i32, broker: &BrokerLayers) -> Option<Finding> {
-    let message = "cannot use the LDAP directory, and refuses its users after ldap.cache.max.age.ms; run `aquifer \
-                   check` on the node's host for the cause";
-    (!broker.directory.as_ref()?.is_available())
-        .then(|| Condition::DIRECTORY_UNAVAILABLE.found_on(node, message))
+fn directory_problem(node: i32, broker: &BrokerLayers) -> Option<Finding> {
+    match broker.directory.as_ref()?.health() {
+        Ok(problems) if problems.is_empty() => None,
+        Ok(problems) => Some(Condition::DIRECTORY_DEGRADED.found_on(node, problems.join("; "))),
+        Err(error) => {
+            let message = format!(
+                "cannot use the LDAP directory, and refuses its users after ldap.cache.max.age.ms: {error}"
+            );
+            Some(Condition::DIRECTORY_UNAVAILABLE.found_on(node, message))
+        }
+    }
 }
 
 fn degraded_brokers(image: &Image) -> impl Iterator<Item = Finding> {

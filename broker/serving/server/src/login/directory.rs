@@ -42,6 +42,7 @@ pub(super) async fn log_in(
             || context.image().security().scram.keys().any(|(user, _)| user == name)
     };
     if sasl.plain.has(name)
+        || directory.options().is_local(name)
         || principal == Principal::anonymous()
         || (is_super_user(context, name) && is_local())
     {
@@ -55,7 +56,7 @@ pub(super) async fn log_in(
 ///
 /// # Errors
 /// The account is disabled, or the groups are unknown. A super user needs no groups unless its password is in the directory,
-/// and a local one is never looked up.
+/// and a local one is never looked up. Neither are the users in `ldap.local.users`.
 pub(super) async fn with_groups(
     context: &Context,
     principal: Principal,
@@ -66,7 +67,8 @@ pub(super) async fn with_groups(
         return Ok(principal);
     };
     let needs_no_groups = origin != Origin::Directory && is_super_user(context, principal.name());
-    if needs_no_groups && origin == Origin::Local {
+    let options = directory.options();
+    if (needs_no_groups && origin == Origin::Local) || options.is_local(principal.name()) {
         return Ok(principal);
     }
     let membership = match directory.membership(principal.name()).await {
@@ -78,13 +80,16 @@ pub(super) async fn with_groups(
     };
     let member = principal.clone().in_directory(membership, needs_no_groups);
     // A cached password can outlive its account.
-    let member = if origin == Origin::Directory { member.needing_account() } else { member };
+    let needs_account = origin == Origin::Directory || (options.is_account_required && !needs_no_groups);
+    let member = if needs_account { member.needing_account() } else { member };
     let denied = |reason| SaslError::Denied {
         message: "Authentication failed: the account cannot be used".to_owned(),
         reason,
     };
     if member != principal
-        && (matches!(origin, Origin::Local | Origin::Token) || is_super_user(context, member.name()))
+        && (matches!(origin, Origin::Local | Origin::Token)
+            || is_super_user(context, member.name())
+            || options.is_local(member.name()))
     {
         return Err(denied(format!(
             "{principal} differs only in its spelling from {member} in the directory"

@@ -14,6 +14,7 @@ use crate::problems::{OptionError, Problems};
 use crate::raw::RawConfig;
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
+const SUBJECT_CLAIM: &str = "sasl.oauthbearer.sub.claim.name";
 const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
 const JAAS: &str = "sasl.jaas.config";
 /// The internal port's files have this prefix, whatever its listener is called.
@@ -37,6 +38,7 @@ pub(super) fn check(
     let ports = Ports { raw, settings, internal_names };
     let mut warnings: Vec<_> =
         settings.listeners.iter().filter_map(|listener| ports.exposure(listener)).collect();
+    warnings.extend(settings.listeners.iter().filter_map(|listener| ports.names_without_accounts(listener)));
     for (name, spec) in raw.specs().filter(|(_, spec)| spec.effect == Effect::Full) {
         let (Some(value), Some((_, origin))) = (raw.text(name), raw.get(name)) else { continue };
         let option = Setting { spec, value: value.trim() };
@@ -135,6 +137,28 @@ impl Ports<'_> {
         let name = &listener.name;
         Some(format!(
             "the listener '{name}' accepts unencrypted connections from other machines: {risk}; use SASL_SSL"
+        ))
+    }
+
+    /// The warning about a listener whose user names are unlikely to be found in the directory.
+    fn names_without_accounts(&self, listener: &Listener) -> Option<String> {
+        let is_set = |option| self.raw.specs().any(|(_, spec)| spec.name == option);
+        let has_subjects = listener.sasl.is_none()
+            && listener
+                .tls
+                .as_ref()
+                .is_some_and(|tls| tls.client_auth != "none" && !tls.names.contains("RULE:"));
+        let (name, option) = match has_subjects {
+            _ if !self.settings.ldap.is_on() => return None,
+            true => ("the whole subject of a certificate, which matches no account", MAPPING_RULES),
+            false if offers(listener, OAUTHBEARER) && !is_set(SUBJECT_CLAIM) => {
+                ("the claim 'sub', which is often an id that matches no account", SUBJECT_CLAIM)
+            }
+            false => return None,
+        };
+        Some(format!(
+            "on the listener '{}', a user name is {name}, so the directory's groups and disabled accounts do not apply; set '{option}'",
+            listener.name
         ))
     }
 

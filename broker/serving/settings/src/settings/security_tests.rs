@@ -201,6 +201,48 @@ fn kafkas_own_classes_and_harmless_vendor_options_are_accepted_with_a_notice() {
     assert!(error(&["confluent.authorizer.access.rule.providers=CONFLUENT"]).contains("is not supported"));
 }
 
+const DIRECTORY: [&str; 4] =
+    ["ldap.url=ldaps://dc1", "ldap.bind.dn=cn=a", "ldap.bind.password=b", "ldap.user.base.dn=dc=c"];
+
+#[test]
+fn invalid_options_of_the_directory_are_refused() {
+    for (line, expected) in [
+        ("ldap.bind.password.file=/p", "ldap.bind.password is set"),
+        ("ldap.login.filter=(a=b", "an LDAP filter"),
+        ("ldap.local.users=User:a,User:b", "semicolons"),
+        ("ldap.local.users=a", "User:connect"),
+    ] {
+        assert!(error(&[&DIRECTORY[..], &[line]].concat()).contains(expected), "{line}");
+    }
+}
+
+#[test]
+fn user_names_that_cannot_match_an_account_are_reported() {
+    let certificates = [
+        "listeners=SSL://127.0.0.1:1",
+        "ssl.keystore.location=/k",
+        "ssl.truststore.location=/t",
+        "ssl.client.auth=required",
+    ];
+    let tokens = [
+        "listeners=SASL_PLAINTEXT://127.0.0.1:1",
+        "sasl.enabled.mechanisms=OAUTHBEARER",
+        "sasl.oauthbearer.jwks.endpoint.url=file:///k",
+        "sasl.oauthbearer.expected.audience=a",
+        "sasl.oauthbearer.expected.issuer=i",
+    ];
+    for (listener, remedy) in [
+        (&certificates[..], "ssl.principal.mapping.rules=RULE:^CN=([^,]+).*$/$1/"),
+        (&tokens, "sasl.oauthbearer.sub.claim.name=sub"),
+    ] {
+        let warns = |lines: &[&[&str]]| {
+            settings(&lines.concat()).unwrap().warnings.concat().contains("matches no account")
+        };
+        assert!(warns(&[listener, &DIRECTORY]), "{remedy}");
+        assert!(!warns(&[listener, &DIRECTORY, &[remedy]]) && !warns(&[listener]), "{remedy}");
+    }
+}
+
 #[test]
 fn incomplete_options_of_the_directory_and_the_audit_log_are_refused() {
     for (line, expected) in [

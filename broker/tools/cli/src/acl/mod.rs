@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use aquifer_kafka_client::{Acl, AclFilter, AclPattern, AclPermission, AclWarnings, Client};
 use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
+use futures::future::LocalBoxFuture;
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 
@@ -26,6 +27,10 @@ use crate::text_input::read_text;
 const ACLS_PER_REQUEST: usize = 1_000;
 /// The only name that the cluster has in ACLs.
 const CLUSTER: &str = "kafka-cluster";
+
+/// Returns the warnings about principals that cannot match as intended, or `None` if the cluster cannot look them up. The Kafka
+/// protocol has no request for this.
+pub type PrincipalCheck = fn(Client, Vec<String>) -> LocalBoxFuture<'static, Option<Vec<String>>>;
 
 /// The arguments of `aquifer acl`.
 #[derive(Debug, Args)]
@@ -86,7 +91,7 @@ struct Listed {
 
 /// Runs a subcommand of `aquifer acl`.
 #[boxed(?Send)]
-pub async fn run(arguments: &AclArguments) -> Result<(), Box<dyn Error>> {
+pub async fn run(arguments: &AclArguments, check: PrincipalCheck) -> Result<(), Box<dyn Error>> {
     let connect = &arguments.connect;
     let client = connect.client()?;
     match &arguments.command {
@@ -95,7 +100,7 @@ pub async fn run(arguments: &AclArguments) -> Result<(), Box<dyn Error>> {
             connect.say(&found, listed(&found));
         }
         AclCommand::Create { rules, deny } => {
-            create(&client, connect, &rules.acls(permission(*deny))?, false).await?;
+            create(client, connect, check, &rules.acls(permission(*deny))?, false).await?;
         }
         AclCommand::Delete { rules, deny, safeguards } => {
             delete(&client, connect, rules, permission(*deny), *safeguards).await?;
@@ -108,7 +113,7 @@ pub async fn run(arguments: &AclArguments) -> Result<(), Box<dyn Error>> {
         AclCommand::Import { file, dry_run } => {
             let acls =
                 file::parse(&read_text(file)?).map_err(|reason| format!("{}: {reason}", file.display()))?;
-            create(&client, connect, &acls, *dry_run).await?;
+            create(client, connect, check, &acls, *dry_run).await?;
         }
     }
     Ok(())
@@ -132,7 +137,13 @@ async fn find(client: &Client, rules: &AclArgs) -> Result<Vec<Acl>, Box<dyn Erro
     Ok(selected)
 }
 
-async fn create(client: &Client, connect: &ConnectionArgs, acls: &[Acl], dry_run: bool) -> Outcome {
+async fn create(
+    client: Client,
+    connect: &ConnectionArgs,
+    check: PrincipalCheck,
+    acls: &[Acl],
+    dry_run: bool,
+) -> Outcome {
     let present = BTreeSet::from_iter(client.acls(&AclFilter::default()).await?);
     warn_about_acls(acls);
     let outcome = |acl: &Acl| match (present.contains(acl), dry_run) {
@@ -168,6 +179,11 @@ async fn create(client: &Client, connect: &ConnectionArgs, acls: &[Acl], dry_run
     }
     if changes.is_empty() {
         changes.push(Ok(Change::new("", false, "no ACLs to create".to_owned())));
+    }
+    let principals: BTreeSet<_> = acls.iter().map(|acl| acl.principal.clone()).collect();
+    match check(client, Vec::from_iter(principals)).await {
+        Some(warnings) => warnings.iter().for_each(|warning| warn(warning)),
+        None => warn_about_groups(acls),
     }
     Ok(connect.say_changes(changes)?)
 }
@@ -233,6 +249,9 @@ fn warn_about_asterisks<'a>(names: impl IntoIterator<Item = &'a str>) {
 
 fn warn_about_acls(acls: &[Acl]) {
     AclWarnings::of(acls).messages().iter().for_each(|message| warn(message));
+}
+
+fn warn_about_groups(acls: &[Acl]) {
     let groups: BTreeSet<_> =
         acls.iter().map(|acl| &acl.principal).filter(|it| it.starts_with("Group:")).collect();
     warn_about(

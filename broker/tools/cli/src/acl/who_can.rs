@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::selector::host_covers;
-use super::{CLUSTER, described, warn_about_acls, warn_about_asterisks};
+use super::{CLUSTER, described, warn_about_acls, warn_about_asterisks, warn_about_groups};
 use crate::Outcome;
 use crate::connect::ConnectionArgs;
 use crate::output::warn;
@@ -71,6 +71,7 @@ pub(super) async fn show(client: &Client, connect: &ConnectionArgs, query: &WhoC
     acls.retain(|acl| acl.covers_name(name));
     warn_about_asterisks([name]);
     warn_about_acls(&acls);
+    warn_about_groups(&acls);
     let options = authorizer_options(client).await.unwrap_or_else(|| {
         warn(&format!("the result omits {SUPER_USERS} and {ALLOW_EVERYONE}, which only Aquifer reports, with DescribeConfigs permission on the cluster"));
         AuthorizerOptions::default()
