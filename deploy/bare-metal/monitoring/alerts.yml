@@ -320,7 +320,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot read the directory, and refuses users after ldap.cache.max.age.ms."
-          action: "Run `aquifer check` on that host for the cause."
+          action: "Run `aquifer cluster status` for the cause."
 
       - alert: AquiferRevocationListEnds
         expr: aquifer_crl_next_update_timestamp_seconds - time() < 3600

@@ -80,7 +80,7 @@ ldap:
   userBaseDn: ""
   # Default: userBaseDn.
   groupBaseDn: ""
-  # A Secret whose key password has the password of bindDn.
+  # A Secret whose key password has the password of bindDn. A change needs no restart.
   existingSecret: ""
   # A Secret whose key ca.crt has the private CA of the servers.
   caSecret: ""

@@ -97,6 +97,9 @@ class RestartReasons(unittest.TestCase):
     def test_only_values_count(self) -> None:
         self.assertEqual(self.reasons(CONFIG, "a=1\nb=2\nc=\n", "# b=1\nb = 2\na=3\n"), ["a", "c"])
 
+    def test_a_new_password_of_the_directory_needs_no_restart(self) -> None:
+        self.assertEqual(self.reasons("/etc/aquifer/ldap-password", "old", "new"), [])
+
     def test_the_controllers_count_only_for_a_node_that_was_alone(self) -> None:
         one, two, three = (f"{settings.CONTROLLERS}={it}" for it in ["a:1", "a:1,b:1", "c:1,b:1,a:1"])
         self.assertEqual(self.reasons(CONFIG, two, three), [])

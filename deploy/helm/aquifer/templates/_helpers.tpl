@@ -99,6 +99,7 @@ http.security.protocol=SSL
       "ldap.url" (join "," $ldap.urls)
       "ldap.schema" $ldap.schema
       "ldap.bind.dn" $ldap.bindDn
+      "ldap.bind.password.file" (and $ldap.existingSecret "/etc/aquifer-secrets/ldap-bind/password")
       "ldap.user.base.dn" $ldap.userBaseDn
       "ldap.group.base.dn" $ldap.groupBaseDn
       "ldap.ssl.truststore.location" (and $ldap.caSecret "/etc/aquifer-secrets/ldap/ca.crt")
@@ -132,7 +133,6 @@ ssl.truststore.location=/etc/aquifer-secrets/tls/ca.crt
 {{- $_ := set $options "store.s3.access.key" (dict "name" .existingSecret "key" .accessKeyKey) }}
 {{- $_ := set $options "store.s3.secret.key" (dict "name" .existingSecret "key" .secretKeyKey) }}
 {{- end }}{{ end }}
-{{- with .Values.ldap.existingSecret }}{{ $_ := set $options "ldap.bind.password" (dict "name" . "key" "password") }}{{ end }}
 {{- with .Values.audit.existingSecret }}{{ $_ := set $options "audit.secret" (dict "name" . "key" "secret") }}{{ end }}
 {{- toJson $options }}
 {{- end }}

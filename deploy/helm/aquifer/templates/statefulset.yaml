@@ -160,6 +160,9 @@ spec:
             {{- if .Values.store.s3.caSecret }}
             - {name: store-ca, mountPath: /etc/aquifer-secrets/store, readOnly: true}
             {{- end }}
+            {{- if .Values.ldap.existingSecret }}
+            - {name: ldap-bind, mountPath: /etc/aquifer-secrets/ldap-bind, readOnly: true}
+            {{- end }}
             {{- if .Values.ldap.caSecret }}
             - {name: ldap-ca, mountPath: /etc/aquifer-secrets/ldap, readOnly: true}
             {{- end }}
@@ -209,6 +212,9 @@ spec:
         {{- end }}
         {{- with .Values.store.s3.caSecret }}
         - {name: store-ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
+        {{- end }}
+        {{- with .Values.ldap.existingSecret }}
+        - {name: ldap-bind, secret: {secretName: {{ quote . }}, items: [{key: password, path: password}]}}
         {{- end }}
         {{- with .Values.ldap.caSecret }}
         - {name: ldap-ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}

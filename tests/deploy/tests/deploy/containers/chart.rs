@@ -59,7 +59,7 @@ const VALID: &[(&str, &str)] = &[
     (r"sasl.existingSecret=,config.listener\.name\.external\.ssl\.client\.auth=required", "EXTERNAL:SSL"),
     (r"config.listener\.name\.client\.ssl\.client\.auth=required", "keystore.pem\n    sasl.mechanism="),
     (DIRECTORY, "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN"),
-    (DIRECTORY, "AQUIFER_CONFIG_LDAP_BIND_PASSWORD"),
+    (DIRECTORY, "ldap.bind.password.file=/etc/aquifer-secrets/ldap-bind/password"),
     (AUDIT, "audit.access.topics=a,b.*\n    audit.log=/var/lib/aquifer/a\n    audit.logins=true\n"),
     ("crl.existingSecret=lists", "ssl.crl.location=/etc/aquifer-secrets/crl/crl.pem"),
     ("erasure.maxDelayMs=2592000000", "log.erase.max.delay.ms=2592000000"),

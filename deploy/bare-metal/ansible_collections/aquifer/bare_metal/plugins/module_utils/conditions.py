@@ -14,6 +14,7 @@ LOCAL = {
     "broker-degraded",
     "clock-skew",
     "crl-unusable",
+    "directory-degraded",
     "directory-unavailable",
     "disk-suspect",
     "identity-provider-unavailable",

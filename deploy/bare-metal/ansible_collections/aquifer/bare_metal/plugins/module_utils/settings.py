@@ -12,7 +12,7 @@ CONTROLLERS = "controller.quorum.bootstrap.servers"
 # The settings of the running process. It is needed once a file has been replaced without a restart.
 RECORD = "/run/aquifer-settings.json"
 # The node also reloads truststore.pem, but only a restart shows whether the other nodes accept a new CA.
-RELOADED = (f"{CONFIG_DIR}/listener-", f"{CONFIG_DIR}/keystore.pem", MANIFEST)
+RELOADED = (f"{CONFIG_DIR}/listener-", f"{CONFIG_DIR}/keystore.pem", f"{CONFIG_DIR}/ldap-password", MANIFEST)
 
 # The settings of each file by name. None means that the file has changed since the node read it.
 Settings = Dict[str, Optional[Dict[str, str]]]

@@ -90,8 +90,9 @@ argument_specs:
         default: []
       aquifer_ldap:
         description: >-
-          The directory with the users and their groups. Put C(ldap.bind.password) in C(aquifer_secret_options). Unless a listener
-          uses C(SASL_PLAINTEXT), clients can then also authenticate with PLAIN and their directory password.
+          The directory with the users and their groups. Set C(password_file), or put C(ldap.bind.password) in
+          C(aquifer_secret_options). Unless a listener uses C(SASL_PLAINTEXT), clients can then also authenticate with PLAIN
+          and their directory password.
         type: dict
         options:
           urls:
@@ -105,6 +106,11 @@ argument_specs:
           bind_dn:
             description: The service account (C(ldap.bind.dn)).
             type: str
+          password_file:
+            description: >-
+              The path on the control host of a file with the service account's password, which ansible-vault may have encrypted.
+              A change restarts no node.
+            type: path
           user_base_dn:
             description: The subtree of the users (C(ldap.user.base.dn)).
             type: str

@@ -13,6 +13,7 @@ aquifer_paths:
   package: "{{ aquifer_package | aquifer.bare_metal.site_path(aquifer_search_path) }}"
   certs: "{{ aquifer_certs_dir | aquifer.bare_metal.site_path(aquifer_search_path) }}"
   keystore: "{{ aquifer_keystore | aquifer.bare_metal.site_path(aquifer_search_path) }}"
+  ldap_password: "{{ aquifer_ldap.password_file | default('') | aquifer.bare_metal.site_path(aquifer_search_path) }}"
   ldap_ca: "{{ aquifer_ldap.ca_file | default('') | aquifer.bare_metal.site_path(aquifer_search_path) }}"
   crls: "{{ aquifer_crl_files | map('aquifer.bare_metal.site_path', aquifer_search_path) | list }}"
 # Equivalent to `systemd-run --wait --pipe`, which fails where SELinux forbids passing the pipes of an SSH session to systemd.
@@ -87,6 +88,7 @@ aquifer_compliance_options:
   ldap.url: "{{ aquifer_ldap.urls | default([]) }}"
   ldap.schema: "{{ aquifer_ldap.schema | default('') }}"
   ldap.bind.dn: "{{ aquifer_ldap.bind_dn | default('') }}"
+  ldap.bind.password.file: "{{ '/etc/aquifer/ldap-password' if 'password_file' in aquifer_ldap else '' }}"
   ldap.user.base.dn: "{{ aquifer_ldap.user_base_dn | default('') }}"
   ldap.group.base.dn: "{{ aquifer_ldap.group_base_dn | default('') }}"
   ldap.ssl.truststore.location: "{{ '/etc/aquifer/ldap-ca.pem' if 'ca_file' in aquifer_ldap else '' }}"
@@ -110,7 +112,7 @@ aquifer_directories: "{{ [aquifer_effective_options['metadata.dir']] + ([aquifer
 
 aquifer_node_ids: "{{ groups['aquifer'] | map('extract', hostvars, 'aquifer_node_id') | map('default', 'none') }}"
 aquifer_open_secrets: >-
-  {{ aquifer_effective_options.keys() | select('search', 'secret|password|jaas|cluster.first.users|ssl.keystore.key') }}
+  {{ aquifer_effective_options.keys() | select('search', 'secret|password(?![.]file$)|jaas|cluster.first.users|ssl.keystore.key') }}
 # The systemd unit hides these directories from the node.
 aquifer_hidden: '/(home|root|tmp|var/tmp|run/user|dev|proc|sys)(/|$)'
 aquifer_inventory_faults:
@@ -126,6 +128,8 @@ aquifer_inventory_faults:
     say: "aquifer_keystore must be the path of a keystore on the control host; it is '{{ aquifer_keystore }}'"
   - when: "{{ aquifer_paths.crls | reject('ansible.builtin.file') | length > 0 }}"
     say: "aquifer_crl_files must be paths on the control host; not found: {{ aquifer_paths.crls | reject('ansible.builtin.file') | join(', ') }}"
+  - when: "{{ 'password_file' in aquifer_ldap and aquifer_paths.ldap_password is not ansible.builtin.file }}"
+    say: "password_file in aquifer_ldap must be the path of a file on the control host"
   - when: "{{ 'ca_file' in aquifer_ldap and aquifer_paths.ldap_ca is not ansible.builtin.file }}"
     say: "ca_file in aquifer_ldap must be the path of a file on the control host; it is '{{ aquifer_paths.ldap_ca }}'"
   - when: "{{ aquifer_paths.binary is not ansible.builtin.file }}"

@@ -4,14 +4,22 @@
   ansible.builtin.include_tasks: prepare.yml
   when: install_everything
 
-- name: Try the new settings
-  aquifer.bare_metal.node:
+# If all brokers tried a wrong password, the directory would lock its service account.
+- name: Try the new settings on one broker
+  aquifer.bare_metal.node: &trial
     state: tried
     program: "{{ install_program }}"
     files: "{{ install_files }}"
     site_files: "{{ install_site_files }}"
     restart: "{{ install_restart }}"
     rollout: "{{ aquifer_rollout }}"
+  changed_when: false
+  when:
+    - aquifer_ldap | length > 0 or 'ldap.url' in aquifer_options
+    - inventory_hostname in (ansible_play_hosts | select('in', aquifer_broker_hosts) | list)[-1:]
+
+- name: Try the new settings
+  aquifer.bare_metal.node: *trial
   register: install_plan
 
 - name: Show the plan

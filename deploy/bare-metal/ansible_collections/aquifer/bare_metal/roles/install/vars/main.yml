@@ -20,6 +20,9 @@ install_own_files:
   - dest: /etc/aquifer/ldap-ca.pem
     src: "{{ aquifer_paths.ldap_ca }}"
     unless: "{{ not aquifer_paths.ldap_ca }}"
+  - dest: /etc/aquifer/ldap-password
+    src: "{{ aquifer_paths.ldap_password }}"
+    unless: "{{ not aquifer_paths.ldap_password }}"
   - dest: /etc/aquifer/listener-crl.pem
     content: "{{ query('ansible.builtin.file', *aquifer_paths.crls) | join('\n') }}\n"
     unless: "{{ not aquifer_crl_files }}"
