@@ -42,7 +42,7 @@ def run(*command: object, text: str = "", expect: int | None = 0) -> str:
 class TlsCluster(Aquifer):
     """Anonymous clients of the first port are super users. The second port has the given protocol."""
 
-    def __init__(self, protocol: str, size: int, more: dict[str, object]) -> None:
+    def __init__(self, protocol: str, size: int, more: dict[str, object], name: str = "aquifer") -> None:
         self.protocol = protocol
         aquifer("certs", "--dir", CERTS, "--host", "localhost,127.0.0.1", "--if-needed")
         tls: dict[str, object] = {
@@ -53,7 +53,7 @@ class TlsCluster(Aquifer):
             "super.users": "User:ANONYMOUS",
             "allow.everyone.if.no.acl.found": "false",
         }
-        super().__init__(size=size, more=tls | more)
+        super().__init__(name, size=size, more=tls | more)
         self.secured = ",".join(f"localhost:{port}" for port in self.sasl_ports)
 
     def listeners(self, index: int) -> str:

@@ -5,10 +5,13 @@ alice is in `billing` through the nested group `team (a)`, and `billing` is in `
 
 import base64
 import os
+import socket
+import ssl
+import struct
 import subprocess
 from pathlib import Path
 
-from common import CA, KEYSTORE, ROOT, free_port, run, spawn, until
+from common import CA, KEYSTORE, ROOT, TlsCluster, free_port, run, spawn, until
 
 BASE = "dc=example,dc=org"
 PASSWORD = "Pä55 word*(\\"
@@ -26,7 +29,42 @@ def encoded(attribute: str, value: bytes) -> str:
     return f"{attribute}:: {base64.b64encode(value).decode()}"
 
 
+class Connection:
+    """A TLS connection to a broker, which never retries."""
+
+    def __init__(self, port: int, certificate: tuple[Path, Path] | None = None) -> None:
+        context = ssl.create_default_context(cafile=CA)
+        if certificate:
+            context.load_cert_chain(*certificate)
+        self.socket = context.wrap_socket(
+            socket.create_connection(("localhost", port), 60), server_hostname="localhost"
+        )
+        self.responses = self.socket.makefile("rb")
+
+    def request(self, key: int, body: bytes) -> bytes:
+        try:
+            self.socket.sendall(struct.pack(">ihhih", len(body) + 10, key, 1, 0, -1) + body)
+            return self.responses.read(int.from_bytes(self.responses.read(4), "big"))[4:]
+        except (ConnectionError, ssl.SSLError):
+            return b""
+
+    def is_open(self) -> bool:
+        return bool(self.request(3, bytes(4)))
+
+
+class PlainConnection(Connection):
+    """Sends the token itself, because clients refuse to send some credentials."""
+
+    def __init__(self, cluster: TlsCluster, user: str, password: str = PASSWORD) -> None:
+        super().__init__(cluster.sasl_ports[0])
+        token = f"\0{user}\0{password}".encode()
+        self.request(17, b"\0\5PLAIN")
+        code = self.request(36, struct.pack(">i", len(token)) + token)[:2]
+        self.login = {b"": "unavailable", b"\0\0": "accepted"}.get(code, "refused")
+
+
 class Directory:
+    name = "directory"
     url: str
     admin: str
     command: list[str]
@@ -38,12 +76,15 @@ class Directory:
     def disable(self, name: str) -> None:
         raise NotImplementedError
 
+    def set_password(self, dn: str, password: str) -> None:
+        self.modify(dn, "replace", "userPassword", password)
+
     def group(self, name: str) -> str:
         return f"cn={name},ou=groups,{BASE}"
 
     def start(self) -> None:
         os.environ["LDAPTLS_CACERT"] = str(CA)
-        self.process = spawn("directory", self.command)
+        self.process = spawn(self.name, self.command)
         until(
             lambda: "dn:" in run("ldapsearch", *self.login(), "-b", "", "-s", "base", expect=None),
             "the directory",
@@ -75,13 +116,15 @@ class Directory:
 
 
 class OpenLdap(Directory):
-    def __init__(self) -> None:
+    def __init__(self, name: str = "directory", *more: str, entries: str = "") -> None:
+        """`more` has lines of the database's configuration, and `entries` replaces the usual content."""
+        self.name = name
         self.url, self.admin, plain = (
             f"ldaps://127.0.0.1:{free_port()}",
             f"cn=root,{BASE}",
             f"ldap://127.0.0.1:{free_port()}",
         )
-        (ROOT / "ldap").mkdir()
+        (ROOT / name).mkdir()
         schemas = [
             f"include /etc/ldap/schema/{name}.schema" for name in ["core", "cosine", "inetorgperson", "nis"]
         ]
@@ -91,6 +134,7 @@ class OpenLdap(Directory):
             "moduleload back_mdb",
             "moduleload ppolicy",
             "allow bind_anon_dn",
+            "objectclass ( 1.3.6.1.1.1.2.18 NAME 'groupOfMembers' SUP top STRUCTURAL MUST cn MAY member )",
         ]
         tls = [f"TLSCertificateFile {KEYSTORE}", f"TLSCertificateKeyFile {KEYSTORE}"]
         database = [
@@ -98,14 +142,22 @@ class OpenLdap(Directory):
             f"suffix {BASE}",
             f"rootdn {self.admin}",
             "rootpw Admin-secret1",
-            "directory ldap",
+            f"directory {name}",
+            "dbnosync",
+            "maxsize 100000000",
             "overlay ppolicy",
+            *more,
         ]
-        (ROOT / "slapd.conf").write_text("\n".join([*schemas, *server, *tls, *database, ""]))
-        self.command = ["/usr/sbin/slapd", "-d", "stats", "-f", "slapd.conf", "-h", f"{self.url} {plain}"]
+        (ROOT / f"{name}.conf").write_text("\n".join([*schemas, *server, *tls, *database, ""]))
+        self.command = ["/usr/sbin/slapd", "-d", "stats", "-f", f"{name}.conf", "-h", f"{self.url} {plain}"]
         # The first server is down, and the second one needs StartTLS.
         self.options = {"ldap.url": f"ldaps://127.0.0.1:{free_port()},{plain}", "ldap.user.base.dn": BASE}
+        run("/usr/sbin/slapadd", "-q", "-f", f"{name}.conf", text=entries)
         self.start()
+        if not entries:
+            self.fill()
+
+    def fill(self) -> None:
         self.add(BASE, "objectClass: domain")
         for unit in ["people", "groups", "elsewhere"]:
             self.add(f"ou={unit},{BASE}", "objectClass: organizationalUnit")
@@ -180,6 +232,10 @@ class ActiveDirectory(Directory):
 
     def disable(self, name: str) -> None:
         self.modify(self.user(name), "replace", "userAccountControl", "514")
+
+    def set_password(self, dn: str, password: str) -> None:
+        value = encoded("unicodePwd", f'"{password}"'.encode("utf-16-le"))
+        run("ldapmodify", *self.login(), text=f"dn: {dn}\nchangetype: modify\nreplace: unicodePwd\n{value}\n")
 
     def keytab(self, principal: str) -> Path:
         path = ROOT / f"{principal.replace('/', '-')}.keytab"

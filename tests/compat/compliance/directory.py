@@ -2,9 +2,6 @@
 
 import json
 import os
-import socket
-import ssl
-import struct
 import sys
 
 from common import (
@@ -25,7 +22,7 @@ from common import (
     signed_in,
     until,
 )
-from directories import BASE, ODD_USER, PASSWORD, ActiveDirectory, OpenLdap
+from directories import BASE, ODD_USER, PASSWORD, ActiveDirectory, OpenLdap, PlainConnection
 
 IS_SAMBA = sys.argv[1] == "samba"
 if IS_SAMBA and "IN_NAMESPACE" not in os.environ:
@@ -70,19 +67,7 @@ cluster.wait()
 
 
 def plain_login(user: str, password: str) -> str:
-    """Sends the token itself, because clients refuse to send some of these."""
-    with ssl.create_default_context(cafile=CA).wrap_socket(
-        socket.create_connection(("localhost", cluster.sasl_ports[0]), 60), server_hostname="localhost"
-    ) as connection:
-        token, responses = f"\0{user}\0{password}".encode(), connection.makefile("rb")
-        for key, body in [(17, b"\0\5PLAIN"), (36, struct.pack(">i", len(token)) + token)]:
-            request = struct.pack(">hhih", key, 1, 0, -1) + body
-            connection.sendall(struct.pack(">i", len(request)) + request)
-            if not (size := responses.read(4)):
-                return "unavailable"
-            if responses.read(int.from_bytes(size, "big"))[4:6] != b"\0\0":
-                return "refused"
-    return "accepted"
+    return PlainConnection(cluster, user, password).login
 
 
 def rdkafka(user: str, mechanism: str = "PLAIN", password: str = PASSWORD) -> RdkafkaReader:
@@ -201,6 +186,14 @@ check(
 for reader in others:
     reader.keeps_reading(ticker)
 
+if IS_SAMBA:
+    connection = PlainConnection(cluster, "alice", PASSWORD)
+    directory.set_password(directory.user("alice"), "An0ther password")
+    explain("alice")
+    check(connection.login == "accepted" and not connection.is_open(), "a connection outlives its password")
+    check(plain_login("alice", "An0ther password") == "accepted", "the new password is refused")
+    directory.set_password(directory.user("alice"), PASSWORD)
+
 say("stopping the directory")
 directory.stop()
 check(plain_login("carol", "another") == "unavailable", "a new password was judged without the directory")
@@ -221,4 +214,7 @@ run("ldapdelete", *directory.login(), directory.user("alice"))
 # This makes the broker notice the deletion while it still remembers the password.
 explain("alice")
 check(plain_login("alice", PASSWORD) == "refused", "a deleted account has logged in")
+if IS_SAMBA:
+    directory.set_password(directory.user("Administrator"), "An0ther password")
+    cluster.until_condition("directory-degraded")
 finish()

@@ -25,6 +25,12 @@ async fn the_groups_of_openldap_decide_also_on_open_connections() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenLDAP and librdkafka"]
+async fn changes_in_the_directory_cause_neither_a_lockout_nor_lasting_access() {
+    run("directory_changes.py", &[], &[Artifact::Slapd]).await;
+}
+
+#[tokio::test]
 #[ignore = "needs Kafka's Java tools and librdkafka"]
 async fn the_audited_offsets_are_those_that_clients_wrote_and_received() {
     run("audit.py", &[], &[Artifact::Kafka]).await;
