@@ -41,12 +41,12 @@ def matching(crate: str, *patterns: str) -> str:
     return f"package(aquifer-{crate}) and test(/{'|'.join(patterns)}/)"
 
 
-def ansible(name: str, description: str, pattern: str, store: str = "") -> Part:
+def ansible(name: str, description: str, pattern: str, services: str = "") -> Part:
     return Part(
         f"ansible-{name}",
         f"the Ansible collection {description}",
         tests=matching("deploy", pattern),
-        installs=f"{NEXTEST} system openssl kcat ansible hosts {store}",
+        installs=f"{NEXTEST} system openssl kcat ansible hosts {services}",
         needs=HOSTS,
         covers=f"{DEPLOYED} deploy/bare-metal broker/serving/admin",
         minutes=4,
@@ -71,7 +71,7 @@ DEPLOY = [
     ansible("dead", "works with a dead host", "a_dead_first_host", "minio mc"),
     ansible("hdfs", "deploys a cluster on HDFS with Kerberos", "a_host_on_hdfs", "hdfs kerberos"),
     ansible("recovery", "recovers a cluster", "a_deployed_cluster_is_recovered"),
-    ansible("security", "secures a cluster", "a_running_cluster"),
+    ansible("security", "secures a cluster", "a_running_cluster", "slapd"),
     ansible("unit", "passes its linters, and its unit outlasts failures", "the_collection_passes|::unit::"),
     Part(
         "packages",

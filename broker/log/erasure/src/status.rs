@@ -238,7 +238,7 @@ fn of_brokers(reports: &BrokerReports) -> Vec<String> {
         match report {
             Ok(report) => _ = defaults.entry(report.default_delay_ms).or_insert(node),
             Err(reason) => {
-                obstacles.push(format!("the partitions of broker {node} were not checked: {reason}"))
+                obstacles.push(format!("the partitions of broker {node} were not checked: {reason}"));
             }
         }
     }

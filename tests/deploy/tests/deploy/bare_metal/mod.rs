@@ -1,6 +1,7 @@
 //! The Ansible collection turns three empty Debian hosts into a cluster, which then survives routine
 //! operations.
 
+mod directory;
 mod examples;
 mod unit;
 
@@ -227,7 +228,7 @@ async fn written_and_read_by_ann(dir: &Path, address: &str, text: &str) -> Strin
 }
 
 #[tokio::test]
-#[ignore = "needs root, systemd-nspawn, Ansible, kcat and librdkafka"]
+#[ignore = "needs root, systemd-nspawn, Ansible, OpenLDAP, kcat and librdkafka"]
 async fn a_running_cluster_is_secured_listener_by_listener() {
     let Some(dir) = in_own_namespaces() else { return };
     let hosts = Hosts::boot(&dir, 3).await;
@@ -261,13 +262,17 @@ async fn a_running_cluster_is_secured_listener_by_listener() {
     let regulated = "aquifer_audit: { logins: true, topics: [first] }\n\
                      aquifer_crl_files: ['{{ aquifer_certs_dir }}/crl.pem']\n\
                      aquifer_erase_delay_ms: 86400000\n";
-    let _ = hosts.inventory(&(secured(&binary, alone, &[http, rules]) + regulated));
+    let slapd = directory::start(&dir, "hush-first").await;
+    let _ = hosts.inventory(&(secured(&binary, alone, &[http, rules]) + regulated + directory::VARIABLES));
     played(&inventory, "site", &[]);
     let read = written_and_read_by_ann(&dir, &address, "alone").await;
     assert!(read.contains("beside") && read.contains("alone"), "{read}");
     for host in hosts.iter() {
         assert!(std::net::TcpStream::connect(host.kafka()).is_err(), "{} is still open", host.kafka());
+        let status = host.shell("aquifer erase status first");
+        assert!(status.contains("erased within 1day"), "{status}");
     }
+    directory::its_password_changes_without_a_restart(&dir, slapd, &hosts, &inventory).await;
 }
 
 #[test]
