@@ -16,7 +16,7 @@ use crate::rules::{Accepted, TokenError, TokenRules};
 use crate::source::{KeySource, ReadError};
 use crate::{OAuthOptions, ring_provider};
 
-/// Minimum time between JWKS reloads caused by an unknown key id. A login waits this long, so it is well below the clients' timeouts.
+/// Minimum time between JWKS reloads caused by an unknown key. A login waits this long, so it is well below the clients' timeouts.
 const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time for which a login waits for a reload.
 const MAX_LOGIN_WAIT: Duration = Duration::from_secs(8);
@@ -164,16 +164,19 @@ impl OAuthBearer {
         }
     }
 
-    /// Requests a reload if the message's token names an unknown key, and returns the number of that reload.
+    /// Requests a reload if no known key has signed the message's token, and returns the number of that reload. A new key may have the id
+    /// of an old one, or no id.
     fn request_key(&self, message: &[u8]) -> Option<u64> {
-        let header = jsonwebtoken::decode_header(FirstMessage::parse(message)?.token).ok()?;
-        let mut wanted = None;
+        let keys = Arc::clone(&self.state.borrow().keys);
+        let checked = self.rules.check(FirstMessage::parse(message)?.token, &keys, self.clock.wall_ms());
+        let Err(TokenError::UnknownKey(_) | TokenError::Signature) = checked else { return None };
+        let mut wanted = 0;
         self.state.send_if_modified(|state| {
             // A reload in progress may have been answered before the provider published the key.
-            wanted = state.keys.of(&header).next().is_none().then_some(state.begun + 1);
-            wanted.is_some_and(|wanted| std::mem::replace(&mut state.wanted, wanted) != wanted)
+            wanted = state.begun + 1;
+            std::mem::replace(&mut state.wanted, wanted) != wanted
         });
-        wanted
+        Some(wanted)
     }
 
     /// Providers omit the claim for a user without groups, so it is suspicious only if no earlier token has had it.
@@ -363,6 +366,10 @@ mod tests {
             publish(&new.jwks());
             sleep(MIN_RELOAD_INTERVAL).await;
             assert_eq!(bearer.problem(), None);
+
+            let namesake = Provider::new("new");
+            publish(&namesake.jwks());
+            assert!(matches!(log_in(&namesake).await, Ok(Step::Done { .. })), "a new key has the old id");
             stopping.cancel();
         };
         tokio::join!(bearer.clone().keep_fresh(stopping.clone()), test);

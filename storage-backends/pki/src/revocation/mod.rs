@@ -191,7 +191,7 @@ impl Revocations {
             let problem = match list.valid_until(now) {
                 None => "is not valid yet; check the clocks of this host and of the CA",
                 Some(end) if end < now => {
-                    "has expired, so recent revocations may be missing; replace it in ssl.crl.location"
+                    "has expired, so recent revocations may be missing, and ssl.crl.required rejects its clients; replace it in ssl.crl.location"
                 }
                 Some(_) => return None,
             };
