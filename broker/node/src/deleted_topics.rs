@@ -130,7 +130,7 @@ async fn purge(Purge { selection, yes, dry_run, broker }: &Purge) -> Outcome {
             "the brokers are erasing its records, with the deadline {}\nnext: follow the erasure with `aquifer erase status {topic}`",
             timestamp(deadline_ms)
         ),
-        None => "its records may stay in objects that other topics share\nnext: to erase them, run `aquifer feature upgrade` and \
+        None => "its records may stay in objects that other topics share\nnext: to erase them, run `aquifer feature upgrade --all` and \
                  `aquifer erase purged`"
             .to_owned(),
     };

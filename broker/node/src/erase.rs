@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use aquifer_admin::{EraseStatus, PendingCompaction, PendingErasure, StartedErasure, TopicStatus};
+use aquifer_image::PURGED_TOPICS;
 use aquifer_types::Counted;
 use clap::Subcommand;
 use hyper::Method;
@@ -85,6 +86,7 @@ fn topic_text(topic: &TopicStatus, now_ms: i64) -> String {
         Some(delay_ms) => {
             format!("{}: records are erased within {} of their removal", topic.topic, span(delay_ms))
         }
+        None if topic.id == PURGED_TOPICS.to_string() => format!("{}:", topic.topic),
         None => format!("{}: purged, or no longer has a deadline (id {})", topic.topic, topic.id),
     };
     let mut line = |line: String| _ = write!(text, "\n  {line}");
@@ -96,7 +98,7 @@ fn topic_text(topic: &TopicStatus, now_ms: i64) -> String {
             );
         }
         Some((lag_ms, delay_ms)) => line(format!(
-            "a replaced value is erased within about {}, including max.compaction.lag.ms",
+            "a replaced value is erased within about {}, including max.compaction.lag.ms; a deleted key also waits for delete.retention.ms",
             span(lag_ms.saturating_add(delay_ms))
         )),
         None => {}
@@ -121,7 +123,7 @@ fn topic_text(topic: &TopicStatus, now_ms: i64) -> String {
             "records that were removed from {removed} on: in the stage '{}', {deadline}",
             erasure.stage
         ));
-        line(format!("  copies may remain in {}", copies(erasure)));
+        line(format!("  {}", copies(erasure)));
     }
     if let Some(compaction) = &topic.compaction {
         let next = topic.compaction_deadline_ms().map(|at_ms| format!("next {}", deadline(at_ms, now_ms)));
@@ -133,6 +135,11 @@ fn topic_text(topic: &TopicStatus, now_ms: i64) -> String {
     }
     if topic.is_erased {
         line("no erasure is pending".to_owned());
+    } else if topic.has_namesake {
+        line(
+            "warning: an earlier topic of this name may still have records; see also `aquifer topic deleted`"
+                .to_owned(),
+        );
     } else if topic.delay_ms.is_none() && topic.pending.is_empty() {
         line("records that were removed later may remain".to_owned());
     }
@@ -176,7 +183,11 @@ fn copies(erasure: &PendingErasure) -> String {
         ),
     ];
     let places: Vec<_> = places.into_iter().filter(|(count, _)| *count > 0).map(|(_, place)| place).collect();
-    if places.is_empty() { "no known place".to_owned() } else { places.join("; ") }
+    if places.is_empty() {
+        "only the final confirmation is missing".to_owned()
+    } else {
+        format!("copies may remain in {}", places.join("; "))
+    }
 }
 
 fn span(ms: i64) -> humantime::FormattedDuration {

@@ -102,6 +102,29 @@ for topic, configs in {
 }.items():
     cluster.run("topic", "create", topic, "--partitions", 1, *(f"--config={config}" for config in configs))
 
+# An open transaction keeps this topic from being compacted, so it misses the shortest possible deadline.
+cluster.run(
+    "topic",
+    "create",
+    "held",
+    "--partitions",
+    1,
+    *(f"--config={it}" for it in ["erase.max.delay.ms=60000", *COMPACT]),
+)
+cluster.run("partition", "move", "held:0", "--to", 1, "--execute")
+holder = Producer(
+    {
+        "bootstrap.servers": cluster.bootstrap,
+        "transactional.id": "t",
+        "transaction.timeout.ms": 900_000,
+        **QUIET,
+    }
+)
+holder.init_transactions(60)
+holder.begin_transaction()
+holder.produce("held", b"value", "key")
+check(holder.flush(60) == 0, "the record was not delivered")
+
 source = random.Random(1)
 markers = {
     name: f"{name}-{source.randbytes(6).hex()}".encode()
@@ -168,13 +191,22 @@ until(lambda: any("broker 2 is down" in obstacle for obstacle in status()["obsta
 say(cluster.run("erase", "status", "cut"))
 cluster.start(1)
 
-until(lambda: (topics := status()["topics"]) and all(topic["is_erased"] for topic in topics), status, 180)
-say(cluster.run("erase", "status"))
+until(
+    lambda: (topics := status()["topics"]) and sum(topic["is_erased"] for topic in topics) == 7, status, 180
+)
 check(not any(topic["was_late"] for topic in status()["topics"]), "a deadline was missed")
 for name, marker in markers.items():
     check(not holders(marker), f"'{name}' remains in", holders(marker))
 audited = {json.loads(line)["resource"] for line in (ROOT / "audit.log").open() if '"action":"Erase"' in line}
 check(len(audited) == 7, "the audit log has erasures of", audited)
+
+until(
+    lambda: any("missed an erasure deadline" in log.read_text() for log in ROOT.glob("aquifer*.log")),
+    status,
+    120,
+)
+report = cluster.run("erase", "status", expect=3)
+check("open transaction at offset 0" in report and report.count("OVERDUE") == 1, report)
 
 say("all nodes restart, so that the remaining records come from the store")
 cluster.stop()
@@ -187,4 +219,8 @@ check(records("late") == [(1, b"first"), (2, b"second")], records("late"))
 check(records("spooled") == [(1, b"first")], records("spooled"))
 check([value for _, value in records("people")].count(b"someone") == 30, records("people"))
 check(records("keys") == [(0, b"someone")], records("keys"))
+
+cluster.run("topic", "delete", "other", "--yes")
+cluster.run("topic", "create", "other", f"--config={DEADLINE[0]}")
+until(lambda: "earlier topic" in cluster.run("erase", "status", "other", expect=None), status)
 finish()

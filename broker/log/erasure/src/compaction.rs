@@ -1,6 +1,7 @@
 //! What compaction has not removed yet. No erasure covers these records, and only the leaders know them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use aquifer_partition::Backlog;
 use aquifer_types::{NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+use tracing::warn;
 
 use crate::Eraser;
 
@@ -105,22 +107,31 @@ impl Eraser {
 pub(crate) async fn watch(eraser: &Eraser) {
     let mut images = eraser.context().metadata.changes();
     let is_needed = |image: &Image| image.erasure_topics().next().is_some() || eraser.late_compactions() > 0;
+    let mut known = BTreeMap::new();
     while images.wait_for(|image| is_needed(image)).await.is_ok() {
-        eraser.late_compactions.store(count_late(eraser), Ordering::Relaxed);
+        let late = late_partitions(eraser);
+        // The erasure that follows has a deadline of its own, so only this line records the delay.
+        for (topic, partitions) in late.iter().filter(|(topic, _)| !known.contains_key(*topic)) {
+            warn!(%topic, partitions, "compaction has missed an erasure deadline; see `aquifer erase status`");
+        }
+        eraser.late_compactions.store(late.values().sum(), Ordering::Relaxed);
+        known = late;
         sleep(WATCH_INTERVAL).await;
     }
 }
 
-fn count_late(eraser: &Eraser) -> usize {
+/// The number of late partitions, by the name of their topic.
+fn late_partitions(eraser: &Eraser) -> BTreeMap<Arc<str>, usize> {
     let (image, now_ms) = (eraser.context().metadata.image(), eraser.context().clock.wall_ms());
-    let deadline_ms = |it: &Backlog| it.due_ms?.checked_add(image.topic_erasure(it.topic)?.delay_ms);
-    eraser
-        .partitions
-        .compaction_backlogs()
-        .iter()
-        .filter_map(deadline_ms)
-        .filter(|at_ms| *at_ms < now_ms)
-        .count()
+    let mut late = BTreeMap::new();
+    for backlog in eraser.partitions.compaction_backlogs() {
+        if let Some((topic, due_ms)) = image.topic_erasure(backlog.topic).zip(backlog.due_ms)
+            && due_ms < now_ms - topic.delay_ms
+        {
+            *late.entry(Arc::clone(&topic.name)).or_default() += 1;
+        }
+    }
+    late
 }
 
 #[cfg(test)]

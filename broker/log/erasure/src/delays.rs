@@ -20,7 +20,7 @@ pub(crate) async fn follow(eraser: &Eraser) {
         && eraser.partitions.default_erase_delay_ms().is_some()
     {
         warn!(
-            "log.erase.max.delay.ms sets no erasure deadline at this feature level; raise the level with `aquifer feature upgrade`"
+            "log.erase.max.delay.ms sets no erasure deadline at this feature level; raise the level with `aquifer feature upgrade --all`"
         );
     }
     // The image whose delays this broker has copied.

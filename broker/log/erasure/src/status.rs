@@ -1,11 +1,11 @@
 //! The report of `aquifer erase status`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::features::AQUIFER_VERSION;
-use aquifer_image::{Erasure, ErasureStage, Image, Level, TopicErasure, is_internal};
+use aquifer_image::{Erasure, ErasureStage, Image, Level, PURGED_TOPICS, TopicErasure, is_internal};
 use aquifer_tier::object_key;
 use aquifer_types::{Counted, NodeId, TopicId};
 use serde::{Deserialize, Serialize};
@@ -54,6 +54,9 @@ pub struct TopicStatus {
     /// Whether everything that was deleted from the topic is known to be erased. Earlier releases do not check this.
     #[serde(default)]
     pub is_erased: bool,
+    /// Whether only an earlier topic of this name has deleted records, because it is in its grace period or is being erased.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_namesake: bool,
 }
 
 impl TopicStatus {
@@ -102,7 +105,7 @@ impl Eraser {
         if image.level() < Level::ERASURE {
             let needed = Level::ERASURE.0;
             return Err(format!(
-                "no topic has an erasure deadline, because that requires {AQUIFER_VERSION}={needed}; raise the level with `aquifer feature upgrade`"
+                "no topic has an erasure deadline, because that requires {AQUIFER_VERSION}={needed}; raise the level with `aquifer feature upgrade --all`"
             ));
         }
         let mut objects = BTreeMap::<TopicId, usize>::new();
@@ -110,6 +113,16 @@ impl Eraser {
         let describe =
             |(id, topic)| self.describe(&image, id, topic, objects.get(&id).copied().unwrap_or(0), reports);
         let mut topics: Vec<_> = image.erasure_topics().map(describe).collect();
+        // An operator asks for a name, and means the records of every topic that has had it.
+        let deleted = image.deleted_topics().map(|deleted| deleted.topic.name.to_string());
+        let unerased: BTreeSet<_> =
+            deleted.chain(topics.iter().filter(|it| !it.is_erased).map(|it| it.topic.clone())).collect();
+        for topic in topics
+            .iter_mut()
+            .filter(|it| it.is_erased && it.delay_ms.is_some() && unerased.contains(&it.topic))
+        {
+            (topic.is_erased, topic.has_namesake) = (false, true);
+        }
         topics.sort_by(|a, b| a.topic.cmp(&b.topic));
         let (obstacles, not_verified) =
             ([self.obstacles(&image), of_brokers(reports)].concat(), self.not_verified(&image).await);
@@ -119,8 +132,7 @@ impl Eraser {
     pub(crate) async fn confirmed_image(&self) -> Result<Arc<Image>, String> {
         let metadata = &self.context().metadata;
         let confirmed = metadata.catch_up(CONFIRMATION_LIMIT).await;
-        confirmed
-            .map_err(|error| format!("cannot confirm that this broker's metadata is current: {error}"))?;
+        confirmed.map_err(|error| format!("{error}; repeat the command"))?;
         Ok(metadata.image())
     }
 
@@ -140,6 +152,7 @@ impl Eraser {
         let is_followed = topic.is_active || (image.topic(id).is_none() && !topic.misses_purge);
         TopicStatus {
             is_erased: is_followed && purge_ms.is_none() && compaction.is_none() && topic.pending.is_empty(),
+            has_namesake: false,
             compaction,
             topic: topic.name.to_string(),
             id: id.to_string(),
@@ -200,10 +213,12 @@ impl Eraser {
         if others > 0 {
             places.push(format!("{} without a deadline", Counted(others, "topic")));
         }
-        places.push(
-            "topics that were purged without a deadline, unless `aquifer erase purged` has run since then"
-                .to_owned(),
-        );
+        if image.topic_erasure(PURGED_TOPICS).is_none_or(|all| all.misses_purge) {
+            places.push(
+                "any topics that were purged without a deadline; `aquifer erase purged` erases them"
+                    .to_owned(),
+            );
+        }
         match self.tier().access.store().keeps_versions().await {
             Some(Ok(true)) => places.push(
                 "the bucket has versioning, so it keeps deleted objects until a lifecycle rule removes their versions"

@@ -70,7 +70,7 @@ pub(super) fn exclusion(
              for every client",
         ),
         RemoteAccess::Authorized if is_anonymous => Some(
-            "the broker accepts only queries from a client that has not authenticated (admin.remote.access); log \
+            "a client that has not authenticated can only run queries (admin.remote.access); log \
              in with --command-config or --profile, or run the command on the host of a node",
         ),
         RemoteAccess::Authorized | RemoteAccess::All => None,

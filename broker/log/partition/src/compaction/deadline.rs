@@ -4,7 +4,6 @@ use aquifer_image::{Erase, EraseStep, Extent, Image, Level, ObjectState, Stream}
 use aquifer_types::TopicId;
 use tracing::warn;
 
-use super::dirty_range::MAX_CHECK_INTERVAL_MS;
 use super::group::Finished;
 use super::schedule::key;
 use crate::config::{CompactionRules, ConfigSources, Deadline, TopicConfig};
@@ -38,7 +37,9 @@ pub enum Obstacle {
     Failed(String),
     #[error("compaction waits for the object store or for a reliable clock; see `aquifer cluster status`")]
     Paused,
-    #[error("compaction waits for the open transaction at offset {0}; end it, or wait for its timeout")]
+    #[error(
+        "compaction waits for the open transaction at offset {0}; find it with `aquifer transaction list`, and terminate it or wait for its timeout"
+    )]
     Transaction(i64),
     #[error(
         "compaction waits until a link has returned the records to its source; see `aquifer link status`"
@@ -53,7 +54,7 @@ pub enum Obstacle {
     )]
     LastRecord,
     #[error(
-        "tombstones expire only after further records; raise aquifer.version with `aquifer feature upgrade`"
+        "tombstones expire only after further records; raise aquifer.version with `aquifer feature upgrade --all`"
     )]
     Level,
 }
@@ -73,8 +74,8 @@ impl Partition {
             Some(left) if !(left.keeps_last && rules.deadline == Some(Deadline::Configured)) => {
                 left.expiry_ms
             }
-            // A new level schedules no check.
-            _ if image.level() < Level::FULL_ERASURE => Some(now_ms.saturating_add(MAX_CHECK_INTERVAL_MS)),
+            // A new level schedules no check, so the next round checks again.
+            _ if image.level() < Level::FULL_ERASURE => Some(now_ms + 1),
             _ => Some(now_ms),
         };
         (self.late_ms(image, stream, rules, now_ms), expiry_ms)

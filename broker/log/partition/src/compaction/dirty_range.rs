@@ -10,7 +10,7 @@ use crate::partition::{Partition, stream_offset};
 /// The largest share of a large range that may consist of replaced values after a compaction.
 const MAX_TOLERANCE: f64 = 0.05;
 /// The longest time between two checks of a partition with dirty records. Merges and retention change its ranges without notice.
-pub(super) const MAX_CHECK_INTERVAL_MS: i64 = 600_000;
+const MAX_CHECK_INTERVAL_MS: i64 = 600_000;
 
 /// How far the last compaction by this leader got. This exceeds the compacted offset in the metadata if rewrites were deferred.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,5 +1,7 @@
 //! Compaction of topics with an erasure deadline.
 
+use aquifer_image::features::AQUIFER_VERSION;
+use aquifer_image::{FeatureChange, FeatureUpdate, Level, UpdateFeatures};
 use aquifer_partition::{Obstacle, OffsetSpec, Partition, PartitionsConfig};
 use aquifer_record::{BatchBuilder, Compression, EndMarker, NewRecord};
 
@@ -151,4 +153,21 @@ async fn a_disabled_cleaner_is_reported_with_the_time_at_which_it_is_needed() {
     assert_eq!(node.partitions.compaction_backlogs()[0].due_ms, Some(START_MS + 5_001));
     node.set("t", "min.compaction.lag.ms", MAX_LAG.1).await;
     assert_eq!(node.partitions.compaction_backlogs()[0].due_ms, Some(START_MS + 7_501));
+}
+
+#[tokio::test]
+async fn tombstones_expire_as_soon_as_the_feature_level_allows_it() {
+    let (mut machine, feature) = (Machine::new(307).await, AQUIFER_VERSION.to_owned());
+    machine.features = vec![(feature.clone(), Level::ERASURE.0)];
+    let node = machine.start().await;
+    write(&*node.create("t", 1, &[&COMPACT[..], &[ERASED]].concat()).await, &[("a", None)]).await;
+    assert_eq!(round_after(10, &machine, &node).await, 1);
+    assert_eq!(round_after(2_000, &machine, &node).await, 0);
+    assert_eq!(backlog(&node), (true, false, Some(Obstacle::Level)));
+
+    let updates =
+        vec![FeatureUpdate { feature, level: Level::FULL_ERASURE.0, change: FeatureChange::Upgrade }];
+    node.metadata.propose(UpdateFeatures { updates }).await.unwrap();
+    assert_eq!(round_after(10, &machine, &node).await, 1);
+    assert_eq!(read(&node.get("t"), 0).await, []);
 }

@@ -46,6 +46,8 @@ pub(crate) struct Machine {
     pub(crate) mirroring: Option<Mirroring>,
     /// A topic that is deleted after a starting broker has recovered its WAL, and before it opens its partitions.
     pub(crate) deleted_during_start: Option<TopicId>,
+    /// The feature levels at the first start.
+    pub(crate) features: Vec<(String, i16)>,
 }
 
 /// A broker process on a machine.
@@ -78,6 +80,7 @@ impl Machine {
             spool_disk: None,
             mirroring: None,
             deleted_during_start: None,
+            features: aquifer_image::features::newest_levels(),
         }
     }
 
@@ -107,6 +110,7 @@ impl Machine {
         let router = Router::new(self.random.clone());
         let formation = Formation::Bootstrap([(NODE, String::new())].into());
         let quorum = QuorumConfig::new(NODE, Storage::Memory(self.metadata.clone()), formation);
+        let quorum = QuorumConfig { features: self.features.clone(), ..quorum };
         let quorum = Quorum::start(quorum, router.endpoint(NODE), &self.random, &tasks).await.unwrap();
         router.attach(&quorum);
         self.broker(config, quorum, &self.disk, tasks).await
