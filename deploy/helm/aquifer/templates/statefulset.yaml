@@ -214,7 +214,7 @@ spec:
         - {name: store-ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
         {{- end }}
         {{- with .Values.ldap.existingSecret }}
-        - {name: ldap-bind, secret: {secretName: {{ quote . }}, items: [{key: password, path: password}]}}
+        - {name: ldap-bind, secret: {secretName: {{ quote . }}, defaultMode: 288, items: [{key: password, path: password}]}}
         {{- end }}
         {{- with .Values.ldap.caSecret }}
         - {name: ldap-ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}

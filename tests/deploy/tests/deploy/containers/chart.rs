@@ -60,6 +60,7 @@ const VALID: &[(&str, &str)] = &[
     (r"config.listener\.name\.client\.ssl\.client\.auth=required", "keystore.pem\n    sasl.mechanism="),
     (DIRECTORY, "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN"),
     (DIRECTORY, "ldap.bind.password.file=/etc/aquifer-secrets/ldap-bind/password"),
+    (DIRECTORY, "defaultMode: 288, items: [{key: password"),
     (AUDIT, "audit.access.topics=a,b.*\n    audit.log=/var/lib/aquifer/a\n    audit.logins=true\n"),
     ("crl.existingSecret=lists", "ssl.crl.location=/etc/aquifer-secrets/crl/crl.pem"),
     ("erasure.maxDelayMs=2592000000", "log.erase.max.delay.ms=2592000000"),
