@@ -6,6 +6,8 @@ use crate::acls::{Acl, AclPattern};
 
 const ASTERISK: &str = "in ACLs, `*` is a wildcard only as a whole literal name, so these names are not patterns \
     (to match the start of a resource name, use a prefixed ACL without `*`)";
+const ALL_GROUPS: &str =
+    "groups have no wildcard (use User:* for all users), so this principal is not a pattern";
 const PRINCIPAL_TYPE: &str =
     "Aquifer's clients have only User: and Group: principals, so these principals match no client";
 /// The most names that one warning lists.
@@ -37,7 +39,8 @@ impl AclWarnings {
     /// Checks a principal or a resource name for `*`. A deny ACL for `secret-*` denies nothing.
     pub fn check_name(&mut self, name: &str, is_prefixed: bool) {
         if name.contains('*') && (is_prefixed || !matches!(name, "*" | "User:*")) {
-            self.0.entry(ASTERISK).or_default().insert(name.to_owned());
+            let problem = if name == "Group:*" { ALL_GROUPS } else { ASTERISK };
+            self.0.entry(problem).or_default().insert(name.to_owned());
         }
     }
 

@@ -84,11 +84,16 @@ pub(crate) async fn run(ExplainCommand::Explain(arguments): &ExplainCommand) -> 
     Ok(())
 }
 
-fn text(Explanation { principal, account, groups, ambiguous_groups, decisions }: &Explanation) -> String {
+fn text(
+    Explanation { principal, account, excluded_by_login_filter, groups, ambiguous_groups, decisions }: &Explanation,
+) -> String {
     let mut lines = vec![match account.as_deref() {
         None => format!("{principal} (the broker has no directory)"),
         Some("local") => format!("{principal} (in ldap.local.users, so the directory does not apply)"),
         Some("absent") => format!("{principal} (not in the directory)"),
+        Some(_) if *excluded_by_login_filter => format!(
+            "{principal} (enabled in the directory, but ldap.login.filter refuses its directory password)"
+        ),
         Some(state) => format!("{principal} ({state} in the directory)"),
     }];
     lines.extend(groups.iter().map(|group| format!("  Group:{}", printable(group))));

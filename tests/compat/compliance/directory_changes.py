@@ -17,7 +17,7 @@ PAST = ["modifyTimestamp: 20200101000000Z"]
 CONFIGURATION = [
     f"ppolicy_default cn=policy,{BASE}",
     "index objectClass,cn,uid,uidNumber,gidNumber,member,memberUid eq",
-    "limits users size.soft=500 size.hard=500 size.prtotal=unlimited",
+    "limits users size.soft=500 size.hard=500 size.pr=100 size.prtotal=unlimited",
     "access to filter=(description=hidden) by * none",
     "access to * by * read",
 ]
@@ -138,6 +138,74 @@ def the_service_password_rotates_without_a_failed_bind() -> Iterator[float]:
     check(site.failed_binds() == 0, "the broker has tried the old password")
 
 
+def a_mistyped_file_leaves_the_working_password_in_use() -> Iterator[float]:
+    (file := ROOT / "mistyped").write_text("service")
+    site = Site(USUAL, more={"ldap.bind.password": "", "ldap.bind.password.file": file})
+    site.expect("accepted", "ann")
+    file.write_text("typo")
+    yield 19
+    site.until_condition("directory-degraded")
+    site.ldap.stop()
+    site.ldap.start()
+    until(lambda: PlainConnection(site, "bob").login == "accepted", "the working password to apply", 30)
+    check(site.failed_binds() == 1, "the file was tried", site.failed_binds(), "times")
+
+
+def an_unlocked_service_account_is_used_again() -> Iterator[float]:
+    site = Site(USUAL.replace("sn: service", "sn: service\npwdAccountLockedTime: 000001010000Z"))
+    site.expect("unavailable", "ann")
+    site.ldap.modify(SERVICE, "delete", "pwdAccountLockedTime", "000001010000Z")
+    yield 2
+    until(lambda: PlainConnection(site, "ann").login == "accepted", "the unlock to apply", 10)
+
+
+def an_expired_password_is_not_remembered_as_wrong() -> Iterator[float]:
+    site = Site(USUAL.replace("pwdMaxFailure: 3", "pwdMaxAge: 86400"))
+    site.expect("refused", "ann")
+    site.ldap.modify(f"cn=policy,{BASE}", "delete", "pwdMaxAge", "86400")
+    yield 16
+    site.expect("accepted", "ann")
+
+
+def an_account_starts_on_every_server() -> Iterator[float]:
+    start = time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + 10))
+    site = Site(*[USUAL.replace("sn: ann", f"sn: ann\npwdStartTime: {start}")] * 2)
+    site.explain("ann")
+    site.ldap.stop()
+    yield 11
+    site.expect("accepted", "ann")
+
+
+def a_refused_login_is_not_undone_by_a_replica() -> None:
+    site = Site(USUAL, USUAL)
+    site.explain("bob")
+    site.ldap.disable("ann")
+    run("ldapdelete", *site.ldap.login(), site.ldap.user("bob"))
+    site.ldap.set_password(site.ldap.user("eve"), "new")
+    for result in ["refused", "unavailable"]:
+        for name in ["ann", "BOB", "eve"]:
+            site.expect(result, name)
+        site.ldap.stop()
+
+
+def the_same_password_can_be_set_again() -> None:
+    site = Site(USUAL.replace("pwdMaxFailure: 3", "pwdMaxFailure: 10"))
+    site.expect("accepted", "ann")
+    site.ldap.set_password(site.ldap.user("ann"), PASSWORD)
+    site.explain("ann")
+    for result, password in [("refused", "a"), ("refused", "b"), ("accepted", PASSWORD)]:
+        site.expect(result, "ann", password)
+
+
+def a_restricted_directory_works_and_is_reported() -> None:
+    others = "".join(entry(f"cn=d{number},ou=former,{BASE}", "device") for number in range(100))
+    limit = f'limits dn.exact="{SERVICE}" size.unchecked=50\n'
+    limit += "access to attrs=pwdChangedTime,modifyTimestamp by * none"
+    site = Site(USUAL + others, more={"ldap.user.name.attribute": "sn"}, limit=limit)
+    site.expect("accepted", "job", "local")
+    contains(site.check_configuration(), "disabled accounts outside", "ppolicy", "modifyTimestamp")
+
+
 def the_truststore_is_reloaded() -> Iterator[float]:
     aquifer("certs", "--dir", ROOT / "other", "--host", "localhost")
     site = Site(USUAL, more={"ldap.ssl.truststore.location": ROOT / "other/ca.pem"})
@@ -150,7 +218,8 @@ def the_truststore_is_reloaded() -> Iterator[float]:
 def a_wrong_service_password_is_tried_once() -> None:
     site = Site(USUAL, USUAL, more={"ldap.bind.password": "old"})
     site.expect("unavailable", "ann")
-    site.check_configuration(expect=1)
+    report = site.check_configuration(expect=1)
+    check(report.count("check ldap.bind.dn") == 1 and "rc=" not in report, report)
     check(site.failed_binds() == 2, "the broker and the check have caused", site.failed_binds(), "failures")
     site.until_condition("directory-unavailable")
     contains(site.run("cluster", "status", expect=None), "the service account")
@@ -200,6 +269,7 @@ def options_limit_who_logs_in() -> None:
     site = Site(USUAL, more=limits)
     for name, password in [("job", "local"), ("bob", PASSWORD), ("eve", PASSWORD)]:
         site.expect("refused", name, password)
+    contains(site.explain("eve"), "ldap.login.filter")
     contains(site.explain("job"), "has no account")
     contains(site.grant("User:job"), "has no account")
     check(site.accepts_certificate("tool") and not site.accepts_certificate("BOB"), "ldap.local.users")
@@ -223,14 +293,14 @@ def unreadable_groups_are_an_outage() -> None:
 
 
 def an_empty_replica_is_skipped_and_reported() -> None:
-    site = Site(EMPTY, USUAL)
+    site = Site(EMPTY, entry(BASE, "domain"), USUAL)
     site.expect("accepted", "ann")
     site.until_condition("directory-degraded")
-    contains(site.check_configuration(f"ldap.url={site.servers[1].url},{site.ldap.url}"), "found no user")
+    contains(site.check_configuration(f"ldap.url={site.servers[2].url},{site.ldap.url}"), "found no user")
 
 
 def a_replica_that_lags_restores_no_access() -> None:
-    site = Site(USUAL, USUAL)
+    site = Site(*[USUAL + group("busy", "bob").replace("2020", "2099")] * 2)
     site.explain("bob")
     site.ldap.disable("ann")
     site.ldap.modify(site.ldap.group("staff"), "delete", "member", site.ldap.user("bob"))
@@ -265,7 +335,8 @@ def principals_that_cannot_match_are_reported() -> None:
     contains(site.grant("Group:staff"), "grants nothing", site.ldap.group("staff"))
     contains(site.grant("User:ANN"), "User:ann")
     contains(site.grant("User:bob"), "both a SCRAM user")
-    contains(site.check_configuration("super.users=Group:typo"), "matches no group")
+    contains(site.check_configuration("super.users=Group:typo;User:ANN"), "matches no group", "User:ann")
+    contains(site.grant("Group:*"), "groups have no wildcard")
     site.expect("accepted", "ann")
     until(
         lambda: any("have the same name" in it.read_text() for it in ROOT.glob(f"{site.name}*.log")),
@@ -289,6 +360,13 @@ SCENARIOS: list[Callable[[], Iterator[float] | None]] = [
     an_outage_does_not_enable_a_super_user,
     the_service_password_rotates_without_a_failed_bind,
     the_truststore_is_reloaded,
+    a_mistyped_file_leaves_the_working_password_in_use,
+    an_unlocked_service_account_is_used_again,
+    an_expired_password_is_not_remembered_as_wrong,
+    an_account_starts_on_every_server,
+    a_refused_login_is_not_undone_by_a_replica,
+    the_same_password_can_be_set_again,
+    a_restricted_directory_works_and_is_reported,
     a_wrong_service_password_is_tried_once,
     a_new_password_closes_only_the_connections_of_the_old_one,
     a_rejection_ends_with_an_unlock_or_a_new_password,

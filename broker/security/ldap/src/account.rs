@@ -15,6 +15,8 @@ use crate::{LdapError, LdapOptions};
 
 /// The number of alternatives in one filter.
 const TERMS_PER_SEARCH: usize = 100;
+/// The number of accounts whose attributes a check examines.
+const SAMPLE_SIZE: i32 = 100;
 /// The bit of `userAccountControl` that disables an account.
 const ACCOUNT_DISABLED: u32 = 2;
 /// The seconds for which Active Directory accepts the previous password by default, plus the clock skew that it tolerates.
@@ -24,6 +26,8 @@ const SLOW_SEARCH: Duration = Duration::from_millis(20);
 /// The `pwdAccountLockedTime` of an account that an administrator has locked. A lock after wrong passwords does not count, or anybody
 /// could end a user's connections.
 const LOCKED_PERMANENTLY: &str = "000001010000Z";
+/// One less than the strictest usual lockout threshold.
+const TOLERATED_FAILURES: i64 = 2;
 
 /// Where and how a directory stores users and groups.
 #[derive(Debug)]
@@ -32,8 +36,8 @@ pub(crate) struct Schema {
     user_base: String,
     group_base: String,
     name_attribute: String,
-    /// The tree around the subtree of the users, if it is larger.
-    domain: Option<String>,
+    /// The tree around the subtree of the users.
+    domain: String,
     login_filter: Option<String>,
 }
 
@@ -66,7 +70,7 @@ impl Schema {
         Self {
             is_active_directory,
             group_base: options.group_base.clone().unwrap_or_else(|| user_base.clone()),
-            domain: Some(options.domain()).filter(|domain| *domain != fold_group(&user_base)),
+            domain: options.domain(),
             login_filter: options.login_filter.clone(),
             user_base,
             name_attribute: options.name_attribute.clone().unwrap_or_else(|| usual_attribute.to_owned()),
@@ -163,27 +167,37 @@ impl Schema {
             ..Reading::default()
         };
         let Some(user) = self.user(connection, name, now).await? else {
-            return Ok(match self.disabled_elsewhere(connection, name, now).await? {
-                Some(entry) => reading(AccountState::Disabled, PasswordState::of(&entry, now)),
-                None => reading(AccountState::Absent, PasswordState::default()),
-            });
+            return match self.disabled_elsewhere(connection, name, now).await {
+                Ok(Some(entry)) => Ok(reading(AccountState::Disabled, PasswordState::of(&entry, now))),
+                // A site need not allow this search. The periodic test reports its failure.
+                Ok(None) | Err(LdapError::Failed(_)) => {
+                    Ok(reading(AccountState::Absent, PasswordState::default()))
+                }
+                Err(error) => Err(error),
+            };
         };
         if user.is_disabled {
-            return Ok(reading(AccountState::Disabled, user.password));
+            // This version of the entry becomes valid by itself, so it outdates only earlier versions.
+            let starts = time(&user.entry, "pwdStartTime").is_some_and(|at| at > now);
+            let modified = user.password.modified.map(|at| at - i64::from(starts));
+            return Ok(reading(AccountState::Disabled, PasswordState { modified, ..user.password }));
         }
         let groups = self.nested_groups(connection, &user).await?;
         let names: BTreeSet<&String> = groups.values().flat_map(|group| &group.names).collect();
         let terms: Vec<_> = names.iter().map(|name| self.named(name)).collect();
         let namesakes = self.groups(connection, &terms).await?;
-        let is_unique =
-            |name: &String| namesakes.values().filter(|group| group.names.contains(name)).count() <= 1;
+        let is_unique = |name: &String| {
+            let mut named = namesakes.iter().filter(|(_, group)| group.names.contains(name));
+            named.next().is_some_and(|(dn, _)| groups.contains_key(dn)) && named.next().is_none()
+        };
         let (mut unique, ambiguous): (BTreeSet<_>, _) = names.into_iter().cloned().partition(is_unique);
-        let groups_modified = groups.values().filter_map(|group| group.modified).max();
-        let groups: BTreeSet<_> = groups.keys().map(|dn| fold_group(dn)).collect();
-        unique.extend(groups.iter().cloned());
+        let groups: BTreeMap<_, _> =
+            groups.iter().map(|(dn, group)| (fold_group(dn), group.modified)).collect();
+        unique.extend(groups.keys().cloned());
+        let terms = self.direct_terms(&user.entry)?;
         let password = self.password_version(connection, &user, now).await?;
         let account = Account { name: user.name, groups: unique, ambiguous, password };
-        Ok(Reading { groups, groups_modified, ..reading(AccountState::Enabled(account), user.password) })
+        Ok(Reading { groups, terms, ..reading(AccountState::Enabled(account), user.password) })
     }
 
     /// Sites move the accounts of former staff out of the subtree of the users.
@@ -193,9 +207,11 @@ impl Schema {
         name: &str,
         now: i64,
     ) -> Result<Option<SearchEntry>, LdapError> {
-        let Some(domain) = &self.domain else { return Ok(None) };
+        if self.domain == fold_group(&self.user_base) {
+            return Ok(None);
+        }
         let filter = self.user_filter(&ldap_escape(name));
-        let found = connection.find((domain, Scope::Subtree), &filter, &self.user_attributes()).await?;
+        let found = connection.find((&self.domain, Scope::Subtree), &filter, &self.user_attributes()).await?;
         Ok(found.into_iter().find(|entry| matches!(self.is_disabled(entry, now), Ok(true))))
     }
 
@@ -323,10 +339,45 @@ impl Schema {
         Ok(control & i64::from(ACCOUNT_DISABLED) != 0 || has_passed("accountExpires"))
     }
 
-    /// Checks that the service account can read a user, that user's groups, and any group.
-    pub(crate) async fn check(&self, connection: &Connection, now: i64) -> Result<(), LdapError> {
-        self.read(connection, &self.any_user(connection).await?, now).await?;
-        self.require_groups(connection).await
+    /// Whether a doubtful password can be tried. It may use half of the failures that OpenLDAP's strictest policy allows.
+    pub(crate) async fn tolerates_failure(&self, connection: &Connection, state: &PasswordState) -> bool {
+        if state.failures < TOLERATED_FAILURES {
+            return true;
+        }
+        let policies = connection
+            .find((&self.domain, Scope::Subtree), "(objectClass=pwdPolicy)", &["pwdMaxFailure"])
+            .await;
+        let limits = policies.iter().flatten().filter_map(|policy| number(policy, "pwdMaxFailure"));
+        limits.filter(|limit| *limit > 0).min().is_some_and(|limit| state.failures < limit / 2)
+    }
+
+    /// Checks that the service account can read a user, that user's groups, and any group. Returns warnings.
+    pub(crate) async fn check(&self, connection: &Connection, now: i64) -> Result<Vec<String>, LdapError> {
+        let name = self.any_user(connection).await?;
+        self.read(connection, &name, now).await?;
+        self.require_groups(connection).await?;
+        let failure = self.disabled_elsewhere(connection, &name, now).await.err();
+        Ok(Vec::from_iter(failure.map(|error| format!("disabled accounts outside ldap.user.base.dn are not found, because {error}; index {}, or raise the limits of ldap.bind.dn", self.name_attribute))))
+    }
+
+    /// Returns warnings if a sample of the accounts lacks the times of changes.
+    pub(crate) async fn check_times(&self, connection: &Connection, now: i64) -> Vec<String> {
+        let (filter, attributes) = (self.user_filter("*"), PasswordState::attributes());
+        let Ok(sample) = connection.search(&self.user_base, &filter, &attributes, Some(SAMPLE_SIZE)).await
+        else {
+            return vec![format!(
+                "could not read {SAMPLE_SIZE} accounts to check the times of their changes; raise the size limit of ldap.bind.dn"
+            )];
+        };
+        let (states, mut warnings) =
+            (Vec::from_iter(sample.iter().map(|entry| PasswordState::of(entry, now))), Vec::new());
+        if states.iter().all(|state| state.changed.is_none()) {
+            warnings.push("no sampled account shows when its password changed, so a new password may close no connections; check the permissions of ldap.bind.dn, and enable the ppolicy overlay in OpenLDAP or passwordTrackUpdateTime in 389 Directory Server".to_owned());
+        }
+        if states.iter().all(|state| state.modified.is_none()) {
+            warnings.push(format!("no sampled account shows {MODIFIED}, so a replica that lags can restore lost access; check the permissions of ldap.bind.dn"));
+        }
+        warnings
     }
 
     /// Returns a warning if no account can log in, or if a lookup is expensive for the server.

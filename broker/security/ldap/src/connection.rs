@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aquifer_tls::RejectedCertificate;
-use ldap3::controls::{Control, ControlType, PagedResults};
+use ldap3::controls::{Control, ControlType, PagedResults, RawControl};
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapResult, Scope, SearchEntry, SearchOptions};
 use rustls::ClientConfig;
 use tokio::time::timeout;
@@ -14,13 +14,18 @@ use crate::LdapError;
 
 /// The time limit of a connection attempt and of an operation.
 const LIMIT: Duration = Duration::from_secs(4);
-const PAGE_SIZE: i32 = 200;
-const MAX_PAGES: usize = 100;
+const PAGE_SIZE: i32 = 100;
+const MAX_PAGES: usize = 200;
 const PORT_REMEDY: &str =
     "check that the server runs, and that the port suits the scheme: 636 for ldaps://, or 389 for ldap://";
+/// With this control, OpenLDAP distinguishes an expired password from a wrong one.
+const PASSWORD_POLICY: &str = "1.3.6.1.4.1.42.2.27.8.5.1";
+/// The end of its response for an expired password.
+const PASSWORD_EXPIRED: [u8; 3] = [0x81, 1, 0];
 /// Result codes of RFC 4511.
 const SIZE_LIMIT_EXCEEDED: u32 = 4;
 const REFERRAL: u32 = 10;
+const ADMIN_LIMIT_EXCEEDED: u32 = 11;
 /// 389 Directory Server returns this for a locked account.
 const CONSTRAINT_VIOLATION: u32 = 19;
 const NO_SUCH_OBJECT: u32 = 32;
@@ -29,7 +34,7 @@ const INVALID_DN_SYNTAX: u32 = 34;
 const INAPPROPRIATE_AUTHENTICATION: u32 = 48;
 const INVALID_CREDENTIALS: u32 = 49;
 const INSUFFICIENT_ACCESS_RIGHTS: u32 = 50;
-/// 389 Directory Server returns this for an inactive account.
+/// A server returns this if it accepts no binds. 389 Directory Server and FreeIPA also do for an inactive or locked account.
 const UNWILLING_TO_PERFORM: u32 = 53;
 
 /// A server's verdict on a password.
@@ -50,7 +55,14 @@ impl Verdict {
                 Some(Self::Barred)
             }
             INVALID_CREDENTIALS => Some(Self::Wrong),
-            CONSTRAINT_VIOLATION | INAPPROPRIATE_AUTHENTICATION | UNWILLING_TO_PERFORM => Some(Self::Barred),
+            CONSTRAINT_VIOLATION | INAPPROPRIATE_AUTHENTICATION => Some(Self::Barred),
+            UNWILLING_TO_PERFORM
+                if ["account", "locked", "failed logins"]
+                    .iter()
+                    .any(|it| text.to_lowercase().contains(it)) =>
+            {
+                Some(Self::Barred)
+            }
             _ => None,
         }
     }
@@ -90,11 +102,21 @@ impl Connection {
         drop(timeout(LIMIT, self.ldap.unbind()).await);
     }
 
-    pub(crate) async fn bind(&self, dn: &str, password: &str) -> Result<(Verdict, LdapResult), LdapError> {
-        let result = self.limited("a bind", self.ldap.clone().simple_bind(dn, password)).await?;
+    pub(crate) async fn bind(&self, dn: &str, password: &str) -> Result<(Verdict, String), LdapError> {
+        let mut ldap = self.ldap.clone();
+        ldap.with_controls(RawControl { ctype: PASSWORD_POLICY.to_owned(), crit: false, val: None });
+        let result = self.limited("a bind", ldap.simple_bind(dn, password)).await?;
+        let policy =
+            result.ctrls.iter().find(|it| it.1.ctype == PASSWORD_POLICY).and_then(|it| it.1.val.as_ref());
+        if result.rc == INVALID_CREDENTIALS && policy.is_some_and(|it| it.ends_with(&PASSWORD_EXPIRED)) {
+            return Ok((Verdict::Barred, "the password has expired".to_owned()));
+        }
         match Verdict::of(result.rc, &result.text) {
-            Some(verdict) => Ok((verdict, result)),
-            None => Err(LdapError::Failed(format!("could not check the password of '{dn}': {result}"))),
+            Some(verdict) => Ok((verdict, outcome(&result))),
+            None => Err(LdapError::Failed(format!(
+                "could not check the password of '{dn}': {}",
+                outcome(&result)
+            ))),
         }
     }
 
@@ -204,8 +226,19 @@ fn failed(base: &str, result: &LdapResult) -> LdapError {
         SIZE_LIMIT_EXCEEDED => format!(
             "the search below '{base}' exceeds the server's size limit; raise it for ldap.bind.dn (size.prtotal in OpenLDAP)"
         ),
-        _ => format!("the search below '{base}' failed: {result}"),
+        _ => format!("the search below '{base}' failed: {}", outcome(result)),
     })
+}
+
+fn outcome(result: &LdapResult) -> String {
+    let text = match (result.text.trim_end_matches(['\0', '\n']), result.rc) {
+        ("", INVALID_CREDENTIALS) => "invalid credentials",
+        ("", ADMIN_LIMIT_EXCEEDED | SIZE_LIMIT_EXCEEDED) => "a limit of the server was exceeded",
+        ("", INSUFFICIENT_ACCESS_RIGHTS) => "insufficient permissions",
+        ("", _) => "the server gave no reason",
+        (text, _) => text,
+    };
+    format!("{} (LDAP result {})", text.replace(char::is_control, " "), result.rc)
 }
 
 /// A failure to connect, with its remedy.
@@ -235,6 +268,7 @@ mod tests {
         assert_eq!(Verdict::of(49, "AcceptSecurityContext error, data 775, v1db1"), Some(Verdict::Barred));
         assert_eq!(Verdict::of(49, "AcceptSecurityContext error, data 52e, v1db1"), Some(Verdict::Wrong));
         assert_eq!(Verdict::of(51, "busy"), None);
+        assert_eq!(Verdict::of(53, "operation restricted"), None);
     }
 
     #[tokio::test]

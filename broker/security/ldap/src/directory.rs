@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_runtime::{Clock, boxed};
-use aquifer_sasl::{AccountState, Membership, Principal, SaslError, fold_case};
+use aquifer_sasl::{AccountState, Membership, Principal, Refusal, SaslError, fold_case};
 use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use crate::account::Schema;
+use crate::account::{Schema, User};
 use crate::connection::{Connection, Verdict};
 use crate::history::{History, Reading};
 use crate::passwords::{CredentialHash, Login, Passwords};
-use crate::servers::Servers;
+use crate::servers::{Servers, spread};
 use crate::{LdapError, LdapOptions};
 
 /// The interval at which the users with open connections are read again, and the time for which a login trusts an earlier result.
@@ -25,8 +25,6 @@ const REFRESH: Duration = Duration::from_secs(15);
 const IN_FLIGHT: usize = 16;
 /// No directory has longer user names or passwords.
 const MAX_CREDENTIAL_BYTES: usize = 1_024;
-/// The brokers spread their binds with a previous password over this time, so that each sees the failures of the others.
-const SPREAD_MS: u64 = 3_000;
 
 /// A directory, with the results of recent queries.
 #[derive(Debug)]
@@ -91,8 +89,11 @@ impl Directory {
     #[boxed]
     pub async fn check(&self) -> Result<Vec<String>, LdapError> {
         let test = |connection: Arc<Connection>| async move {
-            self.schema.check(&connection, self.servers.now()).await?;
-            self.schema.advise(&connection, self.servers.now()).await
+            let now = self.servers.now();
+            let mut warnings = self.schema.check(&connection, now).await?;
+            warnings.extend(self.schema.advise(&connection, now).await?);
+            warnings.extend(self.schema.check_times(&connection, now).await);
+            Ok(warnings)
         };
         self.servers.test(test).await
     }
@@ -119,9 +120,10 @@ impl Directory {
         &self,
         principal: &str,
         has_scram_password: bool,
+        is_super_user: bool,
     ) -> Result<Option<String>, LdapError> {
         let problem = match principal.split_once(':') {
-            Some(("Group", name)) => {
+            Some(("Group", name)) if name != "*" || is_super_user => {
                 let resolve =
                     |connection: Arc<Connection>| async move { self.schema.resolve(&connection, name).await };
                 match self.servers.query(resolve).await?.as_slice() {
@@ -141,13 +143,16 @@ impl Directory {
                 };
                 match self.servers.query(find).await? {
                     Some(user) if user.name != name => {
-                        format!("matches no user; use the directory's spelling, User:{}", user.name)
+                        format!(
+                            "does not match the account; use the directory's spelling, User:{}",
+                            user.name
+                        )
                     }
                     Some(user) if has_scram_password => format!(
                         "is both a SCRAM user and the account '{}'; if they are unrelated, add the user to ldap.local.users",
                         user.dn()
                     ),
-                    None if self.options.is_account_required => {
+                    None if self.options.is_account_required && !is_super_user => {
                         "has no account in the directory; check the name, or add it to ldap.local.users"
                             .to_owned()
                     }
@@ -177,19 +182,14 @@ impl Directory {
         if let Some(login) = remembered(REFRESH).filter(|login| self.agrees_with(login)) {
             return Ok(principal(login));
         }
-        let unavailable =
-            |error| SaslError::Unavailable(format!("cannot verify a password in the directory: {error}"));
-        let login =
-            match self.servers.query(|connection| self.verify(connection, (name, password), attempt)).await {
-                Ok(login) => login.ok_or(SaslError::InvalidCredentials)?,
-                Err(error) => {
-                    return remembered(self.options.max_age).map(principal).ok_or_else(|| unavailable(error));
-                }
-            };
-        if !self.agrees_with(&login) {
-            self.read(&login.0).await.map_err(unavailable)?;
+        let verified =
+            self.servers.query(|connection| self.verify(connection, (name, password), attempt)).await;
+        match verified.unwrap_or_else(|error| Err(unavailable(&error))) {
+            Err(error @ SaslError::Unavailable(_)) => {
+                remembered(self.options.max_age).map(principal).ok_or(error)
+            }
+            result => result.map(principal),
         }
-        Ok(principal(login))
     }
 
     /// Whether the last known state of the account has the password of this login.
@@ -198,13 +198,13 @@ impl Directory {
         matches!(state.as_deref(), Some(AccountState::Enabled(account)) if account.password == Some(*version))
     }
 
-    /// A rejection is not an error, so a wrong password reaches only one server.
+    /// Only the outer error leads to the next server, so a wrong password reaches only one server.
     async fn verify(
         &self,
         connection: Arc<Connection>,
         (name, password): (&str, &str),
         attempt: CredentialHash,
-    ) -> Result<Option<Login>, LdapError> {
+    ) -> Result<Result<Login, SaslError>, LdapError> {
         let now = self.servers.now();
         let find = || self.schema.user(&connection, name, now);
         let user = find().await?;
@@ -212,35 +212,72 @@ impl Directory {
             Some(user) => self.schema.password_version(&connection, user, now).await?,
             None => None,
         };
-        let Some((user, version)) = user.zip(version) else {
+        let Some((user, version)) = user.as_ref().zip(version) else {
             self.passwords.lock().forget(&attempt);
-            return Ok(None);
+            return self.refuse(&connection, name, user).await.map(Err);
         };
+        let login = (Arc::from(user.name.as_str()), version);
+        if !self.agrees_with(&login) {
+            self.read_from(&connection, &user.name).await?;
+        }
         if let Some(known) = self.users.lock().get(user.name.as_str()) {
             known.history.check_entry(connection.server, &user.password)?;
         }
-        let refuses = |state| self.passwords.lock().refuses(&attempt, &state, Instant::now());
-        if refuses(user.password) {
-            return Ok(None);
+        let mut before = user.password;
+        if self.passwords.lock().refuses(&attempt, &before, Instant::now()) {
+            return Ok(Err(SaslError::InvalidCredentials));
         }
-        if self.passwords.lock().is_previous(&attempt, &user.password) {
-            sleep(Duration::from_millis(self.turns.1.hash_one(attempt) % SPREAD_MS)).await;
-            if find().await?.is_none_or(|user| refuses(user.password)) {
-                return Ok(None);
+        if self.passwords.lock().is_doubtful(&attempt, &before) {
+            if self.schema.tolerates_failure(&connection, &before).await {
+                spread().await;
+                before = find().await?.map_or(before, |user| user.password);
+            }
+            if !self.schema.tolerates_failure(&connection, &before).await {
+                return Ok(Err(denied(
+                    "the password is probably outdated, and another failure could lock the account",
+                )));
             }
         }
-        let verdict = self.servers.verify(connection.server, user.dn(), password).await?;
-        if verdict == Verdict::Accepted {
-            let login = (Arc::from(user.name), version);
-            self.passwords.lock().accept(attempt, login.clone());
-            return Ok(Some(login));
-        }
-        // The account may have been locked, unlocked or given this password during the bind.
-        let mut state = find().await.ok().flatten().map_or(user.password, |user| user.password);
-        state.changed = user.password.changed;
-        state.is_locked |= user.password.is_locked && state.failures == 0;
-        self.passwords.lock().reject(attempt, verdict, state, Instant::now());
-        Ok(None)
+        Ok(match self.servers.verify(connection.server, user.dn(), password).await? {
+            Ok(Verdict::Accepted) => {
+                self.passwords.lock().accept(attempt, login.clone());
+                Ok(login)
+            }
+            Ok(verdict) => {
+                let after = find().await.ok().flatten().map_or(before, |user| user.password);
+                self.passwords.lock().reject(attempt, verdict, (before, after), Instant::now());
+                Err(SaslError::InvalidCredentials)
+            }
+            Err(error) => Err(unavailable(&error)),
+        })
+    }
+
+    /// Records that an account cannot log in, so that neither a replica nor an outage restores its access.
+    async fn refuse(
+        &self,
+        connection: &Connection,
+        name: &str,
+        user: Option<User>,
+    ) -> Result<SaslError, LdapError> {
+        let Some(user) = user else {
+            // Any client can invent names, so only known ones are recorded.
+            let known = self
+                .users
+                .lock()
+                .keys()
+                .filter(|it| it.eq_ignore_ascii_case(name))
+                .cloned()
+                .collect::<Vec<_>>();
+            for name in known {
+                self.read_from(connection, &name).await?;
+            }
+            return Ok(SaslError::InvalidCredentials);
+        };
+        self.read_from(connection, &user.name).await?;
+        Ok(match user.is_disabled {
+            true => denied(&Refusal::Disabled.to_string()),
+            false => denied("the account does not match ldap.login.filter"),
+        })
     }
 
     /// The membership of a user, which stays current for as long as it is referenced. If the directory fails, an earlier result is used
@@ -273,11 +310,12 @@ impl Directory {
     /// The directory has failed.
     #[boxed]
     pub async fn read(&self, name: &str) -> Result<Arc<Membership>, LdapError> {
-        let read = |connection: Arc<Connection>| async move {
-            let began = Instant::now();
-            self.record(name, self.schema.read(&connection, name, self.servers.now()).await?, began)
-        };
-        self.servers.query(read).await
+        self.servers.query(|connection| async move { self.read_from(&connection, name).await }).await
+    }
+
+    async fn read_from(&self, connection: &Connection, name: &str) -> Result<Arc<Membership>, LdapError> {
+        let began = Instant::now();
+        self.record(name, Box::pin(self.schema.read(connection, name, self.servers.now())).await?, began)
     }
 
     fn record(&self, name: &str, reading: Reading, read_at: Instant) -> Result<Arc<Membership>, LdapError> {
@@ -326,7 +364,7 @@ impl Directory {
         let servers = Arc::clone(&self.servers);
         let Ok(reloaded) = tokio::task::spawn_blocking(move || servers.reload()).await else { return };
         let test = |connection: Arc<Connection>| async move {
-            self.schema.check(&connection, self.servers.now()).await.map(|()| None)
+            self.schema.check(&connection, self.servers.now()).await
         };
         let mut health = self.servers.test(test).await;
         match (&mut health, reloaded) {
@@ -367,4 +405,13 @@ impl Directory {
             is_recent || user.history.had_account || Arc::strong_count(&user.membership) > 1
         });
     }
+}
+
+fn unavailable(error: &LdapError) -> SaslError {
+    SaslError::Unavailable(format!("cannot verify a password in the directory: {error}"))
+}
+
+/// Only the logs get the reason, because the client has not proved its identity.
+fn denied(reason: &str) -> SaslError {
+    SaslError::Denied { message: SaslError::InvalidCredentials.to_string(), reason: reason.to_owned() }
 }

@@ -8,8 +8,6 @@ use ldap3::SearchEntry;
 const WINDOWS_EPOCH: i64 = 11_644_473_600;
 /// Failures older than this no longer count towards a lockout in the usual policies.
 const FAILURE_PERIOD: i64 = 3_600;
-/// One less than the strictest usual lockout threshold.
-const TOLERATED_FAILURES: i64 = 2;
 
 pub(crate) const MODIFIED: &str = "modifyTimestamp";
 /// The names in OpenLDAP, Active Directory, 389 Directory Server and FreeIPA. A server ignores those that it does not know.
@@ -25,6 +23,7 @@ pub(crate) struct PasswordState {
     pub(crate) modified: Option<i64>,
     /// The recent failed binds, by all of the directory's clients.
     pub(crate) failures: i64,
+    pub(crate) last_failure: Option<i64>,
     /// Only OpenLDAP needs this. The other servers report a lock in the result of a bind.
     pub(crate) is_locked: bool,
 }
@@ -36,19 +35,20 @@ impl PasswordState {
 
     pub(crate) fn of(entry: &SearchEntry, now: i64) -> Self {
         let failed = FAILED.iter().flat_map(|name| values(entry, name)).filter_map(|text| parse_time(text));
-        let recent = failed.filter(|at| now - at < FAILURE_PERIOD).count() as i64;
+        let recent = failed.clone().filter(|at| now - at < FAILURE_PERIOD).count() as i64;
         let counter = FAILURES.iter().find_map(|name| number(entry, name));
         Self {
             changed: CHANGED.iter().find_map(|name| time(entry, name)),
             modified: time(entry, MODIFIED),
             failures: counter.filter(|_| recent > 0).unwrap_or(recent),
+            last_failure: failed.max(),
             is_locked: !values(entry, "pwdAccountLockedTime").is_empty(),
         }
     }
 
-    /// Whether a doubtful password can be tried without locking the account.
-    pub(crate) fn tolerates_failure(&self) -> bool {
-        self.failures < TOLERATED_FAILURES
+    /// A server keeps a limited number of failures, so their number alone does not show a new one.
+    pub(crate) fn has_failed_since(&self, earlier: &Self) -> bool {
+        (self.last_failure, self.failures) > (earlier.last_failure, earlier.failures)
     }
 }
 

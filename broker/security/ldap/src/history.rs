@@ -17,10 +17,10 @@ pub(crate) struct Reading {
     pub(crate) server: usize,
     pub(crate) at: i64,
     pub(crate) password: PasswordState,
-    /// The distinguished names of the groups.
-    pub(crate) groups: BTreeSet<String>,
-    /// The latest change of any of the groups.
-    pub(crate) groups_modified: Option<i64>,
+    /// The distinguished names of the groups, each with its last change.
+    pub(crate) groups: BTreeMap<String, Option<i64>>,
+    /// The search terms from the user's own entry, such as its primary group.
+    pub(crate) terms: Vec<String>,
 }
 
 /// A server has reported a loss that happened after a certain time.
@@ -43,6 +43,7 @@ pub(crate) struct History {
     /// The server and the time of the latest reading in which the account was enabled.
     enabled: Option<Loss>,
     groups: BTreeSet<String>,
+    terms: Vec<String>,
     lost_account: Option<Loss>,
     lost_password: Option<Loss>,
     lost_groups: BTreeMap<String, Loss>,
@@ -63,14 +64,18 @@ impl History {
 
     /// Returns the user's state, or fails if the reading is known to be outdated.
     pub(crate) fn admit(&mut self, reading: Reading) -> Result<AccountState, LdapError> {
-        let Reading { state, server, at, password, groups, groups_modified } = reading;
+        let Reading { state, server, at, password, groups, terms } = reading;
         // If another server lacks an entry, that server may be the one that lags.
         let loss = self.enabled.filter(|previous| previous.server == server);
         match state {
             AccountState::Enabled(_) => {
                 self.check_entry(server, &password)?;
                 self.lost_groups.retain(|_, loss| at - loss.after < MAX_LAG);
-                let modified = groups_modified.map(|at| at.max(password.modified.unwrap_or(at)));
+                // A new membership changes one of the gained groups, or the terms.
+                let gained = groups.iter().filter(|(group, _)| !self.groups.contains(*group));
+                let own = password.modified.filter(|_| terms != self.terms);
+                let modified = gained.filter_map(|(_, at)| *at).max().map(|at| at.max(own.unwrap_or(at)));
+                let groups: BTreeSet<_> = groups.into_keys().collect();
                 let mut regained = self.lost_groups.iter().filter(|(group, _)| groups.contains(*group));
                 if let Some((group, _)) = regained.find(|(_, loss)| loss.is_unknown_to(server, modified)) {
                     return Err(outdated(&format!("that the user has left '{group}'")));
@@ -78,6 +83,7 @@ impl History {
                 self.lost_groups.retain(|group, _| !groups.contains(group));
                 self.lost_groups
                     .extend(self.groups.difference(&groups).filter_map(|it| Some((it.clone(), loss?))));
+                self.terms = terms;
                 self.lost_password = password.changed.map(|at| Loss { server, after: at - 1 });
                 (self.enabled, self.lost_account, self.groups) =
                     (Some(Loss { server, after: at }), None, groups);
@@ -118,8 +124,8 @@ mod tests {
                 modified: Some(modified),
                 ..PasswordState::default()
             },
-            groups: ["cn=a".to_owned()].into(),
-            groups_modified: Some(modified),
+            groups: [("cn=a".to_owned(), Some(modified))].into(),
+            terms: Vec::new(),
         }
     }
 
@@ -129,7 +135,7 @@ mod tests {
             for loss in [
                 Reading { state: AccountState::Disabled, ..member(0, 20) },
                 Reading { state: AccountState::Absent, ..Reading::default() },
-                Reading { groups: BTreeSet::new(), ..member(0, 10) },
+                Reading { groups: BTreeMap::new(), ..member(0, 10) },
                 member(0, 20),
             ] {
                 let mut history = History::default();

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 use crate::connection::Verdict;
 use crate::entry::PasswordState;
 
-/// How long a wrong password is remembered after its last use, if the directory shows when the password changes.
+/// How long a rejection applies if the directory has counted it, and shows when the password changes.
 const WRONG: Duration = Duration::from_secs(86_400);
-/// How long it is remembered after the bind otherwise.
+/// How long it applies if the directory shows too little.
 const WRONG_UNWATCHED: Duration = Duration::from_secs(35 * 60);
-/// A locked account rejects the right password too, and further failures do it no harm.
+/// How long it applies if the directory has not counted it. A locked or expired account rejects the right password too.
 const BARRED: Duration = Duration::from_secs(15);
 /// The number of rejections that are remembered. Any client can cause them.
 const MAX_REJECTIONS: usize = 10_000;
@@ -39,8 +39,10 @@ pub(crate) struct Passwords {
 struct Rejection {
     /// The state just after the bind.
     state: PasswordState,
+    is_counted: bool,
     until: Instant,
-    is_watched: bool,
+    /// An earlier end, unless a failure appears meanwhile. A replica that forwards failures shows them late.
+    uncounted_until: Option<Instant>,
 }
 
 impl Passwords {
@@ -62,30 +64,26 @@ impl Passwords {
         ((*at)?.elapsed() < max_age).then(|| login.clone())
     }
 
-    /// Whether this was the account's password before its last change. It is probably wrong, but may have been set again.
-    pub(crate) fn is_previous(&self, attempt: &CredentialHash, state: &PasswordState) -> bool {
+    /// Whether the password was rejected earlier, or was the account's before its last change. It may have been set again.
+    pub(crate) fn is_doubtful(&self, attempt: &CredentialHash, state: &PasswordState) -> bool {
         self.accepted.get(attempt).is_some_and(|((_, version), _)| version.changed != state.changed)
+            || self.rejected.get(attempt).is_some_and(|it| it.is_counted && it.state.changed == state.changed)
     }
 
     /// Whether the attempt is refused without a bind.
-    pub(crate) fn refuses(&mut self, attempt: &CredentialHash, state: &PasswordState, now: Instant) -> bool {
-        // The directory's counter shows that other brokers have already tried.
-        if self.is_previous(attempt, state) && !state.tolerates_failure() {
-            return true;
-        }
-        let Some(Rejection { state: then, until, is_watched }) = self.rejected.get_mut(attempt) else {
+    pub(crate) fn refuses(&self, attempt: &CredentialHash, state: &PasswordState, now: Instant) -> bool {
+        let Some(Rejection { state: then, until, uncounted_until, .. }) = self.rejected.get(attempt) else {
             return false;
         };
-        // Without a password policy, any change may be a new password. With one, a failed bind is a change too.
-        let has_policy = then.changed.is_some() || then.failures > 0;
-        let has_changed = then.changed != state.changed
-            || (then.is_locked && !state.is_locked)
-            || (!has_policy && then.modified != state.modified);
-        let applies = now < *until && !has_changed;
-        if applies && *is_watched {
-            *until = now + WRONG;
-        }
-        applies
+        // Without the time of a change, a reset of the failures may be a new password. Without failures too, any change may be.
+        let has_changed = match (then.changed.or(state.changed), then.failures) {
+            (Some(_), _) => then.changed != state.changed,
+            (None, 0) => then.modified != state.modified,
+            (None, _) => state.failures == 0,
+        };
+        let was_unlocked = then.is_locked && !state.is_locked;
+        let until = uncounted_until.filter(|_| !state.has_failed_since(then)).unwrap_or(*until);
+        now < until && !has_changed && !was_unlocked
     }
 
     /// Replaces the account's previous password, which must not work during an outage.
@@ -101,7 +99,7 @@ impl Passwords {
         &mut self,
         attempt: CredentialHash,
         verdict: Verdict,
-        state: PasswordState,
+        (before, after): (PasswordState, PasswordState),
         now: Instant,
     ) {
         self.accepted.remove(&attempt);
@@ -109,14 +107,19 @@ impl Passwords {
             let first = self.rejected.iter().min_by_key(|(_, it)| it.until).map(|(attempt, _)| *attempt);
             self.rejected.remove(&first.expect("the limit is not zero"));
         }
+        let is_counted = verdict == Verdict::Wrong && after.has_failed_since(&before);
+        // The account may have been unlocked or given this password during the bind.
+        let is_locked = after.is_locked || (before.is_locked && !is_counted);
+        let state = PasswordState { changed: before.changed, is_locked, ..after };
         let lifetime = match state.changed {
-            _ if verdict == Verdict::Barred || state.is_locked => BARRED,
-            // If the directory has counted no failure, the reason may be another one, such as a lock that is hidden.
-            Some(_) if state.failures > 0 => WRONG,
+            _ if verdict == Verdict::Barred || is_locked => BARRED,
+            Some(_) if is_counted => WRONG,
             _ => WRONG_UNWATCHED,
         };
+        // Without any failure in the entry, the counter may be hidden.
+        let uncounted_until = (!is_counted && before.last_failure.is_some()).then_some(now + BARRED);
         self.rejected
-            .insert(attempt, Rejection { state, until: now + lifetime, is_watched: lifetime == WRONG });
+            .insert(attempt, Rejection { state, is_counted, until: now + lifetime, uncounted_until });
     }
 
     /// Ensures that an attempt does not succeed during an outage.
@@ -147,13 +150,30 @@ mod tests {
         let mut state = PasswordState { changed: Some(1), ..PasswordState::default() };
         for now in (0..72).map(|hour| Instant::now() + Duration::from_secs(hour * 3_600)) {
             for broker in &mut brokers {
-                if !broker.refuses(&OLD, &state, now) {
+                if !broker.refuses(&OLD, &state, now)
+                    && (state.failures < 2 || !broker.is_doubtful(&OLD, &state))
+                {
+                    let before = state;
                     state.failures += 1;
-                    broker.reject(OLD, Verdict::Wrong, state, now);
+                    broker.reject(OLD, Verdict::Wrong, (before, state), now);
                 }
             }
         }
         assert_eq!(state.failures, 2);
+    }
+
+    #[test]
+    fn a_rejection_that_the_directory_has_not_counted_ends_soon() {
+        let state = PasswordState {
+            changed: Some(1),
+            failures: 1,
+            last_failure: Some(2),
+            ..PasswordState::default()
+        };
+        let (mut passwords, now) = (Passwords::new(), Instant::now());
+        passwords.reject(OLD, Verdict::Wrong, (state, state), now);
+        assert!(!passwords.refuses(&OLD, &state, now + BARRED));
+        assert!(passwords.refuses(&OLD, &PasswordState { last_failure: Some(3), ..state }, now + BARRED));
     }
 
     #[test]
@@ -165,13 +185,16 @@ mod tests {
             (counted, PasswordState { modified: Some(2), ..locked }, WRONG_UNWATCHED, true),
             (counted, PasswordState { changed: Some(2), ..counted }, Duration::ZERO, false),
             (locked, counted, Duration::ZERO, false),
+            (counted, counted, WRONG, false),
+            (PasswordState { failures: 1, ..bare }, bare, Duration::ZERO, false),
             (locked, locked, BARRED, false),
             (bare, bare, Duration::from_secs(1_800), true),
             (bare, bare, WRONG_UNWATCHED, false),
             (bare, PasswordState { modified: Some(2), ..bare }, Duration::ZERO, false),
         ] {
             let mut passwords = Passwords::new();
-            passwords.reject(OLD, Verdict::Wrong, then, now);
+            passwords.reject(OLD, Verdict::Wrong, (PasswordState { failures: 0, ..then }, then), now);
+            assert!(passwords.refuses(&OLD, &then, now + later / 2));
             assert_eq!(passwords.refuses(&OLD, &state, now + later), is_refused, "{then:?} {state:?}");
         }
     }

@@ -1,6 +1,7 @@
 //! Chooses among the directory's servers, and keeps the service account connected to each.
 
 use std::fs;
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -11,17 +12,20 @@ use aquifer_tls::{TlsOptions, https_client_config};
 use ldap3::{Scope, ldap_escape};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::LdapOptions;
 use crate::connection::{Connection, Verdict, for_directory};
 use crate::entry::PasswordState;
-use crate::service_password::{REMEDY, ServicePassword};
+use crate::service_password::{Attempt, REJECTED, ServicePassword};
 
 /// After a server was unreachable, connections to it fail immediately for this long.
 const PAUSE: Duration = Duration::from_secs(2);
 /// A server that has failed is tried after the others for this long, in which it can catch up with them.
 const PROBATION: Duration = Duration::from_secs(300);
+const SPREAD_MS: u64 = 3_000;
+const REMEDY: &str = "check ldap.bind.dn and that the account is not locked, test the current password with `aquifer check` on \
+     one node, and then write it to ldap.bind.password.file, or set ldap.bind.password and restart the node";
 
 /// Why the directory gave no answer.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -35,6 +39,9 @@ pub enum LdapError {
     /// A server has not responded.
     #[error("{0}")]
     Unreachable(String),
+    /// The service account cannot bind to a server with the configured password.
+    #[error("{0}")]
+    ServiceAccount(String),
     /// A server's response is an error, or cannot be used.
     #[error("{0}")]
     Failed(String),
@@ -127,58 +134,102 @@ impl Servers {
                 },
                 Err(error) => error,
             };
-            reasons.push(format!("{}: {error}", self.options.urls[at]));
+            reasons.push((at, error));
         }
-        Err(LdapError::Unavailable(reasons.join("; ")))
+        Err(LdapError::Unavailable(self.describe(&reasons).join("; ")))
     }
 
-    /// Runs a test, which may return a warning, on every server. Returns the warnings and the failures, unless all servers fail.
+    /// Runs a test, which may return warnings, on every server. Returns the warnings and the failures, unless all servers fail.
     pub(crate) async fn test<F>(&self, test: impl Fn(Arc<Connection>) -> F) -> Result<Vec<String>, LdapError>
     where
-        F: Future<Output = Result<Option<String>, LdapError>>,
+        F: Future<Output = Result<Vec<String>, LdapError>>,
     {
         let (mut is_usable, mut problems) = (false, Vec::new());
-        for (at, url) in self.options.urls.iter().enumerate() {
+        for at in 0..self.servers.len() {
             let tested = async {
                 let session = self.session(at).await?;
-                let warning =
+                let warnings =
                     test(Arc::clone(&session.connection)).await.map_err(|error| self.failed(at, error))?;
                 is_usable = true;
-                self.follow_rotation(&session).await.map(|()| warning)
+                problems.extend(warnings.into_iter().map(|warning| (at, LdapError::Failed(warning))));
+                self.follow_rotation(&session).await
             };
-            let problem = Box::pin(tested).await.unwrap_or_else(|error| Some(error.to_string()));
-            problems.extend(problem.map(|problem| format!("{url}: {problem}")));
+            let result = Box::pin(tested).await;
+            problems.extend(result.err().map(|error| (at, error)));
         }
+        let problems = self.describe(&problems);
         if is_usable { Ok(problems) } else { Err(LdapError::Unavailable(problems.join("; "))) }
     }
 
-    /// Checks a user's password. The bind has a connection of its own, because it changes the connection's identity.
-    pub(crate) async fn verify(&self, server: usize, dn: &str, password: &str) -> Result<Verdict, LdapError> {
+    fn describe(&self, errors: &[(usize, LdapError)]) -> Vec<String> {
+        let mut texts: Vec<_> =
+            errors.iter().map(|(at, error)| format!("{}: {error}", self.options.urls[*at])).collect();
+        if let Some(last) =
+            errors.iter().rposition(|(_, error)| matches!(error, LdapError::ServiceAccount(_)))
+        {
+            texts[last].extend(["; ", REMEDY]);
+        }
+        texts
+    }
+
+    /// Checks a user's password. The bind has a connection of its own, because it changes the connection's identity. The inner error
+    /// is a bind without a response, which the server may have counted.
+    pub(crate) async fn verify(
+        &self,
+        server: usize,
+        dn: &str,
+        password: &str,
+    ) -> Result<Result<Verdict, LdapError>, LdapError> {
         let connection = self.open(server).await?;
-        let (verdict, _) = connection.bind(dn, password).await?;
+        let (verdict, _) = match connection.bind(dn, password).await {
+            Err(error @ LdapError::Unreachable(_)) => {
+                return Ok(Err(LdapError::Unreachable(format!(
+                    "{}: {}",
+                    self.options.urls[server],
+                    self.failed(server, error)
+                ))));
+            }
+            result => result?,
+        };
         connection.close().await;
-        Ok(verdict)
+        Ok(Ok(verdict))
     }
 
-    /// Notices a new password of the service account without a failed bind, and binds again once the node has that password.
+    /// Tests the configured password if it, or the directory's, has changed since the session began. A failure leaves the session open.
     async fn follow_rotation(&self, session: &Session) -> Result<(), LdapError> {
-        let (state, at) = (self.own_password(&session.connection).await?, session.connection.server);
-        // A domain controller accepts a new password before replication has brought it the time of the change.
-        if state.changed == session.password_changed || state.changed < Some(session.bound_at) {
-            self.password.lock().confirm(session.generation, at);
-            return Ok(());
+        let attempt = self.attempt(&session.connection, true).await?;
+        let changed = attempt.entry.and_then(|entry| entry.changed);
+        {
+            let mut password = self.password.lock();
+            // A domain controller accepts a new password before replication has brought it the time of the change.
+            if changed == session.password_changed || changed < Some(session.bound_at) {
+                password.confirm(session.generation);
+                if password.is_configured(session.generation) {
+                    return Ok(());
+                }
+            } else {
+                password.outdate(session.generation, attempt.now);
+            }
         }
-        self.password.lock().outdate(session.generation);
-        self.password_for(at)?;
-        if !state.tolerates_failure() {
-            return Err(LdapError::Failed(format!(
-                "the service account's new password is untested, because the account has recent failed logins; {REMEDY}"
-            )));
-        }
-        self.connect(at).await.map(drop)
+        let testing = async {
+            self.offer(&attempt)?;
+            spread().await;
+            self.connect(attempt.server, Some(&session.connection)).await.map(drop)
+        };
+        testing.await.map_err(|error| match error {
+            LdapError::ServiceAccount(reason) => LdapError::ServiceAccount(format!(
+                "{reason}, but the broker is still connected with the earlier password"
+            )),
+            other => other,
+        })
     }
 
-    async fn own_password(&self, connection: &Connection) -> Result<PasswordState, LdapError> {
+    async fn attempt(&self, connection: &Connection, is_test: bool) -> Result<Attempt, LdapError> {
+        let entry = self.own_password(connection).await?;
+        Ok(Attempt { server: connection.server, entry, is_test, now: Instant::now() })
+    }
+
+    async fn own_password(&self, connection: &Connection) -> Result<Option<PasswordState>, LdapError> {
         let (name, attributes) =
             (self.options.bind_dn.as_deref().unwrap_or_default(), PasswordState::attributes());
         let found = if name.contains('=') {
@@ -194,9 +245,9 @@ impl Servers {
             connection.find((&self.options.domain(), Scope::Subtree), &filter, &attributes).await
         };
         match found.as_deref() {
-            Ok([entry]) => Ok(PasswordState::of(entry, self.now())),
+            Ok([entry]) => Ok(Some(PasswordState::of(entry, self.now()))),
             // The account need not be able to read its own entry.
-            Ok(_) | Err(LdapError::Failed(_)) => Ok(PasswordState::default()),
+            Ok(_) | Err(LdapError::Failed(_)) => Ok(None),
             Err(error) => Err(error.clone()),
         }
     }
@@ -210,26 +261,31 @@ impl Servers {
         if let Some((_, error)) = server.failure.lock().clone().filter(|(at, _)| at.elapsed() < PAUSE) {
             return Err(error);
         }
-        self.password_for(at)?;
-        Box::pin(self.connect(at)).await.map_err(|error| self.failed(at, error))
+        Box::pin(self.connect(at, None)).await.map_err(|error| self.failed(at, error))
     }
 
-    async fn connect(&self, at: usize) -> Result<Session, LdapError> {
+    /// Without a session, the account's entry is read anonymously, which only some directories allow.
+    async fn connect(&self, at: usize, session: Option<&Connection>) -> Result<Session, LdapError> {
         let connection = self.open(at).await?;
+        let reader = session.unwrap_or(&connection);
+        let attempt = self.attempt(reader, session.is_some()).await?;
         let binding = self.binding.lock().await;
-        let ((password, generation), bound_at) = (self.password_for(at)?, self.now());
+        let ((password, generation), bound_at) = (self.offer(&attempt)?, self.now());
         let name = self.options.bind_dn.as_deref().unwrap_or_default();
         let (verdict, result) = connection.bind(name, password.reveal()).await?;
-        // The directory counts no failure for an account that is barred, so that bind may be repeated.
-        if verdict == Verdict::Wrong {
-            self.password.lock().reject(generation, at, Instant::now());
-        }
         if verdict != Verdict::Accepted {
-            return Err(LdapError::Failed(format!("it rejects the service account: {result}; {REMEDY}")));
+            // The directory counts no failure for an account that is barred or locked, so that bind may be repeated.
+            let states = attempt.entry.zip(self.own_password(reader).await.ok().flatten());
+            let was_locked =
+                states.is_some_and(|(before, after)| before.is_locked && !after.has_failed_since(&before));
+            if verdict == Verdict::Wrong && !was_locked {
+                self.password.lock().reject(generation, &attempt);
+            }
+            return Err(LdapError::ServiceAccount(format!("{REJECTED}: {result}")));
         }
-        self.password.lock().confirm(generation, at);
+        self.password.lock().accept(generation, at);
         drop(binding);
-        let password_changed = self.own_password(&connection).await?.changed;
+        let password_changed = self.own_password(&connection).await?.and_then(|entry| entry.changed);
         let session = Session { connection: Arc::new(connection), generation, bound_at, password_changed };
         *self.servers[at].session.lock() = Some(session.clone());
         Ok(session)
@@ -240,15 +296,19 @@ impl Servers {
         Connection::open(at, &self.options.urls[at], tls).await
     }
 
-    fn password_for(&self, at: usize) -> Result<(Secret, u64), LdapError> {
-        let password = self.password.lock().for_server(at, Instant::now());
-        password.map_err(|reason| LdapError::Failed(format!("{reason}; {REMEDY}")))
+    fn offer(&self, attempt: &Attempt) -> Result<(Secret, u64), LdapError> {
+        self.password.lock().offer(attempt).map_err(|reason| LdapError::ServiceAccount(reason.to_owned()))
     }
 
     fn failed(&self, at: usize, error: LdapError) -> LdapError {
         *self.servers[at].failure.lock() = Some((Instant::now(), error.clone()));
         error
     }
+}
+
+/// Waits for a random time before a bind with a doubtful password, so that each broker sees the failures of the others.
+pub(crate) async fn spread() {
+    sleep(Duration::from_millis(RandomState::new().hash_one(()) % SPREAD_MS)).await;
 }
 
 fn read_truststore(options: &LdapOptions) -> Result<Arc<ClientConfig>, LdapError> {

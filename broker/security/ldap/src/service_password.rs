@@ -7,76 +7,170 @@ use std::time::{Duration, SystemTime};
 use aquifer_options::Secret;
 use tokio::time::Instant;
 
+use crate::entry::PasswordState;
+
 /// Longer than the period in which the usual policies count failures. It doubles with each rejection by the same server.
 const FIRST_DELAY: Duration = Duration::from_secs(35 * 60);
 const MAX_DOUBLINGS: u32 = 5;
-/// A replica that is empty or lags rejects the right password, so one more server is tried with a new password after this time.
-const SECOND_SERVER: Duration = Duration::from_secs(60);
-pub(crate) const REMEDY: &str = "check ldap.bind.dn and that the account is not locked, and then write the current password to \
-     ldap.bind.password.file, or set ldap.bind.password and restart the node";
+/// The time for a new password to reach a replica, or the node's file.
+const GRACE: Duration = Duration::from_secs(60);
+pub(crate) const REJECTED: &str = "it rejects the service account";
+const OUTDATED: &str = "the service account's password has changed in the directory";
+const PAUSED: &str = "not tried, because another attempt with the service account's password has failed";
+const UNTESTED: &str =
+    "the configured password is untested, because the service account has recent failed logins";
+
+/// The circumstances of a bind.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Attempt {
+    pub(crate) server: usize,
+    /// The account's entry, if the server shows it before the bind.
+    pub(crate) entry: Option<PasswordState>,
+    /// The broker has a session on this server, so the bind only tests the configured password.
+    pub(crate) is_test: bool,
+    pub(crate) now: Instant,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct ServicePassword {
-    /// The password, and the time at which its file was written.
-    source: Option<(Secret, Option<SystemTime>)>,
-    /// Counts the changes of `source`.
+    configured: Option<Candidate>,
+    written: Option<SystemTime>,
+    /// The password that worked last, until the configured one is accepted.
+    previous: Option<Candidate>,
+}
+
+#[derive(Debug)]
+struct Candidate {
+    password: Secret,
     generation: u64,
-    is_outdated: bool,
-    was_tried: bool,
-    /// No server is tried before this time.
-    paused_until: Option<Instant>,
-    /// For each server, the time of the next attempt and the number of rejections.
-    rejections: HashMap<usize, (Instant, u32)>,
+    standing: Standing,
+    /// One for each doubtful predecessor, so that its failure does not hold up a correction.
+    tolerated_failures: i64,
+    /// Applies to all servers.
+    pause: Option<Delay>,
+    /// For each server, the delay and the number of rejections.
+    rejections: HashMap<usize, (Delay, u32)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    New,
+    Accepted,
+    /// The broker noticed a change at this time. The same password may have been set again.
+    Outdated(Instant),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Delay {
+    until: Instant,
+    entry: Option<PasswordState>,
+}
+
+impl Delay {
+    /// A rejection says nothing about an entry that the rejecting server lacked, or had with another password.
+    fn applies(&self, attempt: &Attempt) -> bool {
+        attempt.now < self.until
+            && attempt.entry.is_none_or(|entry| self.entry.is_some_and(|then| then.changed == entry.changed))
+    }
+}
+
+impl Candidate {
+    fn offer(&mut self, attempt: &Attempt) -> Result<(Secret, u64), &'static str> {
+        if self.rejections.get(&attempt.server).is_some_and(|(delay, _)| delay.applies(attempt)) {
+            return Err(REJECTED);
+        }
+        if self.pause.is_some_and(|delay| delay.applies(attempt)) {
+            return Err(PAUSED);
+        }
+        let others_have_failed = attempt.entry.is_some_and(|entry| entry.failures > self.tolerated_failures);
+        match self.standing {
+            Standing::Outdated(_) if others_have_failed => {
+                // The counter may become unreadable when the session ends.
+                self.pause = Some(Delay { until: attempt.now + FIRST_DELAY, entry: None });
+                Err(OUTDATED)
+            }
+            Standing::Outdated(since) if attempt.now < since + GRACE => Err(OUTDATED),
+            Standing::New if others_have_failed && attempt.is_test => Err(UNTESTED),
+            _ => Ok((self.password.clone(), self.generation)),
+        }
+    }
 }
 
 impl ServicePassword {
     /// Writing the same password again permits a new attempt, for example after the account was unlocked.
     pub(crate) fn load(&mut self, password: Secret, written: Option<SystemTime>) {
-        if self.source.as_ref().is_none_or(|(old, at)| old.reveal() != password.reveal() || *at != written) {
-            *self = Self {
-                source: Some((password, written)),
-                generation: self.generation + 1,
-                ..Self::default()
-            };
+        let is_same = |old: &Candidate| old.password.reveal() == password.reveal();
+        if self.configured.as_ref().is_some_and(is_same) && self.written == written {
+            return;
+        }
+        let (mut generation, mut tolerated_failures) = (0, 0);
+        if let Some(old) = self.configured.take() {
+            generation = old.generation + 1;
+            match old.standing {
+                Standing::Accepted => self.previous = Some(old),
+                _ => tolerated_failures = old.tolerated_failures + 1,
+            }
+        }
+        let is_known = self.previous.take_if(|old| is_same(old)).is_some();
+        let standing = if is_known { Standing::Accepted } else { Standing::New };
+        self.written = written;
+        self.configured = Some(Candidate {
+            password,
+            generation,
+            standing,
+            tolerated_failures,
+            pause: None,
+            rejections: HashMap::new(),
+        });
+    }
+
+    /// A password and its generation, or the reason why none may be sent.
+    pub(crate) fn offer(&mut self, attempt: &Attempt) -> Result<(Secret, u64), &'static str> {
+        match self.previous.as_mut().filter(|_| !attempt.is_test).map(|it| it.offer(attempt)) {
+            Some(Ok(previous)) => Ok(previous),
+            _ => self.configured.as_mut().ok_or("the service account has no password")?.offer(attempt),
         }
     }
 
-    /// The password and its generation, or the reason why it must not be sent to this server.
-    pub(crate) fn for_server(&self, server: usize, now: Instant) -> Result<(Secret, u64), &'static str> {
-        if self.is_outdated {
-            return Err("the service account's password has changed in the directory");
-        }
-        if self.rejections.get(&server).is_some_and(|(until, _)| now < *until) {
-            return Err("it has rejected the service account, and more attempts could lock the account");
-        }
-        if self.paused_until.is_some_and(|until| now < until) {
-            return Err("not tried, because another server has rejected the service account");
-        }
-        let (password, _) = self.source.as_ref().ok_or("the service account has no password")?;
-        Ok((password.clone(), self.generation))
+    pub(crate) fn is_configured(&self, generation: u64) -> bool {
+        self.configured.as_ref().is_some_and(|it| it.generation == generation)
     }
 
-    /// A server has accepted the password, or shows that it has not changed since then.
-    pub(crate) fn confirm(&mut self, generation: u64, server: usize) {
-        if generation == self.generation {
-            (self.was_tried, self.paused_until) = (true, None);
-            self.rejections.remove(&server);
-        }
+    fn candidate(&mut self, generation: u64) -> Option<&mut Candidate> {
+        self.configured.iter_mut().chain(&mut self.previous).find(|it| it.generation == generation)
     }
 
-    pub(crate) fn reject(&mut self, generation: u64, server: usize, now: Instant) {
-        if generation == self.generation {
-            let (until, count) = self.rejections.entry(server).or_insert((now, 0));
-            *until = now + FIRST_DELAY * 2_u32.pow(MAX_DOUBLINGS.min(*count));
-            *count += 1;
-            self.paused_until = Some(if self.was_tried { *until } else { now + SECOND_SERVER });
-            self.was_tried = true;
+    pub(crate) fn accept(&mut self, generation: u64, server: usize) {
+        if let Some(it) = self.candidate(generation) {
+            (it.standing, it.pause, it.tolerated_failures) = (Standing::Accepted, None, 0);
+            it.rejections.remove(&server);
+        }
+        self.previous.take_if(|it| it.generation < generation);
+    }
+
+    /// A session shows no change of the password, so a rejection by another server concerns only that server.
+    pub(crate) fn confirm(&mut self, generation: u64) {
+        if let Some(it) = self.candidate(generation).filter(|it| it.standing == Standing::Accepted) {
+            it.pause = None;
         }
     }
 
-    /// The directory has a newer password.
-    pub(crate) fn outdate(&mut self, generation: u64) {
-        self.is_outdated |= generation == self.generation;
+    pub(crate) fn reject(&mut self, generation: u64, &Attempt { server, entry, now, .. }: &Attempt) {
+        let Some(it) = self.candidate(generation) else { return };
+        let count = it.rejections.get(&server).map_or(0, |(_, count)| *count);
+        let until = now + FIRST_DELAY * 2_u32.pow(MAX_DOUBLINGS.min(count));
+        let may_lag = it.standing == Standing::New && it.rejections.is_empty() && entry.is_none();
+        it.pause = Some(Delay { until: if may_lag { now + GRACE } else { until }, entry });
+        // The longer delay gives the next attempt to another server.
+        it.rejections.insert(server, (Delay { until: until + GRACE, entry }, count + 1));
+    }
+
+    /// The directory's password was set after this one was accepted.
+    pub(crate) fn outdate(&mut self, generation: u64, now: Instant) {
+        self.previous.take_if(|it| it.generation == generation);
+        if let Some(it) = self.candidate(generation).filter(|it| it.standing == Standing::Accepted) {
+            it.standing = Standing::Outdated(now);
+        }
     }
 }
 
@@ -84,44 +178,67 @@ impl ServicePassword {
 mod tests {
     use super::*;
 
-    fn loaded() -> ServicePassword {
+    fn working() -> ServicePassword {
         let mut password = ServicePassword::default();
         password.load(Secret::new("a"), None);
+        password.accept(0, 0);
         password
     }
 
-    /// The minutes of two hours in which one of three rejecting servers receives the password.
-    fn attempts(password: &mut ServicePassword) -> Vec<u64> {
-        let (start, mut minutes) = (Instant::now(), Vec::new());
-        for (minute, server) in (0..120).flat_map(|minute| [0, 1, 2].map(|server| (minute, server))) {
-            let now = start + Duration::from_secs(minute * 60);
-            password.load(Secret::new("a"), None);
-            if let Ok((_, generation)) = password.for_server(server, now) {
-                password.reject(generation, server, now);
-                minutes.push(minute);
-            }
+    fn blind(server: usize, minute: u32) -> Attempt {
+        Attempt { server, entry: None, is_test: false, now: Instant::now() + GRACE * minute }
+    }
+
+    fn test(failures: i64) -> Attempt {
+        Attempt {
+            entry: Some(PasswordState { failures, ..PasswordState::default() }),
+            is_test: true,
+            ..blind(0, 1)
         }
-        minutes
     }
 
     #[test]
-    fn a_rejected_password_is_retried_rarely_and_an_outdated_one_never() {
-        assert_eq!(attempts(&mut loaded()), [0, 1, 36, 106]);
-        let (mut worked, mut outdated) = (loaded(), loaded());
-        worked.confirm(1, 0);
-        assert_eq!(attempts(&mut worked), [0, 35, 105]);
-        outdated.outdate(1);
-        assert!(attempts(&mut outdated).is_empty());
-        outdated.load(Secret::new("a"), Some(SystemTime::UNIX_EPOCH));
-        outdated.outdate(1);
-        assert!(outdated.for_server(0, Instant::now()).is_ok());
+    fn a_rejected_password_is_retried_rarely_and_on_another_server() {
+        let (mut password, mut attempts) = (working(), Vec::new());
+        for (minute, server) in (0..120).flat_map(|minute| [(minute, 0), (minute, 1)]) {
+            if password.offer(&blind(server, minute)).is_ok() {
+                password.reject(0, &blind(server, minute));
+                attempts.push((minute, server));
+            }
+        }
+        assert_eq!(attempts, [(0, 0), (35, 1), (70, 0)]);
     }
 
     #[test]
     fn one_rejecting_replica_does_not_block_the_others() {
-        let (mut password, now) = (loaded(), Instant::now());
-        password.reject(1, 1, now);
-        password.confirm(1, 0);
-        assert_eq!([0, 1, 2].map(|server| password.for_server(server, now).is_ok()), [true, false, true]);
+        let mut password = working();
+        password.reject(0, &blind(1, 0));
+        assert!(password.offer(&Attempt { is_test: false, ..test(0) }).is_ok());
+        password.confirm(0);
+        assert_eq!([0, 1, 2].map(|server| password.offer(&blind(server, 0)).is_ok()), [true, false, true]);
+    }
+
+    #[test]
+    fn a_password_that_may_have_been_set_again_is_tried_unless_another_broker_has_failed() {
+        let mut password = working();
+        password.outdate(0, Instant::now());
+        let attempts = [blind(0, 0), blind(0, 1), test(1), blind(0, 2), test(0)];
+        assert_eq!(attempts.map(|it| password.offer(&it).is_ok()), [false, true, false, false, true]);
+    }
+
+    #[test]
+    fn thirty_brokers_try_a_mistyped_file_once_and_its_correction_immediately() {
+        let mut failures = 0;
+        for mut broker in [(); 30].map(|()| working()) {
+            broker.load(Secret::new("typo"), None);
+            if let Ok((_, generation)) = broker.offer(&test(failures)) {
+                broker.reject(generation, &test(failures));
+                failures += 1;
+            }
+            assert_eq!(broker.offer(&blind(0, 1)).unwrap().0.reveal(), "a");
+            broker.load(Secret::new("b"), None);
+            assert_eq!(broker.offer(&test(failures)).unwrap().0.reveal(), "b");
+        }
+        assert_eq!(failures, 1);
     }
 }

@@ -26,9 +26,9 @@ pub fn fold_group(name: &str) -> String {
     parts.map_or_else(|| fold_value(name), |parts| parts.join(","))
 }
 
-/// Letter case and repeated spaces are insignificant (RFC 4518).
+/// Letter case and repeated spaces are insignificant (RFC 4518). OpenLDAP distinguishes other white space.
 fn fold_value(value: &str) -> String {
-    fold_case(&value.split_whitespace().collect::<Vec<_>>().join(" "))
+    fold_case(&value.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "))
 }
 
 /// Splits at the separators that are not escaped.
@@ -83,6 +83,8 @@ mod tests {
             (r"cn=a\2Cou\3Db", r"cn=a\,ou=b"),
             (r"cn=a\5C, ou=b", r"cn=a\\,ou=b"),
             (r"cn=\23a\2Bb", r"cn=\#a\+b"),
+            (r"cn=a\09", "cn=a\t"),
+            ("\u{212a}İẞᲐȺ ÄЖȘ", "\u{212a}İẞᲐȺ äжș"),
             ("Extern,  X", "extern, x"),
             (r"cn=a\", r"cn=a\"),
             (r"cn=\ff", r"cn=\ff"),

@@ -99,7 +99,16 @@ impl Membership {
     }
 }
 
-/// The form in which the names of a directory are compared. Directories ignore their case.
+/// The form in which the names of a directory are compared. Directories ignore case, but their Unicode tables differ. Only
+/// the long-established pairs of Latin, Greek, Cyrillic and Armenian letters are folded, so that different entries stay different.
 pub fn fold_case(name: &str) -> String {
-    name.to_lowercase()
+    let fold = |letter: char| {
+        let is_established = matches!(u32::from(letter), 0..=0x21f | 0x386..=0x3ab | 0x400..=0x4bf | 0x4d0..=0x4f5 | 0x531..=0x556 | 0x1e00..=0x1ef9);
+        letter
+            .to_lowercase()
+            .next()
+            .filter(|lower| is_established && lower.to_uppercase().eq([letter]))
+            .unwrap_or(letter)
+    };
+    name.chars().map(fold).collect()
 }

@@ -47,6 +47,9 @@ pub struct Explanation {
     pub principal: String,
     /// `enabled`, `disabled`, `absent`, or `local` for a user in `ldap.local.users`; `None` without a directory.
     pub account: Option<String>,
+    /// Whether `ldap.login.filter` refuses the account's directory password.
+    #[serde(default)]
+    pub excluded_by_login_filter: bool,
     /// The user's groups.
     pub groups: BTreeSet<String>,
     /// The short names that several groups have. They match only Deny ACLs.
@@ -73,6 +76,7 @@ pub(super) async fn explain(broker: &ServingBroker, request: ExplainRequest) -> 
         .ok_or("the broker has no authorizer (authorizer.class.name), so every client may do everything")?;
     let mut principal = Principal::user(user).claiming(claimed_groups.clone());
     let (mut account, mut groups, mut ambiguous_groups) = (None, claimed_groups, BTreeSet::new());
+    let mut excluded_by_login_filter = false;
     if broker.directory.as_ref().is_some_and(|directory| directory.options().is_local(principal.name())) {
         account = Some("local".to_owned());
     } else if let Some(directory) = &broker.directory {
@@ -88,6 +92,7 @@ pub(super) async fn explain(broker: &ServingBroker, request: ExplainRequest) -> 
             AccountState::Enabled(found) => {
                 groups.extend(found.groups.iter().cloned());
                 ambiguous_groups.clone_from(&found.ambiguous);
+                excluded_by_login_filter = found.password.is_none();
                 "enabled".to_owned()
             }
             AccountState::Disabled => "disabled".to_owned(),
@@ -119,7 +124,14 @@ pub(super) async fn explain(broker: &ServingBroker, request: ExplainRequest) -> 
         Decision { operation: format!("{operation:?}"), allowed, reason }
     };
     let decisions = resource.operations().iter().map(decide).collect();
-    Ok(Explanation { principal: principal.to_string(), account, groups, ambiguous_groups, decisions })
+    Ok(Explanation {
+        principal: principal.to_string(),
+        account,
+        excluded_by_login_filter,
+        groups,
+        ambiguous_groups,
+        decisions,
+    })
 }
 
 /// The warnings about principals that cannot match as intended. `None` without a directory.
@@ -136,7 +148,10 @@ pub(super) async fn principals(
         let name = principal.strip_prefix("User:");
         let has_scram = image.security().scram.keys().any(|(user, _)| Some(user.as_str()) == name);
         warnings.extend(
-            directory.check_principal(principal, has_scram).await.map_err(|error| error.to_string())?,
+            directory
+                .check_principal(principal, has_scram, false)
+                .await
+                .map_err(|error| error.to_string())?,
         );
     }
     Ok(Some(warnings))

@@ -67,11 +67,12 @@ pub fn check(settings: &Settings) -> Findings {
 pub async fn check_directory(settings: &Settings) -> Result<Vec<String>, aquifer_ldap::LdapError> {
     let directory = aquifer_ldap::Directory::new(&settings.ldap, aquifer_runtime::Clock::system())?;
     let mut warnings = directory.check().await?;
-    for group in
-        settings.access.iter().flat_map(|access| &access.super_users).filter(|it| it.starts_with("Group:"))
-    {
+    for principal in settings.access.iter().flat_map(|access| &access.super_users) {
         warnings.extend(
-            directory.check_principal(group, false).await?.map(|warning| format!("super.users: {warning}")),
+            directory
+                .check_principal(principal, false, true)
+                .await?
+                .map(|warning| format!("super.users: {warning}")),
         );
     }
     Ok(warnings)

@@ -19,7 +19,8 @@ use crate::log_levels::LogLevels;
 
 /// Silences verbose libraries. openraft and sled log every step, and openraft warns of each unanswered heartbeat, whereas the
 /// quorum reports a dead controller once. A membership change that loses a race is retried and logged by its caller.
-const QUIETER: &str = "openraft=error,openraft::raft::api::management=off,sled=warn";
+/// ldap3 warns of each response that arrives after its timeout.
+const QUIETER: &str = "openraft=error,openraft::raft::api::management=off,sled=warn,ldap3=error";
 
 /// Starts logging at `level`, unless `RUST_LOG` overrides it. Output of the `log` crate is included, because only there does
 /// hdfs-native name the DataNode of a failed read. Under systemd, the journal adds the timestamps.
