@@ -316,7 +316,7 @@ def a_replica_that_lags_restores_no_access() -> None:
 
 def groups_match_in_every_form() -> None:
     groups = group("a\\, b", "ann") + group("members", "ann", kind="groupOfMembers")
-    groups += group("unique", "ann", kind="groupOfUniqueNames")
+    groups += group("unique", "ann", kind="groupOfUniqueNames") + group("ΠΕΛΆΤΕΣ", "bob")
     groups += entry(f"cn=posix,{BASE}", "posixGroup", "gidNumber: 1", "memberUid: ann")
     site = Site(USUAL + groups, more={"ldap.user.name.attribute": "mail"})
     created = site.grant(f"Group:CN=A\\2C B, OU=groups, {BASE}")
@@ -325,6 +325,8 @@ def groups_match_in_every_form() -> None:
         site.explain("ann@example.org"), "allowed", printed, "Group:members", "Group:unique", "Group:posix"
     )
     check("warning" not in created, created)
+    site.grant("Group:Πελάτες")
+    contains(site.explain("bob@example.org"), "allowed")
 
 
 def principals_that_cannot_match_are_reported() -> None:
@@ -383,7 +385,18 @@ SCENARIOS: list[Callable[[], Iterator[float] | None]] = [
 ]
 aquifer("certs", "--dir", CERTS, "--host", "localhost,127.0.0.1")
 waiting: dict[Iterator[float], float] = {}
+
+
+def resume() -> None:
+    for steps, due in list(waiting.items()):
+        if due <= time.monotonic():
+            del waiting[steps]
+            if seconds := next(steps, None):
+                waiting[steps] = time.monotonic() + seconds
+
+
 for scenario in SCENARIOS:
+    resume()
     if scenario.__name__ in (sys.argv[1:] or [scenario.__name__]):
         say(scenario.__name__)
         first = len(clusters.PROCESSES)
@@ -393,8 +406,6 @@ for scenario in SCENARIOS:
             for process in clusters.PROCESSES[first:]:
                 process.kill()
 while waiting:
-    steps = min(waiting, key=waiting.__getitem__)
-    time.sleep(max(0, waiting.pop(steps) - time.monotonic()))
-    if seconds := next(steps, None):
-        waiting[steps] = time.monotonic() + seconds
+    time.sleep(0.1)
+    resume()
 finish()

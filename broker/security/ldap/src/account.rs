@@ -20,7 +20,7 @@ const SAMPLE_SIZE: i32 = 100;
 /// The bit of `userAccountControl` that disables an account.
 const ACCOUNT_DISABLED: u32 = 2;
 /// The seconds for which Active Directory accepts the previous password by default, plus the clock skew that it tolerates.
-const PREVIOUS_PASSWORD_PERIOD: i64 = 65 * 60;
+pub(crate) const PREVIOUS_PASSWORD_PERIOD: i64 = 65 * 60;
 /// The two searches for a user and its groups lack an index if they take this much longer than two reads of an entry.
 const SLOW_SEARCH: Duration = Duration::from_millis(20);
 /// The `pwdAccountLockedTime` of an account that an administrator has locked. A lock after wrong passwords does not count, or anybody
@@ -33,6 +33,7 @@ const TOLERATED_FAILURES: i64 = 2;
 #[derive(Debug)]
 pub(crate) struct Schema {
     is_active_directory: bool,
+    is_account_required: bool,
     user_base: String,
     group_base: String,
     name_attribute: String,
@@ -69,6 +70,7 @@ impl Schema {
         let user_base = options.user_base.clone().unwrap_or_default();
         Self {
             is_active_directory,
+            is_account_required: options.is_account_required,
             group_base: options.group_base.clone().unwrap_or_else(|| user_base.clone()),
             domain: options.domain(),
             login_filter: options.login_filter.clone(),
@@ -187,8 +189,9 @@ impl Schema {
         let terms: Vec<_> = names.iter().map(|name| self.named(name)).collect();
         let namesakes = self.groups(connection, &terms).await?;
         let is_unique = |name: &String| {
-            let mut named = namesakes.iter().filter(|(_, group)| group.names.contains(name));
-            named.next().is_some_and(|(dn, _)| groups.contains_key(dn)) && named.next().is_none()
+            // The server may compare names more strictly, and omit the user's own group.
+            let named = namesakes.iter().chain(&groups).filter(|(_, group)| group.names.contains(name));
+            named.map(|(dn, _)| dn).collect::<BTreeSet<_>>().len() == 1
         };
         let (mut unique, ambiguous): (BTreeSet<_>, _) = names.into_iter().cloned().partition(is_unique);
         let groups: BTreeMap<_, _> =
@@ -356,8 +359,9 @@ impl Schema {
         let name = self.any_user(connection).await?;
         self.read(connection, &name, now).await?;
         self.require_groups(connection).await?;
-        let failure = self.disabled_elsewhere(connection, &name, now).await.err();
-        Ok(Vec::from_iter(failure.map(|error| format!("disabled accounts outside ldap.user.base.dn are not found, because {error}; index {}, or raise the limits of ldap.bind.dn", self.name_attribute))))
+        let failure =
+            self.disabled_elsewhere(connection, &name, now).await.err().filter(|_| !self.is_account_required);
+        Ok(Vec::from_iter(failure.map(|error| format!("disabled accounts outside ldap.user.base.dn are not found, because {error}; index {}, raise the limits of ldap.bind.dn, or set ldap.account.required", self.name_attribute))))
     }
 
     /// Returns warnings if a sample of the accounts lacks the times of changes.

@@ -34,6 +34,8 @@ const INVALID_DN_SYNTAX: u32 = 34;
 const INAPPROPRIATE_AUTHENTICATION: u32 = 48;
 const INVALID_CREDENTIALS: u32 = 49;
 const INSUFFICIENT_ACCESS_RIGHTS: u32 = 50;
+const BUSY: u32 = 51;
+const UNAVAILABLE: u32 = 52;
 /// A server returns this if it accepts no binds. 389 Directory Server and FreeIPA also do for an inactive or locked account.
 const UNWILLING_TO_PERFORM: u32 = 53;
 
@@ -149,6 +151,8 @@ impl Connection {
         let (entries, result) = self.request(self.ldap.clone(), place, filter, attributes).await?;
         match result.rc {
             0 | REFERRAL | NO_SUCH_OBJECT | INVALID_DN_SYNTAX | INSUFFICIENT_ACCESS_RIGHTS => Ok(entries),
+            // Callers may do without a search that the server forbids, but not without one that it postpones.
+            BUSY | UNAVAILABLE => Err(LdapError::Unreachable(failed(place.0, &result).to_string())),
             _ => Err(failed(place.0, &result)),
         }
     }

@@ -116,8 +116,9 @@ impl Passwords {
             Some(_) if is_counted => WRONG,
             _ => WRONG_UNWATCHED,
         };
-        // Without any failure in the entry, the counter may be hidden.
-        let uncounted_until = (!is_counted && before.last_failure.is_some()).then_some(now + BARRED);
+        // Without any failure in the entry, the counter may be hidden. Behind a load balancer, another server may have counted.
+        let is_uncounted = !is_counted && before.failures > 0 && !self.rejected.contains_key(&attempt);
+        let uncounted_until = is_uncounted.then_some(now + BARRED);
         self.rejected
             .insert(attempt, Rejection { state, is_counted, until: now + lifetime, uncounted_until });
     }
@@ -174,6 +175,8 @@ mod tests {
         passwords.reject(OLD, Verdict::Wrong, (state, state), now);
         assert!(!passwords.refuses(&OLD, &state, now + BARRED));
         assert!(passwords.refuses(&OLD, &PasswordState { last_failure: Some(3), ..state }, now + BARRED));
+        passwords.reject(OLD, Verdict::Wrong, (state, state), now);
+        assert!(passwords.refuses(&OLD, &state, now + BARRED), "only the first one does");
     }
 
     #[test]

@@ -15,6 +15,7 @@ use rustls::ClientConfig;
 use tokio::time::{Instant, sleep};
 
 use crate::LdapOptions;
+use crate::account::PREVIOUS_PASSWORD_PERIOD;
 use crate::connection::{Connection, Verdict, for_directory};
 use crate::entry::PasswordState;
 use crate::service_password::{Attempt, REJECTED, ServicePassword};
@@ -208,7 +209,11 @@ impl Servers {
                     return Ok(());
                 }
             } else {
-                password.outdate(session.generation, attempt.now);
+                // An earlier test would succeed, and hide that the file is outdated.
+                let seconds =
+                    if self.options.schema == "active-directory" { PREVIOUS_PASSWORD_PERIOD } else { 0 };
+                password
+                    .outdate(session.generation, attempt.now + Duration::from_secs(seconds.unsigned_abs()));
             }
         }
         let testing = async {

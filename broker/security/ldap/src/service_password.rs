@@ -44,6 +44,8 @@ struct Candidate {
     password: Secret,
     generation: u64,
     standing: Standing,
+    /// Whether this broker, or probably another one, has failed with it.
+    is_doubtful: bool,
     /// One for each doubtful predecessor, so that its failure does not hold up a correction.
     tolerated_failures: i64,
     /// Applies to all servers.
@@ -56,7 +58,7 @@ struct Candidate {
 enum Standing {
     New,
     Accepted,
-    /// The broker noticed a change at this time. The same password may have been set again.
+    /// The directory has changed the password, and rejects the old one from this time on. The same password may have been set again.
     Outdated(Instant),
 }
 
@@ -83,14 +85,19 @@ impl Candidate {
             return Err(PAUSED);
         }
         let others_have_failed = attempt.entry.is_some_and(|entry| entry.failures > self.tolerated_failures);
+        // Without the counter, nothing keeps all brokers from trying.
+        let wait = if attempt.entry.is_some() { GRACE } else { FIRST_DELAY };
         match self.standing {
             Standing::Outdated(_) if others_have_failed => {
                 // The counter may become unreadable when the session ends.
                 self.pause = Some(Delay { until: attempt.now + FIRST_DELAY, entry: None });
                 Err(OUTDATED)
             }
-            Standing::Outdated(since) if attempt.now < since + GRACE => Err(OUTDATED),
-            Standing::New if others_have_failed && attempt.is_test => Err(UNTESTED),
+            Standing::Outdated(since) if attempt.now < since + wait => Err(OUTDATED),
+            Standing::New if others_have_failed && attempt.is_test => {
+                self.is_doubtful = true;
+                Err(UNTESTED)
+            }
             _ => Ok((self.password.clone(), self.generation)),
         }
     }
@@ -118,6 +125,7 @@ impl ServicePassword {
             password,
             generation,
             standing,
+            is_doubtful: false,
             tolerated_failures,
             pause: None,
             rejections: HashMap::new(),
@@ -126,7 +134,8 @@ impl ServicePassword {
 
     /// A password and its generation, or the reason why none may be sent.
     pub(crate) fn offer(&mut self, attempt: &Attempt) -> Result<(Secret, u64), &'static str> {
-        match self.previous.as_mut().filter(|_| !attempt.is_test).map(|it| it.offer(attempt)) {
+        let falls_back = !attempt.is_test && self.configured.as_ref().is_some_and(|it| it.is_doubtful);
+        match self.previous.as_mut().filter(|_| falls_back).map(|it| it.offer(attempt)) {
             Some(Ok(previous)) => Ok(previous),
             _ => self.configured.as_mut().ok_or("the service account has no password")?.offer(attempt),
         }
@@ -157,6 +166,7 @@ impl ServicePassword {
 
     pub(crate) fn reject(&mut self, generation: u64, &Attempt { server, entry, now, .. }: &Attempt) {
         let Some(it) = self.candidate(generation) else { return };
+        it.is_doubtful = true;
         let count = it.rejections.get(&server).map_or(0, |(_, count)| *count);
         let until = now + FIRST_DELAY * 2_u32.pow(MAX_DOUBLINGS.min(count));
         let may_lag = it.standing == Standing::New && it.rejections.is_empty() && entry.is_none();
@@ -166,10 +176,10 @@ impl ServicePassword {
     }
 
     /// The directory's password was set after this one was accepted.
-    pub(crate) fn outdate(&mut self, generation: u64, now: Instant) {
+    pub(crate) fn outdate(&mut self, generation: u64, since: Instant) {
         self.previous.take_if(|it| it.generation == generation);
         if let Some(it) = self.candidate(generation).filter(|it| it.standing == Standing::Accepted) {
-            it.standing = Standing::Outdated(now);
+            it.standing = Standing::Outdated(since);
         }
     }
 }
@@ -222,8 +232,15 @@ mod tests {
     fn a_password_that_may_have_been_set_again_is_tried_unless_another_broker_has_failed() {
         let mut password = working();
         password.outdate(0, Instant::now());
-        let attempts = [blind(0, 0), blind(0, 1), test(1), blind(0, 2), test(0)];
+        let attempts = [blind(0, 1), blind(0, 35), test(1), blind(0, 35), test(0)];
         assert_eq!(attempts.map(|it| password.offer(&it).is_ok()), [false, true, false, false, true]);
+    }
+
+    #[test]
+    fn a_file_that_changes_during_an_outage_is_tried_first() {
+        let mut password = working();
+        password.load(Secret::new("b"), None);
+        assert_eq!(password.offer(&blind(0, 0)).unwrap().0.reveal(), "b");
     }
 
     #[test]

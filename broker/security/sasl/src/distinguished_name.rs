@@ -85,6 +85,7 @@ mod tests {
             (r"cn=\23a\2Bb", r"cn=\#a\+b"),
             (r"cn=a\09", "cn=a\t"),
             ("\u{212a}İẞᲐȺ ÄЖȘ", "\u{212a}İẞᲐȺ äжș"),
+            ("ΠΕΛΆΤΕΣ ΣΑΣ", "πελάτες σας"),
             ("Extern,  X", "extern, x"),
             (r"cn=a\", r"cn=a\"),
             (r"cn=\ff", r"cn=\ff"),

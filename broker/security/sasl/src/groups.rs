@@ -102,13 +102,15 @@ impl Membership {
 /// The form in which the names of a directory are compared. Directories ignore case, but their Unicode tables differ. Only
 /// the long-established pairs of Latin, Greek, Cyrillic and Armenian letters are folded, so that different entries stay different.
 pub fn fold_case(name: &str) -> String {
-    let fold = |letter: char| {
+    let is_kept = |letter: char| {
         let is_established = matches!(u32::from(letter), 0..=0x21f | 0x386..=0x3ab | 0x400..=0x4bf | 0x4d0..=0x4f5 | 0x531..=0x556 | 0x1e00..=0x1ef9);
-        letter
-            .to_lowercase()
-            .next()
-            .filter(|lower| is_established && lower.to_uppercase().eq([letter]))
-            .unwrap_or(letter)
+        let is_paired = letter.to_lowercase().flat_map(char::to_uppercase).eq([letter]);
+        !(letter.is_lowercase() || (is_established && is_paired))
     };
-    name.chars().map(fold).collect()
+    // The lower case of a sigma depends on its neighbours.
+    let fold = |part: &str| {
+        let (folded, kept) = part.split_at(part.trim_end_matches(is_kept).len());
+        folded.to_lowercase() + kept
+    };
+    name.split_inclusive(is_kept).map(fold).collect()
 }
