@@ -121,7 +121,7 @@ def an_outage_does_not_enable_a_super_user() -> Iterator[float]:
 
 
 def the_service_password_rotates_without_a_failed_bind() -> Iterator[float]:
-    (file := ROOT / "password").write_text("service\n")
+    (file := ROOT / "rotating").write_text("service\n")
     site = Site(USUAL, more={"ldap.bind.password": "", "ldap.bind.password.file": file})
     site.expect("accepted", "ann")
     site.ldap.set_password(SERVICE, "rotated")
