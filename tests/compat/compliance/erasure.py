@@ -194,6 +194,8 @@ cluster.start(1)
 until(
     lambda: (topics := status()["topics"]) and sum(topic["is_erased"] for topic in topics) == 7, status, 180
 )
+unerased = [topic["topic"] for topic in status()["topics"] if not topic["is_erased"]]
+check(unerased == ["held"], "these topics are not erased:", unerased)
 check(not any(topic["was_late"] for topic in status()["topics"]), "a deadline was missed")
 for name, marker in markers.items():
     check(not holders(marker), f"'{name}' remains in", holders(marker))
