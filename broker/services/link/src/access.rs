@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::source::newest_version;
 use crate::worker::Worker;
-use crate::{Result, fence, text, topic_configs};
+use crate::{Result, fence, topic_configs};
 
 const CHANGES_PER_COMMAND: usize = 500;
 /// Kafka 4.0 added this version of Produce, and the configs of groups.
@@ -47,7 +47,7 @@ async fn follow_acls(worker: &Worker, link: &Link, client: &Client) -> Result<()
     let before = worker.broker.image();
     let listed = match client.acls(&AclFilter::default()).await {
         Err(error) if error.code() == Some(Code::SecurityDisabled) => return Ok(()),
-        listed => listed.map_err(text)?,
+        listed => listed?,
     };
     // A fence may have been raised or lifted during the query.
     let images = [before, worker.broker.image()];
@@ -91,7 +91,7 @@ fn stored(acl: &client::Acl) -> Acl {
 }
 
 async fn follow_quotas(worker: &Worker, link: &Link, client: &Client) -> Result<()> {
-    let theirs = client.quotas().await.map_err(text)?.into_iter().map(|quota| {
+    let theirs = client.quotas().await?.into_iter().map(|quota| {
         let part =
             |kind: &str| quota.entity.get(kind).map(|name| name.clone().map_or(Named::Default, Named::Name));
         let values = quota.values.iter().map(|(name, value)| (name.clone(), value.to_string()));
@@ -113,7 +113,7 @@ async fn follow_group_configs(worker: &Worker, link: &Link, client: &Client) -> 
     if !has_group_configs(client).await? {
         return Ok(());
     }
-    let listed = client.groups().await.map_err(text)?;
+    let listed = client.groups().await?;
     let names = listed
         .iter()
         .map(|group| &*group.id)

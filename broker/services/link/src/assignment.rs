@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use crate::source::View;
 use crate::worker::Worker;
 use crate::writers::Writers;
-use crate::{Key, Result, copy, give_back};
+use crate::{Key, LinkError, Result, copy, give_back, other};
 
 /// Lanes that copy from each broker of the source. Kafka's small socket buffers limit each connection between distant sites.
 pub(crate) const COPY_LANES: u64 = 4;
@@ -37,7 +37,7 @@ pub(crate) struct Track {
     /// Whether a lane has stopped the partition in this state of the topic.
     pub(crate) is_stopped: bool,
     /// Why the last attempt failed.
-    pub(crate) failure: Option<String>,
+    pub(crate) failure: Option<LinkError>,
     pub(crate) source_start: i64,
     pub(crate) source_end: Option<i64>,
     /// The source's leader epoch of the last copied batch.
@@ -81,7 +81,7 @@ impl Tracked {
     }
 
     /// Records a failure. The partition is tried again after `pause`.
-    pub(crate) fn fail(&self, reason: String, pause: Duration) {
+    pub(crate) fn fail(&self, reason: LinkError, pause: Duration) {
         let mut state = self.state.lock();
         (state.failure, state.not_before) = (Some(reason), Instant::now() + pause);
     }
@@ -213,14 +213,16 @@ fn continues(tracked: &Tracked, partition: &Arc<Partition>, link: &Arc<TopicLink
 fn lane_of(view: &View, tracked: &Tracked, link: &TopicLink) -> Result<LaneId> {
     let TopicPartition { topic, partition } = &tracked.place;
     if view.topics.get(topic).is_some_and(|found| found.replaces(link.source_id)) {
-        return Err("the source has another topic of this name".to_owned());
+        return Err(other("the source has another topic of this name"));
     }
     let (address, epoch) = view.leader(topic, *partition)?;
     // A former leader would report the newest records as missing.
     if let Some(copied) =
         tracked.state.lock().last_epoch.filter(|copied| link.state.follows() && (0..*copied).contains(&epoch))
     {
-        return Err(format!("the source reports leader epoch {epoch}, although it has had epoch {copied}"));
+        return Err(other(format!(
+            "the source reports leader epoch {epoch}, although it has had epoch {copied}"
+        )));
     }
     // The streams of a partition have consecutive ids.
     let number = tracked.partition.stream_id().get() / 2 % COPY_LANES;

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::source::{SourceTopic, View};
 use crate::topic_configs::{self, Described, translate};
 use crate::worker::Worker;
-use crate::{Result, text};
+use crate::{ErrorKind, LinkError, Result, other};
 
 /// The distance between a new topic's leader epoch and the source's. The source would need this many elections to reach it.
 const EPOCH_DISTANCE: i32 = 1_000_000;
@@ -28,8 +28,7 @@ const PARTITIONS_PER_COMMAND: usize = 10_000;
 const MISSING_ROUNDS: u32 = 2;
 /// A shorter `delete.retention.ms` would stop every copy that takes more than a few fetches.
 const MIN_TOMBSTONE_LIFETIME_MS: i64 = 60_000;
-/// The failures that one message lists.
-const MAX_LISTED_FAILURES: usize = 5;
+
 const TASK: &str = "topics";
 
 /// Whether the link copies a topic of the source that it does not have yet.
@@ -68,11 +67,7 @@ async fn round(worker: &Worker, missing: &mut BTreeMap<TopicId, u32>) -> Result<
     failures.extend(stop_replaced(worker, &view, missing).await.err());
     failures.extend(grow_source(worker, &view).await.err());
     failures.extend(record_current(worker).await.err());
-    if failures.len() > MAX_LISTED_FAILURES {
-        let more = failures.split_off(MAX_LISTED_FAILURES).len();
-        failures.push(format!("and {more} more"));
-    }
-    if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
+    LinkError::join(failures)
 }
 
 /// Groups need their coordinators before a client has asked for one.
@@ -87,13 +82,13 @@ async fn create_offsets_topic(worker: &Worker) -> Result<()> {
         id: TopicId(broker.parts.random.uuid()),
         replication_factor,
         configs: vec![("cleanup.policy".to_owned(), "compact".to_owned())],
-        leaders: place(&image, partitions.unsigned_abs() as usize).map_err(text)?,
+        leaders: place(&image, partitions.unsigned_abs() as usize).map_err(other)?,
     };
-    broker.parts.metadata.propose(command).await.map(drop).map_err(text)
+    broker.parts.metadata.propose(command).await.map(drop).map_err(other)
 }
 
 /// Creates and updates the copies of topics. Returns why some of them cannot be.
-pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<String>> {
+pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<LinkError>> {
     let image = worker.broker.image();
     let link = worker.link(&image)?;
     let (mut names, mut failures) = (Vec::new(), Vec::new());
@@ -102,8 +97,8 @@ pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<String>> 
             Some(Some(local)) if local.state.follows() && !topic.replaces(local.source_id) => {
                 names.push(&**name);
             }
-            Some(None) if is_selected(link, name, topic) => failures.push(format!(
-                "topic '{name}' is not copied, because this cluster has another topic of that name"
+            Some(None) if is_selected(link, name, topic) => failures.push(ErrorKind::NameClash.error(
+                format!("topic '{name}' is not copied, because this cluster has another topic of that name"),
             )),
             None if is_selected(link, name, topic) => names.push(&**name),
             Some(_) | None => {}
@@ -120,12 +115,13 @@ pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<String>> 
                 let Some(topic) = topic else { return Ok(()) };
                 let change =
                     ChangeLink { name: worker.name.to_string(), change: command(vec![topic.clone()]) };
-                planned.apply(planned.applied().next(), &change.into()).map_err(text)?;
+                planned.apply(planned.applied().next(), &change.into()).map_err(other)?;
                 topics.push(topic);
                 Ok(())
             });
-        failures
-            .extend(checked.err().map(|reason| format!("topic '{name}' is not copied or updated: {reason}")));
+        failures.extend(
+            checked.err().map(|error| error.about(format_args!("topic '{name}' is not copied or updated"))),
+        );
         if topics.len() >= TOPICS_PER_COMMAND
             || topics.iter().map(|it| it.leaders.len()).sum::<usize>() >= PARTITIONS_PER_COMMAND
         {
@@ -155,7 +151,7 @@ fn plan(
             if added == 0 && local.configs.iter().eq(configs.iter().map(|(name, value)| (name, value))) {
                 return Ok(None);
             }
-            (local.id, place_more(image, local.id, added).map_err(text)?)
+            (local.id, place_more(image, local.id, added).map_err(other)?)
         }
         None => {
             // An earlier copy may still have the id during its grace period.
@@ -163,7 +159,7 @@ fn plan(
                 *id != TopicId::ZERO && image.topic(*id).is_none() && image.deleted_topic(*id).is_none()
             };
             let id = Some(source.id).filter(is_free).unwrap_or_else(|| TopicId(broker.parts.random.uuid()));
-            (id, place(image, source.leaders.len()).map_err(text)?)
+            (id, place(image, source.leaders.len()).map_err(other)?)
         }
     };
     let epoch = source.leaders.iter().map(|(_, epoch)| *epoch).fold(0, i32::max);
@@ -174,7 +170,7 @@ fn plan(
         replication_factor: i16::try_from(source.replicas.min(image.brokers().count()).max(1)).unwrap_or(1),
         first_epoch: LeaderEpoch(epoch.saturating_add(EPOCH_DISTANCE)),
         configs,
-        total: i32::try_from(source.leaders.len()).map_err(text)?,
+        total: i32::try_from(source.leaders.len()).map_err(other)?,
         leaders,
     }))
 }
@@ -233,7 +229,11 @@ async fn grow_source(worker: &Worker, view: &View) -> Result<()> {
             let grown = view.client.grow_topic(&topic.name, count).await;
             worker.source.refresh();
             grown.or_else(|error| {
-                if error.code() == Some(Code::InvalidPartitions) { Ok(()) } else { Err(text(error)) }
+                if error.code() == Some(Code::InvalidPartitions) {
+                    Ok(())
+                } else {
+                    Err(LinkError::from(error))
+                }
             })?;
         }
     }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{DescribeAclsRequest, MetadataRequest};
 
 use crate::source::{View, topic_name};
-use crate::{Result, text};
+use crate::{Result, other};
 
 const ACLS_PER_REQUEST: usize = 1_000;
 
@@ -36,10 +36,10 @@ pub(crate) async fn awaiting_markers(client: &Client) -> Result<BTreeSet<String>
         match client.transactions(&TransactionFilter { states, ..TransactionFilter::default() }).await {
             // Kafka 2.8 cannot list transactions.
             Err(ClientError::Unsupported { .. }) => Vec::new(),
-            listed => listed.map_err(text)?,
+            listed => listed?,
         };
     let ids: Vec<_> = listed.into_iter().map(|it| it.id).collect();
-    let unfinished = client.describe_transactions(&ids).await.map_err(text)?;
+    let unfinished = client.describe_transactions(&ids).await?;
     Ok(unfinished.into_iter().flat_map(|it| it.partitions).map(|it| it.topic).collect())
 }
 
@@ -49,7 +49,7 @@ pub(crate) async fn raise(view: &View, topics: &[&str]) -> Result<Option<BTreeSe
     let missing: Vec<_> =
         topics.iter().filter(|topic| !present.contains(**topic)).map(|topic| acl(topic)).collect();
     for acls in missing.chunks(ACLS_PER_REQUEST) {
-        view.client.create_acls(acls).await.map_err(text)?;
+        view.client.create_acls(acls).await?;
     }
     if missing.is_empty() { Ok(Some(present)) } else { applied(view).await }
 }
@@ -58,7 +58,7 @@ pub(crate) async fn lift(client: &Client, topics: &[&str]) -> Result<()> {
     let filters: Vec<_> = topics.iter().map(|topic| AclFilter::from(&acl(topic))).collect();
     for filters in filters.chunks(ACLS_PER_REQUEST) {
         match client.delete_acls(filters).await {
-            Err(error) if error.code() != Some(Code::SecurityDisabled) => return Err(text(error)),
+            Err(error) if error.code() != Some(Code::SecurityDisabled) => return Err(error.into()),
             _ => {}
         }
     }
@@ -76,21 +76,20 @@ pub(crate) async fn applied(view: &View) -> Result<Option<BTreeSet<String>>> {
         .with_host_filter(Some(host.into()))
         .with_operation(operation.code())
         .with_permission_type(permission.code());
-    let responses = try_join_all(view.brokers.iter().map(|address| view.client.to(address, &request)))
-        .await
-        .map_err(text)?;
+    let responses =
+        try_join_all(view.brokers.iter().map(|address| view.client.to(address, &request))).await?;
     let mut everywhere: Option<BTreeSet<String>> = None;
     for response in responses {
         match accepted("the source's ACLs", response.error_code, response.error_message.as_deref()) {
             Err(error) if error.code() == Some(Code::SecurityDisabled) => return Ok(None),
-            result => result.map_err(text)?,
+            result => result?,
         }
         let topics = response.resources.iter().map(|resource| resource.resource_name.to_string());
         let known = everywhere.take();
         everywhere =
             Some(topics.filter(|topic| known.as_ref().is_none_or(|known| known.contains(topic))).collect());
     }
-    everywhere.map(Some).ok_or_else(|| "the source lists no brokers".to_owned())
+    everywhere.map(Some).ok_or_else(|| other("the source lists no brokers"))
 }
 
 /// The topics on which the client's user lacks one of these permissions, with the permission.
@@ -102,7 +101,7 @@ pub(crate) async fn denied(
     let topics = topics.iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
     let request =
         MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(false);
-    let response = client.any(&request.with_include_topic_authorized_operations(true)).await.map_err(text)?;
+    let response = client.any(&request.with_include_topic_authorized_operations(true)).await?;
     let mut denied = Vec::new();
     for topic in response.topics.iter().filter(|topic| topic.error_code == 0) {
         let lacking = needed

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 use crate::links::Links;
 use crate::source::{QUERY_LIMIT, View, by_topic};
 use crate::worker::{Worker, within};
-use crate::{Key, Result, text};
+use crate::{ErrorKind, Key, Result};
 
 /// How long batches are sent again while the source elects leaders. After that, the producer retries.
 const RETRY_LIMIT: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ impl LinkGateway for Links {
         })
     }
 
-    fn admit_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, Result<()>> {
+    fn admit_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, std::result::Result<(), String>> {
         Box::pin(async move {
             for worker in self.workers() {
                 worker.admit_group(group).await?;
@@ -99,7 +99,7 @@ async fn end_transaction(worker: &Worker, transaction: SourceTransaction<'_>) ->
     let client = &worker.view()?.client;
     // The request has the link's permissions, so it must not decide a transaction of other topics. Kafka 2.8 cannot describe one.
     let partitions = match client.describe_transaction(id).await {
-        Err(error) if error.is_retriable() => return Err(text(error)),
+        Err(error) if error.is_retriable() => return Err(error.into()),
         described => described.map(|found| found.partitions).unwrap_or_default(),
     };
     let image = worker.broker.image();
@@ -109,13 +109,13 @@ async fn end_transaction(worker: &Worker, transaction: SourceTransaction<'_>) ->
     if !partitions.is_empty() && !partitions.iter().any(|place| is_linked(&place.topic)) {
         return Ok((Code::InvalidProducerIdMapping.code(), -1, -1));
     }
-    let (_, address) = client.transaction_coordinator(id).await.map_err(text)?;
+    let (_, address) = client.transaction_coordinator(id).await?;
     let request = EndTxnRequest::default()
         .with_transactional_id(TransactionalId(StrBytes::from_string(id.to_owned())))
         .with_producer_id(ProducerId(producer_id))
         .with_producer_epoch(producer_epoch)
         .with_committed(commit);
-    let response = client.to_in_versions(&address, &request, 0..=version).await.map_err(text)?;
+    let response = client.to_in_versions(&address, &request, 0..=version).await?;
     // Older versions of the response have no producer, because it stays the same.
     let next = Some((response.producer_id.0, response.producer_epoch)).filter(|(id, _)| *id >= 0);
     let (id, epoch) = next.unwrap_or((producer_id, producer_epoch));
@@ -227,7 +227,7 @@ impl<'a> Pending<'a> {
             // The permission is the link's and not the producer's, for which the error would be fatal.
             Some(Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed) => {
                 let reason = format!("the link's user may not write to topic '{}' on the source", self.topic);
-                self.worker.report(TASK, Err(reason.clone()));
+                self.worker.report(TASK, Err(ErrorKind::Permission.error(&reason)));
                 (not_stored(reason), true)
             }
             Some(code) => (failed(code, message), true),

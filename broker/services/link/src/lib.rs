@@ -19,6 +19,7 @@ mod access;
 mod assignment;
 mod catalog;
 mod copy;
+mod error;
 mod fence;
 mod forward;
 mod give_back;
@@ -35,18 +36,16 @@ mod transitions;
 mod worker;
 mod writers;
 
+pub use error::{ErrorKind, LinkError};
 pub use links::{LinkConfig, LinkMetrics, LinkParts, Links};
 pub use operations::{Operation, Reply, ScramUser};
 pub use source::{ConfigDirectory, SourceConfigs};
 pub use status::{GroupState, GroupStatus, LinkStatus, Problem, TopicStatus};
 pub use writers::Writer;
 
-/// The result of a step that involves the source or the quorum. The error is a message for the operator.
-type Result<T> = std::result::Result<T, String>;
+use crate::error::other;
+
+type Result<T> = std::result::Result<T, LinkError>;
 
 /// A partition of this cluster.
 type Key = (aquifer_types::TopicId, i32);
-
-fn text(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use aquifer_client::MetadataClient;
 use aquifer_groups::Groups;
 use aquifer_image::{ChangeLink, Image, LinkChange};
+use aquifer_kafka_client::ClientConfig;
 use aquifer_partition::Partitions;
 use aquifer_partition::config::BrokerOptions;
 use aquifer_peer::{Listener, Peers};
@@ -17,7 +18,7 @@ use parking_lot::Mutex;
 
 use crate::source::SourceConfigs;
 use crate::worker::Worker;
-use crate::{Result, text};
+use crate::{ErrorKind, Result, other};
 
 /// The broker's settings that links use.
 #[derive(Clone)]
@@ -70,6 +71,10 @@ impl Broker {
         self.parts.clock.wall_ms()
     }
 
+    pub(crate) fn source_config(&self, link: &str) -> Result<(ClientConfig, Vec<u8>)> {
+        self.config.sources.read(link).map_err(|reason| ErrorKind::Configuration.error(reason))
+    }
+
     /// Whether this broker does the work that concerns a whole link. Two brokers may briefly both do so, which the commands tolerate.
     pub(crate) fn supervises(&self, image: &Image) -> bool {
         image.brokers().find(|broker| broker.serves()).is_some_and(|first| first.node == self.parts.node)
@@ -81,7 +86,7 @@ impl Broker {
             .propose(ChangeLink { name: name.to_owned(), change })
             .await
             .map(drop)
-            .map_err(text)
+            .map_err(other)
     }
 }
 
@@ -167,7 +172,9 @@ impl Links {
 
     pub(crate) fn worker(&self, name: &str) -> Result<Arc<Worker>> {
         let found = self.workers().into_iter().find(|worker| *worker.name == *name);
-        found.ok_or_else(|| format!("link '{name}' does not exist; `aquifer link status` lists the links"))
+        found.ok_or_else(|| {
+            other(format!("link '{name}' does not exist; `aquifer link status` lists the links"))
+        })
     }
 
     /// The figures of each link on this broker.

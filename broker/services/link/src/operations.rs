@@ -17,7 +17,7 @@ use crate::links::Links;
 use crate::source::{QUERY_LIMIT, View, connect};
 use crate::status::{GroupState, LinkStatus, TopicStatus, listed};
 use crate::worker::{Worker, within};
-use crate::{Result, fence, text};
+use crate::{LinkError, Result, fence, other};
 
 /// The reasons that one refusal lists.
 const MAX_REASONS: usize = 20;
@@ -97,7 +97,7 @@ impl Links {
     #[boxed]
     pub async fn status(&self) -> Result<Vec<LinkStatus>> {
         // Another broker may have changed a link a moment ago.
-        self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(text)?;
+        self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(other)?;
         let mut all = Vec::new();
         for worker in self.workers() {
             all.push(worker.status().await?);
@@ -111,7 +111,7 @@ impl Links {
     /// A message that says why it was refused, and what to do.
     #[boxed]
     pub async fn operate(&self, name: &str, operation: Operation) -> Result<Reply> {
-        self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(text)?;
+        self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(other)?;
         if let Operation::Create(settings) = operation {
             return self.create(name, settings).await;
         }
@@ -177,7 +177,7 @@ impl Links {
     /// A credential is malformed, or the quorum is unavailable.
     #[boxed]
     pub async fn import_users(&self, users: Vec<ScramUser>, replace: bool) -> Result<Vec<String>> {
-        self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(text)?;
+        self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(other)?;
         let (image, mut changes, mut kept) = (self.broker.image(), Vec::new(), BTreeSet::new());
         for ScramUser { user, mechanism, keys } in users {
             let key_bytes =
@@ -185,7 +185,7 @@ impl Links {
             if [&keys.stored_key, &keys.server_key].iter().any(|key| Some(key.len()) != key_bytes)
                 || keys.iterations == 0
             {
-                return Err(format!("the credential of user '{user}' is malformed"));
+                return Err(other(format!("the credential of user '{user}' is malformed")));
             }
             match image.security().scram.get(&(user.clone(), mechanism)) {
                 Some(known) if **known == keys => {}
@@ -199,7 +199,7 @@ impl Links {
                 .metadata
                 .propose(AlterScram { changes: changes.to_vec() })
                 .await
-                .map_err(text)?;
+                .map_err(other)?;
         }
         Ok(Vec::from_iter(kept))
     }
@@ -207,17 +207,17 @@ impl Links {
     async fn create(&self, name: &str, settings: LinkSettings) -> Result<Reply> {
         // The name becomes part of a path.
         check_topic_name(name)
-            .map_err(|_| "the name of a link may contain only letters, digits, '.', '_' and '-'")?;
+            .map_err(|_| other("the name of a link may contain only letters, digits, '.', '_' and '-'"))?;
         let (settings, broker) = (checked(settings)?, &self.broker);
-        let client = Arc::new(connect(broker.config.sources.read(name)?.0)?);
+        let client = Arc::new(connect(broker.source_config(name)?.0)?);
         let view = within(QUERY_LIMIT, View::read(client))
             .await
-            .map_err(|reason| format!("cannot read the source: {reason}"))?;
+            .map_err(|error| error.about("cannot read the source"))?;
         if broker.image().cluster_id().is_some_and(|own| own.to_string() == view.cluster) {
-            return Err(format!(
+            return Err(other(format!(
                 "the source has this cluster's id, {}; check its bootstrap.servers",
                 view.cluster
-            ));
+            )));
         }
         // Another cluster may have forwarded batches to the source, for example in a rehearsal. Its ids are unknown, so ours are random.
         let distance = broker.parts.random.below(ID_RANGES).cast_signed() * LINK_PRODUCER_IDS;
@@ -240,7 +240,7 @@ impl Links {
 async fn newest_producer(view: &View) -> Result<i64> {
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     for _ in 0..PROBES {
-        let response = view.client.any(&request).await.map_err(text)?;
+        let response = view.client.any(&request).await?;
         if !aquifer_kafka_client::accepted("", response.error_code, None)
             .is_err_and(|error| error.is_retriable())
         {
@@ -248,11 +248,11 @@ async fn newest_producer(view: &View) -> Result<i64> {
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    Err("the source assigns no producer ids at the moment; try again".to_owned())
+    Err(other("the source assigns no producer ids at the moment; try again"))
 }
 
 fn checked(settings: LinkSettings) -> Result<LinkSettings> {
-    if settings.bytes_per_second == 0 { Err("the rate must be positive".to_owned()) } else { Ok(settings) }
+    if settings.bytes_per_second == 0 { Err(other("the rate must be positive")) } else { Ok(settings) }
 }
 
 /// The link's topics that match the patterns and pass the filter. Each pattern must match a topic of the link.
@@ -266,9 +266,9 @@ fn select<'a>(
         image.linked_topics(link).any(|it| aquifer_types::matches_pattern(pattern, &it.0.name))
     };
     if let Some(pattern) = patterns.iter().find(|pattern| !matches(pattern)) {
-        return Err(format!(
+        return Err(other(format!(
             "no topic of link '{link}' matches '{pattern}'; `*` matches any text, and other characters match themselves"
-        ));
+        )));
     }
     let selection = Selection { include: patterns.to_vec(), exclude: Vec::new() };
     Ok(image
@@ -292,7 +292,7 @@ fn refuse(action: &str, mut reasons: Vec<String>) -> Result<()> {
     }
     match reasons.is_empty() {
         true => Ok(()),
-        false => Err(format!("no topic was {action}:\n  {}", reasons.join("\n  "))),
+        false => Err(other(format!("no topic was {action}:\n  {}", reasons.join("\n  ")))),
     }
 }
 
@@ -308,10 +308,10 @@ impl Worker {
             .iter()
             .find(|(_, it)| it.state != LinkState::Following && it.keeps_current != keeps_current)
         {
-            return Err(format!(
+            return Err(other(format!(
                 "topic '{}' is already being promoted, with another choice of --keep-source-current; cancel that promotion first",
                 topic.name
-            ));
+            )));
         }
         let topics: Vec<_> =
             selected.iter().copied().filter(|(_, link)| link.state == LinkState::Following).collect();
@@ -338,10 +338,10 @@ impl Worker {
         reasons.extend(name_writers(&view, &written, status.now_ms, quiet_ms).await);
         refuse("promoted", reasons)?;
         let fences = within(QUERY_LIMIT, fence::applied(&view)).await?;
-        if fences.is_some()
-            && !view.client.cluster_rights().await.map_err(text)?.contains(&AclOperation::Alter)
-        {
-            return Err("the link's user needs the Alter permission on the source cluster, to deny writes to promoted topics".to_owned());
+        if fences.is_some() && !view.client.cluster_rights().await?.contains(&AclOperation::Alter) {
+            return Err(other(
+                "the link's user needs the Alter permission on the source cluster, to deny writes to promoted topics",
+            ));
         }
         let steps = topics.iter().map(|it| {
             let fences = fences.as_ref().is_some_and(|present| !present.contains(&*it.0.name));
@@ -388,7 +388,7 @@ impl Worker {
             // Producers are held from now on, so the source must be able to take the remaining records.
             within(QUERY_LIMIT, View::read(self.view()?.client.clone()))
                 .await
-                .map_err(|reason| format!("cannot read the source: {reason}"))?;
+                .map_err(|error| error.about("cannot read the source"))?;
             self.change(LinkChange::Advance(
                 topics.iter().map(|it| step(*it, LinkState::Reverting)).collect(),
             ))
@@ -412,7 +412,8 @@ async fn name_writers(view: &View, topics: &[&TopicStatus], now_ms: i64, quiet_m
         TransactionFilter { producer_ids: Vec::from_iter(producer_ids), ..TransactionFilter::default() };
     // Both queries only add detail. Kafka 2.8 cannot list transactions.
     let transactions =
-        within(QUERY_LIMIT / 2, async { view.client.transactions(&filter).await.map_err(text) }).await;
+        within(QUERY_LIMIT / 2, async { view.client.transactions(&filter).await.map_err(LinkError::from) })
+            .await;
     let transactions: BTreeMap<_, _> =
         transactions.unwrap_or_default().into_iter().map(|it| (it.producer_id, it.id)).collect();
     let filter = AclFilter {
@@ -420,7 +421,7 @@ async fn name_writers(view: &View, topics: &[&TopicStatus], now_ms: i64, quiet_m
         permission: Some(AclPermission::Allow),
         ..AclFilter::default()
     };
-    let acls = within(QUERY_LIMIT / 2, async { view.client.acls(&filter).await.map_err(text) })
+    let acls = within(QUERY_LIMIT / 2, async { view.client.acls(&filter).await.map_err(LinkError::from) })
         .await
         .unwrap_or_default();
     let describe = |topic: &&TopicStatus| {

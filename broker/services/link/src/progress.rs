@@ -17,7 +17,7 @@ use crate::links::{LinkMetrics, Links};
 use crate::status::{GroupState, GroupStatus};
 use crate::worker::Worker;
 use crate::writers::Writer;
-use crate::{Key, Result, text};
+use crate::{ErrorKind, Key, LinkError, Result, other};
 
 const PROGRESS: Rpc<PackedMap<Query>, PackedMap<BrokerProgress>> = Rpc::on(&channels::LINK_PROGRESS);
 
@@ -43,6 +43,9 @@ struct BrokerProgress {
     forwarding: Vec<TopicId>,
     groups: Vec<GroupStatus>,
     failures: Vec<(String, String)>,
+    /// The kind of each task's failure. Aquifer 0.4 sends no kinds.
+    #[serde(default)]
+    failure_kinds: BTreeMap<String, ErrorKind>,
 }
 
 /// A partition as its leader reports it.
@@ -59,6 +62,8 @@ pub(crate) struct PartitionProgress {
     /// The producer of an open transaction.
     pub(crate) open_producer: Option<i64>,
     pub(crate) failure: Option<String>,
+    #[serde(default)]
+    pub(crate) failure_kind: ErrorKind,
     pub(crate) writers: Vec<Writer>,
 }
 
@@ -81,9 +86,9 @@ pub(crate) struct Progress {
     pub(crate) forwarding: BTreeSet<TopicId>,
     pub(crate) groups: Vec<GroupStatus>,
     /// The brokers that report each failure, by task and reason.
-    pub(crate) failures: BTreeMap<(String, String), Vec<NodeId>>,
+    pub(crate) failures: BTreeMap<(String, LinkError), Vec<NodeId>>,
     /// The brokers that have not responded.
-    pub(crate) silent: Vec<(NodeId, String)>,
+    pub(crate) silent: Vec<(NodeId, LinkError)>,
 }
 
 impl Progress {
@@ -104,7 +109,10 @@ impl Links {
             if !applied.is_ok_and(|applied| applied.is_ok()) {
                 return Err(Declined("the broker's metadata is behind".to_owned()));
             }
-            Ok(links.worker(&query.link).map_err(Declined)?.progress(query.topics.as_ref()))
+            Ok(links
+                .worker(&query.link)
+                .map_err(|error| Declined(error.message))?
+                .progress(query.topics.as_ref()))
         });
     }
 }
@@ -128,17 +136,17 @@ impl Worker {
             all.partitions.extend(report.partitions.into_iter().filter(|(key, _)| leads(key)));
             all.forwarding.extend(report.forwarding);
             all.groups.extend(report.groups);
-            report
-                .failures
-                .into_iter()
-                .for_each(|failure| all.failures.entry(failure).or_default().push(node));
+            for (task, reason) in report.failures {
+                let kind = report.failure_kinds.get(&task).copied().unwrap_or_default();
+                all.failures.entry((task, kind.error(reason))).or_default().push(node);
+            }
         }
         all
     }
 
     async fn query(&self, node: NodeId, query: &Query) -> (NodeId, Result<BrokerProgress>) {
         let report = match self.broker.peers.as_ref().filter(|_| node != self.broker.parts.node) {
-            Some(peers) => PROGRESS.call(peers, node, query, QUERY_LIMIT).await.map_err(text),
+            Some(peers) => PROGRESS.call(peers, node, query, QUERY_LIMIT).await.map_err(other),
             None => Ok(self.progress(query.topics.as_ref())),
         };
         (node, report)
@@ -151,13 +159,16 @@ impl Worker {
         };
         let tracked: Vec<_> = self.tracked.lock().values().filter(is_wanted).cloned().collect();
         let now_ms = self.broker.now_ms();
-        let failures =
-            self.failures.lock().iter().map(|(task, reason)| ((*task).to_owned(), reason.clone())).collect();
+        let describe = |(task, error): (&&str, &LinkError)| {
+            (((*task).to_owned(), error.to_string()), ((*task).to_owned(), error.kind))
+        };
+        let (failures, failure_kinds) = self.failures.lock().iter().map(describe).unzip();
         BrokerProgress {
             partitions: tracked.iter().map(|tracked| (tracked.key, tracked.progress(now_ms))).collect(),
             forwarding,
             groups: if topics.is_none() { self.groups.status() } else { Vec::new() },
             failures,
+            failure_kinds,
         }
     }
 
@@ -207,7 +218,8 @@ impl Tracked {
             source_end,
             is_current: is_current && track.failure.is_none() && !track.is_stopped,
             open_producer: log.open_producer,
-            failure: track.failure.clone(),
+            failure: track.failure.as_ref().map(ToString::to_string),
+            failure_kind: track.failure.as_ref().map_or(ErrorKind::Other, |error| error.kind),
             writers: track.writers.since(now_ms - WRITER_MEMORY_MS, now_ms),
         }
     }

@@ -17,7 +17,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::worker::{ROUND_INTERVAL, Worker, within};
-use crate::{Result, text};
+use crate::{ErrorKind, LinkError, Result, other};
 
 /// The shortest time between two requests for the metadata.
 const REFRESH_PAUSE: Duration = Duration::from_millis(200);
@@ -32,7 +32,7 @@ pub trait SourceConfigs: Send + Sync {
     ///
     /// # Errors
     /// A message for the operator.
-    fn read(&self, link: &str) -> Result<(ClientConfig, Vec<u8>)>;
+    fn read(&self, link: &str) -> std::result::Result<(ClientConfig, Vec<u8>), String>;
 }
 
 /// A directory with the file `NAME.properties` for each link.
@@ -40,7 +40,7 @@ pub trait SourceConfigs: Send + Sync {
 pub struct ConfigDirectory(pub PathBuf);
 
 impl SourceConfigs for ConfigDirectory {
-    fn read(&self, link: &str) -> Result<(ClientConfig, Vec<u8>)> {
+    fn read(&self, link: &str) -> std::result::Result<(ClientConfig, Vec<u8>), String> {
         let path = self.0.join(format!("{link}.properties"));
         let failed = |reason: String| format!("{}: {reason}", path.display());
         let bytes = std::fs::read(&path).map_err(|error| {
@@ -98,7 +98,7 @@ pub(crate) enum Bound {
 impl View {
     pub(crate) async fn read(client: Arc<Client>) -> Result<Self> {
         let request = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
-        let response = client.any(&request).await.map_err(text)?;
+        let response = client.any(&request).await?;
         let Metadata { cluster_id, nodes, .. } = Metadata::from_response(&response);
         let addresses: HashMap<i32, Arc<str>> =
             nodes.iter().map(|node| (node.id, (*node.address).into())).collect();
@@ -115,7 +115,8 @@ impl View {
             };
             topics.insert(topic.name.as_deref().map(ToString::to_string).unwrap_or_default(), found);
         }
-        let cluster = cluster_id.ok_or("the source has no cluster id; a link needs Kafka 2.8 or later")?;
+        let cluster = cluster_id
+            .ok_or_else(|| other("the source has no cluster id; a link needs Kafka 2.8 or later"))?;
         Ok(Self {
             client,
             cluster,
@@ -126,14 +127,13 @@ impl View {
 
     /// The address of a partition's leader, and its leader epoch.
     pub(crate) fn leader(&self, topic: &str, index: i32) -> Result<(&Arc<str>, i32)> {
-        let found = self
-            .topics
-            .get(topic)
-            .ok_or("the source lacks the topic, or the link's user may not describe it")?;
+        let found = self.topics.get(topic).ok_or_else(|| {
+            ErrorKind::Permission.error("the source lacks the topic, or the link's user may not describe it")
+        })?;
         match usize::try_from(index).ok().and_then(|index| found.leaders.get(index)) {
             Some((Some(address), epoch)) => Ok((address, *epoch)),
-            Some((None, _)) => Err("the partition has no leader on the source".to_owned()),
-            None => Err("the source lacks the partition".to_owned()),
+            Some((None, _)) => Err(other("the partition has no leader on the source")),
+            None => Err(other("the source lacks the partition")),
         }
     }
 
@@ -148,7 +148,7 @@ impl View {
             let leader = self.leader(&place.topic, place.partition);
             let missing = leader.and_then(|(address, _)| {
                 by_leader.entry(address).or_default().push(place);
-                Err("the source's response lacks the partition".to_owned())
+                Err(other("the source's response lacks the partition"))
             });
             found.insert(place.clone(), missing);
         }
@@ -156,7 +156,10 @@ impl View {
             let request = offsets_request(places, bound);
             (
                 places,
-                within(QUERY_LIMIT, async { self.client.to(address, &request).await.map_err(text) }).await,
+                within(QUERY_LIMIT, async {
+                    self.client.to(address, &request).await.map_err(LinkError::from)
+                })
+                .await,
             )
         });
         for (places, response) in join_all(queries).await {
@@ -166,8 +169,9 @@ impl View {
                     for (topic, it) in
                         response.topics.iter().flat_map(|t| t.partitions.iter().map(move |it| (t, it)))
                     {
-                        let offset =
-                            accepted("the source", it.error_code, None).map(|()| it.offset).map_err(text);
+                        let offset = accepted("the source", it.error_code, None)
+                            .map(|()| it.offset)
+                            .map_err(LinkError::from);
                         found.insert(TopicPartition::new(topic.name.as_str(), it.partition_index), offset);
                     }
                 }
@@ -193,7 +197,7 @@ pub(crate) fn settled(
 ) -> BTreeMap<TopicPartition, Result<i64>> {
     for (place, result) in replicated.iter_mut().filter(|(_, result)| result.is_ok()) {
         if ends.get(place) != Some(&*result) {
-            *result = Err("the source is still receiving or replicating records".to_owned());
+            *result = Err(other("the source is still receiving or replicating records"));
         }
     }
     replicated
@@ -217,7 +221,7 @@ fn offsets_request(places: &[&TopicPartition], bound: Bound) -> ListOffsetsReque
 pub(crate) async fn newest_version(client: &Client, key: ApiKey) -> Result<Option<i16>> {
     let request = ApiVersionsRequest::default().with_client_software_name("aquifer".into());
     let request = request.with_client_software_version(env!("CARGO_PKG_VERSION").into());
-    let apis = client.any(&request).await.map_err(text)?.api_keys;
+    let apis = client.any(&request).await?.api_keys;
     Ok(apis.iter().find(|api| api.api_key == key as i16).map(|api| api.max_version))
 }
 
@@ -255,9 +259,7 @@ impl Worker {
     pub(crate) fn view(&self) -> Result<Arc<View>> {
         let unknown = || self.failures.lock().get(CONNECTION).cloned();
         let view = self.source.views.borrow().clone();
-        view.ok_or_else(|| {
-            unknown().unwrap_or_else(|| "the broker is still connecting to the source".to_owned())
-        })
+        view.ok_or_else(|| unknown().unwrap_or_else(|| other("the broker is still connecting to the source")))
     }
 
     /// Waits for the first view.
@@ -272,7 +274,7 @@ impl Worker {
         loop {
             let began = Instant::now();
             let read = async {
-                let (config, version) = self.broker.config.sources.read(&self.name)?;
+                let (config, version) = self.broker.source_config(&self.name)?;
                 let client = match connected.take().filter(|(_, known)| *known == version) {
                     Some((client, _)) => client,
                     None => Arc::new(connect(config)?),
@@ -280,10 +282,10 @@ impl Worker {
                 let view = View::read(client.clone()).await?;
                 if view.cluster != cluster {
                     self.source.views.send_replace(None);
-                    return Err(format!(
+                    return Err(ErrorKind::Configuration.error(format!(
                         "bootstrap.servers leads to cluster {}, but the link's source is cluster {cluster}",
                         view.cluster
-                    ));
+                    )));
                 }
                 connected = Some((client, version));
                 self.source.views.send_replace(Some(Arc::new(view)));
@@ -308,5 +310,5 @@ impl Worker {
 /// A client whose calls give up soon, because the link's tasks retry by themselves.
 pub(crate) fn connect(mut config: ClientConfig) -> Result<Client> {
     config.options.api_timeout = config.options.api_timeout.min(QUERY_LIMIT / 2);
-    Client::new(&config).map_err(text)
+    Client::new(&config).map_err(LinkError::from)
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use aquifer_image::{Image, Link, LinkSettings, LinkState, LinkStop, Topic, TopicLink};
 use serde::{Deserialize, Serialize};
 
-use crate::Result;
 use crate::catalog::is_selected;
 use crate::progress::Progress;
 use crate::worker::Worker;
 use crate::writers::Writer;
+use crate::{ErrorKind, LinkError, Result};
 
 /// A producer that has written to the source within this time still counts as using it.
 pub(crate) const QUIET_MS: i64 = 30_000;
@@ -96,6 +96,9 @@ pub struct GroupStatus {
     pub waits_for: Option<String>,
     /// Why its positions could not be copied.
     pub failure: Option<String>,
+    /// The kind of that failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure_kind: Option<ErrorKind>,
 }
 
 impl GroupStatus {
@@ -124,19 +127,10 @@ pub struct Problem {
     pub remedy: String,
 }
 
-/// The remedy of a failure that the link retries.
-fn remedy(cause: &str) -> &'static str {
-    let mentions = |words: &[&str]| words.iter().any(|word| cause.to_lowercase().contains(word));
-    if mentions(&["authorization", "permission", "may not"]) {
-        "grant the link's user the permissions that `aquifer link check` lists"
-    } else if mentions(&["authentication", ".properties", "bootstrap.servers"]) {
-        "check the source, and the link's file in link.config.dir; the brokers read it again within seconds"
-    } else if mentions(&["another topic of that name"]) {
-        "delete this cluster's topic, or exclude it with `aquifer link alter --exclude-topics`"
-    } else if mentions(&["timestamp", "larger than", "too large"]) {
-        "raise the topic's max.message.bytes or message.timestamp.before.max.ms on the source"
-    } else {
-        "the link retries by itself; if the failure persists, correct its cause"
+impl Problem {
+    /// A failure that the link retries.
+    fn of(subject: String, error: &LinkError) -> Self {
+        Self { subject, cause: error.to_string(), remedy: error.kind.remedy().to_owned() }
     }
 }
 
@@ -214,7 +208,7 @@ impl Worker {
         let image = self.broker.image();
         let (link, mut progress) = (self.link(&image)?, self.gather(None, &image).await);
         let mut problems = task_problems(&progress, needs_source(&image, &self.name));
-        let mut failures = BTreeMap::<String, Vec<String>>::new();
+        let mut failures = BTreeMap::<LinkError, Vec<String>>::new();
         let mut topics = Vec::new();
         for (topic, linked) in image.linked_topics(&self.name) {
             topics.push(topic_status(topic, linked, &progress));
@@ -223,16 +217,13 @@ impl Worker {
                 .of(topic)
                 .filter(|it| linked.state != LinkState::Promoted && !linked.stopped.contains_key(&it.0))
             {
-                if let Some(reason) = report.and_then(|it| it.failure.clone()) {
+                if let Some(reason) = report.and_then(|it| Some(it.failure_kind.error(it.failure.as_ref()?)))
+                {
                     failures.entry(reason).or_default().push(format!("{}-{index}", topic.name));
                 }
             }
         }
-        problems.extend(failures.into_iter().map(|(cause, places)| Problem {
-            subject: listed(places),
-            remedy: remedy(&cause).to_owned(),
-            cause,
-        }));
+        problems.extend(failures.into_iter().map(|(error, places)| Problem::of(listed(places), &error)));
         progress.groups.sort_by(|one, other| one.group.cmp(&other.group));
         progress.groups.dedup_by(|one, other| one.group == other.group);
         if needs_source(&image, &self.name) {
@@ -266,16 +257,11 @@ fn task_problems(progress: &Progress, needs_source: bool) -> Vec<Problem> {
         cause: format!("the broker does not report its progress: {reason}"),
         remedy: "check the broker with `aquifer cluster status`".to_owned(),
     });
-    let failed = progress.failures.iter().filter(|_| needs_source).map(|((task, reason), nodes)| Problem {
-        subject: format!("{task} (broker {})", listed(nodes)),
-        cause: reason.clone(),
-        remedy: if task == crate::transitions::CANCELLED {
-            "correct the cause, and repeat the command"
-        } else {
-            remedy(reason)
-        }
-        .to_owned(),
-    });
+    let failed = progress
+        .failures
+        .iter()
+        .filter(|_| needs_source)
+        .map(|((task, error), nodes)| Problem::of(format!("{task} (broker {})", listed(nodes)), error));
     silent.chain(failed).collect()
 }
 
@@ -310,7 +296,11 @@ fn group_problems(groups: &[GroupStatus]) -> Vec<Problem> {
         let on_both =
             ("members on both clusters process the same records", "stop the members on one of the clusters");
         let problem = (group.state == GroupState::OnBoth).then_some(on_both);
-        if let Some(problem) = problem.or(group.failure.as_deref().map(|reason| (reason, remedy(reason)))) {
+        if let Some(problem) = problem.or(group
+            .failure
+            .as_deref()
+            .map(|reason| (reason, group.failure_kind.unwrap_or_default().remedy())))
+        {
             by_cause.entry(problem).or_default().push(&group.group);
         }
     }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::{Result, text};
+use crate::{LinkError, Result};
 
 const RESOURCES_PER_REQUEST: usize = 200;
 /// These configs concern only how the source stores and replicates records.
@@ -45,7 +45,7 @@ pub(crate) async fn describe(
             .iter()
             .map(|name| resource.clone().with_resource_name(StrBytes::from_string((*name).to_owned())));
         let request = DescribeConfigsRequest::default().with_resources(resources.collect());
-        for found in client.any(&request).await.map_err(text)?.results {
+        for found in client.any(&request).await?.results {
             let configs = found.configs.iter().filter_map(|it| {
                 let is_own = matches!(
                     ConfigSource::from_code(it.config_source),
@@ -55,7 +55,10 @@ pub(crate) async fn describe(
             });
             let what = format!("the configs of {kind} '{}'", found.resource_name.as_str());
             let result = accepted(what, found.error_code, found.error_message.as_deref());
-            all.insert(found.resource_name.to_string(), result.map(|()| configs.collect()).map_err(text));
+            all.insert(
+                found.resource_name.to_string(),
+                result.map(|()| configs.collect()).map_err(LinkError::from),
+            );
         }
     }
     Ok(all)

@@ -13,7 +13,7 @@ use tracing::info;
 use crate::progress::Progress;
 use crate::source::{QUERY_LIMIT, View};
 use crate::worker::{Worker, within};
-use crate::{Result, fence};
+use crate::{ErrorKind, Result, fence, other};
 
 /// The pause between attempts while producers are held, and while they are not.
 const SHORT_PAUSE: Duration = Duration::from_millis(10);
@@ -27,7 +27,7 @@ const CANCELLED_TIME: Duration = Duration::from_secs(30);
 /// A write that the source authorized just before the fence can reach its log later. Producers are not held during this time.
 const FENCE_GRACE: Duration = Duration::from_secs(1);
 pub(crate) const TASK: &str = "promotion";
-pub(crate) const CANCELLED: &str = "cancelled change";
+const CANCELLED: &str = "cancelled change";
 
 type Linked<'a> = (&'a Topic, &'a TopicLink);
 
@@ -126,7 +126,9 @@ impl Round<'_> {
         let progress =
             self.worker.gather(Some(topics.iter().map(|(topic, _)| topic.id).collect()), self.image).await;
         match progress.silent.first() {
-            Some((node, reason)) => Err(format!("broker {node} does not report its progress: {reason}")),
+            Some((node, reason)) => {
+                Err(other(format!("broker {node} does not report its progress: {reason}")))
+            }
             None => Ok(progress),
         }
     }
@@ -220,9 +222,7 @@ impl Round<'_> {
             }
         }
         self.advance(steps).await?;
-        source_ends
-            .into_iter()
-            .try_for_each(|(place, end)| end.map(drop).map_err(|reason| format!("{place}: {reason}")))
+        source_ends.into_iter().try_for_each(|(place, end)| end.map(drop).map_err(|error| error.about(place)))
     }
 
     async fn give_up_draining(&self, mut topics: Vec<Linked<'_>>, since: &mut Since) -> Result<()> {
@@ -240,7 +240,7 @@ impl Round<'_> {
 
     async fn cancel(&self, topics: Vec<Linked<'_>>, to: LinkState, reason: String) -> Result<()> {
         if !topics.is_empty() {
-            self.worker.report(CANCELLED, Err(reason));
+            self.worker.report(CANCELLED, Err(ErrorKind::Cancelled.error(reason)));
             let worker = self.worker.clone();
             self.worker.spawn("link cancellation", async move {
                 sleep(CANCELLED_TIME).await;

@@ -18,7 +18,9 @@ use crate::groups::GroupTable;
 use crate::links::Broker;
 use crate::producer_ids::ProducerIds;
 use crate::source::{QUERY_LIMIT, Source};
-use crate::{Key, Result, access, assignment, catalog, copy, groups, status, text, transitions};
+use crate::{
+    ErrorKind, Key, LinkError, Result, access, assignment, catalog, copy, groups, other, status, transitions,
+};
 
 /// The shortest pause between two rounds of a task that reads the source's metadata.
 pub(crate) const ROUND_INTERVAL: Duration = Duration::from_secs(5);
@@ -53,7 +55,7 @@ pub(crate) struct Worker {
     pub(crate) forwarded_bytes: AtomicU64,
     pub(crate) returned_bytes: AtomicU64,
     /// The error of each task whose last round has failed.
-    pub(crate) failures: Mutex<BTreeMap<&'static str, String>>,
+    pub(crate) failures: Mutex<BTreeMap<&'static str, LinkError>>,
     /// Stops that are not in the image yet, each with the partition's leader epoch.
     stops: Mutex<Vec<(Stop, i32)>>,
     has_stops: Notify,
@@ -107,7 +109,7 @@ impl Worker {
 
     /// The link in an image.
     pub(crate) fn link<'a>(&self, image: &'a Image) -> Result<&'a Link> {
-        image.link(&self.name).ok_or_else(|| format!("link '{}' was deleted", self.name))
+        image.link(&self.name).ok_or_else(|| other(format!("link '{}' was deleted", self.name)))
     }
 
     pub(crate) async fn change(&self, change: LinkChange) -> Result<()> {
@@ -122,7 +124,7 @@ impl Worker {
             Ok(()) => {}
             Err(reason) => {
                 if failures.insert(task, reason.clone()).is_none() {
-                    warn!(link, task, reason, "a task of the link has failed, and is retried");
+                    warn!(link, task, %reason, "a task of the link has failed, and is retried");
                 }
             }
         }
@@ -143,7 +145,7 @@ impl Worker {
             let count = stops.len();
             let record = async {
                 // A leader that was replaced without noticing takes its successor's writes for those of another client.
-                self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(text)?;
+                self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(other)?;
                 let image = self.broker.image();
                 let confirmed = stops.into_iter().filter(|(((topic, _), index, _), epoch)| {
                     image.partition(*topic, *index).is_some_and(|it| it.leader_epoch.get() == *epoch)
@@ -169,5 +171,7 @@ impl Worker {
 
 /// Limits a step that the client would retry for a minute.
 pub(crate) async fn within<T>(limit: Duration, step: impl Future<Output = Result<T>>) -> Result<T> {
-    timeout(limit, step).await.unwrap_or_else(|_| Err(format!("the source did not respond within {limit:?}")))
+    timeout(limit, step).await.unwrap_or_else(|_| {
+        Err(ErrorKind::Unreachable.error(format!("the source did not respond within {limit:?}")))
+    })
 }

@@ -34,15 +34,15 @@ pub(super) fn routes(router: Router, broker: &OpenBroker) -> Router {
 }
 
 pub(super) async fn status(broker: &OpenBroker) -> Result<Vec<LinkStatus>, String> {
-    broker.get()?.links.status().await
+    Ok(broker.get()?.links.status().await?)
 }
 
 async fn change(broker: &OpenBroker, call: Call) -> Result<LinkReply, String> {
     let operation: Operation = call.json()?;
-    broker.get()?.links.operate(call.parameter("link").unwrap_or_default(), operation).await
+    Ok(broker.get()?.links.operate(call.parameter("link").unwrap_or_default(), operation).await?)
 }
 
 async fn import(broker: &OpenBroker, call: Call) -> Result<Vec<String>, String> {
     let ImportRequest { users, replace } = call.json()?;
-    broker.get()?.links.import_users(users, replace).await
+    Ok(broker.get()?.links.import_users(users, replace).await?)
 }

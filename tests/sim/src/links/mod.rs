@@ -232,7 +232,7 @@ impl Operator<'_> {
         let links = &process.server.as_ref().and_then(|server| server.links.clone()).expect("it has links");
         let result = process.body.dead.run_until_cancelled(links.operate(LINK, operation.clone())).await;
         event!(self.local.trace, "node {}: {operation:?}: {result:?}", process.node);
-        result.ok_or("the node has died")?.map(drop)
+        result.ok_or("the node has died")?.map(drop).map_err(String::from)
     }
 
     async fn status(&self) -> Option<Vec<LinkStatus>> {

@@ -18,6 +18,7 @@ use crate::catalog::tombstone_lifetime_ms;
 use crate::source::{Bound, View};
 use crate::worker::Worker;
 use crate::writers::Writer;
+use crate::{LinkError, other};
 
 const SHORT_PAUSE: Duration = Duration::from_millis(100);
 const LONG_PAUSE: Duration = Duration::from_secs(1);
@@ -29,7 +30,7 @@ const RESUME_MS: i64 = 60_000;
 /// Why a partition's response was not appended completely.
 enum Interruption {
     Stop(LinkStop),
-    Failure(String, Duration),
+    Failure(LinkError, Duration),
     /// The partition is moving, or no longer follows.
     Elsewhere,
 }
@@ -49,9 +50,9 @@ pub(super) async fn all(worker: &Worker, view: &View, fetched: Vec<Fetched>, buf
             }
             Err(error) if error.is_retriable() => {
                 worker.source.refresh();
-                Err(Interruption::Failure(error.to_string(), SHORT_PAUSE))
+                Err(Interruption::Failure(error.into(), SHORT_PAUSE))
             }
-            Err(error) => Err(Interruption::Failure(error.to_string(), LONG_PAUSE)),
+            Err(error) => Err(Interruption::Failure(error.into(), LONG_PAUSE)),
             Ok(()) if data.diverging_epoch.end_offset >= 0 => {
                 Err(Interruption::Stop(LinkStop::Truncated(offset)))
             }
@@ -223,6 +224,6 @@ fn rejected(error: &AppendError, offset: i64) -> Interruption {
     match error {
         AppendError::NotLeader => Interruption::Elsewhere,
         AppendError::Batch(_) => Interruption::Stop(LinkStop::Unreadable(offset)),
-        other => Interruption::Failure(format!("the copy cannot be appended: {other}"), LONG_PAUSE),
+        _ => Interruption::Failure(other(error).about("the copy cannot be appended"), LONG_PAUSE),
     }
 }

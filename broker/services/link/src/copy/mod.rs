@@ -13,9 +13,9 @@ use kafka_protocol::ResponseError as Code;
 use tokio::time::sleep;
 
 use self::session::Session;
+use crate::Result;
 use crate::assignment::Assigned;
 use crate::worker::Worker;
-use crate::{Result, text};
 
 /// The size of a fetch while the lane is current. It doubles while the responses are full.
 const SMALL_FETCH_BYTES: usize = 1 << 20;
@@ -75,7 +75,7 @@ impl Lane {
             sleep(IDLE_PAUSE).await;
             return Ok(());
         };
-        let response = view.client.to_in_versions(&self.address, &request, versions).await.map_err(text)?;
+        let response = view.client.to_in_versions(&self.address, &request, versions).await?;
         if [Code::FetchSessionIdNotFound, Code::InvalidFetchSessionEpoch]
             .map(|code| code.code())
             .contains(&response.error_code)
@@ -83,7 +83,7 @@ impl Lane {
             self.session.reset();
             return Ok(());
         }
-        accepted(&*self.address, response.error_code, None).map_err(text)?;
+        accepted(&*self.address, response.error_code, None)?;
         let fetched = self.session.accept(response);
         let bytes: usize =
             fetched.iter().filter_map(|it| it.data.records.as_ref()).map(bytes::Bytes::len).sum();

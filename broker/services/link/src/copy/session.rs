@@ -11,10 +11,10 @@ use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 use tokio::time::Instant;
 
 use super::{LARGE_FETCH_BYTES, WAIT};
-use crate::Key;
 use crate::assignment::Tracked;
 use crate::source::topic_name;
 use crate::worker::Worker;
+use crate::{Key, LinkError, other};
 
 /// This version reports a diverging epoch, and the next one names topics by id.
 const EPOCH_VERSION: i16 = 12;
@@ -79,10 +79,10 @@ impl Session {
     }
 
     /// Records that a whole fetch has failed.
-    pub(super) fn fail(&mut self, reason: &str) {
+    pub(super) fn fail(&mut self, reason: &LinkError) {
         self.reset();
         for member in self.members.values() {
-            member.tracked.state.lock().failure = Some(reason.to_owned());
+            member.tracked.state.lock().failure = Some(reason.clone());
         }
     }
 
@@ -182,7 +182,7 @@ fn position(worker: &Worker, tracked: &Tracked) -> Option<FetchPartition> {
         && state.current_ms.is_none_or(|at_ms| worker.broker.now_ms() - at_ms > HISTORY_MS);
     if is_history && worker.broker.parts.streams.outage().is_some() {
         // The spool is left to the records that producers write now.
-        state.failure = Some("the copy of old records waits for the object store".to_owned());
+        state.failure = Some(other("the copy of old records waits for the object store"));
         return None;
     }
     let partition = FetchPartition::default()

@@ -17,7 +17,7 @@ use super::step::{self, Step};
 use super::{Lane, ROUND_BYTES};
 use crate::assignment::Tracked;
 use crate::source::{Bound, by_topic, settled};
-use crate::{Result, text};
+use crate::{LinkError, Result, other};
 
 /// A partition's results by its place on the source.
 type ByPlace<T> = BTreeMap<TopicPartition, Result<T>>;
@@ -40,7 +40,7 @@ impl Lane<'_> {
             match &ends[&tracked.place] {
                 Ok(end) if *end > expected => tracked.stop(self.worker, LinkStop::Diverged(expected)),
                 Ok(end) if *end == expected => tracked.state.lock().failure = None,
-                Ok(_) => self.lose(tracked, "the source lacks records that it had acknowledged".to_owned()),
+                Ok(_) => self.lose(tracked, other("the source lacks records that it had acknowledged")),
                 Err(reason) => self.lose(tracked, reason.clone()),
             }
         }
@@ -118,10 +118,10 @@ impl Lane<'_> {
             return Ok(Some(true));
         }
         let content = |record: aquifer_record::Record| (record.key, record.value, record.headers);
-        let theirs = Records::new(&batch).map_err(text)?.last().transpose().map_err(text)?;
+        let theirs = Records::new(&batch).map_err(other)?.last().transpose().map_err(other)?;
         Ok(Some(match step::at(partition, end - 1, (0, 0)).await? {
             Some(Step::Records { batch, .. }) => {
-                let ours = Records::new(&batch).map_err(text)?.next().transpose().map_err(text)?;
+                let ours = Records::new(&batch).map_err(other)?.next().transpose().map_err(other)?;
                 !header.is_control() && ours.map(content) == theirs.map(content)
             }
             // Compaction may have removed the record since it was returned.
@@ -136,7 +136,7 @@ impl Lane<'_> {
             .map(|(name, indexes)| TopicRequest::default().with_name(name).with_partition_indexes(indexes));
         let request = DescribeProducersRequest::default().with_topics(topics.collect());
         let mut sequences = BTreeMap::new();
-        for topic in self.view.client.to(self.address, &request).await.map_err(text)?.topics {
+        for topic in self.view.client.to(self.address, &request).await?.topics {
             for found in topic.partitions {
                 let own =
                     found.active_producers.iter().find(|it| it.producer_id.0 == self.worker.ids.returner());
@@ -145,7 +145,7 @@ impl Lane<'_> {
                     accepted("the source", found.error_code, found.error_message.as_deref()).map(|()| next);
                 sequences.insert(
                     TopicPartition::new(topic.name.as_str(), found.partition_index),
-                    result.map_err(text),
+                    result.map_err(LinkError::from),
                 );
             }
         }
@@ -172,13 +172,13 @@ impl Lane<'_> {
         let request =
             FetchRequest::default().with_replica_id(BrokerId(-1)).with_max_bytes(ROUND_BYTES as i32);
         let request = request.with_session_epoch(-1).with_topics(topics.collect());
-        for topic in self.view.client.to(self.address, &request).await.map_err(text)?.responses {
+        for topic in self.view.client.to(self.address, &request).await?.responses {
             for data in topic.partitions {
                 let tail = match accepted("the source", data.error_code, None) {
                     Err(error) if error.code() == Some(Code::OffsetOutOfRange) => Ok(Tail::Deleted),
-                    Err(error) => Err(text(error)),
+                    Err(error) => Err(error.into()),
                     Ok(()) => match FetchedBatches::new(data.records.unwrap_or_default(), 0).next() {
-                        Some(batch) => batch.map(|(header, batch)| Tail::Batch(header, batch)).map_err(text),
+                        Some(batch) => batch.map(|(header, batch)| Tail::Batch(header, batch)).map_err(other),
                         None => Ok(Tail::Omitted),
                     },
                 };

@@ -28,7 +28,7 @@ use crate::assignment::{Assigned, Tracked};
 use crate::forward::produce_request;
 use crate::source::{QUERY_LIMIT, View, topic_name};
 use crate::worker::Worker;
-use crate::{Result, text};
+use crate::{LinkError, Result, other};
 
 /// How long a request that is in doubt may take to reach the source's log. The source's end is read only after this time.
 pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(1);
@@ -147,7 +147,7 @@ impl Lane<'_> {
         match step::at(&tracked.partition, offset, (self.worker.ids.returner(), sequence)).await {
             Ok(step) => step.map(|step| (tracked, offset, step)),
             Err(reason) => {
-                tracked.fail(format!("the records for the source cannot be read: {reason}"), SETTLE_TIME);
+                tracked.fail(reason.about("the records for the source cannot be read"), SETTLE_TIME);
                 None
             }
         }
@@ -159,8 +159,12 @@ impl Lane<'_> {
         }
         let batches =
             writes.iter().map(|it| (&*it.tracked.place.topic, it.tracked.key.1, it.content.clone()));
-        let response =
-            self.view.client.to(self.address, &produce_request(batches, -1, QUERY_LIMIT)).await.map_err(text);
+        let response = self
+            .view
+            .client
+            .to(self.address, &produce_request(batches, -1, QUERY_LIMIT))
+            .await
+            .map_err(LinkError::from);
         let results = response.iter().flat_map(|response| &response.responses).flat_map(|topic| {
             topic.partition_responses.iter().map(move |it| ((topic.name.as_str(), it.index), it))
         });
@@ -169,7 +173,7 @@ impl Lane<'_> {
             let stored = results.get(&(&*write.tracked.place.topic, write.tracked.key.1)).map(|it| {
                 accepted("the source", it.error_code, it.error_message.as_deref())
                     .map(|()| it.base_offset)
-                    .map_err(text)
+                    .map_err(LinkError::from)
             });
             match stored.unwrap_or_else(|| Err(missing(&response))) {
                 Ok(offset) if offset == write.offset => {
@@ -202,14 +206,14 @@ impl Lane<'_> {
                 .markers
                 .extend(producers(write).map(|id| marker.clone().with_producer_id(ProducerId(id))));
         }
-        let response = self.view.client.to(self.address, &request).await.map_err(text);
+        let response = self.view.client.to(self.address, &request).await.map_err(LinkError::from);
         let codes = response.iter().flat_map(|response| &response.markers).filter_map(|marker| {
             Some((marker.producer_id.0, marker.topics.first()?.partitions.first()?.error_code))
         });
         let codes: BTreeMap<_, _> = codes.collect();
         for write in writes {
             let written = producers(write).try_for_each(|id| match codes.get(&id) {
-                Some(code) => accepted("the source", *code, None).map_err(text),
+                Some(code) => accepted("the source", *code, None).map_err(LinkError::from),
                 None => Err(missing(&response)),
             });
             match written {
@@ -220,7 +224,7 @@ impl Lane<'_> {
     }
 
     /// The source's end is in doubt, and must be read again.
-    fn lose(&self, tracked: &Tracked, reason: String) {
+    fn lose(&self, tracked: &Tracked, reason: LinkError) {
         tracked.state.lock().next_sequence = None;
         tracked.fail(reason, SETTLE_TIME);
         self.worker.source.refresh();
@@ -237,6 +241,6 @@ fn advance<T>(write: &Write<'_, T>, sequences: i64) {
 }
 
 /// Why a response has no result for a partition.
-fn missing<T>(response: &Result<T>) -> String {
-    response.as_ref().err().cloned().unwrap_or_else(|| "the source's response lacks the partition".to_owned())
+fn missing<T>(response: &Result<T>) -> LinkError {
+    response.as_ref().err().cloned().unwrap_or_else(|| other("the source's response lacks the partition"))
 }

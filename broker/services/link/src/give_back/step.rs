@@ -7,7 +7,7 @@ use aquifer_record::{BatchBuilder, BatchError, BatchHeader, Compression, MAX_DEC
 use bytes::Bytes;
 
 use crate::producer_ids::MARKERS_PER_PARTITION;
-use crate::{Result, text};
+use crate::{Result, other};
 
 /// The largest batch that is merged from several, before compression.
 const BATCH_BYTES: usize = 1 << 20;
@@ -29,8 +29,8 @@ pub(super) async fn at(partition: &Partition, offset: i64, producer: Producer) -
     // Compression can make a batch slightly larger.
     let max_bytes = BATCH_BYTES.min(partition.config().rules.max_message_bytes) / 10 * 9;
     let request = ReadRequest { read_committed: true, ..ReadRequest::new(offset, max_bytes) };
-    let read = partition.read(&request).await.map_err(text)?;
-    plan(offset, &read.records, &read.aborted.unwrap_or_default(), producer, max_bytes).map_err(text)
+    let read = partition.read(&request).await.map_err(other)?;
+    plan(offset, &read.records, &read.aborted.unwrap_or_default(), producer, max_bytes).map_err(other)
 }
 
 /// A source takes one batch for each partition in a request, so small batches are merged.

@@ -23,7 +23,7 @@ use self::positions::{Group, Positions};
 use crate::source::QUERY_LIMIT;
 use crate::status::{GroupState, GroupStatus};
 use crate::worker::{ROUND_INTERVAL, Worker, within};
-use crate::{Result, text};
+use crate::{LinkError, Result, other};
 
 /// How often the positions of moved groups are copied to the source.
 const RETURN_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,8 +49,8 @@ pub(crate) struct GroupTable {
 #[derive(Default)]
 struct Known {
     state: GroupState,
-    failure: Option<String>,
-    refused: Option<(Instant, String)>,
+    failure: Option<LinkError>,
+    refused: Option<(Instant, LinkError)>,
     /// The source's positions of a moved group, as they were last read or written.
     returned: Option<Positions>,
 }
@@ -77,12 +77,13 @@ impl GroupTable {
         let known = self.known.lock();
         let status = known.iter().map(|(group, known)| {
             let refused = known.refused.as_ref().filter(|(at, _)| at.elapsed() < WAITING_TIME);
-            let waits_for = refused.map(|(_, reason)| reason.clone());
+            let waits_for = refused.map(|(_, reason)| reason.to_string());
             GroupStatus {
                 group: group.clone(),
                 state: known.state,
                 waits_for,
-                failure: known.failure.clone(),
+                failure: known.failure.as_ref().map(ToString::to_string),
+                failure_kind: known.failure.as_ref().map(|error| error.kind),
             }
         });
         status.collect()
@@ -102,7 +103,7 @@ impl Worker {
     }
 
     async fn local_groups(&self) -> Result<BTreeMap<String, LocalGroup>> {
-        let listed = self.broker.parts.groups.list().await.map_err(text)?;
+        let listed = self.broker.parts.groups.list().await.map_err(other)?;
         Ok(listed.into_iter().map(|group| (group.group_id.clone(), group)).collect())
     }
 
@@ -133,10 +134,10 @@ impl Worker {
         if !self.local_groups().await?.get(id).is_some_and(has_members) {
             match within(QUERY_LIMIT / 2, self.describe(id)).await {
                 Ok(Some((members @ 1.., _))) => {
-                    return Err(format!(
+                    return Err(other(format!(
                         "the group still has {members} member(s) on the source of link '{}'",
                         self.name
-                    ));
+                    )));
                 }
                 Ok(Some((_, is_share))) => {
                     let group = Group { worker: self, id, is_share };
@@ -146,10 +147,10 @@ impl Worker {
                 Ok(None) => {}
                 Err(_) if self.can_do_without_source(id) => {}
                 Err(reason) => {
-                    return Err(format!(
+                    return Err(other(format!(
                         "the source of link '{}' cannot be queried, and --exclude-groups does not exclude the group: {reason}",
                         self.name
-                    ));
+                    )));
                 }
             }
         }
@@ -171,7 +172,7 @@ impl Worker {
         match self.view()?.client.group(group).await {
             Ok(found) => Ok(Some((found.members.len(), found.kind == GroupKind::Share))),
             Err(error) if error.code() == Some(Code::GroupIdNotFound) => Ok(None),
-            Err(error) => Err(text(error)),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -224,7 +225,7 @@ pub(crate) async fn run(worker: Arc<Worker>) {
 /// Only a round that `lists` the source's groups copies positions from it.
 async fn round(worker: &Worker, lists: bool) -> Result<()> {
     if lists {
-        let listed = worker.view()?.client.groups().await.map_err(text)?;
+        let listed = worker.view()?.client.groups().await?;
         *worker.groups.listed.lock() =
             Some(Arc::new(listed.into_iter().map(|it| (it.id.clone(), it)).collect()));
     }

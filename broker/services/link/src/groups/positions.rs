@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::catalog::is_selected;
 use crate::source::by_topic;
 use crate::worker::Worker;
-use crate::{Result, text};
+use crate::{LinkError, Result, other};
 
 /// The committed offset and its metadata, or the start offset of a share group, for each partition.
 pub(super) type Positions = BTreeMap<TopicPartition, (i64, String)>;
@@ -42,7 +42,7 @@ impl Group<'_> {
             None => view.topics.get(&place.topic).is_some_and(|topic| is_selected(link, &place.topic, topic)),
         };
         if let Some(place) = theirs.keys().find(is_coming).filter(|_| last) {
-            return Err(format!("the link has not created the partition {place} yet"));
+            return Err(other(format!("the link has not created the partition {place} yet")));
         }
         theirs.retain(|place, position| match (self.state(&image, place), ours.get(place)) {
             (None, _) => false,
@@ -103,18 +103,18 @@ impl Group<'_> {
     pub(super) async fn on_source(&self, stable: bool) -> Result<Positions> {
         let client = &self.worker.view()?.client;
         if self.is_share {
-            let offsets = client.group_offsets(self.id, true).await.map_err(text)?.offsets;
+            let offsets = client.group_offsets(self.id, true).await?.offsets;
             return Ok(offsets.into_iter().map(|(place, offset)| (place, (offset, String::new()))).collect());
         }
         let request = OffsetFetchRequest::default().with_group_id(self.group_id()).with_topics(None);
-        let coordinator = client.coordinator(self.id).await.map_err(text)?;
-        let response = client.to(&coordinator, &request.with_require_stable(stable)).await.map_err(text)?;
-        accepted("the source", response.error_code, None).map_err(text)?;
+        let coordinator = client.coordinator(self.id).await?;
+        let response = client.to(&coordinator, &request.with_require_stable(stable)).await?;
+        accepted("the source", response.error_code, None)?;
         let mut positions = Positions::new();
         for topic in &response.topics {
             for found in &topic.partitions {
                 let place = TopicPartition::new(topic.name.as_str(), found.partition_index);
-                accepted(format_args!("{place} on the source"), found.error_code, None).map_err(text)?;
+                accepted(format_args!("{place} on the source"), found.error_code, None)?;
                 let metadata = found.metadata.as_deref().unwrap_or_default().to_owned();
                 positions.extend(
                     (found.committed_offset >= 0).then_some((place, (found.committed_offset, metadata))),
@@ -128,7 +128,7 @@ impl Group<'_> {
         let client = &self.worker.view()?.client;
         if self.is_share {
             let offsets = positions.into_iter().map(|(place, (offset, _))| (place, offset)).collect();
-            return client.reset_offsets(self.id, true, &offsets).await.map_err(text);
+            return client.reset_offsets(self.id, true, &offsets).await.map_err(LinkError::from);
         }
         let partitions = positions.iter().map(|(place, (offset, metadata))| {
             let partition = OffsetCommitRequestPartition::default().with_partition_index(place.partition);
@@ -139,21 +139,23 @@ impl Group<'_> {
             .map(|(name, it)| OffsetCommitRequestTopic::default().with_name(name).with_partitions(it));
         let request =
             OffsetCommitRequest::default().with_group_id(self.group_id()).with_topics(topics.collect());
-        let coordinator = client.coordinator(self.id).await.map_err(text)?;
-        let response =
-            client.to(&coordinator, &request.with_generation_id_or_member_epoch(-1)).await.map_err(text)?;
+        let coordinator = client.coordinator(self.id).await?;
+        let response = client.to(&coordinator, &request.with_generation_id_or_member_epoch(-1)).await?;
         let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
-        results.try_for_each(|it| accepted("the commit on the source", it.error_code, None)).map_err(text)
+        results
+            .try_for_each(|it| accepted("the commit on the source", it.error_code, None))
+            .map_err(LinkError::from)
     }
 
     async fn here(&self) -> Result<Positions> {
         let groups = &self.worker.broker.parts.groups;
         let mut positions = Positions::new();
         if self.is_share {
-            let partitions = groups.share_partitions(self.id).await.map_err(|failure| failure.message)?;
+            let partitions =
+                groups.share_partitions(self.id).await.map_err(|failure| other(failure.message))?;
             let image = self.worker.broker.image();
             for found in groups.share_offsets(self.id, &partitions).await {
-                let start = found.progress.map_err(text)?.start_offset;
+                let start = found.progress.map_err(other)?.start_offset;
                 let topic = image.topic(found.partition.topic_id);
                 let place = topic.map(|topic| TopicPartition::new(&*topic.name, found.partition.index));
                 positions.extend(place.zip(start.map(|start| (start, String::new()))));
@@ -167,7 +169,7 @@ impl Group<'_> {
             member: None,
         };
         for found in
-            groups.fetch_offsets(request).await.map_err(text)?.into_iter().filter(|it| it.offset >= 0)
+            groups.fetch_offsets(request).await.map_err(other)?.into_iter().filter(|it| it.offset >= 0)
         {
             let place = TopicPartition::new(found.partition.topic, found.partition.partition);
             positions.insert(place, (found.offset, found.metadata));
@@ -186,7 +188,7 @@ impl Group<'_> {
             return groups
                 .alter_share_offsets(self.id, offsets.collect())
                 .await
-                .map_err(|failure| failure.message);
+                .map_err(|failure| other(failure.message));
         }
         let offsets = positions.map(|(topic_id, TopicPartition { topic, partition }, (offset, metadata))| {
             (
@@ -207,9 +209,9 @@ impl Group<'_> {
         groups
             .commit_offsets(request)
             .await
-            .map_err(text)?
+            .map_err(other)?
             .into_iter()
             .try_for_each(|one| one.result)
-            .map_err(text)
+            .map_err(other)
     }
 }

@@ -20,7 +20,7 @@ use crate::assignment::COPY_LANES;
 use crate::source::{Bound, View, newest_version};
 use crate::status::listed;
 use crate::topic_configs::{self, Described, translate};
-use crate::{Result, fence, text};
+use crate::{LinkError, Result, fence, other};
 
 /// How long the source's write rate is observed.
 const SAMPLE_TIME: Duration = Duration::from_secs(2);
@@ -81,9 +81,7 @@ pub async fn check(client: Client, settings: &LinkSettings) -> Result<CheckRepor
     let is_supported = newest_version(&view.client, ApiKey::DescribeProducers).await?.is_some();
     let round_trip = began.elapsed();
     if !is_supported {
-        return Err(
-            "the source is older than Kafka 2.8; upgrade it, or migrate with MirrorMaker 2".to_owned()
-        );
+        return Err(other("the source is older than Kafka 2.8; upgrade it, or migrate with MirrorMaker 2"));
     }
     let (mut names, mut excluded) = (Vec::new(), Vec::new());
     for (name, _) in view.topics.iter().filter(|(name, topic)| !topic.is_internal && !is_internal(name)) {
@@ -127,7 +125,7 @@ fn permitted<T>(result: std::result::Result<T, ClientError>) -> Result<Option<T>
             | DelegationTokenRequestNotAllowed,
         ) => Ok(None),
         _ if matches!(result, Err(ClientError::Unsupported { .. })) => Ok(None),
-        _ => result.map(Some).map_err(text),
+        _ => result.map(Some).map_err(LinkError::from),
     }
 }
 
@@ -146,7 +144,7 @@ impl Check<'_> {
 
     async fn permissions(&mut self, names: &[&str]) -> Result<()> {
         use AclOperation::{Alter, Describe, DescribeConfigs, Read, Write};
-        let on_cluster = self.view.client.cluster_rights().await.map_err(text)?;
+        let on_cluster = self.view.client.cluster_rights().await?;
         let purposes = [
             (Describe, "Describe on the cluster, to list all groups, ACLs and sizes"),
             (DescribeConfigs, "DescribeConfigs on the cluster, to copy quotas"),
@@ -220,12 +218,8 @@ impl Check<'_> {
 
     async fn groups(&mut self) -> Result<()> {
         let client = &self.view.client;
-        let (selected, excluded): (Vec<_>, Vec<_>) = client
-            .groups()
-            .await
-            .map_err(text)?
-            .into_iter()
-            .partition(|group| self.settings.groups.contains(&group.id));
+        let (selected, excluded): (Vec<_>, Vec<_>) =
+            client.groups().await?.into_iter().partition(|group| self.settings.groups.contains(&group.id));
         self.note(
             |report| &mut report.not_copied,
             "groups that are not selected",

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf as _, Bytes};
 
 use crate::operations::ScramUser;
-use crate::{Result, text};
+use crate::{Result, other};
 
 /// The types of Kafka's metadata records that set and remove a credential.
 const CREDENTIAL_RECORD: u32 = 11;
@@ -30,14 +30,14 @@ impl ScramExport {
     pub fn read_metadata(&mut self, file: Bytes, from: i64) -> Result<bool> {
         let mut unread = file.len();
         for batch in FetchedBatches::new(file, from) {
-            let (header, batch) = batch.map_err(text)?;
+            let (header, batch) = batch.map_err(other)?;
             unread = unread.saturating_sub(batch.len());
-            header.verify(&batch).map_err(text)?;
-            for record in Records::new(&batch).map_err(text)?.filter(|_| !header.is_control()) {
-                let record = record.map_err(text)?;
+            header.verify(&batch).map_err(other)?;
+            for record in Records::new(&batch).map_err(other)?.filter(|_| !header.is_control()) {
+                let record = record.map_err(other)?;
                 if let Some(value) = record.value.filter(|_| record.offset >= from) {
                     self.apply(value).ok_or_else(|| {
-                        format!("the metadata record at offset {} is malformed", record.offset)
+                        other(format!("the metadata record at offset {} is malformed", record.offset))
                     })?;
                 }
             }
@@ -68,7 +68,7 @@ impl ScramExport {
     /// A credential is incomplete, or belongs to no user. The error names the line, and quotes no key.
     pub fn read_description(&mut self, description: &str) -> Result<()> {
         for (line, number) in description.replace("\r\n", "\n").split(['\n', '\r']).zip(1_usize..) {
-            self.read_line(line).map_err(|reason| format!("line {number}: {reason}"))?;
+            self.read_line(line).map_err(|error| error.about(format_args!("line {number}")))?;
         }
         Ok(())
     }
@@ -82,22 +82,24 @@ impl ScramExport {
         for (prefix, mechanism) in MECHANISMS {
             let Some((_, credential)) = configs.split_once(prefix) else { continue };
             if credential.starts_with("iterations=") && !credential.contains("salt=") {
-                return Err(format!(
+                return Err(other(format!(
                     "the credential of user '{user}' has no keys; kafka-configs.sh prints them only with --zookeeper"
-                ));
+                )));
             }
             let keys = described_keys(credential).ok_or_else(|| {
-                format!(
+                other(format!(
                     "the credential of user '{user}' is truncated or damaged: it needs salt, stored_key, server_key and at least \
                      {MIN_ITERATIONS} iterations; export the users again"
-                )
+                ))
             })?;
             self.0.insert((user.to_owned(), mechanism), keys);
             found += 1;
         }
         if line.to_ascii_lowercase().matches("iterations=").count() > found {
-            return Err("cannot find the user or the mechanism of a credential; use the unchanged output of kafka-configs.sh, \
-                        which has one line for each user".to_owned());
+            return Err(other(
+                "cannot find the user or the mechanism of a credential; use the unchanged output of kafka-configs.sh, \
+                        which has one line for each user",
+            ));
         }
         Ok(())
     }

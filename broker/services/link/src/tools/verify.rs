@@ -23,7 +23,7 @@ use serde::Serialize;
 
 use crate::source::{View, topic_name};
 use crate::status::TopicStatus;
-use crate::{Result, text, topic_configs};
+use crate::{Result, other, topic_configs};
 
 const CONCURRENT_PARTITIONS: usize = 8;
 const FETCH_BYTES: i32 = 4 << 20;
@@ -69,11 +69,11 @@ pub async fn verify(
 ) -> Result<Verification> {
     let clients = [Arc::new(source), Arc::new(local)];
     let View { cluster, topics: theirs, .. } =
-        View::read(clients[0].clone()).await.map_err(|reason| format!("the source: {reason}"))?;
+        View::read(clients[0].clone()).await.map_err(|error| error.about("the source"))?;
     if cluster != source_id {
-        return Err(format!(
+        return Err(other(format!(
             "--source-config leads to cluster {cluster}, but the link's source is cluster {source_id}"
-        ));
+        )));
     }
     let mut result = Verification::default();
     for TopicStatus { topic, partitions, stopped, .. } in topics {
@@ -124,7 +124,11 @@ async fn plan<'a>(
         {
             Ok(bounds) => bounds,
             Err(reason) => {
-                result.differences.push(Difference { topic: topic.topic.clone(), partition: 0, reason });
+                result.differences.push(Difference {
+                    topic: topic.topic.clone(),
+                    partition: 0,
+                    reason: reason.into(),
+                });
                 continue;
             }
         };
@@ -146,8 +150,7 @@ async fn plan<'a>(
 
 /// An offset of each partition on the source and here.
 async fn both(clients: &[Arc<Client>; 2], places: &[TopicPartition], at: At) -> Result<Vec<[i64; 2]>> {
-    let (theirs, ours) =
-        try_join(clients[0].offsets(places, at), clients[1].offsets(places, at)).await.map_err(text)?;
+    let (theirs, ours) = try_join(clients[0].offsets(places, at), clients[1].offsets(places, at)).await?;
     Ok(places.iter().map(|place| [theirs[place], ours[place]]).collect())
 }
 
@@ -171,7 +174,7 @@ impl Job<'_> {
         for _ in 0..ATTEMPTS {
             match self.compare(start, advance).await {
                 Ok(difference) => return difference,
-                Err(reason) => failure = reason,
+                Err(reason) => failure = reason.to_string(),
             }
             start = self.bound(At::Begin).await.map_or(start, |starts| starts[0].max(starts[1]));
         }
@@ -223,7 +226,7 @@ impl Job<'_> {
         let (client, TopicPartition { topic, partition }) = (&self.clients[side], &self.place);
         let address = match leader {
             Some(address) => address,
-            None => leader.insert(client.leader_address(&self.place).await.map_err(text)?),
+            None => leader.insert(client.leader_address(&self.place).await?),
         };
         for _ in 0..MAX_EMPTY_FETCHES {
             let wanted = FetchPartition::default()
@@ -237,15 +240,10 @@ impl Job<'_> {
             let topics =
                 vec![FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![wanted])];
             let request = request.with_min_bytes(1).with_max_wait_ms(500).with_topics(topics);
-            let found = client
-                .to(address, &request)
-                .await
-                .map_err(text)?
-                .responses
-                .pop()
-                .and_then(|mut it| it.partitions.pop());
-            let found = found.ok_or("the response lacks the partition")?;
-            accepted(&*address, found.error_code, None).map_err(text)?;
+            let found =
+                client.to(address, &request).await?.responses.pop().and_then(|mut it| it.partitions.pop());
+            let found = found.ok_or_else(|| other("the response lacks the partition"))?;
+            accepted(&*address, found.error_code, None)?;
             let records = found.records.unwrap_or_default();
             if is_message_set(&records) {
                 return Ok(None);
@@ -257,7 +255,7 @@ impl Job<'_> {
                 return Ok(Some(batches));
             }
         }
-        Err(format!("{address} returns no records at offset {offset}"))
+        Err(other(format!("{address} returns no records at offset {offset}")))
     }
 
     async fn compare_records(&self, start: i64, advance: Advance<'_>) -> Result<Option<String>> {
@@ -330,10 +328,10 @@ impl<'a> Reader<'a> {
         let mut empty = 0;
         while self.records.is_empty() && position(&self.consumer) < end {
             let before = position(&self.consumer);
-            self.records = self.consumer.poll().await.map_err(text)?.into();
+            self.records = self.consumer.poll().await?.into();
             empty = if position(&self.consumer) == before { empty + 1 } else { 0 };
             if empty == MAX_EMPTY_FETCHES {
-                return Err(format!("no records are returned at offset {before}"));
+                return Err(other(format!("no records are returned at offset {before}")));
             }
         }
         Ok(self.records.front().map(|record| record.offset).filter(|offset| *offset < end))
