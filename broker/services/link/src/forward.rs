@@ -1,29 +1,28 @@
-//! Passes the requests of moved producers to the source.
+//! Passes the batches of moved producers to the source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_coordinator::{Forwarded, ForwardedBatch, LinkGateway, SourceTransaction};
+use aquifer_coordinator::{Forwarded, ForwardedBatch};
 use aquifer_kafka_client::ClientError;
 use aquifer_partition::{AppendError, Partition};
 use aquifer_record::BatchHeader;
 use aquifer_runtime::Backoff;
 use aquifer_types::TopicId;
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use kafka_protocol::messages::{EndTxnRequest, ProduceRequest, ProducerId, TransactionalId};
-use kafka_protocol::protocol::StrBytes;
 use tokio::time::{Instant, sleep};
 
 use crate::links::Links;
-use crate::source::{QUERY_LIMIT, View, by_topic};
-use crate::worker::{Worker, within};
-use crate::{ErrorKind, Key, Result};
+use crate::source::{View, by_topic};
+use crate::worker::Worker;
+use crate::{ErrorKind, Key};
 
 /// How long batches are sent again while the source elects leaders. After that, the producer retries.
 const RETRY_LIMIT: Duration = Duration::from_secs(5);
@@ -31,95 +30,30 @@ const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(50);
 const MAX_RETRY_PAUSE: Duration = Duration::from_millis(500);
 const TASK: &str = "forwarding";
 
-impl LinkGateway for Links {
-    fn forward(
-        &self,
-        batches: Vec<ForwardedBatch>,
-        acks: i16,
-        limit: Duration,
-    ) -> BoxFuture<'_, Vec<Forwarded>> {
-        Box::pin(async move {
-            let mut results = vec![not_stored("The topic is being promoted."); batches.len()];
-            for worker in self.workers() {
-                let mut pending = Vec::new();
-                for (position, batch) in batches.iter().enumerate() {
-                    match Pending::new(&worker, batch, position).await {
-                        Some(Ok(batch)) => pending.push(batch),
-                        Some(Err(result)) => results[position] = result,
-                        None => {}
-                    }
-                }
-                if !pending.is_empty() {
-                    send_all(&worker, &mut pending, acks, limit).await;
-                }
-                for batch in pending {
-                    results[batch.position] = batch.result.clone();
-                }
+pub(crate) async fn run(
+    links: &Links,
+    batches: Vec<ForwardedBatch>,
+    acks: i16,
+    limit: Duration,
+) -> Vec<Forwarded> {
+    let mut results = vec![not_stored("The topic is being promoted."); batches.len()];
+    for worker in links.workers() {
+        let mut pending = Vec::new();
+        for (position, batch) in batches.iter().enumerate() {
+            match Pending::new(&worker, batch, position).await {
+                Some(Ok(batch)) => pending.push(batch),
+                Some(Err(result)) => results[position] = result,
+                None => {}
             }
-            results
-        })
+        }
+        if !pending.is_empty() {
+            send_all(&worker, &mut pending, acks, limit).await;
+        }
+        for batch in pending {
+            results[batch.position] = batch.result.clone();
+        }
     }
-
-    fn admit_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, std::result::Result<(), String>> {
-        Box::pin(async move {
-            for worker in self.workers() {
-                worker.admit_group(group).await?;
-            }
-            Ok(())
-        })
-    }
-
-    fn refresh_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            for worker in self.workers() {
-                worker.refresh_group(group).await;
-            }
-        })
-    }
-
-    fn end_transaction<'a>(
-        &'a self,
-        transaction: SourceTransaction<'a>,
-    ) -> BoxFuture<'a, Option<(i16, i64, i16)>> {
-        Box::pin(async move {
-            for worker in self.workers() {
-                let ended = within(QUERY_LIMIT, end_transaction(&worker, transaction)).await;
-                match ended.unwrap_or((Code::CoordinatorNotAvailable.code(), -1, -1)) {
-                    (code, ..) if code == Code::InvalidProducerIdMapping.code() => {}
-                    ended => return Some(ended),
-                }
-            }
-            None
-        })
-    }
-}
-
-async fn end_transaction(worker: &Worker, transaction: SourceTransaction<'_>) -> Result<(i16, i64, i16)> {
-    let SourceTransaction { id, producer_id, producer_epoch, commit, version } = transaction;
-    let client = &worker.view()?.client;
-    // The request has the link's permissions, so it must not decide a transaction of other topics. Kafka 2.8 cannot describe one.
-    let partitions = match client.describe_transaction(id).await {
-        Err(error) if error.is_retriable() => return Err(error.into()),
-        described => described.map(|found| found.partitions).unwrap_or_default(),
-    };
-    let image = worker.broker.image();
-    let is_linked = |topic: &str| {
-        image.topic_by_name(topic).and_then(|it| it.link.as_ref()).is_some_and(|it| it.link == worker.name)
-    };
-    if !partitions.is_empty() && !partitions.iter().any(|place| is_linked(&place.topic)) {
-        return Ok((Code::InvalidProducerIdMapping.code(), -1, -1));
-    }
-    let (_, address) = client.transaction_coordinator(id).await?;
-    let request = EndTxnRequest::default()
-        .with_transactional_id(TransactionalId(StrBytes::from_string(id.to_owned())))
-        .with_producer_id(ProducerId(producer_id))
-        .with_producer_epoch(producer_epoch)
-        .with_committed(commit);
-    let response = client.to_in_versions(&address, &request, 0..=version).await?;
-    // Older versions of the response have no producer, because it stays the same.
-    let next = Some((response.producer_id.0, response.producer_epoch)).filter(|(id, _)| *id >= 0);
-    let (id, epoch) = next.unwrap_or((producer_id, producer_epoch));
-    Ok((response.error_code, id, epoch))
+    results
 }
 
 /// A batch that is being forwarded. A promotion waits until none exists for its topic.
@@ -157,7 +91,7 @@ impl<'a> Pending<'a> {
         worker: &'a Worker,
         batch: &ForwardedBatch,
         position: usize,
-    ) -> Option<std::result::Result<Self, Forwarded>> {
+    ) -> Option<Result<Self, Forwarded>> {
         let (key, records) = ((batch.topic, batch.index), batch.records.clone());
         // The batch is counted before the state is read. A promotion reads the count after it has changed the state.
         *worker.forwarding.lock().entry(key.0).or_default() += 1;

@@ -22,6 +22,7 @@ mod copy;
 mod error;
 mod fence;
 mod forward;
+mod gateway;
 mod give_back;
 mod groups;
 mod links;

@@ -1,0 +1,86 @@
+//! Passes the requests of moved clients to the links that they concern.
+
+use std::time::Duration;
+
+use aquifer_coordinator::{Forwarded, ForwardedBatch, LinkGateway, SourceTransaction};
+use futures::future::BoxFuture;
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::{EndTxnRequest, ProducerId, TransactionalId};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::links::Links;
+use crate::source::QUERY_LIMIT;
+use crate::worker::{Worker, within};
+use crate::{Result, forward};
+
+impl LinkGateway for Links {
+    fn forward(
+        &self,
+        batches: Vec<ForwardedBatch>,
+        acks: i16,
+        limit: Duration,
+    ) -> BoxFuture<'_, Vec<Forwarded>> {
+        Box::pin(forward::run(self, batches, acks, limit))
+    }
+
+    fn admit_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, std::result::Result<(), String>> {
+        Box::pin(async move {
+            for worker in self.workers() {
+                worker.admit_group(group).await?;
+            }
+            Ok(())
+        })
+    }
+
+    fn refresh_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            for worker in self.workers() {
+                worker.refresh_group(group).await;
+            }
+        })
+    }
+
+    fn end_transaction<'a>(
+        &'a self,
+        transaction: SourceTransaction<'a>,
+    ) -> BoxFuture<'a, Option<(i16, i64, i16)>> {
+        Box::pin(async move {
+            for worker in self.workers() {
+                let ended = within(QUERY_LIMIT, end_transaction(&worker, transaction)).await;
+                match ended.unwrap_or((Code::CoordinatorNotAvailable.code(), -1, -1)) {
+                    (code, ..) if code == Code::InvalidProducerIdMapping.code() => {}
+                    ended => return Some(ended),
+                }
+            }
+            None
+        })
+    }
+}
+
+async fn end_transaction(worker: &Worker, transaction: SourceTransaction<'_>) -> Result<(i16, i64, i16)> {
+    let SourceTransaction { id, producer_id, producer_epoch, commit, version } = transaction;
+    let client = &worker.view()?.client;
+    // The request has the link's permissions, so it must not decide a transaction of other topics. Kafka 2.8 cannot describe one.
+    let partitions = match client.describe_transaction(id).await {
+        Err(error) if error.is_retriable() => return Err(error.into()),
+        described => described.map(|found| found.partitions).unwrap_or_default(),
+    };
+    let image = worker.broker.image();
+    let is_linked = |topic: &str| {
+        image.topic_by_name(topic).and_then(|it| it.link.as_ref()).is_some_and(|it| it.link == worker.name)
+    };
+    if !partitions.is_empty() && !partitions.iter().any(|place| is_linked(&place.topic)) {
+        return Ok((Code::InvalidProducerIdMapping.code(), -1, -1));
+    }
+    let (_, address) = client.transaction_coordinator(id).await?;
+    let request = EndTxnRequest::default()
+        .with_transactional_id(TransactionalId(StrBytes::from_string(id.to_owned())))
+        .with_producer_id(ProducerId(producer_id))
+        .with_producer_epoch(producer_epoch)
+        .with_committed(commit);
+    let response = client.to_in_versions(&address, &request, 0..=version).await?;
+    // Older versions of the response have no producer, because it stays the same.
+    let next = Some((response.producer_id.0, response.producer_epoch)).filter(|(id, _)| *id >= 0);
+    let (id, epoch) = next.unwrap_or((producer_id, producer_epoch));
+    Ok((response.error_code, id, epoch))
+}
