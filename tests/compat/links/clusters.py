@@ -96,6 +96,15 @@ def finish() -> NoReturn:
     os._exit(0)
 
 
+def run_cases(*cases: Callable[[], None]) -> NoReturn:
+    """Runs the cases that the arguments name, or all of them."""
+    by_name = {case.__name__: case for case in cases}
+    for name in sys.argv[1:] or by_name:
+        say(name)
+        by_name[name]()
+    finish()
+
+
 def write_properties(path: Path, options: dict[str, object]) -> Path:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text("".join(f"{name}={value}\n" for name, value in options.items()))
