@@ -1,4 +1,4 @@
-//! A fuzzer for the frame guard, the request decoders, record batches and the compression codecs.
+//! A fuzzer for the frame guard, the request decoders, record batches, the compression codecs and imported SCRAM users.
 //!
 //! ```text
 //!   seed, number ──> a valid input, structure and all ──> mutated, or not ──> what reads it ──> bounds, equality
@@ -22,5 +22,6 @@ pub mod mutate;
 pub mod run;
 /// The statistics of a run.
 pub mod tally;
+pub mod users;
 /// Valid requests.
 pub mod writer;

@@ -4,10 +4,10 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use crate::tally::Tally;
-use crate::{batches, codecs, frames, message_sets};
+use crate::{batches, codecs, frames, message_sets, users};
 
-/// In each round of this many inputs, one tests a batch and a message set, one tests the codecs, and the rest
-/// are frames.
+/// In each round of this many inputs, one tests a batch and a message set, one tests the codecs and imported users,
+/// and the rest are frames.
 const ROUND: u64 = 8;
 
 /// A range of numbered inputs.
@@ -62,6 +62,7 @@ fn feed(seed: u64, number: u64, tally: &mut Tally) {
         1 => {
             let (compression, bytes) = codecs::packed(&mut random);
             codecs::take(compression, &bytes, tally);
+            users::feed(&mut random, tally);
         }
         _ => frames::take(&frames::frame(&mut random), tally),
     }

@@ -19,6 +19,8 @@ pub struct Tally {
     pub message_sets: u64,
     /// Compressed inputs that were decompressed whole.
     pub decompressed: u64,
+    /// SCRAM credentials that were read.
+    pub credentials: u64,
     /// The peak memory of decoding, as a multiple of the frame size.
     pub frame_multiple: f64,
     /// The peak memory of decoding, as a fraction of the guard's bound.
@@ -35,6 +37,7 @@ impl fmt::Display for Tally {
             batches,
             message_sets,
             decompressed,
+            credentials,
             frame_multiple,
             bound_share,
         } = self;
@@ -42,7 +45,7 @@ impl fmt::Display for Tally {
             f,
             "{inputs} inputs; frames: {passed} passed the guard, {refused} refused, {decoded} decoded, at most \
              {frame_multiple:.1} times the frame and {:.0} % of the bound; {batches} valid batches, {message_sets} \
-             valid message sets, {decompressed} decompressed",
+             valid message sets, {decompressed} decompressed, {credentials} credentials",
             bound_share * 100.0
         )
     }

@@ -15,5 +15,5 @@ fn a_short_run_finds_nothing() {
     // Inputs that are all refused at the first byte would find nothing either.
     assert!(tally.decoded > 10_000 && tally.refused > 10_000, "{tally}");
     assert!(tally.batches > 500 && tally.decompressed > 500, "{tally}");
-    assert!(tally.message_sets > 500, "{tally}");
+    assert!(tally.message_sets > 500 && tally.credentials > 500, "{tally}");
 }

@@ -425,7 +425,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("model", &[]),
-    ("fuzz", &["guard", "record", "server", "admin-apis", "group-apis", "messages"]),
+    ("fuzz", &["guard", "link", "record", "server", "admin-apis", "group-apis", "messages"]),
     (
         "sim",
         &[

@@ -179,7 +179,7 @@ mod tests {
         );
         export.read_description(&format!("Warning: --zookeeper is deprecated\n{line}\n")).unwrap();
         let hidden = "SCRAM credential configs for user-principal 'c' are SCRAM-SHA-256=iterations=4096";
-        assert!(export.read_description(hidden).unwrap_err().contains("--zookeeper"));
+        assert!(export.read_description(hidden).unwrap_err().message.contains("--zookeeper"));
         let users: Vec<_> = export.into_users().into_iter().map(|it| (it.user, it.mechanism)).collect();
         assert_eq!(users, [("a b".to_owned(), 1), ("a b".to_owned(), 2)]);
     }
@@ -204,7 +204,7 @@ mod tests {
     fn a_truncated_or_unrecognized_credential_is_rejected_with_its_line() {
         let truncated = (LINE.find("salt").unwrap()..LINE.len()).map(|end| LINE[..end].to_owned());
         for line in truncated.chain([LINE.replace('\'', "’"), LINE.repeat(2)]) {
-            let error = users(&format!("{LINE}\n{line}")).expect_err(&line);
+            let error = users(&format!("{LINE}\n{line}")).expect_err(&line).message;
             assert!(error.starts_with("line 2: ") && !error.contains("Ag=="), "{error}");
         }
     }
