@@ -71,6 +71,19 @@ impl Client {
         Self::new(&self.config)
     }
 
+    /// The `client.id` of its configuration.
+    pub fn id(&self) -> &str {
+        &self.config.options.client_id
+    }
+
+    /// The name of its user, if it logs in with a password.
+    pub fn user(&self) -> Option<String> {
+        match self.config.login() {
+            Ok(Some(crate::login::SaslCredentials::Password(login))) => Some(login.user),
+            _ => None,
+        }
+    }
+
     /// The `sasl.mechanism` of its configuration.
     pub fn sasl_mechanism(&self) -> &str {
         &self.config.options.mechanism

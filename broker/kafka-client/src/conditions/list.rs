@@ -97,6 +97,8 @@ conditions! {
         "No restore point has been written for three intervals.";
     LINK_STOPPED "link-stopped": critical, 0, "docs/start/migration.md#problems",
         "A link has stopped copying partitions.";
+    LINK_SOURCE_BEHIND "link-source-behind": warning, 10, "docs/start/migration.md#returning-to-the-source",
+        "The source of promoted topics has lacked records for 10 s, although a link should keep it current.";
     DIRECTORY_DEGRADED "directory-degraded": warning, 0, "docs/operate/compliance.md#when-the-directory-is-unavailable",
         "A broker can use the LDAP directory, but a server fails, the service password is outdated, or a file cannot be reloaded.";
     DIRECTORY_UNAVAILABLE "directory-unavailable": critical, 0, "docs/operate/compliance.md#when-the-directory-is-unavailable",

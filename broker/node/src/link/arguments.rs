@@ -80,7 +80,8 @@ pub(crate) enum LinkCommand {
     },
     /// Make topics writable in this cluster, and deny writes to them on the source.
     ///
-    /// Refuses while other producers still write to the source. The brokers continue a promotion if this command is interrupted.
+    /// Refuses while other producers still write to the source, and first waits for open transactions. The brokers continue a promotion
+    /// if this command is interrupted, and cancel it after 60 seconds.
     Promote {
         #[command(flatten)]
         change: ChangeArgs,

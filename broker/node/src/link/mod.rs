@@ -85,6 +85,7 @@ pub(crate) async fn run(command: &LinkCommand) -> Result<ExitCode> {
                         *yes || *keep_source_current,
                         "without --keep-source-current, the topics can never be reverted",
                     )?;
+                    await_transactions(change, quiet_ms).await?;
                     let operation =
                         Operation::Promote { topics, keeps_current: *keep_source_current, quiet_ms };
                     transition(change, operation, "promoted", LinkState::is_writable).await
@@ -223,6 +224,27 @@ async fn create(link: &LinkArgs, operation: Operation) -> Result<ExitCode> {
     Ok(code(status.problems.is_empty()))
 }
 
+/// Gives the transactions of stopped applications the time to expire, because a promotion does not begin while they are open.
+async fn await_transactions(change: &ChangeArgs, quiet_ms: i64) -> Result<()> {
+    let awaited = |status: &LinkStatus| {
+        let topics = || selected(status, &change.topics.topics).filter(|topic| follows(topic.state));
+        let is_refused = topics().any(|topic| {
+            !topic.is_current
+                || topic.has_hanging_transaction()
+                || topic.writers_since(status.now_ms - quiet_ms).next().is_some()
+        });
+        topics()
+            .find(|topic| topic.has_lasting_transaction() && !is_refused)
+            .map(TopicStatus::describe_transactions)
+    };
+    let session = Session::of(&change.link)?;
+    if let Some(open) = awaited(&session.status().await?) {
+        note(&format!("{open}; waiting up to {} s for their end", change.timeout));
+        session.poll(Duration::from_secs(change.timeout), |status| awaited(status).is_none()).await?;
+    }
+    Ok(())
+}
+
 /// Starts a change of state, and waits until the topics have arrived in one that `is_target`.
 async fn transition(
     change: &ChangeArgs,
@@ -244,7 +266,7 @@ async fn transition(
             topics.iter().filter(|it| it.waits_for().is_none()).map(count).sum(),
             topics.iter().map(count).sum(),
         );
-        topics.iter().all(|topic| topic.waits_for().is_none() || (topic.stopped > 0 && !follows(topic.state)))
+        topics.iter().all(|topic| topic.waits_for().is_none())
     });
     let status = status.await;
     bar.end();

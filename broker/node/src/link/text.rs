@@ -32,7 +32,15 @@ pub(super) fn status(status: &LinkStatus) -> String {
         settings(&status.settings)
     )];
     if !status.topics.is_empty() {
-        let mut table = Table::new(["TOPIC", "STATE", "PARTITIONS", "OFFSETS", "LAG", "PRODUCERS-ON-SOURCE"]);
+        let mut table = Table::new([
+            "TOPIC",
+            "STATE",
+            "PARTITIONS",
+            "OFFSETS",
+            "LAG",
+            "PRODUCERS-ON-SOURCE",
+            "LAST-WRITER-ON-SOURCE",
+        ]);
         for topic in &status.topics {
             let writers = status.active_writers(topic).count().to_string();
             let (partitions, offsets) = (topic.partitions.to_string(), topic.offsets.to_string());
@@ -43,6 +51,7 @@ pub(super) fn status(status: &LinkStatus) -> String {
                 offsets,
                 cell(topic.lag),
                 writers,
+                cell(topic.writers_since(0).next().map(|writer| writer.describe(None, status.now_ms))),
             ]);
         }
         parts.push(table.to_string());
@@ -81,7 +90,7 @@ pub(super) fn unfinished(status: &LinkStatus, topics: &[TopicStatus], done: &str
     }
     lines.extend(status.problems.iter().map(|it| problem(it).trim_end().to_owned()));
     if topics.iter().any(|topic| topic.waits_for().is_some()) {
-        lines.push("The brokers continue. Run the command again to wait longer, or add --cancel".to_owned());
+        lines.push("The brokers continue, and cancel a change after 60 s. Run the command again to wait longer, or add --cancel".to_owned());
     }
     lines.join("\n")
 }
@@ -130,7 +139,7 @@ pub(super) fn check(report: &CheckReport) -> String {
             )
         }
         None if report.written_bytes_per_second >= report.copy_bytes_per_second => {
-            format!("The copy never catches up {rates}; raise --rate.")
+            format!("The copy never catches up {rates}; raise --rate, or the limit that a warning names.")
         }
         None => {
             "The time of the copy is unknown, because the source does not report the size of every topic."

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::delay::Delay;
 use crate::source::View;
 use crate::worker::Worker;
 use crate::writers::Writers;
@@ -51,6 +52,9 @@ pub(crate) struct Track {
     /// The offsets before this one are deleted on the source, and are skipped.
     pub(crate) skipped_to: i64,
     pub(crate) writers: Writers,
+    /// How far the source is behind while it is kept current, and how far the last stable offset is.
+    pub(crate) return_delay: Delay,
+    pub(crate) stable_delay: Delay,
     /// The sequence of the next returned record, if the end of the source is known exactly.
     pub(crate) next_sequence: Option<i32>,
     /// No lane works on the partition before this time.
@@ -73,6 +77,8 @@ impl Tracked {
             decided_ms: 0,
             skipped_to: 0,
             writers: Writers::default(),
+            return_delay: Delay::default(),
+            stable_delay: Delay::default(),
             next_sequence: None,
             not_before: Instant::now() + pause,
         };

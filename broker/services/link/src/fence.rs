@@ -12,9 +12,25 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{DescribeAclsRequest, MetadataRequest};
 
 use crate::source::{View, topic_name};
-use crate::{Result, other};
+use crate::{ErrorKind, Result, other};
 
 const ACLS_PER_REQUEST: usize = 1_000;
+
+pub(crate) const NO_SUPER_USER: &str = "the source cannot be kept current, because the link's user is not in its super.users; add the \
+    user, or promote without --keep-source-current";
+
+/// Checks the user's permissions on the source cluster. A super user has all of them, but only the fence shows whether a user with all
+/// of them is one.
+pub(crate) fn check_rights(rights: &[AclOperation], keeps_current: bool) -> Result<()> {
+    let reason = if !rights.contains(&AclOperation::Alter) {
+        "the link's user needs the Alter permission on the source cluster, to deny writes to promoted topics"
+    } else if keeps_current && !rights.contains(&AclOperation::ClusterAction) {
+        NO_SUPER_USER
+    } else {
+        return Ok(());
+    };
+    Err(ErrorKind::Permission.error(reason))
+}
 
 pub(crate) fn acl(topic: &str) -> Acl {
     Acl {

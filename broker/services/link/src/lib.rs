@@ -19,6 +19,7 @@ mod access;
 mod assignment;
 mod catalog;
 mod copy;
+mod delay;
 mod error;
 mod fence;
 mod forward;

@@ -106,6 +106,8 @@ pub struct LinkMetrics {
     pub copy_lag: u64,
     /// Offsets of this broker's partitions that the source lacks, while it is kept current.
     pub return_lag: u64,
+    /// For how long the source has lacked the oldest committed record among them.
+    pub return_lag_seconds: u64,
     /// This broker's partitions that the link has stopped working on.
     pub stopped_partitions: u64,
     /// Tasks and partitions whose last attempt has failed.
@@ -118,6 +120,13 @@ pub struct LinkMetrics {
     pub forwarded_bytes: u64,
     /// Bytes appended to the source to keep it current.
     pub returned_bytes: u64,
+}
+
+impl LinkMetrics {
+    /// Whether the source is too far behind to count as current.
+    pub fn is_source_behind(&self) -> bool {
+        self.return_lag_seconds >= crate::status::BEHIND_SECONDS
+    }
 }
 
 impl Links {

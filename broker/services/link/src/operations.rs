@@ -1,6 +1,6 @@
 //! The operator's commands. Each one checks its preconditions and changes the image, and the workers do the rest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,20 +8,20 @@ use aquifer_image::{
     AlterScram, Image, LINK_PRODUCER_IDS, LinkChange, LinkSettings, LinkState, ScramChange, ScramKeys,
     Selection, Topic, TopicLink, TopicStep, check_topic_name,
 };
-use aquifer_kafka_client::{AclFilter, AclOperation, AclPermission, AclResource, TransactionFilter};
 use aquifer_runtime::boxed;
 use kafka_protocol::messages::InitProducerIdRequest;
 use serde::{Deserialize, Serialize};
 
 use crate::links::Links;
 use crate::source::{QUERY_LIMIT, View, connect};
-use crate::status::{GroupState, LinkStatus, TopicStatus, listed};
-use crate::worker::{Worker, within};
-use crate::{LinkError, Result, fence, other};
+use crate::status::LinkStatus;
+use crate::worker::within;
+use crate::{Result, fence, other};
 
 /// The reasons that one refusal lists.
 const MAX_REASONS: usize = 20;
-const NOT_KEPT: &str = "was promoted without --keep-source-current, and cannot return to the source";
+pub(crate) const NOT_KEPT: &str =
+    "was promoted without --keep-source-current, and cannot return to the source";
 const USERS_PER_COMMAND: usize = 1_000;
 /// The attempts to get a producer id from a source that is still starting.
 const PROBES: u32 = 10;
@@ -87,7 +87,7 @@ pub struct ScramUser {
     pub keys: ScramKeys,
 }
 
-type Linked<'a> = (&'a Topic, &'a TopicLink);
+pub(crate) type Linked<'a> = (&'a Topic, &'a TopicLink);
 
 impl Links {
     /// The status of every link.
@@ -277,176 +277,25 @@ fn select<'a>(
         .collect())
 }
 
-fn step((topic, link): Linked<'_>, to: LinkState) -> TopicStep {
-    TopicStep::new((topic.id, link.since), to)
+pub(crate) fn step((topic, link): Linked<'_>, to: LinkState) -> TopicStep {
+    TopicStep { keeps_current: link.keeps_current, ..TopicStep::new((topic.id, link.since), to) }
 }
 
-fn reply(topics: &[Linked<'_>], warnings: Vec<String>) -> Reply {
+pub(crate) fn reply(topics: &[Linked<'_>], warnings: Vec<String>) -> Reply {
     Reply { topics: topics.iter().map(|(topic, _)| topic.name.to_string()).collect(), warnings }
 }
 
-fn refuse(action: &str, mut reasons: Vec<String>) -> Result<()> {
+pub(crate) fn shortened(mut reasons: Vec<String>) -> Vec<String> {
     if reasons.len() > MAX_REASONS {
         let more = reasons.split_off(MAX_REASONS).len();
         reasons.push(format!("and {more} more"));
     }
+    reasons
+}
+
+pub(crate) fn refuse(action: &str, reasons: Vec<String>) -> Result<()> {
     match reasons.is_empty() {
         true => Ok(()),
-        false => Err(other(format!("no topic was {action}:\n  {}", reasons.join("\n  ")))),
+        false => Err(other(format!("no topic was {action}:\n  {}", shortened(reasons).join("\n  ")))),
     }
-}
-
-fn statuses<'a>(status: &'a LinkStatus, topics: &[Linked<'_>]) -> Vec<&'a TopicStatus> {
-    let names: BTreeSet<&str> = topics.iter().map(|(topic, _)| &*topic.name).collect();
-    status.topics.iter().filter(|topic| names.contains(&*topic.topic)).collect()
-}
-
-impl Worker {
-    /// Topics that are already being promoted are only listed in the reply, so that the command can be repeated.
-    async fn promote(&self, selected: &[Linked<'_>], keeps_current: bool, quiet_ms: i64) -> Result<Reply> {
-        if let Some((topic, _)) = selected
-            .iter()
-            .find(|(_, it)| it.state != LinkState::Following && it.keeps_current != keeps_current)
-        {
-            return Err(other(format!(
-                "topic '{}' is already being promoted, with another choice of --keep-source-current; cancel that promotion first",
-                topic.name
-            )));
-        }
-        let topics: Vec<_> =
-            selected.iter().copied().filter(|(_, link)| link.state == LinkState::Following).collect();
-        if topics.is_empty() {
-            return Ok(reply(selected, Vec::new()));
-        }
-        let (view, status) = (self.view()?, self.status().await?);
-        let (mut reasons, mut written) = (Vec::new(), Vec::new());
-        for topic in statuses(&status, &topics) {
-            if topic.stopped > 0 {
-                reasons.push(format!(
-                    "topic '{}' has stopped partitions; see `aquifer link status {}`",
-                    topic.topic, self.name
-                ));
-            } else if topic.writers_since(status.now_ms - quiet_ms).next().is_some() {
-                written.push(topic);
-            } else if !topic.is_current {
-                reasons.push(format!(
-                    "the copy of topic '{}' is not current; see `aquifer link status {}`",
-                    topic.topic, self.name
-                ));
-            }
-        }
-        reasons.extend(name_writers(&view, &written, status.now_ms, quiet_ms).await);
-        refuse("promoted", reasons)?;
-        let fences = within(QUERY_LIMIT, fence::applied(&view)).await?;
-        if fences.is_some() && !view.client.cluster_rights().await?.contains(&AclOperation::Alter) {
-            return Err(other(
-                "the link's user needs the Alter permission on the source cluster, to deny writes to promoted topics",
-            ));
-        }
-        let steps = topics.iter().map(|it| {
-            let fences = fences.as_ref().is_some_and(|present| !present.contains(&*it.0.name));
-            TopicStep { keeps_current, fences, ..step(*it, LinkState::Fencing) }
-        });
-        self.change(LinkChange::Advance(steps.collect())).await?;
-        let mut warnings = Vec::new();
-        if fences.is_none() {
-            warnings.push(
-                "the source has no authorizer, so it still accepts writes to these topics; such records are reported, but not copied"
-                    .to_owned(),
-            );
-        }
-        let consuming: Vec<_> =
-            status.groups.iter().filter(|it| it.state == GroupState::OnSource).map(|it| &it.group).collect();
-        if !keeps_current && !consuming.is_empty() {
-            warnings.push(format!(
-                "consumers on the source receive no new records of these topics; it has members of {}",
-                listed(consuming)
-            ));
-        }
-        Ok(reply(selected, warnings))
-    }
-
-    async fn revert(&self, selected: &[Linked<'_>]) -> Result<Reply> {
-        let topics: Vec<_> = selected.iter().copied().filter(|(_, link)| link.state.is_writable()).collect();
-        let (status, mut reasons) = (self.status().await?, Vec::new());
-        for topic in statuses(&status, selected) {
-            let name = &topic.topic;
-            reasons.extend(match topic.state {
-                LinkState::Promoted => Some(format!("topic '{name}' {NOT_KEPT}; select the others with --topics")),
-                LinkState::Fencing | LinkState::Draining => Some(format!("topic '{name}' is being promoted; cancel the promotion instead")),
-                LinkState::Following | LinkState::Reverting => None,
-                _ if topic.stopped > 0 => Some(format!("topic '{name}' has stopped partitions; see `aquifer link status {}`", self.name)),
-                _ if !topic.open_transactions.is_empty() => Some(format!(
-                    "topic '{name}' has open transactions of producer id {}; stop the transactional applications first",
-                    listed(&topic.open_transactions)
-                )),
-                LinkState::Returning => topic.failure.as_ref().map(|cause| format!("topic '{name}' is not kept current: {cause}")),
-            });
-        }
-        refuse("reverted", reasons)?;
-        if !topics.is_empty() {
-            // Producers are held from now on, so the source must be able to take the remaining records.
-            within(QUERY_LIMIT, View::read(self.view()?.client.clone()))
-                .await
-                .map_err(|error| error.about("cannot read the source"))?;
-            self.change(LinkChange::Advance(
-                topics.iter().map(|it| step(*it, LinkState::Reverting)).collect(),
-            ))
-            .await?;
-        }
-        let warning = "the topics get the source's configs again, so changes since the promotion are undone";
-        Ok(reply(selected, Vec::from_iter((!topics.is_empty()).then(|| warning.to_owned()))))
-    }
-}
-
-/// Describes the producers that still write to these topics on the source. Kafka reports neither their hosts nor their client ids, so
-/// the principals that may write are listed too.
-async fn name_writers(view: &View, topics: &[&TopicStatus], now_ms: i64, quiet_ms: i64) -> Vec<String> {
-    if topics.is_empty() {
-        return Vec::new();
-    }
-    let writers = |topic: &'_ TopicStatus| Vec::from_iter(topic.writers_since(now_ms - quiet_ms).copied());
-    let producer_ids: BTreeSet<i64> =
-        topics.iter().flat_map(|topic| writers(topic)).map(|it| it.producer_id).collect();
-    let filter =
-        TransactionFilter { producer_ids: Vec::from_iter(producer_ids), ..TransactionFilter::default() };
-    // Both queries only add detail. Kafka 2.8 cannot list transactions.
-    let transactions =
-        within(QUERY_LIMIT / 2, async { view.client.transactions(&filter).await.map_err(LinkError::from) })
-            .await;
-    let transactions: BTreeMap<_, _> =
-        transactions.unwrap_or_default().into_iter().map(|it| (it.producer_id, it.id)).collect();
-    let filter = AclFilter {
-        resource: Some(AclResource::Topic),
-        permission: Some(AclPermission::Allow),
-        ..AclFilter::default()
-    };
-    let acls = within(QUERY_LIMIT / 2, async { view.client.acls(&filter).await.map_err(LinkError::from) })
-        .await
-        .unwrap_or_default();
-    let describe = |topic: &&TopicStatus| {
-        let names = writers(topic).into_iter().map(|writer| {
-            let name = match (writer.producer_id, transactions.get(&writer.producer_id)) {
-                (_, Some(id)) => format!("transactional id '{id}'"),
-                (id @ 0.., None) => format!("producer id {id}"),
-                _ => "a producer without idempotence".to_owned(),
-            };
-            format!("{name} ({} s ago)", (now_ms - writer.last_write_ms).max(0) / 1000)
-        });
-        let allowed = acls
-            .iter()
-            .filter(|acl| acl.covers_name(&topic.topic) && acl.covers_operation(AclOperation::Write));
-        let principals: BTreeSet<_> = allowed.map(|acl| &acl.principal).collect();
-        let principals = if principals.is_empty() {
-            String::new()
-        } else {
-            format!("; ACLs allow {} to write", listed(principals))
-        };
-        format!("topic '{}' is still written on the source by {}{principals}", topic.topic, listed(names))
-    };
-    let advice = format!(
-        "move or stop these producers, and promote when they have been quiet for {} s",
-        quiet_ms / 1000
-    );
-    topics.iter().map(describe).chain([advice]).collect()
 }

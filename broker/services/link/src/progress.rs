@@ -22,8 +22,6 @@ use crate::{ErrorKind, Key, LinkError, Result, other};
 const PROGRESS: Rpc<PackedMap<Query>, PackedMap<BrokerProgress>> = Rpc::on(&channels::LINK_PROGRESS);
 
 const QUERY_LIMIT: Duration = Duration::from_secs(5);
-/// How long producers that wrote to the source directly are reported.
-pub(crate) const WRITER_MEMORY_MS: i64 = 3_600_000;
 /// A copy that reached the source's end this recently is current, although it may lack the newest records.
 const CURRENT_MS: i64 = 2_000;
 
@@ -49,7 +47,7 @@ struct BrokerProgress {
 }
 
 /// A partition as its leader reports it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PartitionProgress {
     /// The state that the partition has applied.
     pub(crate) state: Option<LinkState>,
@@ -61,6 +59,12 @@ pub(crate) struct PartitionProgress {
     pub(crate) is_current: bool,
     /// The producer of an open transaction.
     pub(crate) open_producer: Option<i64>,
+    /// For how long the oldest open transaction has been seen.
+    #[serde(default)]
+    pub(crate) open_ms: i64,
+    /// For how long the source has lacked a committed record, while it is kept current.
+    #[serde(default)]
+    pub(crate) return_lag_ms: i64,
     pub(crate) failure: Option<String>,
     #[serde(default)]
     pub(crate) failure_kind: ErrorKind,
@@ -190,6 +194,8 @@ impl Worker {
         for (key, partition) in &progress.partitions {
             let Some(link) = image.topic(key.0).and_then(|topic| topic.link.as_ref()) else { continue };
             let is_stopped = link.stopped.contains_key(&key.1);
+            metrics.return_lag_seconds =
+                metrics.return_lag_seconds.max(partition.return_lag_ms.unsigned_abs() / 1000);
             metrics.stopped_partitions += u64::from(is_stopped);
             metrics.failures +=
                 u64::from(partition.failure.is_some() && !is_stopped && link.state != LinkState::Promoted);
@@ -209,6 +215,9 @@ impl Tracked {
             .filter(|_| log.state.map(LinkState::follows) == Some(track.link.state.follows()));
         let is_current = source_end.is_some_and(|end| end <= log.end)
             || track.current_ms.is_some_and(|at_ms| now_ms - at_ms < CURRENT_MS);
+        let stable = self.partition.last_stable_offset();
+        let returned = source_end
+            .filter(|_| track.link.state.returns() && !track.link.stopped.contains_key(&self.key.1));
         PartitionProgress {
             state: log.state,
             start: self.partition.log_start_offset(),
@@ -218,9 +227,15 @@ impl Tracked {
             source_end,
             is_current: is_current && track.failure.is_none() && !track.is_stopped,
             open_producer: log.open_producer,
+            open_ms: track.stable_delay.measure(
+                stable,
+                stable + i64::from(log.open_producer.is_some()),
+                now_ms,
+            ),
+            return_lag_ms: returned.map_or(0, |end| track.return_delay.measure(end, stable, now_ms)),
             failure: track.failure.as_ref().map(ToString::to_string),
             failure_kind: track.failure.as_ref().map_or(ErrorKind::Other, |error| error.kind),
-            writers: track.writers.since(now_ms - WRITER_MEMORY_MS, now_ms),
+            writers: track.writers.since(0, now_ms),
         }
     }
 }

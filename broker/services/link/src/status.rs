@@ -13,6 +13,16 @@ use crate::{ErrorKind, LinkError, Result};
 
 /// A producer that has written to the source within this time still counts as using it.
 pub(crate) const QUIET_MS: i64 = 30_000;
+/// Producers whose last write is older are [`TopicStatus::earlier_writers`].
+const RECENT_MS: i64 = 3_600_000;
+/// A transaction that has been open for this time keeps a promotion from beginning.
+pub(crate) const LASTING_MS: i64 = 2_000;
+/// By default, Kafka has aborted every transaction after this time.
+const HANGING_MS: i64 = 16 * 60_000;
+/// A source that is kept current has a problem if it has lacked a record for this time.
+pub(crate) const BEHIND_SECONDS: u64 = 10;
+pub(crate) const END_TRANSACTIONS: &str = "wait until they time out, or end them on the source with `aquifer transaction terminate`; \
+    `aquifer transaction find-hanging` finds those that never time out";
 /// The names that one sentence lists.
 const MAX_NAMES: usize = 5;
 
@@ -62,8 +72,17 @@ pub struct TopicStatus {
     pub fenced: bool,
     /// The producers that have written to the source directly within the last hour.
     pub writers: Vec<Writer>,
+    /// The other known producers that have written to the source directly.
+    #[serde(default)]
+    pub earlier_writers: Vec<Writer>,
     /// The producers that have open transactions.
     pub open_transactions: Vec<i64>,
+    /// For how long the link has seen the oldest of these transactions.
+    #[serde(default)]
+    pub open_ms: i64,
+    /// For how long the source has lacked a committed record, while it is kept current.
+    #[serde(default)]
+    pub return_lag_seconds: u64,
     /// The end of each partition at the first promotion, if there was one. Later batches differ between the clusters.
     pub identical_ends: Vec<i64>,
 }
@@ -182,8 +201,8 @@ pub(crate) fn explain(link: &str, topic: &str, stop: LinkStop) -> (String, Strin
                  has lost records"
             ),
             format!(
-                "stop any producer that still uses the source, and save its records; then run `aquifer link detach {link} --topics \
-                 {topic}`. This cluster's log is complete, but the topic can return to the source only with MirrorMaker"
+                "stop any producer that still uses the source. This cluster lacks the records that it has written there, so save them; \
+                 then run `aquifer link detach {link} --topics {topic}`. The topic can return to the source only with MirrorMaker"
             ),
         ),
     }
@@ -211,7 +230,7 @@ impl Worker {
         let mut failures = BTreeMap::<LinkError, Vec<String>>::new();
         let mut topics = Vec::new();
         for (topic, linked) in image.linked_topics(&self.name) {
-            topics.push(topic_status(topic, linked, &progress));
+            topics.push(topic_status(topic, linked, &progress, self.broker.now_ms()));
             problems.extend(stop_problems(link, topic, linked));
             for (index, report) in progress
                 .of(topic)
@@ -224,6 +243,7 @@ impl Worker {
             }
         }
         problems.extend(failures.into_iter().map(|(error, places)| Problem::of(listed(places), &error)));
+        problems.extend(delay_problems(&topics));
         progress.groups.sort_by(|one, other| one.group.cmp(&other.group));
         progress.groups.dedup_by(|one, other| one.group == other.group);
         if needs_source(&image, &self.name) {
@@ -263,6 +283,26 @@ fn task_problems(progress: &Progress, needs_source: bool) -> Vec<Problem> {
         .filter(|_| needs_source)
         .map(|((task, error), nodes)| Problem::of(format!("{task} (broker {})", listed(nodes)), error));
     silent.chain(failed).collect()
+}
+
+fn delay_problems(topics: &[TopicStatus]) -> Vec<Problem> {
+    let hanging = topics
+        .iter()
+        .filter(|it| it.state.follows() && it.is_current && it.has_hanging_transaction())
+        .map(|topic| Problem {
+            subject: "transactions on the source".to_owned(),
+            cause: format!("{}, for at least {} min", topic.describe_transactions(), topic.open_ms / 60_000),
+            remedy: END_TRANSACTIONS.to_owned(),
+        });
+    let behind =
+        || topics.iter().filter(|it| it.return_lag_seconds >= BEHIND_SECONDS && it.failure.is_none());
+    let behind = behind().map(|it| it.return_lag_seconds).max().map(|seconds| Problem {
+subject: listed(behind().map(|it| &it.topic)),
+cause: format!("the source is {seconds} s behind, and retention and compaction wait for it"),
+remedy: "commit transactions less often, because each one costs a partition up to two round trips to the source; raise the \
+            quota of the link's user; or give up the way back with `aquifer link detach`".to_owned(),
+});
+    hanging.chain(behind).collect()
 }
 
 /// One problem for each kind of stop in the topic.
@@ -312,13 +352,20 @@ fn group_problems(groups: &[GroupStatus]) -> Vec<Problem> {
     by_cause.into_iter().map(problem).collect()
 }
 
-fn topic_status(topic: &Topic, link: &TopicLink, progress: &Progress) -> TopicStatus {
+fn topic_status(topic: &Topic, link: &TopicLink, progress: &Progress, now_ms: i64) -> TopicStatus {
     let reports = || progress.of(topic).filter_map(|(_, report)| report);
     let mut writers = BTreeMap::new();
     for writer in reports().flat_map(|it| &it.writers) {
         let last_write_ms = writers.entry(writer.producer_id).or_insert(writer.last_write_ms);
         *last_write_ms = writer.last_write_ms.max(*last_write_ms);
     }
+    let mut writers: Vec<_> = writers
+        .into_iter()
+        .map(|(producer_id, last_write_ms)| Writer { producer_id, last_write_ms })
+        .collect();
+    writers.sort_by_key(|writer| -writer.last_write_ms);
+    let (writers, earlier_writers) =
+        writers.into_iter().partition(|it| now_ms - it.last_write_ms <= RECENT_MS);
     let mut open_transactions: Vec<_> = reports().filter_map(|it| it.open_producer).collect();
     open_transactions.sort_unstable();
     open_transactions.dedup();
@@ -333,11 +380,11 @@ fn topic_status(topic: &Topic, link: &TopicLink, progress: &Progress) -> TopicSt
         stopped: link.stopped.len(),
         failure: reports().find_map(|it| it.failure.clone()),
         fenced: link.fenced,
-        writers: writers
-            .into_iter()
-            .map(|(producer_id, last_write_ms)| Writer { producer_id, last_write_ms })
-            .collect(),
+        writers,
+        earlier_writers,
         open_transactions,
+        open_ms: reports().map(|it| it.open_ms).max().unwrap_or(0),
+        return_lag_seconds: reports().map(|it| it.return_lag_ms.unsigned_abs() / 1000).max().unwrap_or(0),
         identical_ends: link.identical_ends.clone(),
     }
 }
@@ -356,9 +403,31 @@ impl TopicStatus {
         }
     }
 
-    /// The producers that have written to the source directly since this time.
+    /// The producers that have written to the source directly since this time, the most recent one first.
     pub fn writers_since(&self, since_ms: i64) -> impl Iterator<Item = &Writer> {
-        self.writers.iter().filter(move |writer| writer.last_write_ms >= since_ms)
+        self.writers
+            .iter()
+            .chain(&self.earlier_writers)
+            .filter(move |writer| writer.last_write_ms >= since_ms)
+    }
+
+    /// Whether a transaction has been open for so long that a promotion would not begin.
+    pub fn has_lasting_transaction(&self) -> bool {
+        !self.open_transactions.is_empty() && self.open_ms >= LASTING_MS
+    }
+
+    /// Whether a transaction should have timed out.
+    pub fn has_hanging_transaction(&self) -> bool {
+        !self.open_transactions.is_empty() && self.open_ms >= HANGING_MS
+    }
+
+    /// The open transactions in words.
+    pub fn describe_transactions(&self) -> String {
+        format!(
+            "topic '{}' has open transactions of producer id {}",
+            self.topic,
+            listed(&self.open_transactions)
+        )
     }
 
     /// What a promotion or a revert of the topic is waiting for. `None` if none is in progress.
@@ -439,6 +508,10 @@ impl LinkStatus {
             format!("{change} for the producers of {topics}{groups}.")
         } else if !consuming.is_empty() && self.topics.iter().all(follows) {
             format!("{change} for the consumers of {}. Then promote the topics.", listed(consuming))
+        } else if let Some(topic) =
+            self.topics.iter().find(|it| follows(it) && !it.open_transactions.is_empty())
+        {
+            format!("The {}; {END_TRANSACTIONS}.", topic.describe_transactions())
         } else if topics(&follows).is_some() {
             format!(
                 "Run `aquifer link verify {name} --source-config FILE --command-config FILE`, and then `aquifer link promote {name} --keep-source-current`."

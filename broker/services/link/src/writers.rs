@@ -20,6 +20,22 @@ pub struct Writer {
     pub last_write_ms: i64,
 }
 
+impl Writer {
+    /// Names the producer, and the time since its last write.
+    pub fn describe(&self, transactional_id: Option<&String>, now_ms: i64) -> String {
+        let name = match (self.producer_id, transactional_id) {
+            (_, Some(id)) => format!("transactional id '{id}'"),
+            (id @ 0.., None) => format!("producer id {id}"),
+            _ => "a producer without idempotence".to_owned(),
+        };
+        match (now_ms - self.last_write_ms).max(0) / 1000 {
+            seconds @ ..600 => format!("{name} ({seconds} s ago)"),
+            seconds @ ..7200 => format!("{name} ({} min ago)", seconds / 60),
+            seconds => format!("{name} ({} h ago)", seconds / 3600),
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Writers {
     /// The first offsets of forwarded batches that are not copied yet.

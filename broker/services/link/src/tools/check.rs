@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aquifer_image::{LinkSettings, is_internal};
 use aquifer_kafka_client::{
-    AclFilter, AclOperation, Client, ClientError, Resource, ResourceKind, TopicPartition,
+    AclFilter, AclOperation, Client, ClientError, Quota, Resource, ResourceKind, TopicPartition,
 };
 use aquifer_runtime::boxed;
 use futures::{StreamExt as _, stream};
@@ -53,7 +53,7 @@ pub struct CheckReport {
     pub bytes: u64,
     /// How fast the topics grew during the check.
     pub written_bytes_per_second: u64,
-    /// The link's rate, or the lower one that the source's socket buffers allow.
+    /// The link's rate, or the lower one that the source's socket buffers and quotas allow.
     pub copy_bytes_per_second: u64,
     /// How long the copy would take. `None` if the size is unknown, or the copy would never catch up.
     pub copy_seconds: Option<u64>,
@@ -99,7 +99,9 @@ pub async fn check(client: Client, settings: &LinkSettings) -> Result<CheckRepor
     check.configs(&names).await?;
     check.groups().await?;
     check.access(&names).await?;
+    let open = check.open_transactions(&names).await;
     check.sizes(&names).await?;
+    check.lasting_transactions(&open).await;
     check.estimate(round_trip).await;
     Ok(check.report)
 }
@@ -281,7 +283,12 @@ impl Check<'_> {
                 let open = names.iter().filter(|name| !on_topics.iter().any(|acl| acl.covers_name(name)));
                 let warning = "if the source has allow.everyone.if.no.acl.found=true, a promotion also locks consumers out of these topics without ACLs";
                 self.note(|report| &mut report.warnings, warning, open.collect());
-                let warning = "--keep-source-current requires that this user is in the source's super.users, which no client can query";
+                let warning = match client.cluster_rights().await?.contains(&AclOperation::ClusterAction) {
+                    true => {
+                        "--keep-source-current requires that this user is in the source's super.users, which no client can query"
+                    }
+                    false => fence::NO_SUPER_USER,
+                };
                 self.report.warnings.push(warning.to_owned());
                 self.report.acls = if self.settings.copies_access { acls.len() } else { 0 };
             }
@@ -301,6 +308,31 @@ impl Check<'_> {
         Ok(())
     }
 
+    fn places(&self, names: &[&str]) -> Vec<TopicPartition> {
+        let indexes = |name: &str| 0..self.view.topics[name].leaders.len() as i32;
+        names.iter().flat_map(|name| indexes(name).map(|index| TopicPartition::new(*name, index))).collect()
+    }
+
+    /// The partition, the producer id and the first offset of each open transaction.
+    async fn open_transactions(&mut self, names: &[&str]) -> BTreeSet<(TopicPartition, i64, i64)> {
+        let producers = self.view.client.producers(&self.places(names)).await.unwrap_or_else(|error| {
+            self.report.warnings.push(format!("open transactions were not checked: {error}"));
+            Vec::new()
+        });
+        producers
+            .into_iter()
+            .filter_map(|it| Some((it.partition, it.producer_id, it.transaction_start?)))
+            .collect()
+    }
+
+    async fn lasting_transactions(&mut self, earlier: &BTreeSet<(TopicPartition, i64, i64)>) {
+        let names: BTreeSet<_> = earlier.iter().map(|(place, ..)| &*place.topic).collect();
+        let open = self.open_transactions(&Vec::from_iter(names)).await;
+        let lasting = open.intersection(earlier).map(|(place, id, _)| format!("producer id {id} in {place}"));
+        let warning = "these transactions stayed open during the check, and must end before a promotion";
+        self.note(|report| &mut report.warnings, warning, lasting.collect());
+    }
+
     async fn sizes(&mut self, names: &[&str]) -> Result<()> {
         let mut sizes = BTreeMap::<TopicPartition, u64>::new();
         for (place, bytes) in
@@ -309,19 +341,14 @@ impl Check<'_> {
             let largest = sizes.entry(place).or_default();
             *largest = bytes.max(0).unsigned_abs().max(*largest);
         }
-        let places = |name: &str| {
-            Vec::from_iter(
-                (0..self.view.topics[name].leaders.len() as i32)
-                    .map(|index| TopicPartition::new(name, index)),
-            )
-        };
+
         for name in names {
-            let (places, topic) = (places(name), (*name).to_owned());
+            let (places, topic) = (self.places(&[name]), (*name).to_owned());
             let bytes = places.iter().map(|place| sizes.get(place).copied()).sum();
             self.report.topics.push(CheckedTopic { topic, partitions: places.len(), bytes });
         }
         self.report.bytes = self.report.topics.iter().filter_map(|topic| topic.bytes).sum();
-        let places: Vec<_> = names.iter().flat_map(|name| places(name)).collect();
+        let places = self.places(names);
         let starts = self.view.offsets(&places, Bound::Start).await;
         let (before, began) = (self.view.offsets(&places, Bound::HighWatermark).await, Instant::now());
         sleep(SAMPLE_TIME).await;
@@ -365,6 +392,8 @@ impl Check<'_> {
         // Below this round trip, the measurement is mostly the time that the broker takes.
         let limit = buffer.filter(|_| round_trip > Duration::from_millis(10));
         let limit = limit.map(|bytes| ((bytes * connections) as f64 / round_trip.as_secs_f64()) as u64);
+        let quotas = client.quotas().await.unwrap_or_default();
+        let quota = |name| quota_of(&quotas, client.user().as_deref(), client.id(), name);
         let report = &mut self.report;
         report.copy_bytes_per_second = self.settings.bytes_per_second.min(limit.unwrap_or(u64::MAX));
         if report.copy_bytes_per_second < self.settings.bytes_per_second {
@@ -373,8 +402,35 @@ impl Check<'_> {
                 round_trip.as_millis()
             ));
         }
+        let brokers = report.brokers.min(partitions).max(1) as u64;
+        if let Some(rate) = quota("consumer_byte_rate")
+            .filter(|rate| rate.saturating_mul(brokers) < report.copy_bytes_per_second)
+        {
+            report.copy_bytes_per_second = rate * brokers;
+            report.warnings.push(format!(
+                "the source's quota consumer_byte_rate={rate} limits the copy; raise it for this user"
+            ));
+        }
+        report.warnings.extend(quota("producer_byte_rate").map(|rate| {
+            format!(
+                "all forwarded producers and the way back share this user's quota producer_byte_rate={rate}"
+            )
+        }));
         let net = report.copy_bytes_per_second.saturating_sub(report.written_bytes_per_second);
         let is_known = net > 0 && report.topics.iter().all(|topic| topic.bytes.is_some());
         report.copy_seconds = is_known.then(|| report.bytes.div_ceil(net));
     }
+}
+
+/// The value of the most specific quota that applies to a client. If its user name is unknown, only defaults for users apply.
+fn quota_of(quotas: &[Quota], user: Option<&str>, client_id: &str, name: &str) -> Option<u64> {
+    let ranked = quotas.iter().filter_map(|quota| {
+        let rank = |kind: &str, own: Option<&str>| match quota.entity.get(kind) {
+            Some(Some(named)) => (Some(&**named) == own).then_some(0),
+            Some(None) => Some(1),
+            None => Some(2),
+        };
+        Some((rank("user", user)?, rank("client-id", Some(client_id))?, *quota.values.get(name)? as u64))
+    });
+    ranked.min().map(|(.., value)| value)
 }

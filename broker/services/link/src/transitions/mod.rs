@@ -1,39 +1,38 @@
 //! Takes topics through a promotion or a revert. Every step begins from the image, so another broker can continue at any point.
 
+mod begin;
+mod decide;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{Image, LinkChange, LinkState, Topic, TopicLink, TopicStep};
+use aquifer_image::{Image, LinkChange, LinkState, TopicLink, TopicStep};
 use aquifer_kafka_client::{AclOperation, TopicPartition};
 use aquifer_types::{LogIndex, TopicId};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
+use self::decide::{Facts, Wait};
+use crate::operations::{Linked, step};
 use crate::progress::Progress;
 use crate::source::{QUERY_LIMIT, View};
 use crate::worker::{Worker, within};
-use crate::{ErrorKind, Result, fence, other};
+use crate::{ErrorKind, LinkError, Result, fence, other};
 
 /// The pause between attempts while producers are held, and while they are not.
 const SHORT_PAUSE: Duration = Duration::from_millis(10);
 const LONG_PAUSE: Duration = Duration::from_millis(200);
-/// After this time, the producers of a topic that is still draining are forwarded again until the next attempt.
-const DRAIN_LIMIT: Duration = Duration::from_secs(10);
-/// After this time, a revert is cancelled, because producers give up after two minutes by default.
-const REVERT_LIMIT: Duration = Duration::from_secs(60);
 /// How long a cancelled change is reported.
 const CANCELLED_TIME: Duration = Duration::from_secs(30);
 /// A write that the source authorized just before the fence can reach its log later. Producers are not held during this time.
 const FENCE_GRACE: Duration = Duration::from_secs(1);
-pub(crate) const TASK: &str = "promotion";
+const TASK: &str = "promotion";
 const CANCELLED: &str = "cancelled change";
-
-type Linked<'a> = (&'a Topic, &'a TopicLink);
 
 pub(crate) async fn run(worker: Arc<Worker>) {
     let mut images = worker.broker.parts.metadata.changes();
-    let [mut fenced_since, mut draining_since, mut reverting_since] = [(); 3].map(|()| Since::default());
+    let mut attempts = BTreeMap::new();
     loop {
         let image = images.borrow_and_update().clone();
         let is_changing = |(_, link): &Linked<'_>| match link.state {
@@ -43,6 +42,7 @@ pub(crate) async fn run(worker: Arc<Worker>) {
         let topics: Vec<_> = image.linked_topics(&worker.name).filter(is_changing).collect();
         if topics.is_empty() || !worker.broker.supervises(&image) {
             worker.report(TASK, Ok(()));
+            attempts.clear();
             let seen = (image.changed().topics, image.changed().brokers);
             drop(topics);
             drop(image);
@@ -55,22 +55,10 @@ pub(crate) async fn run(worker: Arc<Worker>) {
             }
             continue;
         }
-        let in_state = |wanted: &[LinkState]| {
-            Vec::from_iter(topics.iter().copied().filter(|it| wanted.contains(&it.1.state)))
-        };
-        let held = in_state(&[LinkState::Draining, LinkState::Reverting]);
-        let round = Round { worker: &worker, image: &image };
-        // Each part continues if another one fails.
-        let results = [
-            round.give_up_draining(in_state(&[LinkState::Draining]), &mut draining_since).await,
-            round.give_up_reverting(in_state(&[LinkState::Reverting]), &mut reverting_since).await,
-            within(2 * QUERY_LIMIT, round.complete(&held)).await,
-            within(2 * QUERY_LIMIT, round.fence(&in_state(&[LinkState::Fencing]), &mut fenced_since)).await,
-            within(2 * QUERY_LIMIT, round.unfence(&in_state(&[LinkState::Following]))).await,
-        ];
-        let result: Result<()> = results.into_iter().collect();
+        let result = Round { worker: &worker, image: &image, attempts: &mut attempts }.run(&topics).await;
         let has_changed = worker.broker.image().changed().topics != image.changed().topics;
-        let pause = if result.is_ok() && !held.is_empty() { SHORT_PAUSE } else { LONG_PAUSE };
+        let holds = topics.iter().any(|(_, link)| !link.state.forwards());
+        let pause = if result.is_ok() && holds { SHORT_PAUSE } else { LONG_PAUSE };
         if result.is_err() {
             worker.source.refresh();
         }
@@ -81,39 +69,91 @@ pub(crate) async fn run(worker: Arc<Worker>) {
     }
 }
 
-/// Since when a condition has held for each topic, in its current state.
-#[derive(Default)]
-struct Since(BTreeMap<(TopicId, LogIndex), Instant>);
+/// What this broker has seen of a topic's promotion or revert.
+struct Attempt {
+    began: Instant,
+    is_promotion: bool,
+    /// The entry of the topic's current state, and when it was first seen.
+    since: LogIndex,
+    entered: Instant,
+    /// Since when every broker of the source has had the fence.
+    fenced: Option<Instant>,
+    waits_for: Wait,
+}
 
-impl Since {
-    /// Notes the topics for which the condition holds now, and keeps those for which it has held for longer than `time`.
-    fn keep_older(&mut self, topics: &mut Vec<Linked<'_>>, time: Duration) {
-        let before = std::mem::take(&mut self.0);
-        topics.retain(|(topic, link)| {
-            let key = (topic.id, link.since);
-            self.0
-                .entry(key)
-                .or_insert_with(|| before.get(&key).copied().unwrap_or_else(Instant::now))
-                .elapsed()
-                > time
-        });
+impl Attempt {
+    fn new(link: &TopicLink) -> Self {
+        let (now, is_promotion) = (Instant::now(), link.state.follows());
+        Self {
+            began: now,
+            is_promotion,
+            since: link.since,
+            entered: now,
+            fenced: None,
+            waits_for: Wait::Source,
+        }
     }
 }
 
 struct Round<'a> {
     worker: &'a Arc<Worker>,
     image: &'a Image,
-}
-
-fn step((topic, link): Linked<'_>, to: LinkState) -> TopicStep {
-    TopicStep { keeps_current: link.keeps_current, ..TopicStep::new((topic.id, link.since), to) }
+    attempts: &'a mut BTreeMap<TopicId, Attempt>,
 }
 
 fn names<'a>(topics: &[Linked<'a>]) -> Vec<&'a str> {
     topics.iter().map(|(topic, _)| &*topic.name).collect()
 }
 
+fn facts<'a>((topic, link): Linked<'a>, view: &'a View, progress: &'a Progress) -> Facts<'a> {
+    Facts {
+        link,
+        source: view.topics.get(&*topic.name),
+        partitions: progress.of(topic).map(|(_, report)| report).collect(),
+        is_forwarding: progress.forwarding.contains(&topic.id),
+    }
+}
+
 impl Round<'_> {
+    async fn run(mut self, topics: &[Linked<'_>]) -> Result<()> {
+        let (following, changing): (Vec<Linked<'_>>, Vec<_>) =
+            topics.iter().partition(|it| it.1.state == LinkState::Following);
+        self.observe(&changing);
+        if self.retreat(&changing).await? {
+            return Ok(());
+        }
+        let (fencing, held): (Vec<Linked<'_>>, Vec<_>) =
+            changing.iter().partition(|it| it.1.state == LinkState::Fencing);
+        // Each part continues if another one fails.
+        let results = [
+            within(2 * QUERY_LIMIT, self.complete(&held)).await,
+            within(2 * QUERY_LIMIT, self.fence(fencing)).await,
+            within(2 * QUERY_LIMIT, self.unfence(&following)).await,
+        ];
+        results.into_iter().collect()
+    }
+
+    /// Keeps one attempt for each of these topics.
+    fn observe(&mut self, topics: &[Linked<'_>]) {
+        let mut earlier = std::mem::take(self.attempts);
+        for (topic, link) in topics {
+            let attempt = match earlier.remove(&topic.id).filter(|it| it.is_promotion == link.state.follows())
+            {
+                Some(known) if known.since == link.since => known,
+                Some(Attempt { began, waits_for, .. }) => Attempt { began, waits_for, ..Attempt::new(link) },
+                None => {
+                    self.worker.report(CANCELLED, Ok(()));
+                    Attempt::new(link)
+                }
+            };
+            self.attempts.insert(topic.id, attempt);
+        }
+    }
+
+    fn attempt(&mut self, (topic, _): Linked<'_>) -> &mut Attempt {
+        self.attempts.get_mut(&topic.id).expect("the round has observed the topic")
+    }
+
     async fn advance(&self, steps: Vec<TopicStep>) -> Result<()> {
         let Some(first) = steps.first() else { return Ok(()) };
         let (topics, state) = (steps.len(), first.to);
@@ -133,38 +173,37 @@ impl Round<'_> {
         }
     }
 
-    /// Locks other producers out of the source. Producers are held only when the rest of the promotion will be short.
-    async fn fence(&self, topics: &[Linked<'_>], since: &mut Since) -> Result<()> {
+    /// Locks other producers out of the source, and then holds the moved ones.
+    async fn fence(&mut self, mut topics: Vec<Linked<'_>>) -> Result<()> {
         if topics.is_empty() {
             return Ok(());
         }
-        self.worker.report(CANCELLED, Ok(()));
         let view = self.worker.view()?;
-        let fenced = fence::raise(&view, &names(topics)).await?;
-        let mut ready = topics.to_vec();
-        ready.retain(|(topic, _)| fenced.as_ref().is_none_or(|fenced| fenced.contains(&*topic.name)));
-        if fenced.is_some() && self.cancel_if_locked_out(&view, &ready).await? {
+        let fenced = fence::raise(&view, &names(&topics)).await?;
+        topics.retain(|topic| {
+            let is_fenced = fenced.as_ref().is_none_or(|fenced| fenced.contains(&*topic.0.name));
+            let since = &mut self.attempt(*topic).fenced;
+            *since = is_fenced.then(|| since.unwrap_or_else(Instant::now));
+            is_fenced
+        });
+        if fenced.is_some() && self.cancel_if_locked_out(&view, &topics).await? {
             return Ok(());
         }
-        since.keep_older(&mut ready, FENCE_GRACE);
-        if ready.is_empty() {
+        topics.retain(|topic| self.attempt(*topic).fenced.is_some_and(|at| at.elapsed() > FENCE_GRACE));
+        if topics.is_empty() {
             return Ok(());
         }
         // A partition that the source has gained since the last view may have records.
         let view = View::read(view.client.clone()).await?;
-        ready.retain(|(topic, _)| {
-            view.topics
-                .get(&*topic.name)
-                .is_some_and(|it| it.leaders.len() <= topic.partition_count.unsigned_abs() as usize)
-        });
         let unfinished = fence::awaiting_markers(&view.client).await?;
-        ready.retain(|(topic, _)| !unfinished.contains(&*topic.name));
-        let progress = self.gather(&ready).await?;
-        let is_ready = |it: &crate::progress::PartitionProgress| it.is_current && it.open_producer.is_none();
-        ready.retain(|(topic, link)| {
-            link.stopped.is_empty() && progress.of(topic).all(|(_, it)| it.is_some_and(is_ready))
-        });
-        self.advance(ready.into_iter().map(|topic| step(topic, LinkState::Draining)).collect()).await
+        let (progress, mut steps) = (self.gather(&topics).await?, Vec::new());
+        for topic in topics {
+            match facts(topic, &view, &progress).may_drain(unfinished.contains(&*topic.0.name)) {
+                Ok(()) => steps.push(step(topic, LinkState::Draining)),
+                Err(wait) => self.attempt(topic).waits_for = wait,
+            }
+        }
+        self.advance(steps).await
     }
 
     /// The source can only be kept current by a user to whom the fence does not apply.
@@ -175,79 +214,62 @@ impl Round<'_> {
         {
             return Ok(false);
         }
-        let reason = "the source cannot be kept current, because the link's user is not in its super.users; add the user, or \
-                      promote without --keep-source-current";
-        self.cancel(kept, LinkState::Following, reason.to_owned()).await.map(|()| true)
+        self.report_cancelled(ErrorKind::Cancelled.error(fence::NO_SUPER_USER));
+        self.advance(kept.into_iter().map(|topic| step(topic, LinkState::Following)).collect())
+            .await
+            .map(|()| true)
     }
 
     /// Hands over the topics whose logs end at the same offsets on both clusters.
-    async fn complete(&self, topics: &[Linked<'_>]) -> Result<()> {
+    async fn complete(&mut self, topics: &[Linked<'_>]) -> Result<()> {
         if topics.is_empty() {
             return Ok(());
         }
         let (view, progress) = (self.worker.view()?, self.gather(topics).await?);
-        // No broker appends or forwards batches of these topics any more, so the source's ends are final once they are read.
-        let mut quiet = topics.to_vec();
-        quiet.retain(|(topic, link)| {
-            let is_quiet = |it: &crate::progress::PartitionProgress| {
-                it.state == Some(link.state)
-                    && it.is_durable
-                    && it.open_producer.is_none()
-                    && it.source_end == Some(it.end)
-            };
-            link.stopped.is_empty()
-                && !progress.forwarding.contains(&topic.id)
-                && progress.of(topic).all(|(_, it)| it.is_some_and(is_quiet))
-        });
-        let places = quiet.iter().flat_map(|(topic, _)| {
+        let quiet = topics.iter().filter(|topic| facts(**topic, &view, &progress).final_ends().is_ok());
+        let places = quiet.flat_map(|(topic, _)| {
             (0..topic.partition_count).map(|index| TopicPartition::new(&*topic.name, index))
         });
-        let source_ends = view.settled_ends(&places.collect::<Vec<_>>()).await;
-        let mut steps = Vec::new();
-        for (topic, link) in quiet {
-            let ends: Vec<i64> = progress.of(topic).filter_map(|(_, it)| it.map(|it| it.end)).collect();
-            let is_equal = |(index, end): (i32, &i64)| {
-                source_ends[&TopicPartition::new(&*topic.name, index)] == Ok(*end)
-            };
-            let source = view.topics.get(&*topic.name).filter(|source| !source.replaces(link.source_id));
-            let has_all =
-                source.is_some_and(|source| source.leaders.len() <= ends.len() || link.state.returns());
-            if has_all && (0..).zip(&ends).all(is_equal) {
-                let to = match (link.state, link.keeps_current) {
-                    (LinkState::Draining, false) => LinkState::Promoted,
-                    (LinkState::Draining, true) => LinkState::Returning,
-                    _ => LinkState::Following,
-                };
-                steps.push(TopicStep { ends, ..step((topic, link), to) });
+        let (source_ends, mut steps) = (view.settled_ends(&places.collect::<Vec<_>>()).await, Vec::new());
+        for &topic in topics {
+            let source_end =
+                |index| source_ends.get(&TopicPartition::new(&*topic.0.name, index))?.clone().ok();
+            match facts(topic, &view, &progress).hand_over(source_end) {
+                Ok((to, ends)) => steps.push(TopicStep { ends, ..step(topic, to) }),
+                Err(wait) => self.attempt(topic).waits_for = wait,
             }
         }
         self.advance(steps).await?;
         source_ends.into_iter().try_for_each(|(place, end)| end.map(drop).map_err(|error| error.about(place)))
     }
 
-    async fn give_up_draining(&self, mut topics: Vec<Linked<'_>>, since: &mut Since) -> Result<()> {
-        since.keep_older(&mut topics, DRAIN_LIMIT);
-        self.advance(topics.into_iter().map(|topic| step(topic, LinkState::Fencing)).collect()).await
-    }
-
-    async fn give_up_reverting(&self, mut topics: Vec<Linked<'_>>, since: &mut Since) -> Result<()> {
-        since.keep_older(&mut topics, REVERT_LIMIT);
-        let reason = format!(
-            "the source did not take the last records within {REVERT_LIMIT:?}; revert when the lag is small"
-        );
-        self.cancel(topics, LinkState::Returning, reason).await
-    }
-
-    async fn cancel(&self, topics: Vec<Linked<'_>>, to: LinkState, reason: String) -> Result<()> {
-        if !topics.is_empty() {
-            self.worker.report(CANCELLED, Err(ErrorKind::Cancelled.error(reason)));
-            let worker = self.worker.clone();
-            self.worker.spawn("link cancellation", async move {
-                sleep(CANCELLED_TIME).await;
-                worker.report(CANCELLED, Ok(()));
-            });
+    /// Takes back the changes that cannot succeed or have taken too long. Returns whether there were any.
+    async fn retreat(&self, topics: &[Linked<'_>]) -> Result<bool> {
+        let (mut steps, mut reasons) = (Vec::new(), Vec::new());
+        for &(topic, link) in topics {
+            let Attempt { began, entered, waits_for, .. } = self.attempts[&topic.id];
+            let Some(to) = decide::retreat(link, entered.elapsed(), began.elapsed()) else { continue };
+            steps.push(step((topic, link), to));
+            if to != LinkState::Fencing {
+                let cause = if link.stopped.is_empty() { waits_for } else { Wait::Stopped };
+                let subject = format!("topic '{}', after {} s", topic.name, began.elapsed().as_secs());
+                reasons.push(ErrorKind::Cancelled.error(cause).about(subject));
+            }
         }
-        self.advance(topics.into_iter().map(|topic| step(topic, to)).collect()).await
+        if let Err(reason) = LinkError::join(reasons) {
+            self.report_cancelled(reason);
+        }
+        let has_steps = !steps.is_empty();
+        self.advance(steps).await.map(|()| has_steps)
+    }
+
+    fn report_cancelled(&self, reason: LinkError) {
+        self.worker.report(CANCELLED, Err(reason));
+        let worker = self.worker.clone();
+        self.worker.spawn("link cancellation", async move {
+            sleep(CANCELLED_TIME).await;
+            worker.report(CANCELLED, Ok(()));
+        });
     }
 
     /// Lets producers write to the source again, after a revert or a cancelled promotion.

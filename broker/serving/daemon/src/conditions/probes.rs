@@ -36,7 +36,7 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
         found.extend(missing_objects(node, &broker.streams));
         found.extend(late_compactions(node, broker));
         found.extend(overdue_restore_point(broker, &image));
-        found.extend(stopped_links(node, broker));
+        found.extend(links(node, broker));
         found.extend(directory_problem(node, broker));
     }
     found.extend(degraded_brokers(&image));
@@ -138,13 +138,16 @@ fn overdue_restore_point(broker: &BrokerLayers, image: &Image) -> Option<Finding
     )))
 }
 
-fn stopped_links(node: i32, broker: &BrokerLayers) -> impl Iterator<Item = Finding> {
-    broker.links.metrics().into_iter().filter(|link| link.stopped_partitions > 0).map(move |link| {
-        let message = format!(
-            "link '{0}' has stopped partitions; run `aquifer link status {0}` for the remedy",
-            link.link
-        );
-        Condition::LINK_STOPPED.found_on(node, message)
+fn links(node: i32, broker: &BrokerLayers) -> impl Iterator<Item = Finding> {
+    broker.links.metrics().into_iter().flat_map(move |link| {
+        let message =
+            |what| format!("link '{0}' {what}; run `aquifer link status {0}` for the remedy", link.link);
+        let stopped = (link.stopped_partitions > 0)
+            .then(|| Condition::LINK_STOPPED.found_on(node, message("has stopped partitions")));
+        let behind = link.is_source_behind().then(|| {
+            Condition::LINK_SOURCE_BEHIND.found_on(node, message("does not keep its source current"))
+        });
+        stopped.into_iter().chain(behind)
     })
 }
 

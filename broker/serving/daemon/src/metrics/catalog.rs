@@ -214,6 +214,8 @@ catalog! {
         LINK_COPY_LAG: Gauge "aquifer_link_copy_lag_offsets" [link] "Offsets that the source has, and that are not copied yet.";
         LINK_RETURN_LAG: Gauge "aquifer_link_return_lag_offsets" [link]
             "Offsets of promoted topics that the source lacks, while the link keeps it current.";
+        LINK_RETURN_DELAY: Gauge "aquifer_link_return_lag_seconds" [link]
+            "For how long the source has lacked a committed record, while the link keeps it current.";
         LINK_STOPPED: Gauge "aquifer_link_stopped_partitions" [link]
             "Partitions that the link has stopped working on, for example because their offsets have diverged.";
         LINK_FAILURES: Gauge "aquifer_link_failures" [link]

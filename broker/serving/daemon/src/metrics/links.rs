@@ -9,9 +9,10 @@ use super::encoder::{Encoder, Metric};
 
 type Figure = fn(&LinkMetrics) -> u64;
 
-const FIGURES: [(Metric, Figure); 8] = [
+const FIGURES: [(Metric, Figure); 9] = [
     (catalog::LINK_COPY_LAG, |link| link.copy_lag),
     (catalog::LINK_RETURN_LAG, |link| link.return_lag),
+    (catalog::LINK_RETURN_DELAY, |link| link.return_lag_seconds),
     (catalog::LINK_STOPPED, |link| link.stopped_partitions),
     (catalog::LINK_FAILURES, |link| link.failures),
     (catalog::LINK_GROUPS_ON_BOTH, |link| link.groups_on_both),

@@ -24,7 +24,13 @@ LOCAL = {
 # These follow sooner or later while any broker cannot use the store.
 OF_OUTAGE = {"compaction-late", "erasure-late", "merges-behind", "restore-point-overdue"}
 # These can take minutes to clear after a harmless restart.
-SLOW = OF_OUTAGE | {"broker-degraded", "spool-copies-reduced", "uploads-behind", "wal-copies-reduced"}
+SLOW = OF_OUTAGE | {
+    "broker-degraded",
+    "link-source-behind",
+    "spool-copies-reduced",
+    "uploads-behind",
+    "wal-copies-reduced",
+}
 
 
 def named(report: Optional[Report], names: Set[str]) -> List[Condition]:

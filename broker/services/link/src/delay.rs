@@ -1,0 +1,41 @@
+//! Measures in time how far one offset is behind another one. It ignores the timestamps of records, which producers choose. Pure.
+
+use std::collections::VecDeque;
+
+/// The time between two marks is at least this fraction of the delay, so that a delay of days needs few marks.
+const RESOLUTION: i64 = 8;
+
+/// The offsets that are not reached yet, each with the time at which it was first seen.
+#[derive(Debug, Default)]
+pub(crate) struct Delay(VecDeque<(i64, i64)>);
+
+impl Delay {
+    /// For how many milliseconds an offset beyond `reached` has existed, as far as the earlier calls have seen.
+    pub(crate) fn measure(&mut self, reached: i64, target: i64, now_ms: i64) -> i64 {
+        while self.0.pop_front_if(|(offset, _)| *offset <= reached).is_some() {}
+        let delay_ms = self.0.front().map_or(0, |(_, at_ms)| now_ms - at_ms).max(0);
+        let is_due =
+            |&(offset, at_ms): &(i64, i64)| target > offset && now_ms - at_ms > delay_ms / RESOLUTION;
+        if target > reached && self.0.back().is_none_or(is_due) {
+            self.0.push_back((target, now_ms));
+        }
+        delay_ms
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_follows_a_slow_reader_and_ends_when_it_arrives() {
+        let mut delay = Delay::default();
+        for second in 0..200_000 {
+            let (measured, exact) = (delay.measure(second / 2, second, 1000 * second), 500 * second);
+            assert!((exact * 3 / 4 - 2000..=exact).contains(&measured), "{measured} instead of {exact}");
+            assert!(delay.0.len() < 20);
+        }
+        assert_eq!(delay.measure(200_000, 200_000, 200_000_000), 0);
+        assert_eq!(delay.measure(200_000, 200_001, 900_000_000), 0);
+    }
+}
