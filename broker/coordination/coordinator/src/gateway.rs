@@ -1,7 +1,9 @@
 //! The interface through which the Kafka server passes requests to the source of a link. Neither depends on the other.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use aquifer_partition::Partition;
 use aquifer_types::TopicId;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -48,6 +50,42 @@ pub struct SourceTransaction<'a> {
     pub version: i16,
 }
 
+/// A topic that a client requests.
+#[derive(Clone, Debug, Default)]
+pub struct TopicCreation {
+    /// The name.
+    pub name: String,
+    /// The number of partitions, or `None` for the default.
+    pub partitions: Option<i32>,
+    /// The replication factor, or `None` for the default.
+    pub replication_factor: Option<i16>,
+    /// The topic's own configs.
+    pub configs: Vec<(String, String)>,
+}
+
+/// How a client requests topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CreationMode {
+    /// By naming them in a Metadata request. The source's `auto.create.topics.enable` applies.
+    Automatic,
+    /// As with CreateTopics.
+    Explicit,
+    /// The same, but no topic is created.
+    ValidateOnly,
+}
+
+/// Why a change was not made on the source, or may not have been.
+#[derive(Clone, Debug)]
+pub struct SourceRefusal {
+    /// Kafka's error code for the client.
+    pub code: i16,
+    /// The message for the client.
+    pub message: String,
+}
+
+/// The number of partitions and the replication factor of new topics, by name. They are -1 for [`CreationMode::Automatic`].
+pub type SourceCreations = BTreeMap<String, Result<(i32, i16), SourceRefusal>>;
+
 /// The requests that concern the sources of links.
 pub trait LinkGateway: Send + Sync {
     /// Sends batches to the source. Returns one result for each batch, in order, within about `limit`.
@@ -66,6 +104,25 @@ pub trait LinkGateway: Send + Sync {
 
     /// Copies the positions of a group that has not moved, if the source responds soon.
     fn refresh_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, ()>;
+
+    /// Creates those of the topics that belong to a source there, and returns when their copies are in this broker's image. The caller
+    /// has authorized the client, and creates the topics that have no result itself.
+    fn create_topics<'a>(
+        &'a self,
+        topics: &'a [TopicCreation],
+        mode: CreationMode,
+    ) -> BoxFuture<'a, SourceCreations>;
+
+    /// Deletes the source's records of a following partition before `offset`, where -1 means the source's high watermark. Returns that
+    /// offset, which the copy has reached.
+    ///
+    /// # Errors
+    /// The source has refused or is unreachable, or the copy is stopped or far behind.
+    fn delete_records<'a>(
+        &'a self,
+        partition: &'a Partition,
+        offset: i64,
+    ) -> BoxFuture<'a, Result<i64, SourceRefusal>>;
 
     /// Ends a transaction on the source that began it. Returns the error code, and the next producer id and epoch. `None` if no source
     /// knows the producer.

@@ -28,7 +28,10 @@ mod tests;
 
 pub use codec::{Reader, SchemaError, Writer};
 pub use coordinator::{Coordinator, Parts, partition_for};
-pub use gateway::{Forwarded, ForwardedBatch, LinkGateway, SourceTransaction};
+pub use gateway::{
+    CreationMode, Forwarded, ForwardedBatch, LinkGateway, SourceCreations, SourceRefusal, SourceTransaction,
+    TopicCreation,
+};
 pub use offsets_log::{MarkerWrite, OFFSETS_TOPIC, OffsetsLog};
 pub use refusal::Refusal;
 pub use shard::{

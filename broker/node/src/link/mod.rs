@@ -332,13 +332,8 @@ async fn verify(
     let status = status.map_err(|error| {
         format!("this cluster, which --bootstrap-server or --command-config selects: {error}")
     })?;
-    let topics: Vec<_> = selected(&status, patterns).cloned().collect();
-    if topics.is_empty() {
-        return Err(format!("no topic of link '{name}' is selected").into());
-    }
     let (source, bar) = (source(source_config)?, Progress::records("comparing", Some(0)));
-    let result =
-        tools::verify((source, &status.source), local, &topics, &|done, total| bar.set(done, total)).await;
+    let result = tools::verify(source, local, &status, patterns, &|done, total| bar.set(done, total)).await;
     bar.end();
     let result = result?;
     say(connect.format, &result, &text::verification(&result));

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::delay::Delay;
 use crate::source::View;
-use crate::worker::Worker;
+use crate::worker::{ROUND_INTERVAL, Worker};
 use crate::writers::Writers;
 use crate::{Key, LinkError, Result, copy, give_back, other};
 
@@ -184,6 +184,9 @@ fn assign(worker: &Worker, image: &Image) -> BTreeMap<LaneId, Vec<Arc<Tracked>>>
         if !link.stopped.contains_key(&key.1) {
             match view.as_ref().map_err(Clone::clone).and_then(|view| lane_of(view, &tracked, link)) {
                 Ok(id) => lanes.entry(id).or_default().push(tracked.clone()),
+                Err(_) if view.is_ok() && !is_electing(&view, &tracked) && is_new(worker, link) => {
+                    worker.source.refresh()
+                }
                 Err(reason) => {
                     tracked.state.lock().failure = Some(reason);
                     if link.state != aquifer_image::LinkState::Promoted && is_electing(&view, &tracked) {
@@ -196,6 +199,11 @@ fn assign(worker: &Worker, image: &Image) -> BTreeMap<LaneId, Vec<Arc<Tracked>>>
     }
     *worker.tracked.lock() = all;
     lanes
+}
+
+/// Whether the view may be older than the topic, because a client has just created it.
+fn is_new(worker: &Worker, link: &TopicLink) -> bool {
+    Duration::from_millis(worker.broker.now_ms().abs_diff(link.synced_ms)) < ROUND_INTERVAL
 }
 
 /// Whether the partition exists on the source, so that it will have a leader soon.

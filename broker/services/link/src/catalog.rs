@@ -15,6 +15,7 @@ use kafka_protocol::ResponseError as Code;
 use tokio::time::Instant;
 
 use crate::source::{SourceTopic, View};
+use crate::status::listed;
 use crate::topic_configs::{self, Described, translate};
 use crate::worker::Worker;
 use crate::{ErrorKind, LinkError, Result, other};
@@ -30,13 +31,42 @@ const MISSING_ROUNDS: u32 = 2;
 const MIN_TOMBSTONE_LIFETIME_MS: i64 = 60_000;
 
 const TASK: &str = "topics";
+const NAMES_TASK: &str = "topic names";
 
 /// Whether the link copies a topic of the source that it does not have yet.
 pub(crate) fn is_selected(link: &Link, name: &str, topic: &SourceTopic) -> bool {
-    !topic.is_internal
-        && !is_internal(name)
-        && link.settings.topics.contains(name)
-        && !link.skipped.contains(name)
+    !topic.is_internal && selects(link, name)
+}
+
+/// Whether the link would copy a topic of this name.
+pub(crate) fn selects(link: &Link, name: &str) -> bool {
+    !is_internal(name) && link.settings.topics.contains(name) && !link.skipped.contains(name)
+}
+
+fn selected<'a>(link: &'a Link, view: &'a View) -> impl Iterator<Item = &'a String> {
+    view.topics.iter().filter(|(name, topic)| is_selected(link, name, topic)).map(|(name, _)| name)
+}
+
+/// The number of selected topics that this cluster lacks.
+pub(crate) fn pending(image: &Image, link: &Link, view: &View) -> usize {
+    selected(link, view).filter(|name| image.topic_by_name(name).is_none()).count()
+}
+
+/// The selected topics that cannot be copied, because this cluster has other topics of their names.
+pub(crate) fn clashes(image: &Image, link: &Link, view: &View) -> Vec<String> {
+    let is_other = |local: &Topic| local.link.as_ref().is_none_or(|it| it.link != link.name);
+    selected(link, view).filter(|name| image.topic_by_name(name).is_some_and(is_other)).cloned().collect()
+}
+
+/// Fails if there are [`clashes`].
+pub(crate) fn check_clashes(names: &[String]) -> Result<()> {
+    match names {
+        [] => Ok(()),
+        _ => Err(ErrorKind::NameClash.error(format!(
+            "these topics are not copied, because this cluster has other topics of the same names: {}",
+            listed(names)
+        ))),
+    }
 }
 
 /// How long the copy of a compacted topic may be behind before the source may have removed tombstones that it lacks.
@@ -52,18 +82,27 @@ pub(crate) async fn run(worker: Arc<Worker>) {
         let result = if worker.broker.supervises(&worker.broker.image()) {
             round(&worker, &mut missing).await
         } else {
+            worker.report(NAMES_TASK, Ok(()));
             Ok(())
         };
         worker.report(TASK, result);
+        worker.expire_denials();
         worker.pause_after(began).await;
     }
 }
 
 /// `missing` counts the rounds in which the source has lacked each topic.
 async fn round(worker: &Worker, missing: &mut BTreeMap<TopicId, u32>) -> Result<()> {
-    let view = worker.view()?;
+    let (view, image) = (worker.view()?, worker.broker.image());
+    worker.report(NAMES_TASK, check_clashes(&clashes(&image, worker.link(&image)?, &view)));
     create_offsets_topic(worker).await?;
-    let mut failures = follow(worker, &view).await?;
+    let mut failures = match follow(worker, &view).await {
+        // The request of a client may have created one of the copies first.
+        Err(_) if worker.broker.image().changed().topics != image.changed().topics => {
+            follow(worker, &view).await?
+        }
+        followed => followed?,
+    };
     failures.extend(stop_replaced(worker, &view, missing).await.err());
     failures.extend(grow_source(worker, &view).await.err());
     failures.extend(record_current(worker).await.err());
@@ -97,9 +136,6 @@ pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<LinkError
             Some(Some(local)) if local.state.follows() && !topic.replaces(local.source_id) => {
                 names.push(&**name);
             }
-            Some(None) if is_selected(link, name, topic) => failures.push(ErrorKind::NameClash.error(
-                format!("topic '{name}' is not copied, because this cluster has another topic of that name"),
-            )),
             None if is_selected(link, name, topic) => names.push(&**name),
             Some(_) | None => {}
         }
@@ -185,15 +221,14 @@ async fn stop_replaced(worker: &Worker, view: &View, missing: &mut BTreeMap<Topi
         {
             continue;
         }
-        let stop = match view.topics.get(&*topic.name) {
-            Some(found) if found.replaces(link.source_id) => LinkStop::Recreated,
-            Some(_) => continue,
-            None => {
-                // A topic is also missing from the list if the link's user may not describe it.
-                let found = view.client.metadata(Some(&[&topic.name])).await;
-                if found.err().and_then(|error| error.code()) != Some(Code::UnknownTopicOrPartition) {
-                    continue;
-                }
+        if view.topics.get(&*topic.name).is_some_and(|found| !found.replaces(link.source_id)) {
+            continue;
+        }
+        // The view may be older than the copy. It also lacks the topics that the link's user may not describe.
+        let is_other = |id| ![TopicId::ZERO, TopicId(id)].contains(&link.source_id);
+        let stop = match view.client.metadata(Some(&[&topic.name])).await {
+            Ok(found) if found.topics.iter().filter_map(|it| it.id).any(is_other) => LinkStop::Recreated,
+            Err(error) if error.code() == Some(Code::UnknownTopicOrPartition) => {
                 let rounds = earlier.get(&topic.id).unwrap_or(&0) + 1;
                 missing.insert(topic.id, rounds);
                 if rounds < MISSING_ROUNDS {
@@ -201,6 +236,7 @@ async fn stop_replaced(worker: &Worker, view: &View, missing: &mut BTreeMap<Topi
                 }
                 LinkStop::Deleted
             }
+            _ => continue,
         };
         tracing::error!(
             link = &*worker.name,

@@ -45,7 +45,9 @@ impl ErrorKind {
                  is lost permanently, end the link with `aquifer link delete --force`"
             }
             Self::NameClash => {
-                "delete this cluster's topic, or exclude it with `aquifer link alter --exclude-topics`"
+                "the two topics have different records. To keep both, exclude the name with `aquifer link alter --exclude-topics`. To \
+                 copy the source's topic, stop the clients of this cluster's topic, produce the records that you need from it to the \
+                 source, and only then delete it here"
             }
             Self::RecordLimit => {
                 "raise the topic's max.message.bytes or message.timestamp.before.max.ms on the source"

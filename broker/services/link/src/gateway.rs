@@ -2,12 +2,17 @@
 
 use std::time::Duration;
 
-use aquifer_coordinator::{Forwarded, ForwardedBatch, LinkGateway, SourceTransaction};
+use aquifer_coordinator::{
+    CreationMode, Forwarded, ForwardedBatch, LinkGateway, SourceCreations, SourceRefusal, SourceTransaction,
+    TopicCreation,
+};
+use aquifer_partition::Partition;
 use futures::future::BoxFuture;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{EndTxnRequest, ProducerId, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::changes::{creation, records};
 use crate::links::Links;
 use crate::source::QUERY_LIMIT;
 use crate::worker::{Worker, within};
@@ -38,6 +43,22 @@ impl LinkGateway for Links {
                 worker.refresh_group(group).await;
             }
         })
+    }
+
+    fn create_topics<'a>(
+        &'a self,
+        topics: &'a [TopicCreation],
+        mode: CreationMode,
+    ) -> BoxFuture<'a, SourceCreations> {
+        Box::pin(creation::run(self, topics, mode))
+    }
+
+    fn delete_records<'a>(
+        &'a self,
+        partition: &'a Partition,
+        offset: i64,
+    ) -> BoxFuture<'a, std::result::Result<i64, SourceRefusal>> {
+        Box::pin(records::delete(self, partition, offset))
     }
 
     fn end_transaction<'a>(

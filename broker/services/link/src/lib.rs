@@ -4,6 +4,7 @@
 //!   every broker                                                    the source
 //!     copy        leaders fetch their partitions            <────── Fetch
 //!     forward     the batches of moved producers            ──────> Produce
+//!     changes     new topics and deletions of records       ──────> CreateTopics, DeleteRecords
 //!     groups      coordinators copy positions, both ways    <─────> OffsetFetch, OffsetCommit
 //!     give_back   leaders append the records of promoted topics ──> Produce, WriteTxnMarkers
 //!   the first broker
@@ -18,6 +19,7 @@
 mod access;
 mod assignment;
 mod catalog;
+mod changes;
 mod copy;
 mod delay;
 mod error;

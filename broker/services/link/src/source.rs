@@ -10,7 +10,7 @@ use aquifer_types::TopicId;
 use futures::future::join_all;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, BrokerId, ListOffsetsRequest, MetadataRequest, TopicName,
+    ApiKey, ApiVersionsRequest, BrokerId, ListOffsetsRequest, MetadataRequest, MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::{Notify, watch};
@@ -99,6 +99,10 @@ impl View {
     pub(crate) async fn read(client: Arc<Client>) -> Result<Self> {
         let request = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
         let response = client.any(&request).await?;
+        Self::new(client, response)
+    }
+
+    pub(crate) fn new(client: Arc<Client>, response: MetadataResponse) -> Result<Self> {
         let Metadata { cluster_id, nodes, .. } = Metadata::from_response(&response);
         let addresses: HashMap<i32, Arc<str>> =
             nodes.iter().map(|node| (node.id, (*node.address).into())).collect();

@@ -1,11 +1,11 @@
 //! The status of a link: its topics, groups and problems, and the operator's next step.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aquifer_image::{Image, Link, LinkSettings, LinkState, LinkStop, Topic, TopicLink};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::is_selected;
+use crate::catalog::{check_clashes, clashes, pending};
 use crate::progress::Progress;
 use crate::worker::Worker;
 use crate::writers::Writer;
@@ -39,6 +39,12 @@ pub struct LinkStatus {
     pub topics: Vec<TopicStatus>,
     /// The number of selected topics that the link has not created yet. `None` while the source's topics are unknown.
     pub pending_topics: Option<usize>,
+    /// The selected topics of the source that are not copied, because this cluster has other topics of their names.
+    #[serde(default)]
+    pub clashing_topics: Vec<String>,
+    /// The topics that were promoted or detached, and are never copied again. Aquifer 0.4 does not report them.
+    #[serde(default)]
+    pub skipped_topics: Option<BTreeSet<String>>,
     /// The selected groups of the source, and the groups that have moved, by id.
     pub groups: Vec<GroupStatus>,
     /// What needs the operator's attention.
@@ -226,7 +232,15 @@ impl Worker {
     pub(crate) async fn status(&self) -> Result<LinkStatus> {
         let image = self.broker.image();
         let (link, mut progress) = (self.link(&image)?, self.gather(None, &image).await);
-        let mut problems = task_problems(&progress, needs_source(&image, &self.name));
+        let view = self.view().ok();
+        let pending_topics = view.as_ref().map(|view| pending(&image, link, view));
+        let clashing_topics = view.map(|view| clashes(&image, link, &view)).unwrap_or_default();
+        // The clashes of the last round may be outdated, and a clash also matters when all other topics are promoted.
+        progress.failures.retain(|(_, error), _| error.kind != ErrorKind::NameClash);
+        let mut problems =
+            task_problems(&progress, needs_source(&image, &self.name) || pending_topics > Some(0));
+        problems
+            .extend(check_clashes(&clashing_topics).err().map(|it| Problem::of("topics".to_owned(), &it)));
         let mut failures = BTreeMap::<LinkError, Vec<String>>::new();
         let mut topics = Vec::new();
         for (topic, linked) in image.linked_topics(&self.name) {
@@ -249,18 +263,14 @@ impl Worker {
         if needs_source(&image, &self.name) {
             problems.extend(group_problems(&progress.groups));
         }
-        let pending = |view: std::sync::Arc<crate::source::View>| {
-            view.topics
-                .iter()
-                .filter(|(name, it)| is_selected(link, name, it) && image.topic_by_name(name).is_none())
-                .count()
-        };
         let mut status = LinkStatus {
             name: link.name.to_string(),
             source: link.source.clone(),
             settings: link.settings.clone(),
             topics,
-            pending_topics: self.view().ok().map(pending),
+            pending_topics,
+            clashing_topics,
+            skipped_topics: Some(link.skipped.iter().cloned().collect()),
             groups: progress.groups,
             problems,
             next_step: String::new(),

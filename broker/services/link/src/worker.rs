@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use crate::assignment::Tracked;
+use crate::changes::Changes;
 use crate::groups::GroupTable;
 use crate::links::Broker;
 use crate::producer_ids::ProducerIds;
@@ -40,6 +41,7 @@ pub(crate) struct Worker {
     pub(crate) broker: Arc<Broker>,
     pub(crate) ids: ProducerIds,
     pub(crate) source: Source,
+    pub(crate) changes: Changes,
     /// The link's partitions that this broker leads.
     pub(crate) tracked: Mutex<HashMap<Key, Arc<Tracked>>>,
     pub(crate) groups: GroupTable,
@@ -68,6 +70,7 @@ impl Worker {
             name: link.name.clone(),
             ids: ProducerIds::of(link),
             source: Source::default(),
+            changes: Changes::default(),
             tracked: Mutex::default(),
             groups: GroupTable::default(),
             forwarding: Mutex::default(),

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 
 use aquifer_access::{Operation, Resource};
+use aquifer_coordinator::{CreationMode, TopicCreation};
+use aquifer_image::Configs;
 use aquifer_partition::config::ConfigSources;
-use aquifer_server::creation::{NewTopic, Plan, PlannedTopic, check_request_size};
-use aquifer_server::handler::{Answer, ApiError, Call, Occurrence, Occurrences, invalid};
+use aquifer_server::creation::{NewTopic, Plan, PlannedTopic, check_request_size, create_on_sources};
+use aquifer_server::handler::{Answer, ApiError, Call, NONE, Occurrence, Occurrences, invalid};
 use aquifer_server::view;
 use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError as Code;
@@ -32,6 +34,7 @@ pub(crate) fn handle(call: Call) -> Answer {
         let mut occurrences: Occurrences<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
         let mut plan = Plan::new(&call);
         let (mut results, mut planned) = (Vec::with_capacity(request.topics.len()), Vec::new());
+        let mut creations = Vec::new();
         let size = check_request_size(request.topics.iter().map(|topic| partition_count(&call, topic)));
         for topic in request.topics {
             let name = topic.name.clone();
@@ -43,13 +46,25 @@ pub(crate) fn handle(call: Call) -> Answer {
                 Occurrence::Again => continue,
             };
             results.push(match decided {
-                Ok((result, topic)) => {
+                Ok((result, topic, creation)) => {
+                    creations.push(creation);
                     planned.push((results.len(), topic));
                     result
                 }
                 Err(failure) => refused(name, failure),
             });
         }
+        let mode = if request.validate_only { CreationMode::ValidateOnly } else { CreationMode::Explicit };
+        let mut on_sources = create_on_sources(&call, &creations, mode).await;
+        planned.retain(|(at, _)| {
+            let result = &mut results[*at];
+            match on_sources.remove(result.name.as_str()) {
+                None => return true,
+                Some(Ok(size)) => describe_copy(&call, result, size),
+                Some(Err(refusal)) => *result = refused(std::mem::take(&mut result.name), refusal.into()),
+            }
+            false
+        });
         // With `validate_only`, the response reports the plan and no topic is created.
         planned.retain(|_| !request.validate_only);
         let call = &*call;
@@ -90,7 +105,7 @@ fn decide(
     plan: &mut Plan,
     asked: CreatableTopic,
     validate_only: bool,
-) -> Result<(CreatableTopicResult, PlannedTopic), ApiError> {
+) -> Result<(CreatableTopicResult, PlannedTopic, TopicCreation), ApiError> {
     // No client may create the metadata topic. The plan reports that error.
     if *asked.name != *view::METADATA_TOPIC {
         call.allow_creation(&asked.name)?;
@@ -107,11 +122,35 @@ fn decide(
             true => result
                 .with_num_partitions(topic.partitions)
                 .with_replication_factor(topic.replication_factor)
-                .with_configs(Some(configs(call, &topic))),
+                .with_configs(Some(configs(call, &topic.name, &topic.configs.iter().cloned().collect()))),
             false => result.with_topic_config_error_code(Code::TopicAuthorizationFailed.code()),
         };
     }
-    Ok((result, planned))
+    // The source of a link has its own defaults. An assignment names this cluster's brokers, so only its size applies there.
+    let is_assigned = topic.replicas.is_some();
+    let creation = TopicCreation {
+        name: topic.name,
+        partitions: (is_assigned || asked.num_partitions != -1).then_some(topic.partitions),
+        replication_factor: (is_assigned || asked.replication_factor != -1)
+            .then_some(topic.replication_factor),
+        configs: topic.configs,
+    };
+    Ok((result, planned, creation))
+}
+
+/// Replaces the planned details with those of a topic that the source of a link has accepted.
+fn describe_copy(call: &Call, result: &mut CreatableTopicResult, size: (i32, i16)) {
+    let image = call.image();
+    let copy = image.topic_by_name(&result.name);
+    if let Some(copy) = copy.filter(|_| call.version() >= IDS_FROM) {
+        result.topic_id = copy.id.0;
+    }
+    if call.version() >= DETAILS_FROM && result.topic_config_error_code == NONE {
+        (result.num_partitions, result.replication_factor) = size;
+        if let Some(copy) = copy {
+            result.configs = Some(configs(call, &copy.name, &copy.configs));
+        }
+    }
 }
 
 /// Fills in defaults and reads manual assignments.
@@ -173,13 +212,12 @@ fn assigned(call: &Call, asked: &CreatableTopic, mut topic: NewTopic) -> Result<
     Ok(topic)
 }
 
-fn configs(call: &Call, topic: &NewTopic) -> Vec<CreatableTopicConfigs> {
+fn configs(call: &Call, topic: &str, own: &Configs) -> Vec<CreatableTopicConfigs> {
     let image = call.image();
-    let own = topic.configs.iter().cloned().collect();
     let config = call.config();
-    let sources = ConfigSources::new(&image, config.node, &config.options, Some(&own));
+    let sources = ConfigSources::new(&image, config.node, &config.options, Some(own));
     sources
-        .listed(&topic.name)
+        .listed(topic)
         .map(|definition| {
             let effective = sources.describe(definition);
             CreatableTopicConfigs::default()

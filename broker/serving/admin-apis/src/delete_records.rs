@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aquifer_access::{Operation, Resource};
-use aquifer_partition::Partition;
+use aquifer_partition::{DeleteError, Partition};
 use aquifer_server::handler::{Answer, ApiError, Call, NONE};
 use aquifer_server::view;
 use kafka_protocol::ResponseError as Code;
@@ -26,7 +26,7 @@ pub(crate) fn handle(call: Call) -> Answer {
         }
         let mut results = Vec::with_capacity(requested.len());
         for some in requested.chunks(DELETIONS_IN_FLIGHT) {
-            let deletions = some.iter().map(|(partition, offset)| delete(partition.clone(), *offset));
+            let deletions = some.iter().map(|(partition, offset)| delete(&call, partition.clone(), *offset));
             results.extend(futures::future::join_all(deletions).await);
         }
         let mut results = results.into_iter();
@@ -62,6 +62,17 @@ fn find(call: &Call, topic: &str, index: i32) -> Result<Arc<Partition>, ApiError
     Ok(call.services().partitions.get_by_name(topic, index)?)
 }
 
-async fn delete(partition: Result<Arc<Partition>, ApiError>, offset: i64) -> Result<i64, ApiError> {
-    Ok(partition?.delete_records(offset).await?)
+async fn delete(
+    call: &Call,
+    partition: Result<Arc<Partition>, ApiError>,
+    offset: i64,
+) -> Result<i64, ApiError> {
+    let partition = partition?;
+    match (partition.delete_records(offset).await, &call.services().links) {
+        (Err(DeleteError::Linked), Some(links)) => {
+            let start = links.delete_records(&partition, offset).await?;
+            Ok(partition.raise_log_start(start).await?)
+        }
+        (deleted, _) => Ok(deleted?),
+    }
 }

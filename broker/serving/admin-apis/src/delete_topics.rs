@@ -1,7 +1,7 @@
 //! DeleteTopics, by name or by id.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_image::{Command, DeleteTopic, Image, Level, SoftDeleteTopic, is_internal};
+use aquifer_image::{Command, DeleteTopic, Image, Level, Link, SoftDeleteTopic, is_internal};
 use aquifer_server::handler::{
     Answer, ApiError, Call, NONE, Occurrence, Occurrences, invalid, unknown_partition, unknown_topic_id,
 };
@@ -96,8 +96,25 @@ fn key(asked: &DeleteTopicState) -> (Option<TopicName>, Uuid) {
     (asked.name.clone(), asked.topic_id)
 }
 
+/// Rejects the deletion of an intact copy that its link would create again. A deletion is never passed to the source, because
+/// operators delete a copy in order to repeat it.
+fn check_not_copied(image: &Image, id: TopicId) -> Result<(), ApiError> {
+    let copied_by = image.topic(id).and_then(|topic| {
+        let linked = topic.link.as_ref().filter(|it| it.state.follows() && it.stopped.is_empty())?;
+        image.link(&linked.link).filter(|link| link.settings.topics.contains(&topic.name))
+    });
+    let Some(Link { name, .. }) = copied_by else { return Ok(()) };
+    let message = format!(
+        "The topic follows the source of link '{name}', which would copy it again. Delete it on the source, and then here when \
+         `aquifer link status {name}` reports that deletion. To delete only the copy, first exclude the topic with \
+         `aquifer link alter {name} --exclude-topics`."
+    );
+    Err(ApiError::new(Code::PolicyViolation, message))
+}
+
 async fn delete(call: &Call, id: TopicId) -> Result<(), ApiError> {
     let image = call.image();
+    check_not_copied(&image, id)?;
     let partitions = image.topic(id).map_or(0, |topic| topic.partition_count);
     call.allow_change(usize::try_from(partitions).unwrap_or(0), QUOTA_FROM)?;
     let now_ms = call.services().clock.wall_ms();

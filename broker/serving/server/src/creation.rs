@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aquifer_client::ProposeError;
 use aquifer_controller::place;
-use aquifer_coordinator::OFFSETS_TOPIC;
+use aquifer_coordinator::{CreationMode, OFFSETS_TOPIC, SourceCreations, TopicCreation};
 use aquifer_image::{Broker, Command, CreateTopic, Image, MovePartition, MovePartitions, check_topic_name};
 use aquifer_partition::config::{ConfigSources, check_topic_configs};
 use aquifer_share_state::{SHARE_STATE_TOPIC, state_topic_configs};
@@ -152,8 +152,41 @@ impl PlannedTopic {
     }
 }
 
+/// Creates those of the topics that belong to the source of a link there. The topics without a result must be created here.
+pub fn create_on_sources<'a>(
+    call: &'a Call,
+    topics: &'a [TopicCreation],
+    mode: CreationMode,
+) -> BoxFuture<'a, SourceCreations> {
+    match &call.services().links {
+        Some(links) if call.image().links().next().is_some() => links.create_topics(topics, mode),
+        _ => Box::pin(async { SourceCreations::new() }),
+    }
+}
+
+/// Creates the topics that a Metadata request names, here or on the source of a link. Returns one result for each name.
+pub(crate) async fn create_named(call: &Call, names: &[&str]) -> Vec<Result<(), ApiError>> {
+    let topics = names.iter().filter(|name| **name != METADATA_TOPIC);
+    let topics: Vec<_> =
+        topics.map(|name| TopicCreation { name: (*name).to_owned(), ..TopicCreation::default() }).collect();
+    let mut on_sources = create_on_sources(call, &topics, CreationMode::Automatic).await;
+    let mut results = Vec::with_capacity(names.len());
+    for name in names {
+        results.push(match on_sources.remove(*name) {
+            None => create_on_demand(call, name).await,
+            // Kafka creates the topic in the background, so the request that creates the copy finds that the topic exists.
+            Some(Err(refusal)) if refusal.code != Code::TopicAlreadyExists.code() => Err(refusal.into()),
+            Some(_) => {
+                call.audit(NONE, || (format!("topic:{name}"), "created automatically".to_owned()));
+                Ok(())
+            }
+        });
+    }
+    results
+}
+
 /// Creates a topic with the defaults because a request names it. It is no error if another request has just created it.
-pub(crate) async fn create_on_demand(call: &Call, name: &str) -> Result<(), ApiError> {
+async fn create_on_demand(call: &Call, name: &str) -> Result<(), ApiError> {
     let topic = NewTopic::with_defaults(name, &call.context.config);
     let created = async {
         let partitions = usize::try_from(topic.partitions).unwrap_or(0);
@@ -207,16 +240,26 @@ impl Call {
                 return denied;
             }
             let mut plan = Plan::new(self);
-            let mut creations = Vec::with_capacity(topics.len());
+            let (mut plans, mut requests) = (Vec::with_capacity(topics.len()), Vec::new());
             for RequestedTopic { name, partitions, replication_factor, configs } in topics {
+                let request = TopicCreation {
+                    name: name.clone(),
+                    partitions: Some(partitions),
+                    replication_factor,
+                    configs: configs.clone(),
+                };
                 let defaults = NewTopic::with_defaults(&name, &self.context.config);
                 let replication_factor = replication_factor.unwrap_or(defaults.replication_factor);
                 let planned = plan.add(NewTopic { partitions, replication_factor, configs, ..defaults });
                 let count = usize::try_from(partitions).unwrap_or(0);
                 let planned = planned.and_then(|planned| self.allow_change(count, 0).map(|()| planned));
-                creations.push(self.create_planned(name, planned));
+                requests.extend(planned.is_ok().then_some(request));
+                plans.push((name, planned));
             }
-            join_bounded(creations).await.into_iter().flatten().collect()
+            let on_sources = create_on_sources(self, &requests, CreationMode::Explicit).await;
+            let creations =
+                plans.into_iter().map(|(name, planned)| self.create_planned(name, planned, &on_sources));
+            join_bounded(creations.collect()).await.into_iter().flatten().collect()
         })
     }
 
@@ -224,10 +267,12 @@ impl Call {
         &self,
         name: String,
         planned: Result<PlannedTopic, ApiError>,
+        on_sources: &SourceCreations,
     ) -> Option<(String, ApiError)> {
-        let failure = match planned {
-            Ok(planned) => planned.create(self).await.err(),
-            Err(failure) => Some(failure),
+        let failure = match (planned, on_sources.get(&name)) {
+            (Ok(_), Some(created)) => created.clone().err().map(ApiError::from),
+            (Ok(planned), None) => planned.create(self).await.err(),
+            (Err(failure), _) => Some(failure),
         };
         let code = failure.as_ref().map_or(NONE, |failure| failure.code);
         if code == Code::TopicAlreadyExists.code() {

@@ -2,6 +2,7 @@
 
 use aquifer_client::ProposeError;
 use aquifer_controller::PlaceError;
+use aquifer_coordinator::SourceRefusal;
 use aquifer_guard::{GuardError, HeaderError};
 use aquifer_image::Rejection;
 use aquifer_partition::config::InvalidConfig;
@@ -35,6 +36,12 @@ impl ApiError {
     /// The message as a response field.
     pub fn text(self) -> Option<StrBytes> {
         Some(StrBytes::from_string(self.message))
+    }
+}
+
+impl From<SourceRefusal> for ApiError {
+    fn from(SourceRefusal { code, message }: SourceRefusal) -> Self {
+        Self { code, message }
     }
 }
 

@@ -6,11 +6,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aquifer_access::{AclAuthorizer, Authorizer, Operation, Requester, Resource, RulesConfig};
-use aquifer_coordinator::{Forwarded, ForwardedBatch, LinkGateway, SourceTransaction};
+use aquifer_coordinator::{
+    CreationMode, Forwarded, ForwardedBatch, LinkGateway, SourceCreations, SourceRefusal, SourceTransaction,
+    TopicCreation,
+};
 use aquifer_heartbeat::Port;
 use aquifer_kafka_client::{ByteStream, ClientConfig, Dialer};
 use aquifer_lifecycle::{Broker, BrokerDeps};
 use aquifer_link::{LinkConfig, LinkParts, Links, SourceConfigs};
+use aquifer_partition::Partition;
 use aquifer_server::ServerConfig;
 use futures::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
@@ -196,6 +200,22 @@ impl LinkGateway for LinkedBroker {
             Some(Planted::StalePositions) => Box::pin(async {}),
             _ => self.links.refresh_group(group),
         }
+    }
+
+    fn create_topics<'a>(
+        &'a self,
+        topics: &'a [TopicCreation],
+        mode: CreationMode,
+    ) -> BoxFuture<'a, SourceCreations> {
+        self.links.create_topics(topics, mode)
+    }
+
+    fn delete_records<'a>(
+        &'a self,
+        partition: &'a Partition,
+        offset: i64,
+    ) -> BoxFuture<'a, Result<i64, SourceRefusal>> {
+        self.links.delete_records(partition, offset)
     }
 
     fn end_transaction<'a>(

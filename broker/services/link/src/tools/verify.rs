@@ -4,12 +4,12 @@
 //! - After a promotion, and in old message formats, the committed records must be equal at each offset.
 //! - In a compacted topic, a record that only one cluster has must be a tombstone, or be replaced by a later record with its key.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use aquifer_image::LinkState;
+use aquifer_image::{LinkState, Selection, is_internal};
 use aquifer_kafka_client::{At, Client, ConsumedRecord, Consumer, ResourceKind, TopicPartition, accepted};
 use aquifer_record::legacy::is_message_set;
 use aquifer_record::{BatchHeader, Batches};
@@ -21,8 +21,8 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest};
 use serde::Serialize;
 
-use crate::source::{View, topic_name};
-use crate::status::TopicStatus;
+use crate::source::{SourceTopic, View, topic_name};
+use crate::status::{LinkStatus, TopicStatus};
 use crate::{Result, other, topic_configs};
 
 const CONCURRENT_PARTITIONS: usize = 8;
@@ -56,26 +56,35 @@ pub struct Difference {
     pub reason: String,
 }
 
-/// Compares these topics. `progress` receives the number of compared offsets, and their total.
+/// Compares the link's topics that match `patterns`. `progress` receives the number of compared offsets, and their total.
 ///
 /// # Errors
-/// A cluster does not respond, or `source` is not the cluster with the id `source_id`.
+/// A cluster does not respond, `source` is not the link's source, or no topic matches.
 #[boxed]
 pub async fn verify(
-    (source, source_id): (Client, &str),
+    source: Client,
     local: Client,
-    topics: &[TopicStatus],
+    status: &LinkStatus,
+    patterns: &[String],
     progress: &(dyn Fn(u64, u64) + Sync),
 ) -> Result<Verification> {
     let clients = [Arc::new(source), Arc::new(local)];
     let View { cluster, topics: theirs, .. } =
         View::read(clients[0].clone()).await.map_err(|error| error.about("the source"))?;
-    if cluster != source_id {
+    if cluster != status.source {
         return Err(other(format!(
-            "--source-config leads to cluster {cluster}, but the link's source is cluster {source_id}"
+            "--source-config leads to cluster {cluster}, but the link's source is cluster {}",
+            status.source
         )));
     }
-    let mut result = Verification::default();
+    let wanted = Selection { include: patterns.to_vec(), exclude: Vec::new() };
+    let topics = &Vec::from_iter(status.topics.iter().filter(|it| wanted.contains(&it.topic)).cloned());
+    let mut differences = uncopied(status, &theirs);
+    differences.retain(|it| wanted.contains(&it.topic));
+    if topics.is_empty() && differences.is_empty() {
+        return Err(other(format!("no topic of link '{}' is selected", status.name)));
+    }
+    let mut result = Verification { partitions: differences.len(), differences, ..Verification::default() };
     for TopicStatus { topic, partitions, stopped, .. } in topics {
         let has_more =
             theirs.get(topic).is_some_and(|it| it.leaders.len() > partitions.unsigned_abs() as usize);
@@ -98,6 +107,26 @@ pub async fn verify(
         result.differences.extend(reason.map(|reason| Difference { topic, partition, reason }));
     }
     Ok(result)
+}
+
+/// One difference for each selected topic of the source that has no copy.
+fn uncopied(status: &LinkStatus, theirs: &BTreeMap<String, SourceTopic>) -> Vec<Difference> {
+    let Some(skipped) = &status.skipped_topics else { return Vec::new() };
+    let known: BTreeSet<_> = status.topics.iter().map(|it| &it.topic).chain(skipped).collect();
+    let missing = theirs.iter().filter(|(name, topic)| {
+        !topic.is_internal
+            && !is_internal(name)
+            && status.settings.topics.contains(name)
+            && !known.contains(name)
+    });
+    let difference = |(name, _): (&String, _)| {
+        let reason = match status.clashing_topics.contains(name) {
+            true => "this cluster's topic is not a copy of the source's; see `aquifer link status`",
+            false => "the link selects the topic, but has not copied it; see `aquifer link status`",
+        };
+        Difference { topic: name.clone(), partition: 0, reason: reason.to_owned() }
+    };
+    missing.map(difference).collect()
 }
 
 /// Determines the offsets that both clusters have.

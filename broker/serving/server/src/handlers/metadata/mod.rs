@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use crate::budget::Claim;
 use crate::call::{Answer, Call};
-use crate::errors::NONE;
+use crate::errors::{ApiError, NONE};
 use crate::{creation, view};
 
 /// From this version on, a topic may be asked for by its id.
@@ -131,8 +131,11 @@ async fn answer(call: &Arc<Call>, request: MetadataRequest) -> MetadataResponse 
         let mut seen = BTreeSet::new();
         for asked in request.topics.unwrap_or_default() {
             if seen.insert((asked.topic_id, asked.name.as_ref().map(|name| name.0.clone()))) {
-                topics.push(one(call, asked, request.allow_auto_topic_creation, with_operations).await);
+                topics.push(one(call, asked, with_operations));
             }
+        }
+        if request.allow_auto_topic_creation && call.context.config.auto_create_topics {
+            create_missing(call, &mut topics, with_operations).await;
         }
     }
     let image = call.context.image();
@@ -154,12 +157,7 @@ async fn answer(call: &Arc<Call>, request: MetadataRequest) -> MetadataResponse 
         .with_cluster_authorized_operations(operations)
 }
 
-async fn one(
-    call: &Arc<Call>,
-    asked: MetadataRequestTopic,
-    may_create: bool,
-    with_operations: bool,
-) -> MetadataResponseTopic {
+fn one(call: &Arc<Call>, asked: MetadataRequestTopic, with_operations: bool) -> MetadataResponseTopic {
     let image = call.context.image();
     if call.version < IDS_FROM && (asked.name.is_none() || !asked.topic_id.is_nil()) {
         let name = Some(asked.name.unwrap_or_default());
@@ -180,30 +178,43 @@ async fn one(
     if check_topic_name(&name).is_err() {
         return refused(Some(name), asked.topic_id, Code::InvalidTopicException.code());
     }
-    if !(may_create && call.context.config.auto_create_topics) {
-        return refused(Some(name), asked.topic_id, Code::UnknownTopicOrPartition.code());
-    }
-    if let Err(failure) = call.allow_creation(&name) {
-        return refused(Some(name), Uuid::nil(), failure.code);
-    }
-    match creation::create_on_demand(call, &name).await {
-        Ok(()) => {
-            let image = call.context.image();
-            match image.topic_by_name(&name) {
-                Some(topic) => describe(call, &image, topic, with_operations),
-                None => refused(Some(name), asked.topic_id, Code::LeaderNotAvailable.code()),
-            }
-        }
-        Err(failure) => {
-            // Returns an error that clients retry. The creation may have failed only because another request created the topic first.
-            if failure.code != Code::ThrottlingQuotaExceeded.code() {
-                info!(topic = %name.0, reason = %failure.message, "could not create a topic automatically");
-            }
-            let retriable = failure.code == Code::InvalidTopicException.code();
-            let code = if retriable { Code::InvalidTopicException } else { Code::LeaderNotAvailable };
-            refused(Some(name), asked.topic_id, code.code())
+    refused(Some(name), asked.topic_id, Code::UnknownTopicOrPartition.code())
+}
+
+/// Creates the unknown topics of a response, and replaces their entries.
+async fn create_missing(call: &Call, topics: &mut [MetadataResponseTopic], with_operations: bool) {
+    let mut missing = Vec::new();
+    for topic in topics.iter_mut().filter(|it| it.error_code == Code::UnknownTopicOrPartition.code()) {
+        let Some(name) = topic.name.clone() else { continue };
+        match call.allow_creation(&name) {
+            Ok(()) => missing.push((name, topic)),
+            Err(failure) => topic.error_code = failure.code,
         }
     }
+    if missing.is_empty() {
+        return;
+    }
+    let names: Vec<_> = missing.iter().map(|(name, _)| name.as_str()).collect();
+    let results = creation::create_named(call, &names).await;
+    let image = call.context.image();
+    for ((name, entry), created) in missing.into_iter().zip(results) {
+        match created.map(|()| image.topic_by_name(&name)) {
+            Ok(Some(topic)) => *entry = describe(call, &image, topic, with_operations),
+            Ok(None) => entry.error_code = Code::LeaderNotAvailable.code(),
+            Err(failure) => entry.error_code = creation_error(&name, &failure).code(),
+        }
+    }
+}
+
+/// An error that clients retry, unless the name is invalid.
+fn creation_error(topic: &str, failure: &ApiError) -> Code {
+    let code = Code::try_from_code(failure.code);
+    // The source of a link reports an unknown topic if it has not created the topic.
+    if !matches!(code, Some(Code::ThrottlingQuotaExceeded | Code::UnknownTopicOrPartition)) {
+        info!(%topic, reason = %failure.message, "could not create a topic automatically");
+    }
+    code.filter(|code| matches!(code, Code::InvalidTopicException | Code::UnknownTopicOrPartition))
+        .unwrap_or(Code::LeaderNotAvailable)
 }
 
 fn refused(name: Option<TopicName>, id: Uuid, code: i16) -> MetadataResponseTopic {
