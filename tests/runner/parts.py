@@ -154,6 +154,14 @@ EXTENDED = [
         minutes=3,
     ),
     Part(
+        "links-waves",
+        "a migration of Kafka Streams and Kafka Connect in two waves, with TLS and HDFS",
+        tests=matching("compat", "migrate_in_two_waves"),
+        installs=f"{NEXTEST} hdfs kafka streams applications",
+        covers=f"{COMPAT}/links.rs tests/compat/links broker/services/link",
+        minutes=6,
+    ),
+    Part(
         "compliance",
         "Samba's Active Directory with Kerberos",
         tests=matching("compat", "^compliance::extended::"),

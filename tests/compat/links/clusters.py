@@ -214,6 +214,8 @@ class Cluster:
 
 
 class Kafka(Cluster):
+    heap = "1g"
+
     def __init__(self, version: str, size: int = 1, more: dict[str, object] | None = None) -> None:
         super().__init__("kafka", size)
         self.jars, self.zookeeper = KAFKA_JARS[version], f"127.0.0.1:{free_port()}"
@@ -238,7 +240,7 @@ class Kafka(Cluster):
                     str(config),
                 ]
                 subprocess.run(java(self.jars, *words), check=True, capture_output=True)
-            self.commands.append(java(self.jars, "kafka.Kafka", str(config), heap="1g"))
+            self.commands.append(java(self.jars, "kafka.Kafka", str(config), heap=self.heap))
             self.start(index)
 
     def options(self, index: int) -> dict[str, object]:

@@ -36,6 +36,8 @@ public final class WordCount {
             String[] parts = setting.split("=", 2);
             settings.put(parts[0], parts[1]);
         }
-        new KafkaStreams(builder.build(), settings).start();
+        KafkaStreams streams = new KafkaStreams(builder.build(), settings);
+        Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
+        streams.start();
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aquifer_compat::Script;
-use aquifer_services::Artifact;
+use aquifer_services::{Artifact, Hdfs};
 
 const LIMIT: Duration = Duration::from_secs(900);
 
@@ -34,6 +34,14 @@ async fn applications_move_there_and_back_while_brokers_are_killed() {
 #[ignore = "needs Apache Kafka and librdkafka"]
 async fn a_source_that_has_changed_its_past_stops_only_that_partition() {
     run("truncation.py", &[], &[Artifact::Kafka]).await;
+}
+
+#[tokio::test]
+#[ignore = "needs HDFS, Apache Kafka, Kafka Streams, Kafka Connect and librdkafka"]
+async fn streams_and_connect_migrate_in_two_waves() {
+    let hdfs = Hdfs::start(3).await.expect("HDFS starts");
+    let url = format!("hdfs://{}/aquifer/waves", hdfs.address());
+    run("waves.py", &[&url], &[Artifact::Kafka, Artifact::Streams, Artifact::Applications]).await;
 }
 
 mod extended {
