@@ -154,6 +154,14 @@ EXTENDED = [
         minutes=3,
     ),
     Part(
+        "links-routine",
+        "the routine events of a long migration",
+        tests=matching("compat", "^links::routine::"),
+        installs=f"{NEXTEST} kafka streams",
+        covers=f"{COMPAT}/links.rs tests/compat/links broker/services/link",
+        minutes=4,
+    ),
+    Part(
         "links-waves",
         "a migration of Kafka Streams and Kafka Connect in two waves, with TLS and HDFS",
         tests=matching("compat", "migrate_in_two_waves"),

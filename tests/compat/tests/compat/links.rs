@@ -44,6 +44,40 @@ async fn streams_and_connect_migrate_in_two_waves() {
     run("waves.py", &[&url], &[Artifact::Kafka, Artifact::Streams, Artifact::Applications]).await;
 }
 
+mod routine {
+    use super::{Artifact, run};
+
+    #[tokio::test]
+    #[ignore = "needs Apache Kafka and librdkafka"]
+    async fn forwarded_records_arrive_once_and_in_order() {
+        run("forwarding.py", &[], &[Artifact::Kafka]).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs Apache Kafka, Kafka Streams and librdkafka"]
+    async fn a_new_topic_does_not_split() {
+        run("topics.py", &[], &[Artifact::Kafka, Artifact::Streams]).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs Apache Kafka, Kafka Streams and librdkafka"]
+    async fn moved_clients_see_one_cluster_while_the_copy_lags() {
+        run("lag.py", &[], &[Artifact::Kafka, Artifact::Streams]).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs Apache Kafka and librdkafka"]
+    async fn the_source_governs_nothing_after_the_handover() {
+        run("handover.py", &[], &[Artifact::Kafka]).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs Apache Kafka and librdkafka"]
+    async fn a_promotion_checks_first_and_leaves_no_fence() {
+        run("promotion.py", &[], &[Artifact::Kafka]).await;
+    }
+}
+
 mod extended {
     use super::{Artifact, run};
 
