@@ -6,7 +6,19 @@ from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from applications import SCRIPTS, STREAMS_JARS
-from clusters import ROOT, Aquifer, Cluster, Kafka, check, compile_java, java, run_cases, spawn, until
+from clusters import (
+    ROOT,
+    Aquifer,
+    Cluster,
+    Kafka,
+    aquifer,
+    check,
+    compile_java,
+    java,
+    run_cases,
+    spawn,
+    until,
+)
 from logs import produce, producer, records
 
 AUTOMATIC: dict[str, object] = {"auto.create.topics.enable": "true"}
@@ -86,11 +98,15 @@ def streams_group() -> None:
 
 
 def deletion_of_records() -> None:
-    copied("trimmed")
+    copied("a-repartition")
     for offset, expected in (4, 4), (-1, 10):
-        check(not (error := delete_records("trimmed", offset)), error)
-        check(start(source, "trimmed") == start(local, "trimmed") == expected, "the starts differ")
-    check("OUT_OF_RANGE" in delete_records("trimmed", 11), "an offset beyond the end was accepted")
+        check(not (error := delete_records("a-repartition", offset)), error)
+        check(
+            start(source, "a-repartition") == start(local, "a-repartition") == expected, "the starts differ"
+        )
+    check("OUT_OF_RANGE" in delete_records("a-repartition", 11), "an offset beyond the end was accepted")
+    copied("kept")
+    check("POLICY" in delete_records("kept", -1) and start(source, "kept") == 0, "the original was purged")
 
 
 def deletion_of_topics() -> None:
@@ -103,16 +119,18 @@ def deletion_of_topics() -> None:
 
 
 def missing_permissions() -> None:
-    copied("denied-old")
+    copied("denied-repartition")
     source.run("acl", "create", "--principal=User:*", "--operation=all", "--cluster")
     deny = ["acl", "create", "--deny", "--principal=User:link"]
     source.run(*deny, "--operation=create", "--cluster")
     source.run(*deny, "--operation=create,delete,describe-configs", "--topic=denied-new")
-    source.run(*deny, "--operation=delete", "--topic=denied-old")
-    until(lambda: "POLICY" in delete_records("denied-old", 0), "the ACLs")
+    source.run(*deny, "--operation=delete", "--topic=denied-repartition")
+    until(lambda: "POLICY" in delete_records("denied-repartition", 0), "the ACLs")
     check("the link's user lacks the Create permission" in (error := create("denied-new")), error)
     status = local.link("status", expect=3)
     check("the Create permission" in status and "the Delete permission" in status, status)
+    report = aquifer("link", "check", "--source-config", ROOT / "links/old.properties", expect=None)
+    check("lacks Delete on them: denied-repartition" in report, report)
     source.run("topic", "create", "denied-new")
     check(create("denied-new") and "denied-new" not in names(local), "the topic has split")
     check("has not copied it" in local.verify("--topics", "denied-new", expect=3), "no reason")

@@ -117,7 +117,7 @@ pub trait LinkGateway: Send + Sync {
     /// offset, which the copy has reached.
     ///
     /// # Errors
-    /// The source has refused or is unreachable, or the copy is stopped or far behind.
+    /// The topic is no repartition topic, the source has refused or is unreachable, or the copy is stopped or far behind.
     fn delete_records<'a>(
         &'a self,
         partition: &'a Partition,

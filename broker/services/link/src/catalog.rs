@@ -43,6 +43,13 @@ pub(crate) fn selects(link: &Link, name: &str) -> bool {
     !is_internal(name) && link.settings.topics.contains(name) && !link.skipped.contains(name)
 }
 
+/// Whether Kafka Streams deletes the records of a topic as soon as it has processed them.
+pub(crate) fn is_repartition(name: &str) -> bool {
+    ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"]
+        .iter()
+        .any(|it| name.ends_with(it))
+}
+
 fn selected<'a>(link: &'a Link, view: &'a View) -> impl Iterator<Item = &'a String> {
     view.topics.iter().filter(|(name, topic)| is_selected(link, name, topic)).map(|(name, _)| name)
 }

@@ -1,16 +1,18 @@
-//! Deletes records on the source. The repartition topics of Kafka Streams have no other retention.
+//! Deletes the records of repartition topics on the source, because they have no other retention. Other topics are refused, so that a
+//! purge of a copy, for example in a rehearsal, never destroys the original.
 
 use std::time::Duration;
 
 use aquifer_coordinator::SourceRefusal;
 use aquifer_kafka_client::TopicPartition;
-use aquifer_partition::Partition;
+use aquifer_partition::{DeleteError, Partition};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use tokio::time::sleep;
 
 use super::{Change, Outcome};
+use crate::catalog::is_repartition;
 use crate::links::Links;
 use crate::source::{Bound, QUERY_LIMIT, topic_name};
 use crate::worker::{Worker, within};
@@ -26,6 +28,9 @@ pub(crate) async fn delete(links: &Links, partition: &Partition, offset: i64) ->
     let Some((link, worker)) = link.and_then(|link| Some((link, links.worker(&link.link).ok()?))) else {
         return refuse(Code::NotLeaderOrFollower, "The topic no longer follows the source of a link.");
     };
+    if !is_repartition(&id.topic) {
+        return refuse(Code::PolicyViolation, &DeleteError::Linked.to_string());
+    }
     let is_replaced = worker
         .view()
         .is_ok_and(|view| view.topics.get(&*id.topic).is_some_and(|it| it.replaces(link.source_id)));

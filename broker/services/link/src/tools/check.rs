@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::access::has_group_configs;
 use crate::assignment::COPY_LANES;
+use crate::catalog::is_repartition;
 use crate::source::{Bound, View, newest_version};
 use crate::status::listed;
 use crate::topic_configs::{self, Described, translate};
@@ -145,7 +146,7 @@ impl Check<'_> {
     }
 
     async fn permissions(&mut self, names: &[&str]) -> Result<()> {
-        use AclOperation::{Alter, Describe, DescribeConfigs, Read, Write};
+        use AclOperation::{Alter, Create, Delete, Describe, DescribeConfigs, Read, Write};
         let on_cluster = self.view.client.cluster_rights().await?;
         let purposes = [
             (Describe, "Describe on the cluster, to list all groups, ACLs and sizes"),
@@ -166,6 +167,21 @@ impl Check<'_> {
                 denied.iter().filter(|(_, denied)| *denied == operation).map(|(topic, _)| topic).collect();
             self.note(|report| &mut report.missing_permissions, purpose, topics);
         }
+        let denied = fence::denied(&self.view.client, names, &[Create, Delete]).await?;
+        let lacking = |wanted| denied.iter().filter(move |(_, it)| *it == wanted).map(|(topic, _)| topic);
+        let warning =
+            "moved clients cannot create selected topics, because this user lacks Create on topics such as";
+        self.note(
+            |report| &mut report.warnings,
+            warning,
+            lacking(Create).filter(|_| !on_cluster.contains(&Create)).collect(),
+        );
+        let warning = "moved Kafka Streams applications cannot purge these topics, because this user lacks Delete on them";
+        self.note(
+            |report| &mut report.warnings,
+            warning,
+            lacking(Delete).filter(|it| is_repartition(it)).collect(),
+        );
         Ok(())
     }
 

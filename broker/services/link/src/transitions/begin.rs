@@ -6,6 +6,7 @@ use std::time::Duration;
 use aquifer_image::{LinkChange, LinkState, TopicStep};
 use aquifer_kafka_client::{AclFilter, AclOperation, AclPermission, AclResource, TransactionFilter};
 
+use crate::catalog::check_clashes;
 use crate::operations::{Linked, NOT_KEPT, Reply, refuse, reply, shortened, step};
 use crate::source::{QUERY_LIMIT, View};
 use crate::status::{END_TRANSACTIONS, GroupState, LASTING_MS, LinkStatus, TopicStatus, listed};
@@ -69,6 +70,7 @@ impl Worker {
             TopicStep { keeps_current, fences, ..step(*it, LinkState::Fencing) }
         });
         self.change(LinkChange::Advance(steps.collect())).await?;
+        warnings.extend(check_clashes(&status.clashing_topics).err().map(String::from));
         if fences.is_none() {
             warnings.push(
                 "the source has no authorizer, so it still accepts writes to these topics; such records are reported, but not copied"
