@@ -61,6 +61,7 @@ pub(super) fn status(status: &LinkStatus) -> String {
         status.groups.iter().for_each(|group| table.row([group.group.clone(), group.describe()]));
         parts.push(table.to_string());
     }
+    parts.extend(status.notices.iter().map(|notice| format!("Notice: {notice}\n")));
     parts.extend(status.problems.iter().map(problem));
     parts.push(format!("Next step: {}", status.next_step));
     parts.join("\n")

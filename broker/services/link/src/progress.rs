@@ -40,6 +40,8 @@ struct BrokerProgress {
     /// The topics with forwarded batches that the source has not answered.
     forwarding: Vec<TopicId>,
     groups: Vec<GroupStatus>,
+    #[serde(default)]
+    notices: Vec<String>,
     failures: Vec<(String, String)>,
     /// The kind of each task's failure. Aquifer 0.4 sends no kinds.
     #[serde(default)]
@@ -89,6 +91,7 @@ pub(crate) struct Progress {
     partitions: HashMap<Key, PartitionProgress>,
     pub(crate) forwarding: BTreeSet<TopicId>,
     pub(crate) groups: Vec<GroupStatus>,
+    pub(crate) notices: BTreeSet<String>,
     /// The brokers that report each failure, by task and reason.
     pub(crate) failures: BTreeMap<(String, LinkError), Vec<NodeId>>,
     /// The brokers that have not responded.
@@ -140,6 +143,7 @@ impl Worker {
             all.partitions.extend(report.partitions.into_iter().filter(|(key, _)| leads(key)));
             all.forwarding.extend(report.forwarding);
             all.groups.extend(report.groups);
+            all.notices.extend(report.notices);
             for (task, reason) in report.failures {
                 let kind = report.failure_kinds.get(&task).copied().unwrap_or_default();
                 all.failures.entry((task, kind.error(reason))).or_default().push(node);
@@ -171,6 +175,7 @@ impl Worker {
             partitions: tracked.iter().map(|tracked| (tracked.key, tracked.progress(now_ms))).collect(),
             forwarding,
             groups: if topics.is_none() { self.groups.status() } else { Vec::new() },
+            notices: self.notices.lock().clone(),
             failures,
             failure_kinds,
         }

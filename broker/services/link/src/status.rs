@@ -49,6 +49,9 @@ pub struct LinkStatus {
     pub groups: Vec<GroupStatus>,
     /// What needs the operator's attention.
     pub problems: Vec<Problem>,
+    /// The source's changes of ACLs, quotas and group configs that are not applied, because topics have moved here.
+    #[serde(default)]
+    pub notices: Vec<String>,
     /// What the operator should do next.
     pub next_step: String,
     /// The broker's time.
@@ -273,6 +276,7 @@ impl Worker {
             skipped_topics: Some(link.skipped.iter().cloned().collect()),
             groups: progress.groups,
             problems,
+            notices: Vec::from_iter(progress.notices),
             next_step: String::new(),
             now_ms: self.broker.now_ms(),
         };

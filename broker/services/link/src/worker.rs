@@ -58,6 +58,8 @@ pub(crate) struct Worker {
     pub(crate) returned_bytes: AtomicU64,
     /// The error of each task whose last round has failed.
     pub(crate) failures: Mutex<BTreeMap<&'static str, LinkError>>,
+    /// The changes of the source that the link does not apply.
+    pub(crate) notices: Mutex<Vec<String>>,
     /// Stops that are not in the image yet, each with the partition's leader epoch.
     stops: Mutex<Vec<(Stop, i32)>>,
     has_stops: Notify,
@@ -81,6 +83,7 @@ impl Worker {
             forwarded_bytes: AtomicU64::new(0),
             returned_bytes: AtomicU64::new(0),
             failures: Mutex::default(),
+            notices: Mutex::default(),
             stops: Mutex::default(),
             has_stops: Notify::new(),
             stopping: broker.tasks.stopping().child_token(),
@@ -92,6 +95,7 @@ impl Worker {
         worker.spawn("link stops", worker.clone().record_stops());
         worker.spawn("link groups", groups::run(worker.clone()));
         worker.spawn("link topics", catalog::run(worker.clone()));
+        worker.spawn("link copied fences", access::remove_fences(worker.clone()));
         worker.spawn("link access", access::run(worker.clone()));
         worker.spawn("link transitions", transitions::run(worker.clone()));
         worker

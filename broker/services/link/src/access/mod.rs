@@ -1,0 +1,285 @@
+//! Follows the source's ACLs, quotas and group configs, except for those of the topics and applications that have moved.
+
+mod plan;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use aquifer_group_configs::GroupKey;
+use aquifer_image::{
+    AccessChanges, Acl, ConfigResource, Configs, Image, LINK_PRODUCER_IDS, Link, LinkChange, LinkState,
+    Named, QuotaEntity, TopicLink, is_internal,
+};
+use aquifer_kafka_client::{
+    self as client, AclFilter, AclOperation, AclPermission, AclResource, Client, ResourceKind,
+};
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::ApiKey;
+use tokio::time::{Instant, sleep};
+use tracing::warn;
+
+use self::plan::{MAX_SPLIT_ACLS, Ownership, prefix};
+use crate::catalog::is_selected;
+use crate::source::{View, newest_version};
+use crate::status::listed;
+use crate::worker::{ROUND_INTERVAL, Worker};
+use crate::{Result, fence, other, topic_configs};
+
+const CHANGES_PER_COMMAND: usize = 500;
+/// Kafka 4.0 added this version of Produce, and the configs of groups.
+const GROUP_CONFIGS_PRODUCE_VERSION: i16 = 12;
+
+pub(crate) async fn run(worker: Arc<Worker>) {
+    worker.connected().await;
+    loop {
+        let (began, image, mut notices) = (Instant::now(), worker.broker.image(), Vec::new());
+        let (link, view) = (worker.link(&image), worker.view());
+        let (mut acls, mut quotas, mut groups) = (Ok(()), Ok(()), Ok(()));
+        if let (Ok(link), Ok(view), true) = (link, view, worker.broker.supervises(&image)) {
+            if link.settings.copies_access {
+                acls = follow_acls(&worker, &view, &mut notices).await;
+                quotas = follow_quotas(&worker, &view, &mut notices).await;
+            }
+            groups = follow_group_configs(&worker, link, &view, &mut notices).await;
+        }
+        drop(image);
+        worker.report("ACLs", acls);
+        worker.report("quotas", quotas);
+        worker.report("group configs", groups);
+        let earlier = std::mem::replace(&mut *worker.notices.lock(), notices.clone());
+        for notice in notices.iter().filter(|notice| !earlier.contains(notice)) {
+            warn!(link = &*worker.name, notice, "the link does not apply a change of the source");
+        }
+        worker.pause_after(began).await;
+    }
+}
+
+/// Whether this cluster had another link before this one. Only a link moves the counter of producer ids that far.
+pub(crate) fn had_earlier_link(link: &Link) -> bool {
+    link.earlier_producers >= LINK_PRODUCER_IDS
+}
+
+fn ownership<'a>(image: &'a Image, link: &'a Link, view: &'a View) -> Ownership<'a> {
+    let writable = image.topics().filter(|it| it.is_writable() && !is_internal(&it.name));
+    let own = writable.map(|it| &*it.name).chain(link.skipped.iter().map(String::as_str));
+    let coming = view
+        .topics
+        .iter()
+        .filter(|(name, it)| is_selected(link, name, it) && image.topic_by_name(name).is_none());
+    let following = image.linked_topics(&link.name).filter(|(_, it)| it.state.follows());
+    Ownership::new(
+        own.collect(),
+        following.map(|(topic, _)| &*topic.name).chain(coming.map(|(name, _)| &**name)).collect(),
+        !link.skipped.is_empty() || had_earlier_link(link),
+        image.security().acls.iter().collect(),
+    )
+}
+
+fn notice(what: &str, names: impl ExactSizeIterator<Item = String>) -> Option<String> {
+    (names.len() > 0).then(|| format!("topics have moved here, so {what}: {}", listed(names)))
+}
+
+fn topic_link<'a>(image: &'a Image, acl: &Acl) -> Option<&'a TopicLink> {
+    image.topic_by_name(&acl.resource_name)?.link.as_deref()
+}
+
+/// Whether an ACL is a fence that must not apply here. A fence that this link has not raised applies until the promotion begins,
+/// because forwarded batches would otherwise bypass it.
+fn is_void_fence(image: &Image, acl: &Acl) -> bool {
+    acl.permission == AclPermission::Deny.code()
+        && prefix(acl).is_none()
+        && *acl == stored(&fence::acl(&acl.resource_name))
+        && topic_link(image, acl).is_none_or(|it| it.fenced || it.state != LinkState::Following)
+}
+
+/// Removes copied fences without waiting for the source, because the link may be deleted right after a promotion.
+pub(crate) async fn remove_fences(worker: Arc<Worker>) {
+    let mut images = worker.broker.parts.metadata.changes();
+    loop {
+        let image = images.borrow_and_update().clone();
+        let copied = image.link(&worker.name).filter(|_| worker.broker.supervises(&image));
+        let copied = copied.into_iter().flat_map(|link| &link.acls);
+        let fences: Vec<_> = copied.filter(|acl| is_void_fence(&image, acl)).cloned().collect();
+        let version =
+            |image: &Image| (image.changed().topics, image.changed().brokers, image.changed().security);
+        let seen = version(&image);
+        drop(image);
+        if !fences.is_empty() {
+            let topics = listed(fences.iter().map(|acl| &acl.resource_name));
+            warn!(
+                link = &*worker.name,
+                topics, "removing the copied ACLs that deny all writes to moved topics"
+            );
+        }
+        if apply(&worker, &fences, |it| &mut it.removed).await.is_err() {
+            sleep(ROUND_INTERVAL).await;
+        } else if images.wait_for(|image| version(image) != seen).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn apply<T: Clone>(
+    worker: &Worker,
+    all: &[T],
+    field: fn(&mut AccessChanges) -> &mut Vec<T>,
+) -> Result<()> {
+    for chunk in all.chunks(CHANGES_PER_COMMAND) {
+        let mut changes = AccessChanges::default();
+        field(&mut changes).extend_from_slice(chunk);
+        worker.change(LinkChange::Access(changes)).await?;
+    }
+    Ok(())
+}
+
+async fn follow_acls(worker: &Worker, view: &View, notices: &mut Vec<String>) -> Result<()> {
+    let before = worker.broker.image();
+    let found = match view.client.acls(&AclFilter::default()).await {
+        Err(error) if error.code() == Some(Code::SecurityDisabled) => return Ok(()),
+        found => found?,
+    };
+    let image = worker.broker.image();
+    let link = worker.link(&image)?;
+    // A fence may have been raised or lifted during the query.
+    let is_void = |acl: &Acl| is_void_fence(&before, acl) || is_void_fence(&image, acl);
+    let (fences, theirs): (BTreeSet<_>, _) = found.iter().map(stored).partition(is_void);
+    let mut plan = ownership(&image, link, view).plan(&theirs, &link.acls.iter().cloned().collect());
+    // A split pattern can have the form of a fence too.
+    plan.added.retain(|acl| !is_void(acl));
+    // An operator may have created such an ACL to make the topic read-only.
+    plan.withheld.extend(fences.into_iter().filter(|acl| {
+        topic_link(&image, acl).is_some_and(|it| !it.fenced && it.state.is_writable())
+            && !image.security().acls.contains(acl)
+    }));
+    let withheld = "these ACLs of the source apply at most to the topics that follow it; create them here if they are needed";
+    notices.extend(notice(withheld, plan.withheld.iter().map(describe)));
+    let kept = "these ACLs remain although the source lacks them; delete them here to revoke them";
+    notices.extend(notice(kept, plan.kept.iter().map(describe)));
+    apply(worker, &plan.added, |it| &mut it.added).await?;
+    apply(worker, &plan.removed, |it| &mut it.removed).await?;
+    if plan.unsplit.is_empty() {
+        return Ok(());
+    }
+    Err(other(format!(
+        "limiting these changes to the following topics would take more than {MAX_SPLIT_ACLS} ACLs; make them here too: {}",
+        listed(plan.unsplit.iter().map(describe))
+    )))
+}
+
+fn describe(acl: &Acl) -> String {
+    let words = [
+        AclPermission::from_code(acl.permission).map(|it| it.to_string()),
+        Some(acl.principal.clone()),
+        AclOperation::from_code(acl.operation).map(|it| format!("{it} on")),
+        AclResource::from_code(acl.resource_type).map(|it| it.to_string()),
+        Some(prefix(acl).map_or_else(|| acl.resource_name.clone(), |prefix| format!("{prefix}*"))),
+    ];
+    Vec::from_iter(words.into_iter().flatten()).join(" ")
+}
+
+fn describe_entity(QuotaEntity { user, client_id, ip }: &QuotaEntity) -> String {
+    let parts = [("user", user), ("client id", client_id), ("address", ip)].map(|(kind, name)| {
+        match name.as_ref()? {
+            Named::Default => Some(format!("the default {kind}")),
+            Named::Name(name) => Some(format!("{kind} {name}")),
+        }
+    });
+    Vec::from_iter(parts.into_iter().flatten()).join(" with ")
+}
+
+fn stored(acl: &client::Acl) -> Acl {
+    Acl {
+        resource_type: acl.resource.code(),
+        resource_name: acl.name.clone(),
+        pattern_type: acl.pattern.code(),
+        principal: acl.principal.clone(),
+        host: acl.host.clone(),
+        operation: acl.operation.code(),
+        permission: acl.permission.code(),
+    }
+}
+
+async fn follow_quotas(worker: &Worker, view: &View, notices: &mut Vec<String>) -> Result<()> {
+    let theirs = view.client.quotas().await?.into_iter().map(|quota| {
+        let part =
+            |kind: &str| quota.entity.get(kind).map(|name| name.clone().map_or(Named::Default, Named::Name));
+        let values = quota.values.iter().map(|(name, value)| (name.clone(), value.to_string()));
+        (QuotaEntity { user: part("user"), client_id: part("client-id"), ip: part("ip") }, values.collect())
+    });
+    let image = worker.broker.image();
+    let link = worker.link(&image)?;
+    let ownership = ownership(&image, link, view);
+    let (changed, withheld): (Vec<_>, Vec<_>) =
+        differences(link.quotas.iter(), theirs.collect()).into_iter().partition(|(entity, values)| {
+            ownership.follows_quota(entity) || is_equal(image.security().quotas.get(entity), values)
+        });
+    let withheld = withheld.iter().map(|(entity, _)| describe_entity(entity));
+    notices.extend(notice("the source's changes of these quotas are not applied", withheld));
+    apply(worker, &changed, |it| &mut it.quotas).await
+}
+
+fn is_equal(present: Option<&Configs>, values: &Configs) -> bool {
+    present.map_or(values.is_empty(), |present| present == values)
+}
+
+pub(crate) async fn has_group_configs(client: &Client) -> Result<bool> {
+    Ok(newest_version(client, ApiKey::Produce).await? >= Some(GROUP_CONFIGS_PRODUCE_VERSION))
+}
+
+async fn follow_group_configs(
+    worker: &Worker,
+    link: &Link,
+    view: &View,
+    notices: &mut Vec<String>,
+) -> Result<()> {
+    let client = &view.client;
+    if !has_group_configs(client).await? {
+        return Ok(());
+    }
+    let listed = client.groups().await?;
+    let names = listed
+        .iter()
+        .map(|group| &*group.id)
+        .filter(|id| !id.is_empty() && link.settings.groups.contains(id));
+    // A group's configs can outlive the group.
+    let names: BTreeSet<&str> = names.chain(link.group_configs.keys().map(String::as_str)).collect();
+    let mut theirs = BTreeMap::new();
+    for (group, configs) in
+        topic_configs::describe(client, ResourceKind::Group, &Vec::from_iter(names)).await?
+    {
+        let own =
+            configs?.into_iter().filter(|(_, (_, is_own))| *is_own).map(|(name, (value, _))| (name, value));
+        let is_valid = |(name, value): &(String, String)| {
+            GroupKey::find(name).is_some_and(|key| key.spec.kind.check(value).is_ok())
+        };
+        theirs.insert(group, own.filter(is_valid).collect());
+    }
+    let image = worker.broker.image();
+    let link = worker.link(&image)?;
+    let has_moved = ownership(&image, link, view).has_moved;
+    let (changed, withheld): (Vec<_>, Vec<_>) =
+        differences(link.group_configs.iter(), theirs).into_iter().partition(|(group, values)| {
+            let present = image.configs(&ConfigResource::Group(group.clone()));
+            // A new link does not know yet which groups an earlier one has moved.
+            let is_own = link.moved_groups.contains(group)
+                || (present.is_some() && !link.group_configs.contains_key(group));
+            !(has_moved && is_own) || is_equal(present, values)
+        });
+    let withheld = withheld.into_iter().map(|(group, _)| group);
+    notices.extend(notice("the source's changes of the configs of these groups are not applied", withheld));
+    apply(worker, &changed, |it| &mut it.group_configs).await
+}
+
+/// The entries whose values differ from the `copied` ones. An entry that the source lacks has no values.
+fn differences<'a, K: Ord + Clone + 'a>(
+    copied: impl Iterator<Item = (&'a K, &'a Configs)>,
+    mut theirs: BTreeMap<K, Configs>,
+) -> Vec<(K, Configs)> {
+    let mut changed = Vec::new();
+    for (key, old) in copied {
+        let new = theirs.remove(key).unwrap_or_default();
+        changed.extend((new != *old).then(|| (key.clone(), new)));
+    }
+    changed.extend(theirs.into_iter().filter(|(_, values)| !values.is_empty()));
+    changed
+}
