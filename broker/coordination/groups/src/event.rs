@@ -35,6 +35,8 @@ pub(crate) enum Request {
         resolution: Resolution,
     },
     Commit(CommitRequest),
+    /// A commit that needs no membership, with the offsets that it may replace.
+    Import(CommitRequest, BTreeMap<TopicPartition, i64>),
     /// The end of a transaction that may have committed offsets here.
     EndTransaction {
         marker: EndMarker,

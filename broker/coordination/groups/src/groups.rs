@@ -1,6 +1,6 @@
 //! [`Groups`] validates requests, and passes them to the coordinator of the group's partition.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use aquifer_coordinator::{Coordinator, MarkerWrite, OffsetsLog, Parts};
 use aquifer_image::{
@@ -18,7 +18,7 @@ use crate::{
     CommitRequest, CommitResponse, DeleteOffsetsRequest, DeleteOffsetsResponse, DescribeResponse,
     DetailedError, FetchOffsetsRequest, FetchOffsetsResponse, GroupConfig, GroupError, HeartbeatRequest,
     JoinRefused, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse, ListedGroup, OFFSETS_TOPIC,
-    Progress, RebalanceHistory, SyncRequest, SyncResponse,
+    Progress, RebalanceHistory, SyncRequest, SyncResponse, TopicPartition,
     event::{Query, Request, Response, View},
     shard::GroupShard,
     share::ShareAction,
@@ -115,6 +115,20 @@ impl Groups {
     pub async fn commit_offsets(&self, request: CommitRequest) -> CommitResponse {
         let group_id = request.group_id.clone();
         match self.ask_soon(&group_id, Request::Commit(request)).await {
+            Ok(Response::Commit(response)) => response,
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// Commits offsets from another cluster, even if the group has members. A partition is left out if a client has committed to it
+    /// meanwhile, so that its offset, or its lack of one, differs from `expected`.
+    pub async fn import_offsets(
+        &self,
+        request: CommitRequest,
+        expected: BTreeMap<TopicPartition, i64>,
+    ) -> CommitResponse {
+        let group_id = request.group_id.clone();
+        match self.ask_soon(&group_id, Request::Import(request, expected)).await {
             Ok(Response::Commit(response)) => response,
             other => Err(unexpected(other)),
         }

@@ -1,5 +1,7 @@
 //! Committing, fetching and deleting offsets.
 
+use std::collections::BTreeMap;
+
 use aquifer_coordinator::{LogRecord, Now, ReplyId};
 use aquifer_record::EndMarker;
 
@@ -29,6 +31,38 @@ impl GroupShard {
         if let Err(error) = self.accept_commit(&request, now, effects) {
             return Some(Response::Commit(Err(error)));
         }
+        self.write_offsets(request, reply, now, effects)
+    }
+
+    /// See [`Groups::import_offsets`](crate::Groups::import_offsets).
+    pub(super) fn import(
+        &self,
+        mut request: CommitRequest,
+        expected: &BTreeMap<TopicPartition, i64>,
+        reply: ReplyId,
+        now: Now,
+        effects: &mut Vec<Effect>,
+    ) -> Option<Response> {
+        if let Some(group) = self.groups.get(&request.group_id) {
+            if group.share().is_some() {
+                return Some(Response::Commit(Err(GroupError::GroupIdNotFound)));
+            }
+            request.offsets.retain(|(partition, _)| {
+                let present =
+                    group.offsets.get(partition).map(|it| &it.offset).filter(|offset| **offset >= 0);
+                present == expected.get(partition) && !group.offsets.is_open(partition)
+            });
+        }
+        self.write_offsets(request, reply, now, effects)
+    }
+
+    fn write_offsets(
+        &self,
+        request: CommitRequest,
+        reply: ReplyId,
+        now: Now,
+        effects: &mut Vec<Effect>,
+    ) -> Option<Response> {
         let expire_timestamp_ms =
             request.retention_ms.map(|retention_ms| now.wall_ms.saturating_add(retention_ms));
         let known = self.groups.get(&request.group_id).map(|group| &group.offsets);

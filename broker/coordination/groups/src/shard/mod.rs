@@ -155,6 +155,7 @@ impl Shard for GroupShard {
                 return self.regex_resolved(&group_id, resolution, reply, now);
             }
             Request::Commit(request) => self.commit(request, reply, now, &mut effects),
+            Request::Import(request, expected) => self.import(request, &expected, reply, now, &mut effects),
             Request::EndTransaction { marker, transaction_version } => {
                 let before = self.overtaken(&marker, now);
                 let EndMarker { producer_id, commit, .. } = marker;

@@ -36,7 +36,8 @@ impl GroupShard {
         now: Now,
     ) -> Vec<Effect> {
         self.step(group_id, to, now, |group, step| {
-            let group = group.share_mut(matches!(action, ShareAction::Alter(_)), step)?;
+            let group =
+                group.share_mut(matches!(action, ShareAction::Alter(_) | ShareAction::Import(_)), step)?;
             group.act(action, uuid, step).map(Response::ShareWork)
         })
     }

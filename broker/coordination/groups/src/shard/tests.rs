@@ -107,6 +107,18 @@ fn members_commit_in_their_generation_and_strangers_not_at_all() {
 }
 
 #[test]
+fn an_import_needs_no_membership_and_replaces_only_the_expected_offset() {
+    let mut scene = scene();
+    scene.stable(&["a"]);
+    for (offset, expected, result) in [(5, None, 5), (6, None, 5), (7, Some(4), 5), (8, Some(5), 8)] {
+        let request = commit("t", 0, offset);
+        let expected = expected.map(|offset| (request.offsets[0].0.clone(), offset));
+        scene.call(Request::Import(request, expected.into_iter().collect()));
+        assert_eq!(fetch(&mut scene, None)[0].offset, result);
+    }
+}
+
+#[test]
 fn members_may_commit_while_others_join_but_not_before_the_assignment() {
     let mut scene = scene();
     let member = scene.stable(&["a"]).remove(0);

@@ -138,6 +138,16 @@ impl Groups {
         self.change_share_state(group_id, ShareAction::Alter(offsets)).await.map(drop)
     }
 
+    /// Gives the partitions that have no state the start offsets of another cluster, even if the group has members.
+    pub async fn import_share_offsets(
+        &self,
+        group_id: &str,
+        offsets: BTreeMap<PartitionId, i64>,
+    ) -> Result<(), DetailedError> {
+        self.check_share_request(group_id)?;
+        self.change_share_state(group_id, ShareAction::Import(offsets)).await.map(drop)
+    }
+
     /// DeleteShareGroupOffsets: deletes an empty group's state for these topics. Returns the topics that had state.
     pub async fn delete_share_offsets(
         &self,

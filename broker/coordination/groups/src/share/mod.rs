@@ -138,6 +138,13 @@ impl ShareGroup {
                 self.check_idle(step)?;
                 self.partitions.begin_alter(&offsets, step)?
             }
+            ShareAction::Import(mut offsets) => {
+                self.check_not_busy(step)?;
+                for partition in self.partitions.initialized() {
+                    offsets.remove(&partition);
+                }
+                self.partitions.begin_alter(&offsets, step)?
+            }
             ShareAction::Delete(topic_ids) => {
                 self.check_idle(step)?;
                 self.partitions.begin_delete(topic_ids.as_ref(), step)
@@ -206,6 +213,10 @@ impl ShareGroup {
         if !self.core.members().is_empty() {
             return Err(GroupError::NonEmptyGroup.into());
         }
+        self.check_not_busy(step)
+    }
+
+    fn check_not_busy(&self, step: &Step<'_>) -> Result<(), DetailedError> {
         if self.is_busy(step) {
             let message = "Another change of the group's share state is in progress.";
             return Err(GroupError::CoordinatorLoadInProgress.with(message));

@@ -106,6 +106,8 @@ pub struct ShareGroupProgress {
 pub(crate) enum ShareAction {
     /// Sets start offsets, and creates the group if it does not exist.
     Alter(BTreeMap<PartitionId, i64>),
+    /// Sets the start offsets of the partitions that have no state, even if the group has members.
+    Import(BTreeMap<PartitionId, i64>),
     /// Deletes the state of some topics, or of all topics.
     Delete(Option<BTreeSet<TopicId>>),
     /// Reports the end of work, with the topics for which it has completed.
