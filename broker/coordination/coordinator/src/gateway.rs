@@ -102,6 +102,16 @@ pub trait LinkGateway: Send + Sync {
     /// Why the group must wait, for example because it has members on the source.
     fn admit_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, Result<(), String>>;
 
+    /// Gives a moved group the source's positions in partitions that were linked after its admission. A share group names no partitions.
+    ///
+    /// # Errors
+    /// Why the group must not begin to consume the partitions yet.
+    fn complete_group<'a>(
+        &'a self,
+        group: &'a str,
+        partitions: Option<&'a [(&'a str, i32)]>,
+    ) -> BoxFuture<'a, Result<(), String>>;
+
     /// Copies the positions of a group that has not moved, if the source responds soon.
     fn refresh_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, ()>;
 

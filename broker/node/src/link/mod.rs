@@ -295,6 +295,7 @@ async fn end(
     let count = |filter: fn(LinkState) -> bool| {
         selected(&status, patterns).filter(|topic| filter(topic.state)).count()
     };
+    let stragglers = status.stragglers().inspect(|warning| warn(warning));
     match (count(|state| !state.is_writable()), count(LinkState::returns)) {
         (unpromoted @ 1.., _) if ending.force => {
             confirm(
@@ -309,7 +310,8 @@ async fn end(
         }
         _ => {}
     }
-    let reply = session.operate(&operation).await?;
+    let mut reply = session.operate(&operation).await?;
+    reply.warnings.extend(stragglers);
     let text = match operation {
         Operation::Delete { .. } => format!(
             "deleted link '{}'; its topics remain, and so do the ACLs that deny writes to them on the source",

@@ -37,6 +37,19 @@ impl LinkGateway for Links {
         })
     }
 
+    fn complete_group<'a>(
+        &'a self,
+        group: &'a str,
+        partitions: Option<&'a [(&'a str, i32)]>,
+    ) -> BoxFuture<'a, std::result::Result<(), String>> {
+        Box::pin(async move {
+            for worker in self.workers() {
+                worker.complete_group(group, partitions).await?;
+            }
+            Ok(())
+        })
+    }
+
     fn refresh_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             for worker in self.workers() {

@@ -109,7 +109,7 @@ pub enum GroupState {
     Moved,
     /// It has moved here and has no members. The source has its positions.
     MovedIdle,
-    /// It has members on both clusters.
+    /// It has members on the source, although it has members here or can no longer return.
     OnBoth,
 }
 
@@ -138,7 +138,7 @@ impl GroupStatus {
             GroupState::Idle => "no members; follows the source",
             GroupState::Moved => "members here",
             GroupState::MovedIdle => "moved; no members, and the source has its positions",
-            GroupState::OnBoth => "members on both clusters",
+            GroupState::OnBoth => "moved, but has members on the source",
         };
         self.waits_for.as_ref().map_or(state.to_owned(), |reason| format!("waiting to move here: {reason}"))
     }
@@ -263,9 +263,7 @@ impl Worker {
         problems.extend(delay_problems(&topics));
         progress.groups.sort_by(|one, other| one.group.cmp(&other.group));
         progress.groups.dedup_by(|one, other| one.group == other.group);
-        if needs_source(&image, &self.name) {
-            problems.extend(group_problems(&progress.groups));
-        }
+        problems.extend(group_problems(&progress.groups, needs_source(&image, &self.name)));
         let mut status = LinkStatus {
             name: link.name.to_string(),
             source: link.source.clone(),
@@ -344,15 +342,18 @@ fn stop_problems(link: &Link, topic: &Topic, linked: &TopicLink) -> Vec<Problem>
     kinds.into_iter().map(problem).collect()
 }
 
-fn group_problems(groups: &[GroupStatus]) -> Vec<Problem> {
+fn group_problems(groups: &[GroupStatus], needs_source: bool) -> Vec<Problem> {
     let mut by_cause = BTreeMap::<(&str, &str), Vec<&str>>::new();
     for group in groups {
-        let on_both =
-            ("members on both clusters process the same records", "stop the members on one of the clusters");
+        let on_both = (
+            "the group has moved here and also has members on the source, which repeat its work or receive no new records",
+            "stop the members on the source; if the group is to return and none of its topics is finally promoted, stop those here",
+        );
         let problem = (group.state == GroupState::OnBoth).then_some(on_both);
         if let Some(problem) = problem.or(group
             .failure
             .as_deref()
+            .filter(|_| needs_source)
             .map(|reason| (reason, group.failure_kind.unwrap_or_default().remedy())))
         {
             by_cause.entry(problem).or_default().push(&group.group);
@@ -466,6 +467,17 @@ impl LinkStatus {
     /// The producers that count as still using the source.
     pub fn active_writers<'a>(&self, topic: &'a TopicStatus) -> impl Iterator<Item = &'a Writer> + use<'a> {
         topic.writers_since(self.now_ms - QUIET_MS)
+    }
+
+    /// A warning about the groups that still have members on the source, for a command that ends the link of topics.
+    pub fn stragglers(&self) -> Option<String> {
+        let groups =
+            self.groups.iter().filter(|it| matches!(it.state, GroupState::OnSource | GroupState::OnBoth));
+        let names = listed(groups.map(|it| &it.group));
+        (!names.is_empty()).then(|| format!(
+            "the source still has members of group {names}; without the link, they receive no records that are written to these \
+             topics here, and their positions in them are not copied"
+        ))
     }
 
     fn next_step(&self) -> String {

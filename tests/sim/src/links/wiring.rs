@@ -195,6 +195,14 @@ impl LinkGateway for LinkedBroker {
         self.links.admit_group(group)
     }
 
+    fn complete_group<'a>(
+        &'a self,
+        group: &'a str,
+        partitions: Option<&'a [(&'a str, i32)]>,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        self.links.complete_group(group, partitions)
+    }
+
     fn refresh_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, ()> {
         match self.planted {
             Some(Planted::StalePositions) => Box::pin(async {}),

@@ -1,8 +1,10 @@
 //! Keeps the positions of groups equal on both clusters, and lets a group consume from only one of them.
 //!
 //! A group follows the source until it is *admitted* here, which requires that it has no members on the source. From then on, its
-//! positions are copied to the source, until it has members there and none here. Each broker handles the groups that it coordinates.
+//! positions are merged, until it is used there and has no members here. A group that reads a finally promoted topic never follows
+//! again. Each broker handles the groups that it coordinates.
 
+mod ownership;
 mod positions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,18 +14,19 @@ use std::time::Duration;
 
 use aquifer_groups::{GroupKind as LocalKind, GroupPhase, ListedGroup as LocalGroup};
 use aquifer_image::{LinkChange, LinkState};
-use aquifer_kafka_client::{GroupKind, ListedGroup};
+use aquifer_kafka_client::{Assignment, Group as SourceGroup, GroupKind, ListedGroup, TopicPartition};
 use futures::{StreamExt as _, stream};
 use kafka_protocol::ResponseError as Code;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
+use self::ownership::{Comparison, Members, Stage};
 use self::positions::{Group, Positions};
 use crate::source::QUERY_LIMIT;
 use crate::status::{GroupState, GroupStatus};
 use crate::worker::{ROUND_INTERVAL, Worker, within};
-use crate::{LinkError, Result, other};
+use crate::{ErrorKind, LinkError, Result, other};
 
 /// How often the positions of moved groups are copied to the source.
 const RETURN_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,8 +54,10 @@ struct Known {
     state: GroupState,
     failure: Option<LinkError>,
     refused: Option<(Instant, LinkError)>,
-    /// The source's positions of a moved group, as they were last read or written.
-    returned: Option<Positions>,
+    /// The positions of a moved group that both clusters last had in common.
+    agreed: Positions,
+    /// Its positions on the source when they were last read, including those in topics that are not linked.
+    theirs: Option<Positions>,
 }
 
 impl Default for GroupTable {
@@ -71,6 +76,11 @@ impl GroupTable {
 
     fn update<T>(&self, group: &str, change: impl FnOnce(&mut Known) -> T) -> T {
         change(self.known.lock().entry(group.to_owned()).or_default())
+    }
+
+    /// Whether the last listing shows that the source lacks the group.
+    fn is_unlisted(&self, group: &str) -> bool {
+        self.listed.lock().as_ref().is_some_and(|listed| !listed.contains_key(group))
     }
 
     pub(crate) fn status(&self) -> Vec<GroupStatus> {
@@ -123,29 +133,35 @@ impl Worker {
         let admitted = self.move_group(group).await;
         self.groups.update(group, |known| {
             known.refused = admitted.as_ref().err().map(|reason| (Instant::now(), reason.clone()));
-            admitted.map(|copied| (known.state, known.returned) = (GroupState::Moved, copied))
+            admitted.map(|()| known.state = GroupState::Moved)
         })
     }
 
-    /// Returns the positions that it has copied from the source.
-    async fn move_group(&self, id: &str) -> Result<Option<Positions>> {
-        let mut copied = None;
-        // A group that had members here before the link existed has nothing to wait for.
-        if !self.local_groups().await?.get(id).is_some_and(has_members) {
+    /// Whether a group consumed here before the link selected it, so that it has nothing to wait for.
+    async fn is_already_here(&self, id: &str, local: Option<&LocalGroup>) -> bool {
+        let Some(local) = local else { return false };
+        let group = Group { worker: self, id, is_share: local.kind == LocalKind::Share };
+        // Copied positions create a share group, or a group without a protocol.
+        let had_members = !group.is_share && !local.protocol_type.is_empty();
+        has_members(local) || within(REFRESH_LIMIT, group.has_moved_before(had_members)).await == Ok(true)
+    }
+
+    async fn move_group(&self, id: &str) -> Result<()> {
+        if !self.is_already_here(id, self.local_groups().await?.get(id)).await {
             match within(QUERY_LIMIT / 2, self.describe(id)).await {
-                Ok(Some((members @ 1.., _))) => {
+                Ok(Some(found)) if !found.members.is_empty() => {
                     return Err(other(format!(
-                        "the group still has {members} member(s) on the source of link '{}'",
+                        "the group still has {} member(s) on the source of link '{}'",
+                        found.members.len(),
                         self.name
                     )));
                 }
-                Ok(Some((_, is_share))) => {
-                    let group = Group { worker: self, id, is_share };
+                Ok(Some(found)) => {
+                    let group = Group { worker: self, id, is_share: found.kind == GroupKind::Share };
                     within(QUERY_LIMIT / 2, group.follow(true)).await?;
-                    copied = Some(group.returnable().await?);
                 }
                 Ok(None) => {}
-                Err(_) if self.can_do_without_source(id) => {}
+                Err(_) if self.groups.is_unlisted(id) || self.is_final() => {}
                 Err(reason) => {
                     return Err(other(format!(
                         "the source of link '{}' cannot be queried, and --exclude-groups does not exclude the group: {reason}",
@@ -154,23 +170,26 @@ impl Worker {
                 }
             }
         }
+        self.record_move(id).await
+    }
+
+    async fn record_move(&self, id: &str) -> Result<()> {
         self.change(LinkChange::Groups { moved: vec![id.to_owned()], returned: Vec::new() }).await?;
         info!(link = &*self.name, group = id, "the group consumes from this cluster from now on");
-        Ok(copied)
+        Ok(())
     }
 
-    /// Whether a group may start although the source does not respond: the source did not have it, or is no longer in use.
-    fn can_do_without_source(&self, group: &str) -> bool {
+    /// Whether all topics are finally promoted or detached.
+    fn is_final(&self) -> bool {
         let image = self.broker.image();
-        let mut topics = image.linked_topics(&self.name).peekable();
-        self.groups.listed.lock().as_ref().is_some_and(|listed| !listed.contains_key(group))
-            || (topics.peek().is_some() && topics.all(|(_, link)| link.state == LinkState::Promoted))
+        self.link(&image).is_ok_and(|link| !link.skipped.is_empty())
+            && image.linked_topics(&self.name).all(|(_, link)| link.state == LinkState::Promoted)
     }
 
-    /// The number of the group's members on the source, and whether it is a share group. `None` if the source lacks the group.
-    async fn describe(&self, group: &str) -> Result<Option<(usize, bool)>> {
+    /// `None` if the source lacks the group.
+    async fn describe(&self, group: &str) -> Result<Option<SourceGroup>> {
         match self.view()?.client.group(group).await {
-            Ok(found) => Ok(Some((found.members.len(), found.kind == GroupKind::Share))),
+            Ok(found) => Ok(Some(found)),
             Err(error) if error.code() == Some(Code::GroupIdNotFound) => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -187,10 +206,74 @@ impl Worker {
             }
             Ok(())
         };
-        if self.coordinates(id) && !self.failures.lock().contains_key(crate::source::CONNECTION) {
-            let _ = within(REFRESH_LIMIT, refresh).await;
+        if self.coordinates(id) {
+            self.if_prompt(refresh).await;
         }
     }
+
+    /// The result of a step for which a client waits, if the source responds soon.
+    async fn if_prompt<T>(&self, step: impl Future<Output = Result<T>>) -> Option<T> {
+        let is_connected = !self.failures.lock().contains_key(crate::source::CONNECTION);
+        if is_connected { within(REFRESH_LIMIT, step).await.ok() } else { None }
+    }
+
+    /// A consumer that finds no position skips or repeats records, so it cannot wait for the next round. This takes no lock, because
+    /// a round holds the group's lock while it waits for an unreachable source.
+    pub(crate) async fn complete_group(&self, id: &str, partitions: Option<&[(&str, i32)]>) -> Result<()> {
+        let has_moved = self
+            .link(&self.broker.image())
+            .is_ok_and(|link| link.moved_groups.contains(id) && link.settings.groups.contains(id));
+        if !has_moved || !self.coordinates(id) || self.groups.is_unlisted(id) {
+            return Ok(());
+        }
+        let group = Group { worker: self, id, is_share: partitions.is_none() };
+        let stage = group.stages();
+        let wanted =
+            partitions.into_iter().flatten().map(|(topic, index)| TopicPartition::new(*topic, *index));
+        let mut wanted: Vec<_> =
+            wanted.filter(|it| matches!(stage(it), Stage::Coming | Stage::Following)).collect();
+        let known = self.groups.update(id, |known| {
+            let is_new = |place| !known.agreed.contains_key(place) && stage(place) == Stage::Following;
+            let may_lack = group.is_share && known.theirs.as_ref().is_none_or(|it| it.keys().any(is_new));
+            (may_lack || !wanted.is_empty())
+                .then(|| (known.agreed.clone(), known.state == GroupState::OnBoth))
+        });
+        let Some((agreed, on_source)) = known else { return Ok(()) };
+        let ours = group.here().await?;
+        wanted.retain(|place| !ours.contains_key(place));
+        if wanted.is_empty() && !group.is_share && !on_source {
+            return Ok(());
+        }
+        let theirs = self.if_prompt(group.on_source(false)).await.or_else(|| {
+            let mut earlier = self.groups.update(id, |known| known.theirs.clone())?;
+            earlier.retain(|place, _| !ours.contains_key(place));
+            Some(earlier)
+        });
+        let awaited = if let Some(theirs) = &theirs {
+            let members = Members { here: true, on_source };
+            let merge = Comparison { ours: &ours, theirs, stage: &stage }.merge(&agreed, members);
+            group.take(merge.take, &ours, members).await?;
+            wanted.iter().find(|place| theirs.contains_key(place) && stage(place) == Stage::Coming)
+        } else {
+            // A position in another partition shows that the topic's positions were copied.
+            let copied: BTreeSet<_> = ours.keys().map(|place| &place.topic).collect();
+            wanted.iter().find(|place| !copied.contains(&place.topic))
+        };
+        let reason = awaited.map(|place| other(format!(
+            "link '{}' has not copied the group's position in {place} yet, and --exclude-groups does not exclude the group", self.name
+        )));
+        self.groups.update(id, |known| known.refused = reason.clone().map(|reason| (Instant::now(), reason)));
+        reason.map_or(Ok(()), Err)
+    }
+}
+
+/// A partition of each topic that is assigned to a member.
+fn assigned(group: &SourceGroup) -> impl Iterator<Item = TopicPartition> {
+    let topics = group.members.iter().filter_map(|member| match &member.assignment {
+        Assignment::Partitions { partitions } => Some(partitions.keys()),
+        Assignment::Tasks { .. } => None,
+    });
+    topics.flatten().chain(group.subtopologies.keys()).map(|topic| TopicPartition::new(&**topic, 0))
 }
 
 fn has_members(group: &LocalGroup) -> bool {
@@ -202,10 +285,14 @@ fn has_source_members(group: &ListedGroup) -> bool {
 }
 
 pub(crate) async fn run(worker: Arc<Worker>) {
-    let mut next_listing = Instant::now();
+    let (mut next_listing, mut partitions) = (Instant::now(), 0);
     worker.connected().await;
     loop {
-        let (began, lists) = (Instant::now(), next_listing <= Instant::now());
+        // Moved groups must get their positions in new partitions before these are promoted.
+        let count: i32 =
+            worker.broker.image().linked_topics(&worker.name).map(|it| it.0.partition_count).sum();
+        let has_grown = std::mem::replace(&mut partitions, count) < count;
+        let (began, lists) = (Instant::now(), has_grown || next_listing <= Instant::now());
         let result = round(&worker, lists).await;
         if lists {
             // Until the link has created the topic of offsets, no broker coordinates any group.
@@ -222,7 +309,7 @@ pub(crate) async fn run(worker: Arc<Worker>) {
     }
 }
 
-/// Only a round that `lists` the source's groups copies positions from it.
+/// Only a round that `lists` the source's groups reads the positions of all of them.
 async fn round(worker: &Worker, lists: bool) -> Result<()> {
     if lists {
         let listed = worker.view()?.client.groups().await?;
@@ -246,7 +333,13 @@ async fn round(worker: &Worker, lists: bool) -> Result<()> {
             worker.groups.update(id, |known| match result {
                 Ok(Some(state)) => (known.state, known.failure) = (state, None),
                 Ok(None) => {}
-                Err(reason) => known.failure = Some(reason),
+                Err(reason) => {
+                    // A source that is switched off has no members.
+                    if known.state == GroupState::OnBoth && reason.kind == ErrorKind::Unreachable {
+                        known.state = GroupState::MovedIdle;
+                    }
+                    known.failure = Some(reason);
+                }
             });
         }
     });
@@ -272,47 +365,58 @@ impl Round<'_> {
             None => source.is_some_and(|source| source.kind == Some(GroupKind::Share)),
         };
         let group = Group { worker, id, is_share };
-        let (is_active, is_active_there) =
-            (local.is_some_and(has_members), source.is_some_and(has_source_members));
         let _lock = worker.groups.lock(id).await;
         if !worker.link(&worker.broker.image())?.moved_groups.contains(id) {
-            if lists && !is_active {
-                group.follow(false).await?;
+            if !lists {
+                return Ok(None);
             }
-            return Ok(lists.then_some(if is_active_there {
-                GroupState::OnSource
-            } else {
-                GroupState::Idle
-            }));
-        }
-        // The listing may be older than the admission.
-        if is_active_there && worker.describe(id).await?.is_some_and(|(members, _)| members > 0) {
-            return if is_active {
-                Ok(Some(GroupState::OnBoth))
-            } else {
-                self.release(GroupState::OnSource).await
-            };
+            if !worker.is_already_here(id, local).await {
+                group.follow(false).await?;
+                let is_active = source.is_some_and(has_source_members);
+                return Ok(Some(if is_active { GroupState::OnSource } else { GroupState::Idle }));
+            }
+            worker.record_move(id).await?;
         }
         if local.is_none() && source.is_none() && lists {
             return self.release(GroupState::Idle).await;
         }
-        let known = worker.groups.update(id, |known| known.returned.clone());
-        // The source expires the positions of a group without members, so they are read again now and then.
-        let theirs = match known.clone().filter(|_| !lists) {
-            Some(known) => known,
-            None if source.is_none() && is_share => Positions::new(),
-            None => group.on_source(false).await?,
+        self.run_moved(&group).await
+    }
+
+    async fn run_moved(&self, group: &Group<'_>) -> Result<Option<GroupState>> {
+        let Self { worker, id, source, local, lists } = *self;
+        // The listing may be older than the admission.
+        let there = if source.is_some_and(has_source_members) { worker.describe(id).await? } else { None };
+        let there = there.filter(|found| !found.members.is_empty());
+        let members = Members { here: local.is_some_and(has_members), on_source: there.is_some() };
+        let state = match members {
+            Members { on_source: true, .. } => GroupState::OnBoth,
+            Members { here: true, .. } => GroupState::Moved,
+            Members { .. } => GroupState::MovedIdle,
         };
+        // In this order, a position that `complete_group` copies meanwhile does not look like a change here.
+        let agreed = worker.groups.update(id, |known| known.agreed.clone());
+        let (ours, stage) = (group.here().await?, group.stages());
+        if !lists && !members.on_source && ours.iter().filter(|it| stage(it.0).is_shared()).eq(&agreed) {
+            return Ok(Some(state));
+        }
+        let theirs = if source.is_none() && group.is_share {
+            Positions::new()
+        } else {
+            group.on_source(false).await?
+        };
+        let both = Comparison { ours: &ours, theirs: &theirs, stage: &stage };
         // Consumers without membership show only by their commits that they have returned to the source.
-        if !is_active && group.is_ahead_on_source(&known.unwrap_or_default(), &theirs).await? {
-            return self.release(GroupState::Idle).await;
+        let is_used_there = group.merge(&both, &agreed, members).await? || members.on_source;
+        let stays = !is_used_there
+            || members.here
+            || both.is_settled()
+            || there.iter().flat_map(assigned).any(|place| stage(&place).is_final())
+            || worker.is_final();
+        if stays {
+            return Ok(Some(state));
         }
-        if lists && !is_active {
-            group.complete(theirs.clone()).await?;
-        }
-        let returned = group.give_back(theirs).await?;
-        worker.groups.update(id, |known| known.returned = Some(returned));
-        Ok(Some(if is_active { GroupState::Moved } else { GroupState::MovedIdle }))
+        self.release(if members.on_source { GroupState::OnSource } else { GroupState::Idle }).await
     }
 
     /// Lets the group follow the source again.
@@ -324,6 +428,7 @@ impl Round<'_> {
         self.worker
             .change(LinkChange::Groups { moved: Vec::new(), returned: vec![self.id.to_owned()] })
             .await?;
+        self.worker.groups.update(self.id, |known| (known.agreed, known.theirs) = (Positions::new(), None));
         Ok(Some(state))
     }
 }

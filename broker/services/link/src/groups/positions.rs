@@ -7,16 +7,17 @@ use std::collections::BTreeMap;
 use aquifer_groups::{
     CommitRequest, FetchOffsetsRequest, OffsetToCommit, PartitionId, TopicPartition as LocalPartition,
 };
-use aquifer_image::{Image, LinkState};
 use aquifer_kafka_client::{TopicPartition, accepted};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
+use tracing::warn;
 
-use crate::catalog::is_selected;
+use super::ownership::{Comparison, Members, Merge, Stage};
 use crate::source::by_topic;
+use crate::status::listed;
 use crate::worker::Worker;
 use crate::{LinkError, Result, other};
 
@@ -30,70 +31,79 @@ pub(super) struct Group<'a> {
 }
 
 impl Group<'_> {
+    /// The stage of each partition in the current image.
+    pub(super) fn stages(&self) -> impl Fn(&TopicPartition) -> Stage + Sync {
+        let (image, view) = (self.worker.broker.image(), self.worker.view().ok());
+        move |place| {
+            let link = image.link(&self.worker.name);
+            link.map_or(Stage::Unrelated, |link| Stage::of(&image, link, view.as_deref(), place))
+        }
+    }
+
     /// Copies the positions from the source. The `last` copy waits for open transactions, and for topics that are not copied yet.
     pub(super) async fn follow(&self, last: bool) -> Result<()> {
-        let (mut theirs, ours) = (self.on_source(last).await?, self.here().await?);
-        let (image, view) = (self.worker.broker.image(), self.worker.view()?);
-        let link = self.worker.link(&image)?;
-        let is_coming = |place: &&TopicPartition| match image.topic_by_name(&place.topic) {
-            Some(topic) => {
-                self.state(&image, place).is_none() && topic.link_state().is_some_and(LinkState::follows)
-            }
-            None => view.topics.get(&place.topic).is_some_and(|topic| is_selected(link, &place.topic, topic)),
-        };
-        if let Some(place) = theirs.keys().find(is_coming).filter(|_| last) {
+        let (theirs, ours, stage) = (self.on_source(last).await?, self.here().await?, self.stages());
+        if let Some(place) = theirs.keys().find(|place| last && stage(place) == Stage::Coming) {
             return Err(other(format!("the link has not created the partition {place} yet")));
         }
-        theirs.retain(|place, position| match (self.state(&image, place), ours.get(place)) {
-            (None, _) => false,
-            // The source has none of the records since the promotion.
-            (Some(LinkState::Promoted), Some(local)) => position.0 > local.0,
-            (Some(_), local) => local != Some(position),
-        });
-        if theirs.is_empty() { Ok(()) } else { self.commit_here(&image, theirs).await }
-    }
-
-    /// Copies the positions to the source where they differ from `theirs`. Returns the source's positions afterwards.
-    pub(super) async fn give_back(&self, mut theirs: Positions) -> Result<Positions> {
-        let mut changed = self.returnable().await?;
-        changed.retain(|place, position| theirs.get(place) != Some(position));
-        if !changed.is_empty() {
-            self.commit_on_source(changed.clone()).await?;
+        self.commit_here(Comparison { ours: &ours, theirs: &theirs, stage: &stage }.follow(), None).await?;
+        if last {
+            let mut agreed = theirs.clone();
+            agreed.retain(|place, _| stage(place).is_shared());
+            self.worker.groups.update(self.id, |known| (known.agreed, known.theirs) = (agreed, Some(theirs)));
         }
-        theirs.extend(changed);
-        Ok(theirs)
+        Ok(())
     }
 
-    /// Whether somebody else has advanced the positions on the source from `known` to `theirs`, and beyond the local ones.
-    pub(super) async fn is_ahead_on_source(&self, known: &Positions, theirs: &Positions) -> Result<bool> {
-        Ok(self.returnable().await?.iter().any(|(place, ours)| {
-            theirs
-                .get(place)
-                .is_some_and(|it| it.0 > ours.0 && known.get(place).is_none_or(|known| it.0 > known.0))
-        }))
+    /// See [`Comparison::has_moved_before`]. The source is queried only if its positions matter.
+    pub(super) async fn has_moved_before(&self, had_members: bool) -> Result<bool> {
+        let (ours, stage) = (self.here().await?, self.stages());
+        let decide = |theirs: &Positions| {
+            Comparison { ours: &ours, theirs, stage: &stage }.has_moved_before(had_members)
+        };
+        let at_start = ours.keys().map(|place| (place.clone(), (0, String::new()))).collect();
+        Ok(decide(&Positions::new()) || (decide(&at_start) && decide(&self.on_source(false).await?)))
     }
 
-    /// Gives a moved group its positions in the topics that were linked later, or copied again.
-    pub(super) async fn complete(&self, mut theirs: Positions) -> Result<()> {
-        let (ours, image) = (self.here().await?, self.worker.broker.image());
-        theirs.retain(|place, _| {
-            !ours.contains_key(place) && self.state(&image, place).is_some_and(LinkState::follows)
+    /// Makes the positions of a moved group equal. Returns whether a change on the source has replaced a position here.
+    pub(super) async fn merge(
+        &self,
+        both: &Comparison<'_>,
+        agreed: &Positions,
+        members: Members,
+    ) -> Result<bool> {
+        let Merge { take, give, overruled } = both.merge(agreed, members);
+        let (table, replaces) = (&self.worker.groups, take.keys().any(|place| both.ours.contains_key(place)));
+        table.update(self.id, |known| {
+            let equal = both.ours.iter().filter(|(place, ours)| both.theirs.get(place) == Some(ours));
+            known.agreed.extend(equal.map(|(place, ours)| (place.clone(), ours.clone())));
+            known.agreed.retain(|place, _| both.ours.contains_key(place) && (both.stage)(place).is_shared());
+            known.theirs = Some(both.theirs.clone());
         });
-        if theirs.is_empty() { Ok(()) } else { self.commit_here(&image, theirs).await }
+        self.take(take, both.ours, members).await?;
+        if !give.is_empty() {
+            self.commit_on_source(give.clone()).await?;
+            table.update(self.id, |known| known.agreed.extend(give));
+        }
+        if !overruled.is_empty() {
+            let replaced =
+                listed(overruled.iter().map(|place| format!("{place} at {}", both.theirs[place].0)));
+            let (link, group) = (&*self.worker.name, self.id);
+            warn!(
+                link,
+                group, replaced, "the positions of a moved group have replaced unexpected ones on the source"
+            );
+        }
+        Ok(replaces)
     }
 
-    /// The local positions in the topics whose records the source has or gets.
-    pub(super) async fn returnable(&self) -> Result<Positions> {
-        let (mut ours, image) = (self.here().await?, self.worker.broker.image());
-        ours.retain(|place, _| self.state(&image, place).is_some_and(|state| state != LinkState::Promoted));
-        Ok(ours)
-    }
-
-    /// The state of a partition of the link.
-    fn state(&self, image: &Image, place: &TopicPartition) -> Option<LinkState> {
-        let topic =
-            image.topic_by_name(&place.topic).filter(|topic| place.partition < topic.partition_count)?;
-        topic.link.as_ref().filter(|link| link.link == self.worker.name).map(|link| link.state)
+    /// Copies positions of a moved group from the source, unless clients have changed `ours` meanwhile.
+    pub(super) async fn take(&self, mut theirs: Positions, ours: &Positions, members: Members) -> Result<()> {
+        // The state of a share group can be replaced only while it has no members.
+        theirs.retain(|place, _| !(self.is_share && members.here && ours.contains_key(place)));
+        self.commit_here(theirs.clone(), (members.here || !self.is_share).then_some(ours)).await?;
+        self.worker.groups.update(self.id, |known| known.agreed.extend(theirs));
+        Ok(())
     }
 
     fn group_id(&self) -> GroupId {
@@ -147,7 +157,7 @@ impl Group<'_> {
             .map_err(LinkError::from)
     }
 
-    async fn here(&self) -> Result<Positions> {
+    pub(super) async fn here(&self) -> Result<Positions> {
         let groups = &self.worker.broker.parts.groups;
         let mut positions = Positions::new();
         if self.is_share {
@@ -177,18 +187,23 @@ impl Group<'_> {
         Ok(positions)
     }
 
-    async fn commit_here(&self, image: &Image, positions: Positions) -> Result<()> {
-        let groups = &self.worker.broker.parts.groups;
+    /// Without the `expected` positions, the group must have no members.
+    async fn commit_here(&self, positions: Positions, expected: Option<&Positions>) -> Result<()> {
+        if positions.is_empty() {
+            return Ok(());
+        }
+        let (groups, image) = (&self.worker.broker.parts.groups, self.worker.broker.image());
         let positions = positions
             .into_iter()
             .filter_map(|(place, it)| Some((image.topic_by_name(&place.topic)?.id, place, it)));
         if self.is_share {
             let offsets = positions
                 .map(|(topic_id, place, it)| (PartitionId { topic_id, index: place.partition }, it.0));
-            return groups
-                .alter_share_offsets(self.id, offsets.collect())
-                .await
-                .map_err(|failure| other(failure.message));
+            let result = match expected {
+                Some(_) => groups.import_share_offsets(self.id, offsets.collect()).await,
+                None => groups.alter_share_offsets(self.id, offsets.collect()).await,
+            };
+            return result.map_err(|failure| other(failure.message));
         }
         let offsets = positions.map(|(topic_id, TopicPartition { topic, partition }, (offset, metadata))| {
             (
@@ -206,12 +221,12 @@ impl Group<'_> {
             transaction: None,
             offsets: offsets.collect(),
         };
-        groups
-            .commit_offsets(request)
-            .await
-            .map_err(other)?
-            .into_iter()
-            .try_for_each(|one| one.result)
-            .map_err(other)
+        let local = |it: &TopicPartition| LocalPartition { topic: it.topic.clone(), partition: it.partition };
+        let expected = expected.map(|all| all.iter().map(|(place, it)| (local(place), it.0)).collect());
+        let results = match expected {
+            Some(expected) => groups.import_offsets(request, expected).await,
+            None => groups.commit_offsets(request).await,
+        };
+        results.map_err(other)?.into_iter().try_for_each(|one| one.result).map_err(other)
     }
 }

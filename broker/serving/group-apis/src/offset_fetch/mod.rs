@@ -102,6 +102,10 @@ async fn fetch(call: &Call, groups: &Groups, query: GroupQuery) -> Result<Vec<To
         let offsets: Vec<_> = offsets.collect();
         topics.push((topic, offsets));
     }
+    if call.has_moved(&query.group_id) {
+        let wanted: Vec<_> = partitions.iter().map(|it| (&*it.topic, it.partition)).collect();
+        call.complete_group(&query.group_id, Some(&wanted)).await.map_err(|failure| failure.code)?;
+    }
     let request = FetchOffsetsRequest {
         group_id: query.group_id.to_string(),
         partitions: query.topics.is_some().then_some(partitions),

@@ -28,6 +28,7 @@ async fn heartbeat(
         call.allow(Operation::Describe, Resource::Topic(topic))?;
     }
     call.admit_group(&request.group_id).await?;
+    call.complete_group(&request.group_id, None).await?;
     let heartbeat = ShareHeartbeat {
         group_id: request.group_id.to_string(),
         member_id: request.member_id.to_string(),
