@@ -1,4 +1,4 @@
-"""After a topic has moved, the source governs neither its ACLs nor the positions and members of its groups."""
+"""After a topic has moved, the source governs neither its ACLs nor its groups."""
 
 import threading
 from typing import Any
@@ -60,9 +60,9 @@ def follow(topics: str) -> None:
     local.link("create", "--topics", topics, expect=None)
 
 
-def promote(topics: str) -> None:
+def promote(topics: str, *words: str) -> None:
     local.link("status", "--wait")
-    local.link("promote", "--topics", topics, "--quiet-for", "0s", "--yes")
+    local.link("promote", "--topics", topics, "--quiet-for", "0s", "--yes", *words)
 
 
 def reaches(group: str, state: str) -> None:
@@ -124,6 +124,13 @@ def reset_on_source() -> None:
     reset(source, "returned", "events", 10)
     until(lambda: position(local, "returned", "events") == 10, "the reset", 45)
     check(position(source, "returned", "events") == 10, "the reset was undone")
+    promote("events", "--keep-source-current")
+    Member(local, "returned", "events").receives(90).stop()
+    reaches("returned", "moved-idle")
+    produce(local, "events", range(5))
+    member = Member(source, "returned", "events").receives(5)
+    reaches("returned", "on-source")
+    member.stop()
 
 
 def forgotten_member() -> None:
