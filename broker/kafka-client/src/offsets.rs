@@ -12,6 +12,9 @@ use crate::client::{Client, topic_name};
 use crate::error::{ClientError, accepted};
 use crate::metadata::{Topic, TopicPartition};
 
+/// With this replica id, Aquifer does not query the source of a link.
+const COPY_REPLICA: i32 = -100;
+
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum At {
@@ -21,6 +24,10 @@ pub enum At {
     End,
     /// The last stable offset: the start of the first open transaction, or else the end.
     Stable,
+    /// Like [`End`](Self::End), but without the records that a link has yet to copy. Only for Aquifer.
+    CopiedEnd,
+    /// Like [`Stable`](Self::Stable), but without the records that a link has yet to copy. Only for Aquifer.
+    CopiedStable,
     /// The first record with this time or a later one, in milliseconds since 1970; without one, the end.
     Time(i64),
 }
@@ -29,7 +36,7 @@ impl At {
     fn timestamp(self) -> i64 {
         match self {
             Self::Begin => -2,
-            Self::End | Self::Stable => -1,
+            Self::End | Self::Stable | Self::CopiedEnd | Self::CopiedStable => -1,
             Self::Time(ms) => ms.max(0),
         }
     }
@@ -127,8 +134,12 @@ fn request(partitions: &[TopicPartition], at: At) -> ListOffsetsRequest {
         ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions)
     });
     ListOffsetsRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_isolation_level((at == At::Stable).into())
+        .with_replica_id(BrokerId(if matches!(at, At::CopiedEnd | At::CopiedStable) {
+            COPY_REPLICA
+        } else {
+            -1
+        }))
+        .with_isolation_level(matches!(at, At::Stable | At::CopiedStable).into())
         .with_topics(topics.collect())
 }
 

@@ -41,6 +41,8 @@ def current() -> None:
         ]
 
     until(lambda: ends(source) == ends(local), lambda: local.link("status", expect=None))
+    # A following topic reports the source's ends before it has the records.
+    until(lambda: all(it["lag"] == 0 and it["is_current"] for it in local.status()["topics"]), local.status)
 
 
 def check_equal(topic: str) -> None:

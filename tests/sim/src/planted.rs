@@ -115,11 +115,13 @@ pub enum Planted {
     RepeatedMarkers,
     /// A group that moves over a link gets the last periodic copy of its positions.
     StalePositions,
+    /// A partition that follows its source reports the end of the copy.
+    StaleEnds,
 }
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 52] = [
+    pub const ALL: [Planted; 53] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -172,6 +174,7 @@ impl Planted {
         Planted::AssumedForward,
         Planted::RepeatedMarkers,
         Planted::StalePositions,
+        Planted::StaleEnds,
     ];
 
     /// Whether the bug takes effect during a store outage.
@@ -208,7 +211,11 @@ impl Planted {
     pub fn needs_link(self) -> bool {
         matches!(
             self,
-            Self::IgnoredFence | Self::AssumedForward | Self::RepeatedMarkers | Self::StalePositions
+            Self::IgnoredFence
+                | Self::AssumedForward
+                | Self::RepeatedMarkers
+                | Self::StalePositions
+                | Self::StaleEnds
         )
     }
 
@@ -279,6 +286,7 @@ impl Planted {
             Self::AssumedForward => "assumed-forward",
             Self::RepeatedMarkers => "repeated-markers",
             Self::StalePositions => "stale-positions",
+            Self::StaleEnds => "stale-ends",
         }
     }
 }

@@ -35,6 +35,35 @@ pub enum Forwarded {
     Failed(i16, String),
 }
 
+/// A lookup of ListOffsets in a partition that follows its source.
+#[derive(Clone, Copy, Debug)]
+pub struct OffsetQuery {
+    /// The topic.
+    pub topic: TopicId,
+    /// The index of the partition.
+    pub index: i32,
+    /// A time, or one of the protocol's special values.
+    pub timestamp: i64,
+    /// Whether the log ends at the last stable offset.
+    pub read_committed: bool,
+}
+
+/// The result of an [`OffsetQuery`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourceOffset {
+    /// The source's response.
+    Found {
+        /// The offset, or -1.
+        offset: i64,
+        /// The timestamp of its record, or -1.
+        timestamp_ms: i64,
+    },
+    /// The copy's result applies: the partition is stopped, or the source is lost or does not support the query.
+    OnlyCopy,
+    /// The client must retry.
+    Unknown,
+}
+
 /// The end of a transaction, as a client requests it.
 #[derive(Clone, Copy, Debug)]
 pub struct SourceTransaction<'a> {
@@ -133,6 +162,9 @@ pub trait LinkGateway: Send + Sync {
         partition: &'a Partition,
         offset: i64,
     ) -> BoxFuture<'a, Result<i64, SourceRefusal>>;
+
+    /// Looks up offsets with requests that reach the source after this call. Returns one result for each query, in order, within seconds.
+    fn source_offsets(&self, queries: Vec<OffsetQuery>) -> BoxFuture<'_, Vec<SourceOffset>>;
 
     /// Ends a transaction on the source that began it. Returns the error code, and the next producer id and epoch. `None` if no source
     /// knows the producer.

@@ -29,8 +29,8 @@ mod tests;
 pub use codec::{Reader, SchemaError, Writer};
 pub use coordinator::{Coordinator, Parts, partition_for};
 pub use gateway::{
-    CreationMode, Forwarded, ForwardedBatch, LinkGateway, SourceCreations, SourceRefusal, SourceTransaction,
-    TopicCreation,
+    CreationMode, Forwarded, ForwardedBatch, LinkGateway, OffsetQuery, SourceCreations, SourceOffset,
+    SourceRefusal, SourceTransaction, TopicCreation,
 };
 pub use offsets_log::{MarkerWrite, OFFSETS_TOPIC, OffsetsLog};
 pub use refusal::Refusal;

@@ -64,11 +64,13 @@ impl LinkRole {
     }
 }
 
-/// The offsets that a link reports to a partition, for retention and compaction.
+/// The offsets that a link reports to a partition, for retention, compaction and fetch responses.
 #[derive(Debug, Default)]
 pub(crate) struct SourceOffsets {
     start: AtomicI64,
     end: AtomicI64,
+    expected_end: AtomicI64,
+    expected_stable: AtomicI64,
 }
 
 /// The ends of a linked partition at one moment.
@@ -118,6 +120,29 @@ impl Partition {
         if offset > before && self.config().compact {
             self.shared.compaction_schedule.check_soon((self.id().topic_id, self.id().index));
         }
+    }
+
+    /// Sets the source's high watermark and last stable offset, or zeros if the copy is not expected to reach them.
+    pub fn expect_ends(&self, high_watermark: i64, last_stable_offset: i64) {
+        self.source.expected_stable.store(last_stable_offset, Ordering::Relaxed);
+        if self.source.expected_end.swap(high_watermark, Ordering::Relaxed) > high_watermark {
+            self.watchers().wake_all();
+        }
+    }
+
+    /// The value of [`ReadResult::expected_ends`](crate::ReadResult::expected_ends).
+    pub fn expected_ends(&self) -> (i64, i64) {
+        let end = self.source.expected_end.load(Ordering::Relaxed);
+        match end > 0 && self.follows() {
+            true => (end, self.source.expected_stable.load(Ordering::Relaxed).min(end)),
+            false => (0, 0),
+        }
+    }
+
+    /// Whether the source may have records of this leader epoch that the copy lacks.
+    pub fn may_copy_epoch(&self, epoch: i32) -> bool {
+        let state = self.state();
+        state.role.follows() && epoch >= state.epochs().latest().unwrap_or(0)
     }
 
     pub(crate) fn source_start(&self) -> i64 {

@@ -57,6 +57,8 @@ pub struct ReadResult {
     pub high_watermark: i64,
     /// The offset up to which read_committed consumers can read.
     pub last_stable_offset: i64,
+    /// The high watermark and the last stable offset of a link's source, which the copy will reach. Otherwise zeros.
+    pub expected_ends: (i64, i64),
     /// First offset of the log.
     pub log_start_offset: i64,
     /// Set when the client's log diverged; there are no records then.
@@ -74,6 +76,13 @@ pub struct ReadResult {
     pub more: bool,
     /// Whether the records were older than the log cache, and came from the block cache, a spool or the object store.
     pub from_store: bool,
+}
+
+impl ReadResult {
+    /// The high watermark and the last stable offset from which a client computes its lag, and decides that it has read everything.
+    pub fn reported_ends(&self) -> (i64, i64) {
+        (self.high_watermark.max(self.expected_ends.0), self.last_stable_offset.max(self.expected_ends.1))
+    }
 }
 
 impl Partition {
@@ -214,6 +223,7 @@ impl Partition {
         let mut result = ReadResult {
             high_watermark,
             last_stable_offset: self.last_stable_offset().min(high_watermark),
+            expected_ends: self.expected_ends(),
             log_start_offset: self.log_start_offset(),
             aborted: request.read_committed.then(Vec::new),
             ..ReadResult::default()
@@ -266,7 +276,7 @@ impl Partition {
     }
 
     fn diverging(&self, request: &ReadRequest) -> Option<DivergingEpoch> {
-        let last = request.last_fetched_epoch.filter(|epoch| *epoch >= 0)?;
+        let last = request.last_fetched_epoch.filter(|epoch| *epoch >= 0 && !self.may_copy_epoch(*epoch))?;
         let (epoch, end_offset) = self.epoch_end_offset(last)?;
         (epoch < last || end_offset < request.offset).then_some(DivergingEpoch { epoch, end_offset })
     }

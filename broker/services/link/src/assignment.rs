@@ -11,16 +11,19 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::copy::priority::{self, Priority, Rate};
 use crate::delay::Delay;
 use crate::source::View;
 use crate::worker::{ROUND_INTERVAL, Worker};
 use crate::writers::Writers;
 use crate::{Key, LinkError, Result, copy, give_back, other};
 
-/// Lanes that copy from each broker of the source. Kafka's small socket buffers limit each connection between distant sites.
+/// Lanes for each priority and broker of the source. Kafka's small socket buffers limit each connection between distant sites.
 pub(crate) const COPY_LANES: u64 = 4;
 /// Changes that follow each other within this time are applied together.
 const SETTLE_PAUSE: Duration = Duration::from_millis(50);
+/// Priorities are updated after a pause of this many times the duration of an assignment.
+const PRIORITY_PAUSE_FACTOR: u32 = 50;
 
 /// A linked partition that this broker leads.
 pub(crate) struct Tracked {
@@ -39,8 +42,17 @@ pub(crate) struct Track {
     pub(crate) is_stopped: bool,
     /// Why the last attempt failed.
     pub(crate) failure: Option<LinkError>,
+    /// Since when the copy has failed without interruption.
+    pub(crate) failing_since: Option<Instant>,
     pub(crate) source_start: i64,
     pub(crate) source_end: Option<i64>,
+    /// The source's last stable offset.
+    pub(crate) source_stable: i64,
+    pub(crate) priority: Priority,
+    /// Since when no fetch has reached the source's end.
+    pub(crate) behind_since: Option<Instant>,
+    /// The mean size of an offset in the last fetch with records.
+    pub(crate) offset_bytes: Option<u64>,
     /// The source's leader epoch of the last copied batch.
     pub(crate) last_epoch: Option<i32>,
     /// When the copy was last seen to be current.
@@ -61,6 +73,13 @@ pub(crate) struct Track {
     pub(crate) not_before: Instant,
 }
 
+impl Track {
+    /// Whether the lanes copy the partition with this index.
+    pub(crate) fn is_copied(&self, index: i32) -> bool {
+        self.link.state.follows() && !self.link.stopped.contains_key(&index)
+    }
+}
+
 impl Tracked {
     fn new(partition: Arc<Partition>, link: Arc<TopicLink>) -> Self {
         let id = partition.id();
@@ -69,8 +88,13 @@ impl Tracked {
             link,
             is_stopped: false,
             failure: None,
+            failing_since: None,
             source_start: 0,
             source_end: None,
+            source_stable: 0,
+            priority: Priority::SmallBacklog,
+            behind_since: None,
+            offset_bytes: None,
             last_epoch: partition.last_source_epoch(),
             current_ms: None,
             began_ms: 0,
@@ -106,8 +130,8 @@ pub(crate) type Assigned = watch::Receiver<Vec<Arc<Tracked>>>;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct LaneId {
     address: Arc<str>,
-    /// The number of a lane that copies. The lane for promoted partitions has none.
-    copies: Option<u64>,
+    /// The priority and the number of a lane that copies. The lane for promoted partitions has neither.
+    copies: Option<(Priority, u64)>,
 }
 
 pub(crate) async fn run(worker: Arc<Worker>) {
@@ -118,9 +142,15 @@ pub(crate) async fn run(worker: Arc<Worker>) {
     loop {
         opened.mark_unchanged();
         views.mark_unchanged();
-        let image = images.borrow_and_update().clone();
+        let (image, began) = (images.borrow_and_update().clone(), Instant::now());
         share_rate(&worker, &image);
-        let wanted = assign(&worker, &image);
+        let mut wanted = assign(&worker, &image);
+        // A lane that is idle for a while keeps its fetch session, because the source has only a limited number.
+        let in_use: BTreeSet<_> =
+            wanted.keys().filter(|id| id.copies.is_some()).map(|id| id.address.clone()).collect();
+        for id in lanes.keys().filter(|id| id.copies.is_some() && in_use.contains(&id.address)) {
+            wanted.entry(id.clone()).or_default();
+        }
         lanes.retain(|id, _| wanted.contains_key(id));
         for (id, partitions) in wanted {
             let lane = lanes.entry(id).or_insert_with_key(|id| start_lane(&worker, id));
@@ -132,6 +162,11 @@ pub(crate) async fn run(worker: Arc<Worker>) {
         }
         let seen = image.changed().topics;
         drop(image);
+        let pause = began.elapsed() * PRIORITY_PAUSE_FACTOR;
+        let backlog_changed = async {
+            sleep(pause).await;
+            worker.backlog_changed.notified().await;
+        };
         sleep(SETTLE_PAUSE).await;
         // The source's view is renewed every few seconds, which also applies a new rate.
         let is_open = tokio::select! {
@@ -139,6 +174,7 @@ pub(crate) async fn run(worker: Arc<Worker>) {
             changed = images.wait_for(|image| image.changed().topics != seen) => changed.is_ok(),
             changed = opened.changed() => changed.is_ok(),
             changed = views.changed() => changed.is_ok(),
+            () = backlog_changed => true,
         };
         if !is_open {
             return;
@@ -149,7 +185,9 @@ pub(crate) async fn run(worker: Arc<Worker>) {
 fn start_lane(worker: &Arc<Worker>, id: &LaneId) -> watch::Sender<Vec<Arc<Tracked>>> {
     let (sender, assigned) = watch::channel(Vec::new());
     match id.copies {
-        Some(_) => worker.spawn("link copy", copy::run(worker.clone(), id.address.clone(), assigned)),
+        Some((priority, _)) => {
+            worker.spawn("link copy", copy::run(worker.clone(), id.address.clone(), priority, assigned));
+        }
         None => worker.spawn("link return", give_back::run(worker.clone(), id.address.clone(), assigned)),
     }
     sender
@@ -161,13 +199,17 @@ fn share_rate(worker: &Worker, image: &Image) {
     let following = image.linked_topics(&worker.name).filter(|(_, link)| link.state.follows());
     let leaders: BTreeSet<_> =
         following.flat_map(|(topic, _)| image.partitions_of(topic.id)).map(|it| it.1.leader).collect();
-    worker.limiter.set_rate(link.settings.bytes_per_second as f64 / leaders.len().max(1) as f64);
+    let share = link.settings.bytes_per_second.div_ceil(leaders.len().max(1) as u64);
+    if worker.rate.borrow().bytes_per_second != share {
+        worker.rate.send_replace(Arc::new(Rate::new(share)));
+    }
 }
 
 /// Updates the tracked partitions, and returns those of each lane.
 fn assign(worker: &Worker, image: &Image) -> BTreeMap<LaneId, Vec<Arc<Tracked>>> {
     let (parts, view) = (&worker.broker.parts, worker.view());
     let known = worker.tracked.lock().clone();
+    priority::update(known.values(), &worker.rate.borrow());
     let (mut all, mut lanes) = (HashMap::new(), BTreeMap::<_, Vec<_>>::new());
     for key in image.led_by(parts.node) {
         let link =
@@ -240,5 +282,6 @@ fn lane_of(view: &View, tracked: &Tracked, link: &TopicLink) -> Result<LaneId> {
     }
     // The streams of a partition have consecutive ids.
     let number = tracked.partition.stream_id().get() / 2 % COPY_LANES;
-    Ok(LaneId { address: address.clone(), copies: link.state.follows().then_some(number) })
+    let priority = tracked.state.lock().priority;
+    Ok(LaneId { address: address.clone(), copies: link.state.follows().then_some((priority, number)) })
 }

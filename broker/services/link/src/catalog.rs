@@ -6,7 +6,8 @@ use std::sync::Arc;
 use aquifer_controller::{place, place_more};
 use aquifer_groups::OFFSETS_TOPIC;
 use aquifer_image::{
-    ChangeLink, CreateTopic, FollowedTopic, Image, Link, LinkChange, LinkState, LinkStop, Topic, is_internal,
+    ChangeLink, CreateTopic, FollowedTopic, Image, Link, LinkChange, LinkState, LinkStop, Topic, TopicLink,
+    is_internal,
 };
 use aquifer_kafka_client::ResourceKind;
 use aquifer_partition::config::{ConfigSources, TopicConfig};
@@ -150,7 +151,7 @@ pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<LinkError
     let described = topic_configs::describe(&view.client, ResourceKind::Topic, &names).await?;
     // Each topic is placed with the earlier ones in mind, and one that the quorum would reject is left out.
     let (mut planned, mut topics) = (Image::clone(&worker.broker.image()), Vec::new());
-    let command = |topics| LinkChange::Follow { topics, now_ms: worker.broker.now_ms() };
+    let command = |topics| LinkChange::Follow { topics, now_ms: first_copy_ms(worker.broker.now_ms()) };
     for (name, configs) in described {
         let Some(source) = view.topics.get(&name) else { continue };
         let checked =
@@ -283,7 +284,19 @@ async fn grow_source(worker: &Worker, view: &View) -> Result<()> {
     Ok(())
 }
 
-/// Records that compacted topics are current, so that a later leader knows how long they have been behind.
+/// The [`TopicLink::synced_ms`] of a new copy. The stored format has no other field for it, so a whole second means that the topic has
+/// never been current.
+fn first_copy_ms(now_ms: i64) -> i64 {
+    now_ms - now_ms % 1000
+}
+
+/// Whether no broker has seen all partitions of the topic current yet.
+pub(crate) fn is_first_copy(link: &TopicLink) -> bool {
+    link.synced_ms == first_copy_ms(link.synced_ms) && link.reverts == 0
+}
+
+/// Records that topics are current, so that a later leader knows that their first copy is complete, and how long compacted topics have
+/// been behind.
 async fn record_current(worker: &Worker) -> Result<()> {
     let (broker, image, now_ms) = (&worker.broker, worker.broker.image(), worker.broker.now_ms());
     let is_due = |topic: &Topic, synced_ms: i64| {
@@ -292,8 +305,10 @@ async fn record_current(worker: &Worker) -> Result<()> {
         tombstone_lifetime_ms(&TopicConfig::new(&sources)).is_some_and(|limit| now_ms - synced_ms > limit / 4)
     };
     let following = image.linked_topics(&worker.name).filter(|(_, link)| link.state.follows());
-    let mut due: Vec<_> =
-        following.filter(|(topic, link)| is_due(topic, link.synced_ms)).map(|it| it.0).collect();
+    let mut due: Vec<_> = following
+        .filter(|(topic, link)| is_first_copy(link) || is_due(topic, link.synced_ms))
+        .map(|it| it.0)
+        .collect();
     if due.is_empty() {
         return Ok(());
     }
@@ -301,6 +316,9 @@ async fn record_current(worker: &Worker) -> Result<()> {
     due.retain(|topic| progress.of(topic).all(|(_, it)| it.is_some_and(|it| it.is_current)));
     match due.is_empty() {
         true => Ok(()),
-        false => worker.change(LinkChange::Synced(due.iter().map(|topic| topic.id).collect(), now_ms)).await,
+        // An odd time is never a whole second.
+        false => {
+            worker.change(LinkChange::Synced(due.iter().map(|topic| topic.id).collect(), now_ms | 1)).await
+        }
     }
 }

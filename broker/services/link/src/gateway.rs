@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aquifer_coordinator::{
-    CreationMode, Forwarded, ForwardedBatch, LinkGateway, SourceCreations, SourceRefusal, SourceTransaction,
-    TopicCreation,
+    CreationMode, Forwarded, ForwardedBatch, LinkGateway, OffsetQuery, SourceCreations, SourceOffset,
+    SourceRefusal, SourceTransaction, TopicCreation,
 };
 use aquifer_partition::Partition;
 use futures::future::BoxFuture;
@@ -16,7 +16,7 @@ use crate::changes::{creation, records};
 use crate::links::Links;
 use crate::source::QUERY_LIMIT;
 use crate::worker::{Worker, within};
-use crate::{Result, forward};
+use crate::{Result, ends, forward};
 
 impl LinkGateway for Links {
     fn forward(
@@ -72,6 +72,10 @@ impl LinkGateway for Links {
         offset: i64,
     ) -> BoxFuture<'a, std::result::Result<i64, SourceRefusal>> {
         Box::pin(records::delete(self, partition, offset))
+    }
+
+    fn source_offsets(&self, queries: Vec<OffsetQuery>) -> BoxFuture<'_, Vec<SourceOffset>> {
+        Box::pin(ends::query_all(self, queries))
     }
 
     fn end_transaction<'a>(

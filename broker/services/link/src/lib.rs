@@ -5,6 +5,7 @@
 //!     copy        leaders fetch their partitions            <────── Fetch
 //!     forward     the batches of moved producers            ──────> Produce
 //!     changes     new topics and deletions of records       ──────> CreateTopics, DeleteRecords
+//!     ends        the end offsets that clients query        <────── ListOffsets
 //!     groups      coordinators copy positions, both ways    <─────> OffsetFetch, OffsetCommit
 //!     give_back   leaders append the records of promoted topics ──> Produce, WriteTxnMarkers
 //!   the first broker
@@ -22,6 +23,7 @@ mod catalog;
 mod changes;
 mod copy;
 mod delay;
+mod ends;
 mod error;
 mod fence;
 mod forward;

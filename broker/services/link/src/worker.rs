@@ -6,21 +6,23 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use aquifer_image::{Image, Link, LinkChange, LinkStop, SeenTopic};
-use aquifer_runtime::{CancellationToken, OnEnd, RateLimiter};
+use aquifer_runtime::{CancellationToken, OnEnd};
 use aquifer_types::{LogIndex, TopicId};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use crate::assignment::Tracked;
 use crate::changes::Changes;
+use crate::copy::priority::Rate;
 use crate::groups::GroupTable;
 use crate::links::Broker;
 use crate::producer_ids::ProducerIds;
 use crate::source::{QUERY_LIMIT, Source};
 use crate::{
-    ErrorKind, Key, LinkError, Result, access, assignment, catalog, copy, groups, other, status, transitions,
+    ErrorKind, Key, LinkError, Result, access, assignment, catalog, copy, ends, groups, other, status,
+    transitions,
 };
 
 /// The shortest pause between two rounds of a task that reads the source's metadata.
@@ -50,7 +52,10 @@ pub(crate) struct Worker {
     /// The partitions that a lane is appending to on the source.
     pub(crate) returning: Mutex<BTreeSet<Key>>,
     /// This broker's share of the link's rate.
-    pub(crate) limiter: RateLimiter,
+    pub(crate) rate: watch::Sender<Arc<Rate>>,
+    /// Notified when the priority of a partition may have changed.
+    pub(crate) backlog_changed: Notify,
+    pub(crate) offset_queries: ends::Queues,
     /// The memory of large fetches, in bytes.
     pub(crate) fetch_memory: Semaphore,
     pub(crate) copied_bytes: AtomicU64,
@@ -77,7 +82,9 @@ impl Worker {
             groups: GroupTable::default(),
             forwarding: Mutex::default(),
             returning: Mutex::default(),
-            limiter: RateLimiter::new(link.settings.bytes_per_second as f64).with_burst(copy::BURST),
+            rate: watch::Sender::new(Arc::new(Rate::new(link.settings.bytes_per_second))),
+            backlog_changed: Notify::new(),
+            offset_queries: ends::Queues::default(),
             fetch_memory: Semaphore::new(copy::MEMORY_BYTES),
             copied_bytes: AtomicU64::new(0),
             forwarded_bytes: AtomicU64::new(0),
@@ -92,6 +99,7 @@ impl Worker {
         worker.spawn("link source", worker.clone().watch_source(link.source.clone()));
         worker.spawn("link partitions", assignment::run(worker.clone()));
         worker.spawn("link log starts", copy::follow_log_starts(worker.clone()));
+        worker.spawn("link ends", ends::watch_failures(worker.clone()));
         worker.spawn("link stops", worker.clone().record_stops());
         worker.spawn("link groups", groups::run(worker.clone()));
         worker.spawn("link topics", catalog::run(worker.clone()));

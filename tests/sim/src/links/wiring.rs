@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use aquifer_access::{AclAuthorizer, Authorizer, Operation, Requester, Resource, RulesConfig};
 use aquifer_coordinator::{
-    CreationMode, Forwarded, ForwardedBatch, LinkGateway, SourceCreations, SourceRefusal, SourceTransaction,
-    TopicCreation,
+    CreationMode, Forwarded, ForwardedBatch, LinkGateway, OffsetQuery, SourceCreations, SourceOffset,
+    SourceRefusal, SourceTransaction, TopicCreation,
 };
 use aquifer_heartbeat::Port;
 use aquifer_kafka_client::{ByteStream, ClientConfig, Dialer};
@@ -224,6 +224,13 @@ impl LinkGateway for LinkedBroker {
         offset: i64,
     ) -> BoxFuture<'a, Result<i64, SourceRefusal>> {
         self.links.delete_records(partition, offset)
+    }
+
+    fn source_offsets(&self, queries: Vec<OffsetQuery>) -> BoxFuture<'_, Vec<SourceOffset>> {
+        match self.planted {
+            Some(Planted::StaleEnds) => Box::pin(async move { vec![SourceOffset::OnlyCopy; queries.len()] }),
+            _ => self.links.source_offsets(queries),
+        }
     }
 
     fn end_transaction<'a>(

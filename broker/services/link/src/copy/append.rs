@@ -12,9 +12,10 @@ use kafka_protocol::ResponseError as Code;
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::priority::Priority;
 use super::session::Fetched;
 use crate::assignment::Tracked;
-use crate::catalog::tombstone_lifetime_ms;
+use crate::catalog::{is_first_copy, tombstone_lifetime_ms};
 use crate::source::{Bound, View};
 use crate::worker::Worker;
 use crate::writers::Writer;
@@ -57,6 +58,7 @@ pub(super) async fn all(worker: &Worker, view: &View, fetched: Vec<Fetched>, buf
                 Err(Interruption::Stop(LinkStop::Truncated(offset)))
             }
             Ok(()) => {
+                tracked.state.lock().source_stable = data.last_stable_offset;
                 let bounds = (data.log_start_offset, data.high_watermark);
                 copy.append(offset, data.records.unwrap_or_default(), bounds).await
             }
@@ -108,7 +110,10 @@ impl Copy<'_> {
         if partition.log_end_offset() > 0 || state.current_ms.is_some() {
             // Kafka Streams deletes the records of its repartition topics as soon as it has processed them.
             let is_processed = self.tracked.place.topic.ends_with("-repartition");
-            if !is_processed && self.worker.broker.now_ms() - state.link.resumed_ms > RESUME_MS {
+            // The first copy begins with the oldest records, which the source's retention deletes next.
+            let is_first = state.current_ms.is_none() && is_first_copy(&state.link);
+            let is_resumed = self.worker.broker.now_ms() - state.link.resumed_ms <= RESUME_MS;
+            if !(is_processed || is_first || is_resumed) {
                 return Err(Interruption::Stop(LinkStop::Outrun(offset, start)));
             }
             // The log's first batch may begin before its start, so the gap is filled only when that batch arrives.
@@ -124,11 +129,12 @@ impl Copy<'_> {
     async fn append(&self, offset: i64, records: Bytes, bounds: (i64, i64)) -> Result<(), Interruption> {
         let (partition, partitions) = (&self.tracked.partition, &self.worker.broker.parts.partitions);
         let known_end = self.tracked.state.lock().source_end.replace(bounds.1);
+        self.tracked.announce_ends(&self.tracked.state.lock());
         if partition.linked_log().open_producer.is_none() {
             self.tracked.state.lock().decided_ms = self.worker.broker.now_ms();
         }
         let mut batches = FetchedBatches::new(records, offset).peekable();
-        let mut next = offset;
+        let (mut next, mut total_bytes) = (offset, 0);
         while batches.peek().is_some() {
             let (mut chunk, mut bytes) = (Vec::new(), 0);
             while let Some(batch) =
@@ -141,6 +147,7 @@ impl Copy<'_> {
             if partitions.has_long_wal_queue() {
                 partitions.wal_queue_shortened().await;
             }
+            total_bytes += bytes as u64;
             let _room = partitions.room(chunk.len(), bytes).await;
             for (header, batch) in chunk {
                 self.append_batch(header, batch, next, known_end)?;
@@ -153,8 +160,15 @@ impl Copy<'_> {
         let mut state = self.tracked.state.lock();
         state.source_start = state.source_start.max(bounds.0);
         partition.set_source_start(state.source_start);
+        state.offset_bytes =
+            total_bytes.checked_div(next.abs_diff(offset)).map(|it| it.max(1)).or(state.offset_bytes);
         if partition.log_end_offset() >= bounds.1 {
-            state.current_ms = Some(self.worker.broker.now_ms());
+            (state.current_ms, state.behind_since) = (Some(self.worker.broker.now_ms()), None);
+        } else {
+            state.behind_since.get_or_insert_with(Instant::now);
+        }
+        if state.priority != Priority::Current || state.behind_since.is_some() {
+            self.worker.backlog_changed.notify_one();
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The lanes that copy records. A lane fetches as a `read_uncommitted` consumer, from the end of each local log.
 
 mod append;
+pub(crate) mod priority;
 mod session;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use aquifer_runtime::Backoff;
 use kafka_protocol::ResponseError as Code;
 use tokio::time::sleep;
 
+use self::priority::Priority;
 use self::session::Session;
 use crate::Result;
 use crate::assignment::Assigned;
@@ -22,8 +24,6 @@ const SMALL_FETCH_BYTES: usize = 1 << 20;
 const LARGE_FETCH_BYTES: usize = 16 << 20;
 /// The memory of a link's fetches on one broker, beyond the small size.
 pub(crate) const MEMORY_BYTES: usize = 128 << 20;
-/// How much unused time the rate limit saves. One fetch takes at most this much of the rate.
-pub(crate) const BURST: Duration = Duration::from_millis(250);
 /// How long the source waits for records, and how long a lane without partitions waits.
 const WAIT: Duration = Duration::from_millis(500);
 const IDLE_PAUSE: Duration = Duration::from_millis(50);
@@ -31,18 +31,25 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often the starts of the local logs are raised to the source's.
 const LOG_START_INTERVAL: Duration = Duration::from_secs(2);
 
-pub(crate) async fn run(worker: Arc<Worker>, address: Arc<str>, mut assigned: Assigned) {
-    let mut lane = Lane { worker, address, session: Session::default(), wanted_bytes: SMALL_FETCH_BYTES };
+pub(crate) async fn run(worker: Arc<Worker>, address: Arc<str>, priority: Priority, mut assigned: Assigned) {
+    let mut lane =
+        Lane { worker, address, priority, session: Session::default(), wanted_bytes: SMALL_FETCH_BYTES };
     let mut backoff = Backoff::new(IDLE_PAUSE, MAX_RETRY_PAUSE);
     assigned.mark_changed();
     while let Ok(has_changed) = assigned.has_changed() {
         if has_changed {
             lane.session.assign(&assigned.borrow_and_update());
         }
+        if lane.session.is_empty() {
+            // The loop's condition notices a closed channel.
+            let _ = assigned.changed().await;
+            assigned.mark_changed();
+            continue;
+        }
         match lane.fetch().await {
             Ok(()) => backoff.reset(),
             Err(reason) => {
-                lane.session.fail(&reason);
+                lane.session.fail(&reason, priority);
                 lane.worker.source.refresh();
                 sleep(backoff.next_delay()).await;
             }
@@ -53,6 +60,7 @@ pub(crate) async fn run(worker: Arc<Worker>, address: Arc<str>, mut assigned: As
 struct Lane {
     worker: Arc<Worker>,
     address: Arc<str>,
+    priority: Priority,
     session: Session,
     wanted_bytes: usize,
 }
@@ -60,10 +68,8 @@ struct Lane {
 impl Lane {
     async fn fetch(&mut self) -> Result<()> {
         let (worker, view) = (self.worker.clone(), self.worker.view()?);
-        let (max_bytes, _memory) = {
-            let per_burst =
-                BURST.as_secs_f64() / worker.limiter.cost(1 << 20).as_secs_f64() * f64::from(1 << 20);
-            let bytes = self.wanted_bytes.min(per_burst as usize).max(1);
+        let (max_bytes, memory) = {
+            let bytes = self.wanted_bytes.min(worker.rate.borrow().fetch_bytes(self.priority)).max(1);
             let extra =
                 u32::try_from(bytes.saturating_sub(SMALL_FETCH_BYTES)).expect("at most the large size");
             worker
@@ -84,15 +90,24 @@ impl Lane {
             return Ok(());
         }
         accepted(&*self.address, response.error_code, None)?;
-        let fetched = self.session.accept(response);
+        let mut fetched = self.session.accept(response);
+        // The new lane of an idle partition would never clear a failure that its former lane records.
+        fetched.retain(|it| it.data.error_code == 0 || it.tracked.state.lock().priority == self.priority);
         let bytes: usize =
             fetched.iter().filter_map(|it| it.data.records.as_ref()).map(bytes::Bytes::len).sum();
         append::all(&worker, &view, fetched, bytes).await;
+        drop(memory);
         worker.copied_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         let next = if bytes > max_bytes / 2 { 2 * max_bytes } else { max_bytes / 2 };
         self.wanted_bytes = next.clamp(SMALL_FETCH_BYTES, LARGE_FETCH_BYTES);
         if bytes > 0 {
-            worker.limiter.acquire(bytes as u64).await;
+            let mut rates = worker.rate.subscribe();
+            let rate = rates.borrow_and_update().clone();
+            tokio::select! {
+                biased;
+                () = rate.spend(self.priority, bytes as u64) => {}
+                _ = rates.changed() => {}
+            }
             let pause = worker.broker.parts.partitions.produce_pause();
             if !pause.is_zero() {
                 sleep(pause).await;

@@ -10,6 +10,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 use tokio::time::Instant;
 
+use super::priority::Priority;
 use super::{LARGE_FETCH_BYTES, WAIT};
 use crate::assignment::Tracked;
 use crate::source::topic_name;
@@ -71,6 +72,10 @@ impl Session {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
     /// Makes the next fetch a full one, which also closes the session on the source.
     pub(super) fn reset(&mut self) {
         self.epoch = 0;
@@ -78,11 +83,14 @@ impl Session {
         self.members.values_mut().for_each(|member| member.sent = None);
     }
 
-    /// Records that a whole fetch has failed.
-    pub(super) fn fail(&mut self, reason: &LinkError) {
+    /// Records that a whole fetch has failed, in the partitions that still have the lane's priority.
+    pub(super) fn fail(&mut self, reason: &LinkError, priority: Priority) {
         self.reset();
         for member in self.members.values() {
-            member.tracked.state.lock().failure = Some(reason.clone());
+            let mut state = member.tracked.state.lock();
+            if state.priority == priority {
+                state.failure = Some(reason.clone());
+            }
         }
     }
 

@@ -179,7 +179,12 @@ async fn plan<'a>(
 
 /// An offset of each partition on the source and here.
 async fn both(clients: &[Arc<Client>; 2], places: &[TopicPartition], at: At) -> Result<Vec<[i64; 2]>> {
-    let (theirs, ours) = try_join(clients[0].offsets(places, at), clients[1].offsets(places, at)).await?;
+    let copied = match at {
+        At::End => At::CopiedEnd,
+        At::Stable => At::CopiedStable,
+        other => other,
+    };
+    let (theirs, ours) = try_join(clients[0].offsets(places, at), clients[1].offsets(places, copied)).await?;
     Ok(places.iter().map(|place| [theirs[place], ours[place]]).collect())
 }
 

@@ -114,7 +114,7 @@ impl Session {
         let turn = self.by_topic.get_mut(&wanted.topic).and_then(|turns| turns.get_mut(&wanted.index));
         let Some(turn) = turn else { return true };
         let entry = self.turns.get_mut(turn).expect("both maps have the same partitions");
-        let offsets = result.map(|result| (result.high_watermark, result.log_start_offset));
+        let offsets = result.map(|result| (result.reported_ends().0, result.log_start_offset));
         let has_changed = std::mem::replace(&mut entry.reported, offsets) != offsets;
         entry.quiet = None;
         match result.filter(|result| result.diverging_epoch.is_none()) {

@@ -380,6 +380,7 @@ fn nothing(partition: &Partition, read_committed: bool) -> ReadResult {
         log_start_offset: partition.log_start_offset(),
         last_stable_offset: partition.last_stable_offset(),
         high_watermark: partition.high_watermark(),
+        expected_ends: partition.expected_ends(),
         aborted: read_committed.then(Vec::new),
         more: true,
         ..ReadResult::default()

@@ -153,9 +153,10 @@ impl<'a> Writer<'a> {
     }
 
     fn records(&mut self, index: i32, result: &ReadResult) {
-        let offsets = [result.high_watermark, result.last_stable_offset, result.log_start_offset];
+        let (high_watermark, last_stable_offset) = result.reported_ends();
+        let offsets = [high_watermark, last_stable_offset, result.log_start_offset];
         debug_assert!(
-            (0..=result.high_watermark).contains(&result.last_stable_offset),
+            (0..=high_watermark).contains(&last_stable_offset),
             "clients trust the offsets of a partition without an error: {offsets:?}"
         );
         self.fixed(index, NONE, offsets, result.aborted.as_deref());

@@ -4,12 +4,12 @@
 //! the start of the log.
 
 use aquifer_access::Operation;
-use aquifer_partition::{OffsetSpec, Partition, ReadError};
+use aquifer_partition::{OffsetSpec, Partition};
 use bytes::BufMut;
 use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError as Code;
 
-use super::{LOOKS_AT_ONCE, spec};
+use super::{LOOKS_AT_ONCE, linked, spec};
 use crate::arrival::{self, NO_EPOCH};
 use crate::call::{Answer, Call};
 use crate::errors::{ApiError, FatalRequestError, NONE, without_storage_error};
@@ -80,7 +80,7 @@ async fn offsets(call: &Call, topic: &str, query: Query) -> Result<Vec<i64>, Api
         ApiError::new(Code::UnsupportedVersion, message)
     })?;
     let now_ms = call.context.services.clock.wall_ms();
-    let offset = find(&partition, spec, now_ms).await.map_err(|error| ApiError::from(&error))?;
+    let offset = find(call, &partition, spec, now_ms).await?;
     let start = partition.log_start_offset();
     let mut offsets = if offset > start { vec![offset, start] } else { vec![start] };
     offsets.truncate(usize::try_from(query.max_offsets).unwrap_or(0));
@@ -88,15 +88,18 @@ async fn offsets(call: &Call, topic: &str, query: Query) -> Result<Vec<i64>, Api
 }
 
 /// The offset from which a consumer receives all records at or after the requested time.
-async fn find(partition: &Partition, spec: OffsetSpec, now_ms: i64) -> Result<i64, ReadError> {
+async fn find(call: &Call, partition: &Partition, spec: OffsetSpec, now_ms: i64) -> Result<i64, ApiError> {
     // Records that arrive during the search must not be skipped.
-    let end = partition.high_watermark();
-    let found = partition.list_offset(spec, false, None).await?;
+    let end = match spec {
+        OffsetSpec::Timestamp(_) => linked::find(call, partition, OffsetSpec::Latest).await?.offset,
+        _ => partition.high_watermark(),
+    };
+    let found = linked::find(call, partition, spec).await?;
     match spec {
         _ if found.offset >= 0 => Ok(found.offset),
         OffsetSpec::Timestamp(timestamp_ms) if timestamp_ms < now_ms => {
             // Messages of format 0 have no timestamps, so any of them may have been written after the requested time.
-            let newest = partition.list_offset(OffsetSpec::MaxTimestamp, false, None).await?;
+            let newest = linked::find(call, partition, OffsetSpec::MaxTimestamp).await?;
             Ok(if newest.timestamp_ms < 0 { partition.log_start_offset() } else { end })
         }
         _ => Ok(end),

@@ -1,6 +1,7 @@
 //! ListOffsets: special offsets and offsets by time.
 
 mod legacy;
+pub(super) mod linked;
 
 use std::sync::Arc;
 
@@ -28,6 +29,8 @@ const EPOCHS_FROM: i16 = 4;
 
 /// With this replica id, the latest offset includes the records that are not durable yet.
 const DEBUGGING_REPLICA: i32 = -2;
+/// With this replica id, Aquifer's tools get the offsets of the copy instead of those of a link's source.
+const COPY_REPLICA: i32 = -100;
 
 pub(super) fn handle(mut call: Call) -> Answer {
     if call.version == 0 {
@@ -51,6 +54,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
         let read_committed = request.isolation_level == 1;
         let version = call.version;
         let wants_log_end = request.replica_id.0 == DEBUGGING_REPLICA;
+        let (image, asks_source) = (call.image(), !wants_log_end && request.replica_id.0 != COPY_REPLICA);
         let (mut topics, mut looks) = (Vec::with_capacity(request.topics.len()), Vec::new());
         for topic in request.topics {
             let mut occurrences: Occurrences<_> =
@@ -61,12 +65,18 @@ pub(super) fn handle(mut call: Call) -> Answer {
                     Occurrence::First => Err(invalid("The partition appears more than once in the request.")),
                     Occurrence::Again => continue,
                 };
-                looks.push((topics.len(), asked.partition_index, look));
+                let query = look
+                    .as_ref()
+                    .ok()
+                    .filter(|_| asks_source)
+                    .and_then(|look| linked::query(&image, &look.partition, look.spec, read_committed));
+                looks.push(((topics.len(), asked.partition_index), query, look));
             }
             topics.push(ListOffsetsTopicResponse::default().with_name(topic.name));
         }
+        drop(image);
         // A lookup of old records reads from the store.
-        let looks = looks.into_iter().map(|(topic, index, look)| async move {
+        let looks = looks.into_iter().map(|(place, query, look)| async move {
             let found = match look {
                 Ok(look) if wants_log_end && look.spec == OffsetSpec::Latest => {
                     let offset = look.partition.log_end_offset();
@@ -75,11 +85,13 @@ pub(super) fn handle(mut call: Call) -> Answer {
                 Ok(look) => look.find(read_committed).await,
                 Err(failure) => Err(failure),
             };
-            (topic, respond(index, found, version))
+            (place, query, found)
         });
-        let mut found = stream::iter(looks).buffered(LOOKS_AT_ONCE);
-        while let Some((topic, partition)) = found.next().await {
-            topics[topic].partitions.push(partition);
+        let mut found: Vec<_> = stream::iter(looks).buffered(LOOKS_AT_ONCE).collect().await;
+        let following = found.iter_mut().filter_map(|(_, query, found)| Some(((*query)?, found))).collect();
+        linked::complete(&call, following).await;
+        for ((topic, index), _, found) in found {
+            topics[topic].partitions.push(respond(index, found, version));
         }
         ListOffsetsResponse::default().with_topics(topics)
     })

@@ -82,7 +82,7 @@ impl<'a> Scan<'a> {
 
     /// The offsets from the start of each partition to its readable end. Unavailable partitions are omitted and reported.
     pub(super) async fn extents(&mut self, partitions: &[i32]) -> Result<Ranges, PageError> {
-        let end = if self.committed_only { At::Stable } else { At::End };
+        let end = if self.committed_only { At::CopiedStable } else { At::CopiedEnd };
         let begins = self.offsets(partitions.iter().copied(), At::Begin).await?;
         let ends = self.offsets(begins.keys().copied(), end).await?;
         Ok(ends

@@ -1,0 +1,206 @@
+//! The ends of following partitions as clients see them, which are those of the source.
+//!
+//! A client that reads to the end therefore waits for the copy in its fetches. If the copy cannot reach the source's end, because it is
+//! stopped or *cut off*, clients get the end of the copy instead.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_coordinator::{OffsetQuery, SourceOffset};
+use aquifer_kafka_client::{ClientError, TopicPartition};
+use futures::future::join_all;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::ErrorKind;
+use crate::assignment::{Track, Tracked};
+use crate::links::Links;
+use crate::source::{CONNECTION, by_topic};
+use crate::worker::Worker;
+
+/// A partition is cut off when its copy has failed for this time. That is longer than a failover of the source takes, and shorter than
+/// the clients' default timeout.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
+/// How long a failed query is repeated, and how long the query of a partition that is cut off waits.
+const SHORT_LIMIT: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The pause between two requests of a queue, in which more queries can gather.
+const REQUEST_PAUSE: Duration = Duration::from_millis(5);
+/// The timestamp that queries the record with the largest timestamp, and the first version of ListOffsets that has it.
+const MAX_TIMESTAMP: (i64, i16) = (-3, 7);
+
+/// Queries that can share a request. A queue has one request in flight.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct QueueId {
+    address: Arc<str>,
+    read_committed: bool,
+    /// The special timestamp, or 0 for all searches by time.
+    kind: i64,
+}
+
+struct Waiter {
+    place: TopicPartition,
+    timestamp: i64,
+    result: oneshot::Sender<SourceOffset>,
+}
+
+/// The queries that wait for the next request, because one that was sent before them may miss records. Each queue has a task.
+#[derive(Default)]
+pub(crate) struct Queues(Mutex<BTreeMap<QueueId, Vec<Waiter>>>);
+
+pub(crate) async fn query_all(links: &Links, queries: Vec<OffsetQuery>) -> Vec<SourceOffset> {
+    let workers = &links.workers();
+    let results = queries.into_iter().map(|query| async move {
+        let began = Instant::now();
+        loop {
+            match query_once(links, workers, query).await {
+                SourceOffset::Unknown if began.elapsed() < SHORT_LIMIT => sleep(RETRY_PAUSE).await,
+                result => return result,
+            }
+        }
+    });
+    join_all(results).await
+}
+
+async fn query_once(links: &Links, workers: &[Arc<Worker>], query: OffsetQuery) -> SourceOffset {
+    let OffsetQuery { topic, index, timestamp, read_committed } = query;
+    let found = links.broker.image().topic(topic).and_then(|topic| {
+        let link = topic.link.clone().filter(|link| link.state.follows())?;
+        let worker = workers.iter().find(|worker| worker.name == link.link)?;
+        Some((TopicPartition::new(&*topic.name, index), link, worker))
+    });
+    let Some((place, link, worker)) = found else { return SourceOffset::Unknown };
+    let view = worker.view().ok();
+    let on_source = view.as_ref().and_then(|view| view.topics.get(&place.topic));
+    if link.stopped.contains_key(&index) || on_source.is_some_and(|it| it.replaces(link.source_id)) {
+        return SourceOffset::OnlyCopy;
+    }
+    let tracked = worker.tracked.lock().get(&(topic, index)).cloned();
+    let is_cut_off = tracked.is_some_and(|tracked| tracked.state.lock().is_cut_off());
+    if let Some(address) = view.and_then(|view| Some(view.leader(&place.topic, index).ok()?.0.clone())) {
+        let (result, received) = oneshot::channel();
+        let id = QueueId { address, read_committed, kind: timestamp.min(0) };
+        enqueue(worker, id, Waiter { place, timestamp, result });
+        if let Ok(Ok(result)) = timeout(if is_cut_off { SHORT_LIMIT } else { RESPONSE_LIMIT }, received).await
+        {
+            return result;
+        }
+    }
+    worker.source.refresh();
+    if is_cut_off { SourceOffset::OnlyCopy } else { SourceOffset::Unknown }
+}
+
+fn enqueue(worker: &Arc<Worker>, id: QueueId, waiter: Waiter) {
+    let mut queues = worker.offset_queries.0.lock();
+    let queue = queues.entry(id).or_insert_with_key(|id| {
+        worker.spawn("link offsets", serve(worker.clone(), id.clone()));
+        Vec::new()
+    });
+    queue.push(waiter);
+}
+
+/// Sends requests until the queue is empty.
+async fn serve(worker: Arc<Worker>, id: QueueId) {
+    loop {
+        let mut wanted = BTreeMap::new();
+        let waiters: Vec<_> = {
+            let mut queues = worker.offset_queries.0.lock();
+            let queue = queues.get_mut(&id).expect("only this task removes the queue");
+            queue.retain(|waiter| !waiter.result.is_closed());
+            if queue.is_empty() {
+                queues.remove(&id);
+                return;
+            }
+            // A request can name a partition only once.
+            queue
+                .extract_if(.., |it| *wanted.entry(it.place.clone()).or_insert(it.timestamp) == it.timestamp)
+                .collect()
+        };
+        let found = timeout(RESPONSE_LIMIT, request(&worker, &id, wanted)).await.unwrap_or_default();
+        for waiter in waiters {
+            if let Some(result) = found.get(&waiter.place) {
+                // The client may have left.
+                let _ = waiter.result.send(*result);
+            }
+        }
+        sleep(REQUEST_PAUSE).await;
+    }
+}
+
+/// Queries a timestamp in each partition, and omits the partitions that fail.
+async fn request(
+    worker: &Worker,
+    id: &QueueId,
+    wanted: BTreeMap<TopicPartition, i64>,
+) -> BTreeMap<TopicPartition, SourceOffset> {
+    let mut found = BTreeMap::new();
+    let Ok(view) = worker.view() else { return found };
+    let partitions = wanted.iter().map(|(place, timestamp)| {
+        let partition = ListOffsetsPartition::default().with_partition_index(place.partition);
+        (&*place.topic, partition.with_timestamp(*timestamp))
+    });
+    let topics = by_topic(partitions)
+        .map(|(name, partitions)| ListOffsetsTopic::default().with_name(name).with_partitions(partitions));
+    let request = ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_isolation_level(id.read_committed.into())
+        .with_topics(topics.collect());
+    let oldest = if id.kind == MAX_TIMESTAMP.0 { MAX_TIMESTAMP.1 } else { 0 };
+    match view.client.to_in_versions(&id.address, &request, oldest..=MAX_TIMESTAMP.1).await {
+        Ok(response) => {
+            for topic in response.topics {
+                for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
+                    let result = SourceOffset::Found { offset: it.offset, timestamp_ms: it.timestamp };
+                    found.insert(TopicPartition::new(topic.name.as_str(), it.partition_index), result);
+                }
+            }
+        }
+        Err(ClientError::Unsupported { .. }) => {
+            found.extend(wanted.into_keys().map(|place| (place, SourceOffset::OnlyCopy)));
+        }
+        // The lanes report the failures of the source.
+        Err(_) => {}
+    }
+    found
+}
+
+/// Notices the partitions that are cut off or stopped.
+pub(crate) async fn watch_failures(worker: Arc<Worker>) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        // A lane that waits for the rate does not notice the loss of the source.
+        let is_unreachable =
+            worker.failures.lock().get(CONNECTION).is_some_and(|it| it.kind == ErrorKind::Unreachable);
+        let waits_for_store = worker.broker.parts.streams.outage().is_some();
+        let mut all: Vec<_> = worker.tracked.lock().values().cloned().collect();
+        // The order in which fetches wake must be reproducible.
+        all.sort_unstable_by_key(|tracked| tracked.key);
+        for tracked in all {
+            let mut state = tracked.state.lock();
+            let is_failing = is_unreachable || (state.failure.is_some() && !waits_for_store);
+            state.failing_since = is_failing.then(|| state.failing_since.unwrap_or_else(Instant::now));
+            tracked.announce_ends(&state);
+        }
+    }
+}
+
+impl Track {
+    fn is_cut_off(&self) -> bool {
+        self.failing_since.is_some_and(|since| since.elapsed() >= CUT_OFF_AFTER)
+    }
+}
+
+impl Tracked {
+    /// Sets the ends that fetch responses report.
+    pub(crate) fn announce_ends(&self, state: &Track) {
+        let end =
+            state.source_end.filter(|_| state.is_copied(self.key.1) && !state.is_cut_off()).unwrap_or(0);
+        self.partition.expect_ends(end, state.source_stable.min(end));
+    }
+}
