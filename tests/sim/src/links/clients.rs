@@ -67,6 +67,14 @@ impl<'a> Clients<'a> {
         &self.clients[0]
     }
 
+    pub(super) fn local(&self) -> &Client {
+        &self.clients[1]
+    }
+
+    pub(super) fn last_acknowledged(&self, partition: i32) -> Option<i64> {
+        self.acknowledged.lock().iter().filter(|(at, _)| at.0 == partition).map(|(at, _)| at.1).max()
+    }
+
     /// Writes through both clusters until `enough`. The producer on the source does not stop for a promotion.
     pub(super) async fn run(&self, enough: &watch::Receiver<bool>) {
         let produce = |cluster: usize| async move {
@@ -100,7 +108,7 @@ impl<'a> Clients<'a> {
         self.last_value.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    fn places(&self) -> Vec<TopicPartition> {
+    pub(super) fn places(&self) -> Vec<TopicPartition> {
         (0..self.world.scenario.partitions).map(|index| TopicPartition::new(TOPIC, index)).collect()
     }
 

@@ -8,6 +8,7 @@
 //! At the end, both clusters must have every acknowledged record once, at the same offset.
 
 mod clients;
+mod lag;
 mod wiring;
 
 use std::collections::BTreeSet;
@@ -36,6 +37,7 @@ const PROGRESS: &str = "a link completes every change";
 const NO_STOP: &str = "a link stops no partition of an intact source";
 
 const LINK: &str = "old";
+const RATE: u64 = 1 << 20;
 /// The changes of direction while faults are injected.
 const CHANGES: usize = 4;
 /// How long the operator waits for a change while faults are injected, and after they have ended.
@@ -121,6 +123,7 @@ impl Operator<'_> {
             world.spawn("nemesis", nemesis::run(world.clone(), told.clone()));
         }
         let operate = async {
+            self.lag(&clients).await;
             for _ in 0..CHANGES {
                 sleep(2 * nemesis::a_while(self.local)).await;
                 self.change_direction().await;
@@ -136,7 +139,8 @@ impl Operator<'_> {
             clients.write_once().await.map_err(|text| (PROGRESS, format!("in {wanted:?}: {text}")))?;
         }
         clients.check_positions().await?;
-        clients.audit().await
+        clients.audit().await?;
+        self.check_priority(&clients).await
     }
 
     async fn create_link(&self, clients: &Clients<'_>) -> Result<(), String> {
@@ -158,7 +162,7 @@ impl Operator<'_> {
         }
         let all = Selection { include: vec!["*".to_owned()], exclude: Vec::new() };
         let settings =
-            LinkSettings { topics: all.clone(), groups: all, copies_access: true, bytes_per_second: 1 << 20 };
+            LinkSettings { topics: all.clone(), groups: all, copies_access: true, bytes_per_second: RATE };
         self.operate(Operation::Create(settings)).await?;
         self.reach(LinkState::Following, STEP_LIMIT)
             .await
