@@ -68,6 +68,10 @@ def discard(*clusters: Cluster) -> None:
 
 def copied(local: Aquifer) -> int:
     listed = "history" in local.run("topic", "list")
+    # The end offsets of a following topic are the source's.
+    for it in local.status()["topics"]:
+        if it["topic"] == "history":
+            return 0 if it["lag"] is None else int(it["offsets"] - it["lag"])
     return sum(it["latest"] for it in local.json("topic", "offsets", "history")) if listed else 0
 
 
