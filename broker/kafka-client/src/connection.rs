@@ -9,11 +9,12 @@ use aquifer_guard::check_response;
 use aquifer_runtime::boxed;
 use aquifer_tls::{ClientTls, remedy};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures::future::try_join;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
@@ -48,7 +49,7 @@ pub(crate) struct Connector {
     dialer: Option<Arc<dyn Dialer>>,
 }
 
-/// A connection to a broker, with one request at a time. Drop it after a call has failed or was cancelled.
+/// A connection to a broker. Drop it after a call has failed or was cancelled.
 pub(crate) struct Connection {
     address: String,
     client_id: StrBytes,
@@ -165,16 +166,51 @@ impl Connection {
 
     /// Like [`Self::call`], without decoding the response.
     pub(crate) async fn send(&mut self, request: &dyn AnyRequest) -> Result<RawResponse, ClientError> {
-        let api = request.response_shape().api;
-        let unsupported = || ClientError::Unsupported { address: self.address.clone(), api };
-        let version = self.version(request).ok_or_else(unsupported)?;
-        self.send_in(version, request).await
+        self.send_in(self.version(request)?, request).await
     }
 
-    fn version(&self, request: &dyn AnyRequest) -> Option<i16> {
-        let (lowest, highest) = *self.served.get(&request.key())?;
+    /// Sends all requests without waiting for a response, and passes each response to `receive` when it arrives.
+    pub(crate) async fn call_all<R: Api>(
+        &mut self,
+        requests: &[R],
+        mut receive: impl FnMut(R::Response),
+    ) -> Result<(), ClientError> {
+        let (mut frames, mut awaited) = (Vec::new(), Vec::new());
+        for request in requests {
+            let version = self.version(request)?;
+            self.correlation = self.correlation.wrapping_add(1);
+            frames.push(self.frame(version, request)?);
+            awaited.push((self.correlation, version, request));
+        }
+        let (address, limit) = (&self.address, self.limit);
+        let failed = |error| broken(address, &error, "the connection was closed");
+        // A broker stops reading requests while its responses are not read.
+        let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
+        let read = async {
+            for (correlation, version, request) in awaited {
+                let answer = timeout(limit, read_frame(&mut reader)).await;
+                let answer = answer.map_err(|_| ClientError::Timeout { address: address.clone(), limit })?;
+                receive(validate(address, correlation, version, request, answer.map_err(failed)?)?.decode()?);
+            }
+            Ok(())
+        };
+        let write = async {
+            for frame in frames {
+                writer.write_all(&frame).await.map_err(failed)?;
+            }
+            writer.flush().await.map_err(failed)
+        };
+        try_join(read, write).await.map(drop)
+    }
+
+    fn version(&self, request: &dyn AnyRequest) -> Result<i16, ClientError> {
+        let api = request.response_shape().api;
+        let unsupported = || ClientError::Unsupported { address: self.address.clone(), api };
+        let (lowest, highest) = *self.served.get(&request.key()).ok_or_else(unsupported)?;
         let version = highest.min(*request.versions().end());
-        (version >= lowest && version >= *request.versions().start()).then_some(version)
+        (version >= lowest && version >= *request.versions().start())
+            .then_some(version)
+            .ok_or_else(unsupported)
     }
 
     async fn learn_versions(&mut self) -> Result<(), ClientError> {
@@ -198,7 +234,7 @@ impl Connection {
             _ => CHECK_PROTOCOL,
         };
         let answer = answer.map_err(|_| late())?.map_err(|error| broken(&self.address, &error, if_closed))?;
-        self.validate(version, request, answer)
+        validate(&self.address, self.correlation, version, request, answer)
     }
 
     fn frame(&self, version: i16, request: &dyn AnyRequest) -> Result<BytesMut, ClientError> {
@@ -222,32 +258,33 @@ impl Connection {
         frame[..4].copy_from_slice(&length.to_be_bytes());
         Ok(frame)
     }
+}
 
-    fn validate(
-        &self,
-        version: i16,
-        request: &dyn AnyRequest,
-        mut answer: Bytes,
-    ) -> Result<RawResponse, ClientError> {
-        let malformed = |reason: String| ClientError::Malformed { address: self.address.clone(), reason };
-        // The shortest header is a correlation id. A header with tagged fields has at least one more byte.
-        let header_version = request.response_header_version(version);
-        if answer.len() < 4 + usize::from(header_version > 0) {
-            return Err(malformed(format!("the response is only {} bytes long", answer.len())));
-        }
-        let header = ResponseHeader::decode(&mut answer, header_version)
-            .map_err(|error| malformed(error.to_string()))?;
-        if header.correlation_id != self.correlation {
-            return Err(malformed(format!(
-                "the correlation id is {} instead of {}",
-                header.correlation_id, self.correlation
-            )));
-        }
-        // Validates the counts first, because the decoder allocates memory for any count.
-        check_response(request.response_shape(), version, &answer)
-            .map_err(|error| malformed(error.to_string()))?;
-        Ok(RawResponse { address: self.address.clone(), version, body: answer })
+fn validate(
+    address: &str,
+    correlation: i32,
+    version: i16,
+    request: &dyn AnyRequest,
+    mut answer: Bytes,
+) -> Result<RawResponse, ClientError> {
+    let malformed = |reason: String| ClientError::Malformed { address: address.to_owned(), reason };
+    // The shortest header is a correlation id. A header with tagged fields has at least one more byte.
+    let header_version = request.response_header_version(version);
+    if answer.len() < 4 + usize::from(header_version > 0) {
+        return Err(malformed(format!("the response is only {} bytes long", answer.len())));
     }
+    let header =
+        ResponseHeader::decode(&mut answer, header_version).map_err(|error| malformed(error.to_string()))?;
+    if header.correlation_id != correlation {
+        return Err(malformed(format!(
+            "the correlation id is {} instead of {correlation}",
+            header.correlation_id
+        )));
+    }
+    // Validates the counts first, because the decoder allocates memory for any count.
+    check_response(request.response_shape(), version, &answer)
+        .map_err(|error| malformed(error.to_string()))?;
+    Ok(RawResponse { address: address.to_owned(), version, body: answer })
 }
 
 fn host(address: &str) -> &str {
@@ -258,6 +295,10 @@ fn host(address: &str) -> &str {
 async fn exchange(stream: &mut Box<dyn ByteStream>, frame: &[u8]) -> io::Result<Bytes> {
     stream.write_all(frame).await?;
     stream.flush().await?;
+    read_frame(stream).await
+}
+
+async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
     let mut length = [0; 4];
     stream.read_exact(&mut length).await?;
     let length = (&length[..]).get_u32() as usize;

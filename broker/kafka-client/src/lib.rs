@@ -75,7 +75,7 @@ pub use overview::{NodeOverview, Overview};
 pub use producer::{ProducedRecord, Producer, Written};
 pub use quorum::{QuorumReplica, QuorumReplication};
 pub use quotas::{Quota, QuotaEntity};
-pub use raw::{ByteStream, Dialer};
+pub use raw::{ByteStream, Dialer, Pipeline};
 pub use share_consumer::{Acknowledgement, ShareConsumer};
 pub use tokens::{DelegationToken, TokenPrincipal};
 pub use topics::NewTopic;

@@ -39,17 +39,22 @@ impl Pool {
     ) -> Result<RawResponse, ClientError> {
         let mut connection = self.take(address).await?;
         let answer = connection.send(request).await;
-        // An unsupported request was not sent, so the connection is still usable.
-        if matches!(answer, Ok(_) | Err(ClientError::Unsupported { .. })) {
-            self.put_back(connection);
-        } else if matches!(answer, Err(ClientError::Connection { .. })) {
-            // If the broker has restarted, its other connections would each fail a request too.
-            self.idle.lock().remove(address);
-        }
+        self.release(connection, answer.as_ref().err());
         answer
     }
 
-    async fn take(&self, address: &str) -> Result<Connection, ClientError> {
+    /// Keeps a connection for later requests, unless its call has failed.
+    pub(crate) fn release(&self, connection: Connection, error: Option<&ClientError>) {
+        match error {
+            // An unsupported request was not sent, so the connection is still usable.
+            None | Some(ClientError::Unsupported { .. }) => self.put_back(connection),
+            // If the broker has restarted, its other connections would each fail a request too.
+            Some(ClientError::Connection { .. }) => drop(self.idle.lock().remove(connection.address())),
+            Some(_) => {}
+        }
+    }
+
+    pub(crate) async fn take(&self, address: &str) -> Result<Connection, ClientError> {
         let newest = self.idle.lock().get_mut(address).and_then(Vec::pop);
         match newest {
             Some((since, connection)) if since.elapsed() < LONGEST_IDLE && !connection.is_expiring() => {

@@ -1,4 +1,4 @@
-//! Single requests without retries, for callers that build their own messages, and a replaceable transport.
+//! Requests without retries, for callers that build their own messages, and a replaceable transport.
 
 use std::fmt::Debug;
 use std::io;
@@ -7,10 +7,12 @@ use std::ops::RangeInclusive;
 use aquifer_guard::Shape;
 use bytes::BytesMut;
 use futures::future::BoxFuture;
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::apis::{AnyRequest, Api};
 use crate::client::Client;
+use crate::connection::Connection;
 use crate::error::ClientError;
 
 /// A connection of any transport.
@@ -52,7 +54,39 @@ impl AnyRequest for InVersions<'_> {
     }
 }
 
+/// An open connection for several Produce requests in flight, which the broker handles in order.
+pub struct Pipeline<'a> {
+    client: &'a Client,
+    connection: Connection,
+}
+
+impl<'a> Pipeline<'a> {
+    /// Sends the requests, none of which may have acks=0, and passes each response to `receive` when it arrives.
+    ///
+    /// # Errors
+    /// The remaining requests have no response, but the broker may have handled them.
+    pub fn produce(
+        mut self,
+        requests: &'a [ProduceRequest],
+        receive: &'a mut (dyn FnMut(ProduceResponse) + Send),
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            let result = self.connection.call_all(requests, receive).await;
+            self.client.pool.release(self.connection, result.as_ref().err());
+            result
+        })
+    }
+}
+
 impl Client {
+    /// Takes a connection to the broker at `address`.
+    ///
+    /// # Errors
+    /// The broker is unreachable, or the login has failed.
+    pub fn pipeline<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Pipeline<'a>, ClientError>> {
+        Box::pin(async move { Ok(Pipeline { client: self, connection: self.pool.take(address).await? }) })
+    }
+
     /// Sends `request` to the broker at `address`, in the newest of `versions` that the broker supports.
     ///
     /// # Errors
