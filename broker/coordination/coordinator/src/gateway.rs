@@ -33,6 +33,10 @@ pub enum Forwarded {
     },
     /// Kafka's error code, and a message.
     Failed(i16, String),
+    /// The batch must be offered again, because it waits for an earlier batch or for a change of the topic's state.
+    Held,
+    /// The batch may be offered again, because the source is unavailable for this reason. If it is idempotent, it may have been stored.
+    Unavailable(String),
 }
 
 /// A lookup of ListOffsets in a partition that follows its source.
@@ -117,7 +121,9 @@ pub type SourceCreations = BTreeMap<String, Result<(i32, i16), SourceRefusal>>;
 
 /// The requests that concern the sources of links.
 pub trait LinkGateway: Send + Sync {
-    /// Sends batches to the source. Returns one result for each batch, in order, within about `limit`.
+    /// Sends a connection's batches to the source in order, and returns one result for each. `limit` is the producer's timeout.
+    ///
+    /// Only a stopping broker may drop the future early, because a promotion would not wait for the batches in flight.
     fn forward(
         &self,
         batches: Vec<ForwardedBatch>,

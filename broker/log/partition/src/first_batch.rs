@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 use aquifer_record::BatchHeader;
 
+use crate::producers::is_later;
+
 /// Producers per partition whose refused batch is remembered. The oldest entry is dropped first.
 const MAX_REFUSED_PRODUCERS: usize = 1_000;
 /// Names of deleted topics that a broker remembers. The older half is dropped when there are more.
@@ -40,7 +42,7 @@ impl RefusedBatches {
         let new =
             RefusedBatch { epoch: header.producer_epoch, sequence: header.base_sequence, at_ms: now_ms };
         let known = self.0.entry(header.producer_id).or_insert(new);
-        if new.epoch > known.epoch || (new.epoch == known.epoch && new.sequence < known.sequence) {
+        if new.epoch > known.epoch || (new.epoch == known.epoch && is_later(known.sequence, new.sequence)) {
             *known = new;
         }
     }
@@ -48,7 +50,7 @@ impl RefusedBatches {
     /// Whether a refused batch has to be stored before this one.
     pub(crate) fn precedes(&self, header: &BatchHeader) -> bool {
         self.0.get(&header.producer_id).is_some_and(|refused| {
-            refused.epoch == header.producer_epoch && refused.sequence < header.base_sequence
+            refused.epoch == header.producer_epoch && is_later(header.base_sequence, refused.sequence)
         })
     }
 
@@ -56,17 +58,21 @@ impl RefusedBatches {
     /// `None` if the producer has no entry, and an entry would displace another one.
     pub(crate) fn is_first_retry(&self, header: &BatchHeader) -> Option<bool> {
         match self.0.get(&header.producer_id) {
-            Some(refused) => {
-                Some(refused.epoch == header.producer_epoch && header.base_sequence <= refused.sequence)
-            }
+            Some(refused) => Some(
+                refused.epoch == header.producer_epoch && !is_later(header.base_sequence, refused.sequence),
+            ),
             None => (self.0.len() < MAX_REFUSED_PRODUCERS).then_some(false),
         }
     }
 
     /// The batch is in the log already, so no later batch has to wait for it.
     pub(crate) fn forget_duplicate(&mut self, header: &BatchHeader) {
-        let sent = (header.producer_epoch, header.base_sequence);
-        if self.0.get(&header.producer_id).is_some_and(|refused| (refused.epoch, refused.sequence) <= sent) {
+        let is_settled = |refused: &RefusedBatch| {
+            refused.epoch < header.producer_epoch
+                || (refused.epoch == header.producer_epoch
+                    && !is_later(refused.sequence, header.base_sequence))
+        };
+        if self.0.get(&header.producer_id).is_some_and(is_settled) {
             self.forget(header.producer_id);
         }
     }

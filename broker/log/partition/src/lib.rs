@@ -33,6 +33,7 @@ mod error;
 mod expiry;
 mod first_batch;
 mod follow;
+mod forwarding;
 mod fresh;
 mod gaps;
 mod hand_over;

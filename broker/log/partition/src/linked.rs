@@ -9,20 +9,15 @@ use aquifer_image::{Image, LinkState, Topic};
 use aquifer_record::{BatchHeader, EndMarker, empty_batch, patch_offset_and_epoch};
 use aquifer_types::LogIndex;
 use bytes::{Bytes, BytesMut};
-use tokio::time::Instant;
 
 use crate::error::AppendError;
-use crate::partition::{Acks, AppendRequest, Appended, Partition};
-use crate::producers::Verdict;
+use crate::partition::{Acks, AppendRequest, Partition};
 use crate::progress::TransactionStep;
-use crate::recent_rejections::is_recent;
 use crate::state::State;
 use crate::write::StampedBatch;
 
 /// The leader epoch of a filler in a log without epochs. With -1, the filler would stand for lost batches.
 const NO_EPOCH: i32 = -2;
-/// The limit of [`State::known_to_source`]. A producer that is forgotten may have to retry a batch.
-const MAX_KNOWN_TO_SOURCE: usize = 10_000;
 
 /// What a partition knows of its topic's link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,8 +29,6 @@ pub(crate) struct LinkRole {
     first_epoch: i32,
     /// Lower producer ids may also be the source's.
     pub(crate) earlier_producers: i64,
-    /// Whether the source may know the log's producers under other ids than those with which their batches are forwarded.
-    is_reverted: bool,
 }
 
 impl LinkRole {
@@ -46,8 +39,6 @@ impl LinkRole {
             state: topic.link_state(),
             first_epoch: link.map_or(0, |link| link.first_epoch.get()),
             earlier_producers: link.and_then(|it| image.link(&it.link)).map_or(0, |it| it.earlier_producers),
-            // Forwarding can resume before the partition has applied the end of the revert.
-            is_reverted: link.is_some_and(|link| link.reverts > 0 || link.state == LinkState::Reverting),
         }
     }
 
@@ -257,48 +248,5 @@ impl Partition {
         let (header, marker) = (BatchHeader::parse(&bytes)?, marker.map(|it| (it, self.next_moment())));
         let batch = StampedBatch { header, marker, turn, bytes: bytes.freeze() };
         self.write(state, batch, &AppendRequest::coordinator(), self.now_ms()).map(drop)
-    }
-
-    /// Checks an idempotent batch before it is forwarded to the source. Returns the original if the log already has the batch, which the
-    /// source may not recognize after a revert.
-    ///
-    /// # Errors
-    /// The batch must not be forwarded. A source accepts any sequence from a producer that it does not know, and after a revert it
-    /// knows none. No batch may therefore overtake one that this leader or a former one has rejected.
-    pub fn check_forward(&self, header: &BatchHeader) -> Result<Option<Appended>, AppendError> {
-        let mut state = self.state();
-        state.check_producer_id(header.producer_id)?;
-        let leaves_gap = match state.producers().check(header, aquifer_record::Origin::Client) {
-            Ok(Verdict::Duplicate(old)) => {
-                state.refused_batches().forget_duplicate(header);
-                return Ok(Some(self.duplicate(&state, &old, Acks::All)));
-            }
-            Ok(Verdict::Fresh) => state.producers().begins_late(header),
-            Err(error) => state.role.is_reverted && matches!(error, AppendError::OutOfOrderSequence { .. }),
-        };
-        // A lagging copy also leaves a gap. Producers retry their oldest batch first, so a retry overtakes no other batch.
-        let behind_refused = state.refused_at().is_some_and(|at| is_recent(at, Instant::now()));
-        let may_overtake = leaves_gap
-            && !state.known_to_source.contains(&header.producer_id)
-            && state.check_skip(header, behind_refused).is_err();
-        let refused = state.refused_batches();
-        if refused.precedes(header) || may_overtake {
-            refused.note(header, self.now_ms());
-            let (producer_id, sequence) = (header.producer_id, header.base_sequence);
-            return Err(AppendError::BehindRefused { producer_id, sequence });
-        }
-        Ok(None)
-    }
-
-    /// Records that the source has stored or finally rejected a forwarded batch, so that later batches need not wait for its retry.
-    pub fn note_forwarded(&self, header: &BatchHeader, is_stored: bool) {
-        let mut state = self.state();
-        state.refused_batches().forget_duplicate(header);
-        if is_stored {
-            if state.known_to_source.len() >= MAX_KNOWN_TO_SOURCE {
-                state.known_to_source.pop_first();
-            }
-            state.known_to_source.insert(header.producer_id);
-        }
     }
 }

@@ -347,12 +347,12 @@ impl Producers {
 }
 
 /// Whether `sequence` comes after `last`, by less than half of the wrapping sequence space.
-fn is_later(sequence: i32, last: i32) -> bool {
+pub(crate) fn is_later(sequence: i32, last: i32) -> bool {
     (1..=i32::MAX / 2).contains(&(sequence.wrapping_sub(last) & i32::MAX))
 }
 
 /// The sequence after `last`, wrapping from 2^31-1 to 0.
-fn next_sequence(last: i32) -> i32 {
+pub(crate) fn next_sequence(last: i32) -> i32 {
     last.checked_add(1).unwrap_or(0)
 }
 

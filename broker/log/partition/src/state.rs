@@ -11,6 +11,7 @@ use crate::checkpoint::{Budget, Checkpoint};
 use crate::epochs::Epochs;
 use crate::error::{AppendError, OpenError};
 use crate::first_batch::RefusedBatches;
+use crate::forwarding::SourceSequences;
 use crate::interruptions::Interruptions;
 use crate::linked::LinkRole;
 use crate::partition::AppendRequest;
@@ -39,8 +40,7 @@ pub(crate) struct State {
     aborted_per_chunk: usize,
     pub(crate) budget: Budget,
     pub(crate) role: LinkRole,
-    /// The producers whose sequences the link's source checks, because it has stored a batch that this leader forwarded.
-    pub(crate) known_to_source: BTreeSet<i64>,
+    pub(crate) source_sequences: SourceSequences,
     /// The latest append of this process. The acknowledgement of a duplicate waits for it.
     last_lsn: Option<Lsn>,
     closed: bool,
@@ -91,7 +91,7 @@ impl State {
             aborted_per_chunk,
             budget: Budget::default(),
             role: LinkRole::default(),
-            known_to_source: BTreeSet::new(),
+            source_sequences: SourceSequences::default(),
             last_lsn: None,
             closed: false,
             held: false,
@@ -200,7 +200,7 @@ impl State {
         self.leader_epoch = self.leader_epoch.max(leader_epoch);
         if !self.role.follows() {
             self.epochs.assign(self.leader_epoch, self.end);
-            self.known_to_source.clear();
+            self.source_sequences = SourceSequences::default();
         }
     }
 
@@ -465,7 +465,7 @@ impl State {
     pub(crate) fn expire_producers(&mut self, now_ms: i64, expiration_ms: i64) -> i64 {
         self.producers.expire(now_ms, expiration_ms);
         self.refused_batches.expire(now_ms, expiration_ms);
-        self.known_to_source.retain(|id| self.producers.get(*id).is_some());
+        self.source_sequences.retain(&self.producers);
         let appended = self.producers.iter().map(|(_, producer)| producer.appended_ms);
         appended.chain(self.producers.gap_ms).chain(self.refused_batches.oldest_ms()).fold(now_ms, i64::min)
     }

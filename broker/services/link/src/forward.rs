@@ -1,34 +1,40 @@
 //! Passes the batches of moved producers to the source.
+//!
+//! A round sends the waiting batches of one client connection. Each leader of the source gets its requests on one connection, so it
+//! appends them in order. The server offers the batches without a final result again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_coordinator::{Forwarded, ForwardedBatch};
-use aquifer_kafka_client::ClientError;
-use aquifer_partition::{AppendError, Partition};
+use aquifer_image::{Image, LinkState, TopicLink};
+use aquifer_partition::{AppendError, Appended, Partition};
 use aquifer_record::BatchHeader;
-use aquifer_runtime::Backoff;
 use aquifer_types::TopicId;
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::ResponseError as Code;
-use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::links::Links;
 use crate::source::{View, by_topic};
-use crate::worker::Worker;
+use crate::worker::{Worker, within};
 use crate::{ErrorKind, Key};
 
-/// How long batches are sent again while the source elects leaders. After that, the producer retries.
-const RETRY_LIMIT: Duration = Duration::from_secs(5);
-const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(50);
-const MAX_RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The pause before the source gets another batch of a partition for which it has just accepted none.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The pause between two attempts to reach the quorum.
+const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
 const TASK: &str = "forwarding";
+
+/// The time and the result of each partition's last attempt, if that attempt must be repeated.
+pub(crate) type Setbacks = Mutex<HashMap<Key, (Instant, Forwarded)>>;
 
 pub(crate) async fn run(
     links: &Links,
@@ -36,237 +42,314 @@ pub(crate) async fn run(
     acks: i16,
     limit: Duration,
 ) -> Vec<Forwarded> {
-    let mut results = vec![not_stored("The topic is being promoted."); batches.len()];
+    let mut results = vec![Forwarded::Held; batches.len()];
+    let mut positions = BTreeMap::<Key, Vec<usize>>::new();
+    for (position, batch) in batches.iter().enumerate() {
+        positions.entry((batch.topic, batch.index)).or_default().push(position);
+    }
     for worker in links.workers() {
-        let mut pending = Vec::new();
-        for (position, batch) in batches.iter().enumerate() {
-            match Pending::new(&worker, batch, position).await {
-                Some(Ok(batch)) => pending.push(batch),
-                Some(Err(result)) => results[position] = result,
-                None => {}
+        let (deadline, mut series) = (Instant::now() + limit, Vec::new());
+        for (key, positions) in &positions {
+            series.extend(Series::new(&worker, *key, positions.iter().map(|at| &batches[*at].records)));
+        }
+        send_all(&worker, &mut series, acks, limit).await;
+        let needs_image = series.iter().any(Series::needs_image);
+        let image = if needs_image { current_image(&worker, deadline).await } else { None };
+        for series in series {
+            for (position, result) in positions[&series.key].iter().zip(series.finish(image.as_deref())) {
+                results[*position] = result;
             }
-        }
-        if !pending.is_empty() {
-            send_all(&worker, &mut pending, acks, limit).await;
-        }
-        for batch in pending {
-            results[batch.position] = batch.result.clone();
         }
     }
     results
 }
 
-/// A batch that is being forwarded. A promotion waits until none exists for its topic.
-struct Pending<'a> {
+/// An image with all entries that were committed before the call. A producer would send a stored batch again after an error, so the call
+/// outlasts an election.
+async fn current_image(worker: &Worker, deadline: Instant) -> Option<Arc<Image>> {
+    while !worker.broker.parts.partitions.confirm_image().await {
+        if Instant::now() >= deadline {
+            return None;
+        }
+        sleep(CONFIRM_PAUSE).await;
+    }
+    Some(worker.broker.image())
+}
+
+/// A promotion waits until none exists for its topic.
+struct InFlight<'a>(&'a Worker, TopicId);
+
+impl<'a> InFlight<'a> {
+    fn new(worker: &'a Worker, topic: TopicId) -> Self {
+        *worker.forwarding.lock().entry(topic).or_default() += 1;
+        Self(worker, topic)
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        let mut forwarding = self.0.forwarding.lock();
+        let count = forwarding.get_mut(&self.1).expect("the topic was counted");
+        *count -= 1;
+        if *count == 0 {
+            forwarding.remove(&self.1);
+        }
+    }
+}
+
+/// The batches of one partition that a round sends.
+struct Series<'a> {
     worker: &'a Worker,
-    position: usize,
+    _in_flight: InFlight<'a>,
     key: Key,
     topic: Arc<str>,
-    /// The batch as it is sent.
-    records: Bytes,
-    /// The partition and the producer's own batch, if the batch is idempotent.
-    idempotent: Option<(Arc<Partition>, BatchHeader, Bytes)>,
-    result: Forwarded,
-    is_final: bool,
+    /// The topic's link before the batches were sent.
+    link: Arc<TopicLink>,
+    /// Set if the batches are idempotent.
+    partition: Option<Arc<Partition>>,
+    batches: Vec<(BatchHeader, Bytes)>,
+    /// The results of the first batches. The other batches are held.
+    results: Vec<Forwarded>,
+    is_denied: bool,
 }
 
-impl Drop for Pending<'_> {
-    fn drop(&mut self) {
-        release(self.worker, self.key.0);
-    }
-}
-
-fn release(worker: &Worker, topic: TopicId) {
-    let mut forwarding = worker.forwarding.lock();
-    let count = forwarding.get_mut(&topic).expect("the batch was counted");
-    *count -= 1;
-    if *count == 0 {
-        forwarding.remove(&topic);
-    }
-}
-
-impl<'a> Pending<'a> {
-    /// `None` if this link does not forward the topic. The error is the result of a batch that must not be sent.
-    async fn new(
-        worker: &'a Worker,
-        batch: &ForwardedBatch,
-        position: usize,
-    ) -> Option<Result<Self, Forwarded>> {
-        let (key, records) = ((batch.topic, batch.index), batch.records.clone());
-        // The batch is counted before the state is read. A promotion reads the count after it has changed the state.
-        *worker.forwarding.lock().entry(key.0).or_default() += 1;
-        let result = not_stored("The batch was not sent to the source of the link.");
-        let mut pending = Self {
+impl<'a> Series<'a> {
+    /// Takes as many of the waiting batches as may be in flight together. `None` if this link does not forward the topic.
+    fn new<'b>(worker: &'a Worker, key: Key, mut waiting: impl Iterator<Item = &'b Bytes>) -> Option<Self> {
+        let forwarded = || {
+            let image = worker.broker.image();
+            let topic = image.topic(key.0)?;
+            let link = topic.link.clone().filter(|link| link.link == worker.name && link.state.forwards())?;
+            Some((topic.name.clone(), link))
+        };
+        // The state is read again after the topic is counted. A promotion reads the count after it has changed the state.
+        let in_flight = forwarded().map(|_| InFlight::new(worker, key.0))?;
+        let ((topic, link), (partition, batches, results)) = (forwarded()?, Default::default());
+        let mut series = Self {
             worker,
-            position,
+            _in_flight: in_flight,
             key,
-            topic: "".into(),
-            records,
-            idempotent: None,
-            result,
-            is_final: false,
+            topic,
+            link,
+            partition,
+            batches,
+            results,
+            is_denied: false,
         };
-        let image = worker.broker.image();
-        let topic = image.topic(key.0)?;
-        let link = topic.link.as_ref().filter(|link| link.link == worker.name && link.state.forwards())?;
-        pending.topic = topic.name.clone();
-        let Some(header) = BatchHeader::parse(&batch.records).ok().filter(BatchHeader::has_producer_id)
-        else {
-            return Some(Ok(pending));
+        let setback = worker.setbacks.lock().get(&key).cloned();
+        // If an obstacle ended between two batches in flight, the second one would overtake the first one.
+        let is_probe = setback.is_some() || (series.link.fenced && series.link.state == LinkState::Following);
+        let first = match setback {
+            Some((at, result)) if at.elapsed() < RETRY_PAUSE => Err(result),
+            _ => series.push(waiting.next()?),
         };
-        if let Err(error) = header.verify(&batch.records) {
-            return Some(Err(failed(Code::CorruptMessage, error)));
+        match first {
+            Err(result) => series.results.push(result),
+            Ok(()) if is_probe => {}
+            Ok(()) => drop(waiting.try_for_each(|records| series.push(records))),
         }
-        let partition = match worker.broker.parts.partitions.get_for_append(key.0, key.1) {
-            Ok(partition) => partition,
-            Err(error) => return Some(Err(failed(Code::NotLeaderOrFollower, error))),
-        };
-        match partition.check_forward(&header) {
-            Ok(None) => {}
-            Ok(Some(old)) => {
-                let (base_offset, log_start_offset) = (old.base_offset, old.log_start_offset);
-                let stored = Forwarded::Stored { base_offset, log_append_time_ms: -1, log_start_offset };
-                return Some(Err(stored));
-            }
-            Err(error @ AppendError::FromBeforeLink { .. }) => {
-                return Some(Err(failed(Code::InvalidRecord, error)));
-            }
-            Err(error) => return Some(Err(failed(Code::NotLeaderOrFollower, error))),
-        }
-        let producer_id = worker.ids.alias(header.producer_id, link.reverts);
-        if producer_id != header.producer_id {
-            pending.records = BatchHeader { producer_id, ..header }.rewrite(&batch.records).freeze();
-        }
-        pending.idempotent = Some((partition, header, batch.records.clone()));
-        Some(Ok(pending))
+        Some(series)
     }
 
+    /// The error is the result of a batch that must not be sent.
+    fn push(&mut self, records: &Bytes) -> Result<(), Forwarded> {
+        let header = BatchHeader::parse(records).map_err(|error| failed(Code::CorruptMessage, error))?;
+        if header.has_producer_id() {
+            header.verify(records).map_err(|error| failed(Code::CorruptMessage, error))?;
+        }
+        let is_plain = !header.has_producer_id() && !header.is_transactional();
+        match (self.batches.last(), &self.partition) {
+            (_, None) if is_plain => {}
+            (None, _) => self.partition = Some(self.check_first(&header, records)?),
+            (Some((previous, _)), Some(partition))
+                if !header.is_transactional() && partition.may_forward_behind(previous, &header) => {}
+            _ => return Err(Forwarded::Held),
+        }
+        self.batches.push((header, records.clone()));
+        Ok(())
+    }
+
+    fn check_first(&self, header: &BatchHeader, records: &[u8]) -> Result<Arc<Partition>, Forwarded> {
+        let partition = self.worker.broker.parts.partitions.get_for_append(self.key.0, self.key.1);
+        let partition = partition.map_err(|error| failed(Code::NotLeaderOrFollower, error))?;
+        if header.is_transactional() {
+            partition.note_refusal(records);
+            return Err(not_stored(
+                "The topic follows the source of a link. Transactions continue when it is promoted.",
+            ));
+        }
+        match partition.check_forward(header) {
+            Ok(None) => Ok(partition),
+            Ok(Some(Appended { base_offset, log_start_offset, .. })) => {
+                Err(Forwarded::Stored { base_offset, log_append_time_ms: -1, log_start_offset })
+            }
+            Err(error @ AppendError::FromBeforeLink { .. }) => Err(failed(Code::InvalidRecord, error)),
+            Err(error) => Err(failed(Code::NotLeaderOrFollower, error)),
+        }
+    }
+
+    /// A batch as it is sent, with its topic and partition.
+    fn entry(&self, number: usize) -> Option<(&str, i32, Bytes)> {
+        let (header, records) = self.batches.get(number)?;
+        let records = match self.worker.ids.alias(header.producer_id, self.link.reverts) {
+            producer_id if producer_id == header.producer_id => records.clone(),
+            producer_id => BatchHeader { producer_id, ..*header }.rewrite(records).freeze(),
+        };
+        Some((&self.topic, self.key.1, records))
+    }
+
+    fn awaits_response(&self) -> bool {
+        self.results.len() < self.batches.len()
+    }
+
+    /// Records the response to the next batch.
     fn accept(&mut self, response: &PartitionProduceResponse) {
-        let message = response.error_message.as_deref().map(str::to_owned);
-        let message = message.unwrap_or_else(|| "The source of the link has rejected the batch.".to_owned());
-        (self.result, self.is_final) = match Code::try_from_code(response.error_code) {
+        let (worker, (header, records)) = (self.worker, &self.batches[self.results.len()]);
+        let result = match Code::try_from_code(response.error_code) {
             None => {
                 let PartitionProduceResponse { base_offset, log_append_time_ms, log_start_offset, .. } =
                     *response;
-                self.worker.forwarded_bytes.fetch_add(self.records.len() as u64, Ordering::Relaxed);
-                let is_own =
-                    self.idempotent.as_ref().is_some_and(|it| self.worker.ids.is_own(it.1.producer_id));
-                let tracked = if is_own { None } else { self.worker.tracked.lock().get(&self.key).cloned() };
-                tracked.inspect(|tracked| tracked.state.lock().writers.forwarded(base_offset));
-                (Forwarded::Stored { base_offset, log_append_time_ms, log_start_offset }, true)
+                worker.forwarded_bytes.fetch_add(records.len() as u64, Ordering::Relaxed);
+                if !worker.ids.is_own(header.producer_id) {
+                    let tracked = worker.tracked.lock().get(&self.key).cloned();
+                    tracked.inspect(|tracked| tracked.state.lock().writers.forwarded(base_offset));
+                }
+                Forwarded::Stored { base_offset, log_append_time_ms, log_start_offset }
             }
             Some(Code::NotLeaderOrFollower | Code::LeaderNotAvailable | Code::UnknownTopicOrPartition) => {
-                (not_stored("The partition has no leader on the source of the link."), false)
+                unavailable("the partition has no leader")
             }
-            // The permission is the link's and not the producer's, for which the error would be fatal.
             Some(Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed) => {
-                let reason = format!("the link's user may not write to topic '{}' on the source", self.topic);
-                self.worker.report(TASK, Err(ErrorKind::Permission.error(&reason)));
-                (not_stored(reason), true)
+                self.is_denied = true;
+                Forwarded::Held
             }
-            Some(code) => (failed(code, message), true),
+            Some(Code::OutOfOrderSequenceNumber) if !self.results.iter().all(is_stored) => Forwarded::Held,
+            Some(code) => {
+                let message = response.error_message.as_deref();
+                failed(code, message.unwrap_or("The source of the link has rejected the batch."))
+            }
         };
+        self.results.push(result);
     }
 
-    /// The request has failed, so the source may have stored the batch.
+    /// The remaining batches have no response, so the source may have stored them. Only idempotent ones can be sent again.
     fn lose(&mut self, reason: &str) {
-        self.result =
-            failed(Code::RequestTimedOut, format!("The source of the link did not respond: {reason}"));
-        self.is_final = self.idempotent.is_none();
-    }
-}
-
-async fn send_all(worker: &Worker, pending: &mut [Pending<'_>], acks: i16, limit: Duration) {
-    let (began, mut backoff) = (Instant::now(), Backoff::new(FIRST_RETRY_PAUSE, MAX_RETRY_PAUSE));
-    loop {
-        send_round(worker, pending, acks, limit.saturating_sub(began.elapsed())).await;
-        if pending.iter().all(|batch| batch.is_final) || began.elapsed() > RETRY_LIMIT.min(limit / 6) {
-            break;
-        }
-        worker.source.refresh();
-        sleep(backoff.next_delay()).await;
-    }
-    let is_stored = |batch: &Pending<'_>| matches!(batch.result, Forwarded::Stored { .. });
-    if pending.iter().all(is_stored) {
-        worker.report(TASK, Ok(()));
-    }
-    if pending.iter().any(is_stored) && !is_awaited(worker).await {
-        for batch in pending.iter_mut().filter(|batch| is_stored(batch)) {
-            batch.result = failed(
-                Code::RequestTimedOut,
-                "The broker could not confirm that the topic still follows its source.",
-            );
-        }
-    }
-    for batch in pending {
-        let Some((partition, header, records)) = &batch.idempotent else { continue };
-        match batch.result {
-            Forwarded::Failed(code, _)
-                if Code::try_from_code(code).is_some_and(|code| code.is_retriable()) =>
-            {
-                partition.note_refusal(records);
+        let result = match self.partition {
+            Some(_) => unavailable(reason),
+            None => {
+                failed(Code::RequestTimedOut, format!("The source of the link did not respond: {reason}"))
             }
-            _ => partition.note_forwarded(header, is_stored(batch)),
+        };
+        self.results.resize(self.batches.len(), result);
+    }
+
+    /// Whether the source has denied a batch, although this broker knew of no promotion.
+    fn is_denied_without_fence(&self) -> bool {
+        self.is_denied && self.link.state == LinkState::Following && !self.link.fenced
+    }
+
+    fn needs_image(&self) -> bool {
+        self.is_denied_without_fence() || self.results.iter().any(is_stored)
+    }
+
+    /// The results for the producer. `image` was current after the source's responses.
+    fn finish(mut self, image: Option<&Image>) -> Vec<Forwarded> {
+        let link = image.and_then(|image| image.topic(self.key.0)?.link.as_deref());
+        if self.is_denied_without_fence() && link.is_some_and(|link| link.since == self.link.since) {
+            // The permission is the link's and not the producer's, for which the source's error would be fatal.
+            let reason = format!("the link's user may not write to topic '{}' on the source", self.topic);
+            self.worker.report(TASK, Err(ErrorKind::Permission.error(&reason)));
+            self.results
+                .iter_mut()
+                .filter(|it| **it == Forwarded::Held)
+                .for_each(|it| *it = not_stored(&reason));
         }
-    }
-}
-
-/// Whether a promotion would have waited for this broker's batches. It does not wait for a broker that was fenced meanwhile, whose batches
-/// may therefore be missing from the promoted topic.
-async fn is_awaited(worker: &Worker) -> bool {
-    let parts = &worker.broker.parts;
-    parts.partitions.confirm_image().await
-        && worker.broker.image().broker(parts.node).is_some_and(|it| it.is_live() && it.epoch == parts.epoch)
-}
-
-/// Sends the first unfinished batch of each partition, with one request for each leader.
-async fn send_round(worker: &Worker, pending: &mut [Pending<'_>], acks: i16, limit: Duration) {
-    let view = worker.view();
-    let (mut by_leader, mut keys) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
-    for batch in pending.iter_mut().filter(|batch| !batch.is_final && keys.insert(batch.key)) {
-        match view
-            .as_ref()
-            .map_err(Clone::clone)
-            .and_then(|view| Ok((view, view.leader(&batch.topic, batch.key.1)?.0)))
-        {
-            Ok((_, address)) => by_leader.entry(address).or_default().push(batch),
-            Err(reason) if batch.idempotent.is_none() => batch.result = not_stored(reason),
-            Err(_) => {}
+        self.note_results();
+        // A promotion includes the stored batches if it drains later, or if it waits for this broker. It waits for no fenced broker.
+        let drains_later =
+            link.is_some_and(|link| link.state.forwards() && link.reverts == self.link.reverts);
+        let parts = &self.worker.broker.parts;
+        let broker = image.and_then(|image| image.broker(parts.node));
+        let is_awaited = broker.is_some_and(|it| it.is_live() && it.epoch == parts.epoch);
+        if !drains_later && !is_awaited {
+            let message = "The broker could not confirm that the topic still follows its source.";
+            for result in self.results.iter_mut().filter(|result| is_stored(result)) {
+                *result = failed(Code::RequestTimedOut, message);
+            }
         }
+        self.results
     }
-    if let Ok(view) = &view {
-        join_all(by_leader.into_iter().map(|(address, batches)| send(view, address, batches, acks, limit)))
-            .await;
-    }
-}
 
-async fn send(view: &View, address: &str, mut batches: Vec<&mut Pending<'_>>, acks: i16, limit: Duration) {
-    let records = batches.iter().map(|batch| (&*batch.topic, batch.key.1, batch.records.clone()));
-    // Without a response, the end of a promotion could not be ordered after the batch.
-    let request = produce_request(records, if acks == -1 { -1 } else { 1 }, limit);
-    let response = tokio::time::timeout(limit, view.client.to(address, &request)).await;
-    let reason = match response {
-        Ok(Ok(response)) => {
-            let by_place = response.responses.iter().flat_map(|topic| {
-                topic.partition_responses.iter().map(move |it| ((topic.name.as_str(), it.index), it))
-            });
-            let by_place: BTreeMap<_, _> = by_place.collect();
-            for batch in batches {
-                let topic = batch.topic.clone();
-                match by_place.get(&(&*topic, batch.key.1)) {
-                    Some(response) => batch.accept(response),
-                    None => batch.lose("its response lacks the partition"),
+    /// Records the source's results for later rounds.
+    fn note_results(&self) {
+        let mut sent = self.batches.iter().zip(&self.results);
+        if let Some(partition) = &self.partition {
+            for ((header, records), result) in sent.clone() {
+                match result {
+                    Forwarded::Stored { .. } => partition.note_forwarded(header, true),
+                    Forwarded::Failed(code, _)
+                        if !Code::try_from_code(*code).is_some_and(|it| it.is_retriable()) =>
+                    {
+                        partition.note_forwarded(header, false);
+                    }
+                    _ => partition.note_refusal(records),
                 }
             }
-            return;
         }
-        Ok(Err(error @ (ClientError::Login { .. } | ClientError::Config(_)))) => {
-            return batches.iter_mut().for_each(|batch| batch.result = not_stored(error.to_string()));
+        match sent.find(|(_, result)| !is_stored(result)) {
+            Some((_, result @ (Forwarded::Held | Forwarded::Unavailable(_)))) => {
+                self.worker.setbacks.lock().insert(self.key, (Instant::now(), result.clone()));
+                if *result != Forwarded::Held {
+                    self.worker.source.refresh();
+                }
+            }
+            None if !self.batches.is_empty() => drop(self.worker.setbacks.lock().remove(&self.key)),
+            _ => {}
         }
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "the request has timed out".to_owned(),
+    }
+}
+
+async fn send_all(worker: &Worker, all: &mut [Series<'_>], acks: i16, limit: Duration) {
+    let (view, mut by_leader) = (worker.view(), BTreeMap::<_, Vec<_>>::new());
+    for series in all.iter_mut().filter(|series| series.awaits_response()) {
+        match view.as_ref().map_err(Clone::clone).and_then(|view| view.leader(&series.topic, series.key.1)) {
+            Ok((address, _)) => by_leader.entry(address).or_default().push(series),
+            Err(reason) => series.results.push(unavailable(reason)),
+        }
+    }
+    let Some(view) = view.as_ref().ok().filter(|_| !by_leader.is_empty()) else { return };
+    join_all(by_leader.into_iter().map(|(address, group)| send(view, address, group, acks, limit))).await;
+    if all.iter().flat_map(|series| &series.results).all(is_stored) {
+        worker.report(TASK, Ok(()));
+    }
+}
+
+/// The nth request has the nth batch of each partition.
+async fn send(view: &View, address: &str, mut group: Vec<&mut Series<'_>>, acks: i16, limit: Duration) {
+    let pipeline = match within(limit, async { Ok(view.client.pipeline(address).await?) }).await {
+        Ok(pipeline) => pipeline,
+        Err(reason) => return group.iter_mut().for_each(|series| series.results.push(unavailable(&reason))),
     };
-    batches.iter_mut().for_each(|batch| batch.lose(&reason));
+    let count = group.iter().map(|series| series.batches.len()).max().unwrap_or(0);
+    let request =
+        |number| produce_request(group.iter().filter_map(|series| series.entry(number)), acks, limit);
+    let requests: Vec<_> = (0..count).map(request).collect();
+    let mut receive = |response: ProduceResponse| {
+        let by_place = response.responses.iter().flat_map(|topic| {
+            topic.partition_responses.iter().map(move |it| ((topic.name.as_str(), it.index), it))
+        });
+        let by_place: BTreeMap<_, _> = by_place.collect();
+        group.retain_mut(|series| {
+            match by_place.get(&(&*series.topic, series.key.1)).copied() {
+                Some(response) => series.accept(response),
+                None => series.lose("its response lacks the partition"),
+            }
+            series.awaits_response()
+        });
+    };
+    if let Err(error) = pipeline.produce(&requests, &mut receive).await {
+        group.iter_mut().for_each(|series| series.lose(&error.to_string()));
+    }
 }
 
 /// A request with one batch for each partition.
@@ -284,6 +367,14 @@ pub(crate) fn produce_request<'a>(
         .with_acks(acks)
         .with_timeout_ms(i32::try_from(limit.as_millis()).unwrap_or(i32::MAX))
         .with_topic_data(topics.collect())
+}
+
+fn is_stored(result: &Forwarded) -> bool {
+    matches!(result, Forwarded::Stored { .. })
+}
+
+fn unavailable(reason: impl std::fmt::Display) -> Forwarded {
+    Forwarded::Unavailable(format!("The source of the link is unavailable: {reason}"))
 }
 
 fn failed(code: Code, message: impl ToString) -> Forwarded {

@@ -16,6 +16,7 @@ use tracing::{error, info, warn};
 use crate::assignment::Tracked;
 use crate::changes::Changes;
 use crate::copy::priority::Rate;
+use crate::forward::Setbacks;
 use crate::groups::GroupTable;
 use crate::links::Broker;
 use crate::producer_ids::ProducerIds;
@@ -49,6 +50,7 @@ pub(crate) struct Worker {
     pub(crate) groups: GroupTable,
     /// The number of forwarded batches of each topic that await the source's response.
     pub(crate) forwarding: Mutex<HashMap<TopicId, usize>>,
+    pub(crate) setbacks: Setbacks,
     /// The partitions that a lane is appending to on the source.
     pub(crate) returning: Mutex<BTreeSet<Key>>,
     /// This broker's share of the link's rate.
@@ -81,6 +83,7 @@ impl Worker {
             tracked: Mutex::default(),
             groups: GroupTable::default(),
             forwarding: Mutex::default(),
+            setbacks: Setbacks::default(),
             returning: Mutex::default(),
             rate: watch::Sender::new(Arc::new(Rate::new(link.settings.bytes_per_second))),
             backlog_changed: Notify::new(),

@@ -204,7 +204,7 @@ impl Peer {
         &self.activity.hung_up
     }
 
-    /// The connection's batches for partitions that are moving or have moved.
+    /// The connection's batches for partitions that are moving, have moved, or follow the source of a link.
     pub(crate) fn forward_queue(&self) -> &ForwardQueue {
         &self.activity.forward_queue
     }

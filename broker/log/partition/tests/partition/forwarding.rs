@@ -108,16 +108,60 @@ async fn a_producer_that_is_ahead_of_the_copy_retries_only_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_revert_the_source_checks_a_copied_producer_until_it_expires() {
+async fn a_gap_is_refused_once_before_and_after_its_producer_expires() {
     let (machine, interval) = (Machine::new(4).await, Duration::from_secs(1));
     let config = PartitionsConfig { producer_expiry_interval: interval, ..PartitionsConfig::new(NODE) };
     let node = machine.start_with(config).await;
     let partition = following(&machine, &node).await;
     copy(&partition, 0);
-    assert_eq!(forward(&partition, &[50]), [50]);
+    assert_eq!(forward(&partition, &[50, 51, 50]), [50]);
     machine.hand.advance(2 * 86_400_000);
     sleep(3 * interval).await;
     assert_eq!(forward(&partition, &[52, 51, 52]), [51, 52]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_copy_of_an_unconfirmed_batch_lets_no_batch_overtake_the_next_one() {
+    for first in [0, i32::MAX - 2, i32::MAX - 1, i32::MAX] {
+        let machine = Machine::new(6).await;
+        let node = machine.start().await;
+        let partition = following(&machine, &node).await;
+        let [copied, unconfirmed, refused, last] = [0, 1, 2, 3].map(|n| first.wrapping_add(n) & i32::MAX);
+        copy(&partition, copied);
+        assert_eq!(forward(&partition, &[unconfirmed]), [unconfirmed]);
+        for sequence in [unconfirmed, refused] {
+            partition.note_refusal(&numbered(PRODUCER, 0, sequence, &["a"]));
+        }
+        assert!(forward(&partition, &[last]).is_empty(), "from {first}");
+        copy(&partition, unconfirmed);
+        assert_eq!(forward(&partition, &[last, refused, last]), [refused, last], "from {first}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_retry_or_refusal_of_a_stored_batch_delays_no_other_batch() {
+    let machine = Machine::new(7).await;
+    let node = machine.start().await;
+    let partition = following(&machine, &node).await;
+    assert_eq!(forward(&partition, &[0, 1, 2, 1]), [0, 1, 2, 1]);
+    partition.note_refusal(&numbered(PRODUCER, 0, 1, &["a"]));
+    assert_eq!(forward(&partition, &[3]), [3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_producer_that_the_source_knows_has_several_batches_in_flight() {
+    let machine = Machine::new(8).await;
+    let node = machine.start().await;
+    let partition = following(&machine, &node).await;
+    let header = |id, sequence| BatchHeader::parse(&numbered(id, 0, sequence, &["a"])).unwrap();
+    let follows =
+        |previous, next| partition.may_forward_behind(&header(PRODUCER, previous), &header(PRODUCER, next));
+    assert!(!follows(0, 1));
+    assert_eq!(forward(&partition, &[0]), [0]);
+    assert!(follows(1, 2) && !follows(1, 3));
+    (100..10_100).for_each(|id| partition.note_forwarded(&header(id, 0), true));
+    assert!(!follows(1, 2));
+    assert_eq!(forward(&partition, &[2, 1, 2]), [1, 2]);
 }
 
 #[tokio::test(start_paused = true)]

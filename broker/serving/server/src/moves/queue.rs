@@ -2,7 +2,8 @@
 //!
 //! The queue works in rounds. A round sends the waiting batches with one request for each leader, and the next round starts when all
 //! leaders have responded. Returned batches go back to the front of the queue. The batches of a partition thus stay in order however
-//! often it moves, and a round trip carries everything that arrived during the previous one. The leader may also be this broker.
+//! often it moves, and a round trip carries everything that arrived during the previous one. The leader may also be this broker,
+//! or the source of a link.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -96,6 +97,7 @@ impl Usage {
 #[derive(Debug)]
 pub(crate) struct Queued {
     pub(crate) batch: Batch,
+    pub(crate) since: Instant,
     pub(crate) deadline: Instant,
     /// [`Usage::failures`] when the batch was queued.
     failures: u64,
@@ -130,7 +132,7 @@ impl ForwardQueue {
         let usage = state.usage(batch.key);
         usage.pending += 1;
         usage.queued_at = Some(now);
-        let queued = Queued { batch, deadline: now + limit, failures: usage.failures, result };
+        let queued = Queued { batch, since: now, deadline: now + limit, failures: usage.failures, result };
         state.bytes += queued.bytes();
         state.waiting.push_back(queued);
         let had_task = std::mem::replace(&mut state.has_task, true);
@@ -154,6 +156,10 @@ impl ForwardQueue {
     /// Whether the client sends batches with acks=0 that went through this queue.
     pub(crate) fn has_unacknowledged(&self) -> bool {
         self.shared.state.lock().has_unacknowledged
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.shared.state.lock().bytes == 0
     }
 
     pub(crate) fn is_full(&self) -> bool {

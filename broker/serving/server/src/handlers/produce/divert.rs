@@ -42,18 +42,29 @@ struct DivertedBatch {
 impl Diverted {
     /// Moves the batches that must not be appended directly from `request` to the queue.
     pub(super) fn take_from(&mut self, call: &Call, request: &mut ProduceRequest, targets: &[Target]) {
-        if call.context.services.forwarder.is_none() {
+        if call.context.services.forwarder.is_none() && call.peer.forward_queue().is_empty() {
             return;
         }
         let image = call.image();
         let moves = call.context.moves.up_to(&image);
         let router = Router { call, image: &image, moves: &moves, acks: request.acks };
+        self.take_if(call, request, targets, |key, records| router.is_queued(key, records));
+    }
+
+    /// Moves the batches that `is_queued` selects from `request` to the queue.
+    pub(super) fn take_if(
+        &mut self,
+        call: &Call,
+        request: &mut ProduceRequest,
+        targets: &[Target],
+        is_queued: impl Fn(Key, &[u8]) -> bool,
+    ) {
         for (position, (data, target)) in request.topics.iter_mut().zip(targets).enumerate() {
             let Ok(topic) = target else { continue };
             // Once a batch is queued, `Usage::pending` sends later batches of its partition the same way.
             data.partitions.retain_mut(|(index, records)| {
                 let key = (topic.id, *index);
-                if !router.is_queued(key, records) {
+                if !is_queued(key, records) {
                     return true;
                 }
                 let batch = Batch {

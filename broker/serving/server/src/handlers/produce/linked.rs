@@ -1,52 +1,42 @@
 //! Batches for the topics of a link that are not writable: they are forwarded to the source, or wait for a change of state.
 //!
-//! The connection reads no further request meanwhile, so a producer's batches reach the source in order.
+//! They pass through the connection's [queue](crate::moves::queue), which keeps a partition's batches in order during a promotion too.
 
 use std::time::Duration;
 
 use aquifer_coordinator::{Forwarded, ForwardedBatch};
-use aquifer_guard::produce::{ProduceRequest, TopicKey};
-use aquifer_image::{LinkState, Topic};
+use aquifer_guard::produce::ProduceRequest;
+use aquifer_image::{Image, Topic};
 use aquifer_record::BatchHeader;
-use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::divert::Diverted;
-use super::{HOLD_LIMIT, PartitionOutcome, Target, admit, find_partition, time_limit, writable};
+use super::{
+    HOLD_LIMIT, PartitionOutcome, Target, admit, durability_limit, find_partition, is_idempotent, time_limit,
+    writable,
+};
 use crate::call::{Answer, Call};
-use crate::errors::{ApiError, BatchFailure};
+use crate::context::Context;
+use crate::errors::ApiError;
+use crate::moves::Key;
 use crate::moves::codec::Position;
-
-/// How often a held request checks whether the partitions have applied a new state.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+use crate::moves::queue::{Queued, Shared};
 
 /// Whether the request has a batch that a link keeps from being appended here.
 pub(super) fn applies(call: &Call, request: &ProduceRequest, targets: &[Target]) -> bool {
-    targets.iter().flatten().any(|topic| topic.is_linked)
-        && writable(request, targets).any(|(data, topic)| {
-            topic.is_linked
-                && data.partitions.iter().any(|(index, _)| route(call, topic.id, *index) != Route::Local)
-        })
+    writable(request, targets).filter(|(_, topic)| topic.is_linked).any(|(data, topic)| {
+        data.partitions
+            .iter()
+            .any(|(index, _)| is_read_only(&call.context, &call.image(), (topic.id, *index)))
+    })
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Route {
-    Local,
-    Source,
-    Wait,
-}
-
-fn route(call: &Call, topic: TopicId, index: i32) -> Route {
-    let state = call.image().topic(topic).and_then(Topic::link_state);
-    let applied =
-        || call.context.services.partitions.get(topic, index).ok().and_then(|open| open.link_state());
-    match state {
-        Some(state) if state.forwards() => Route::Source,
-        Some(state) if !state.is_writable() => Route::Wait,
-        _ if applied().is_none_or(LinkState::is_writable) => Route::Local,
-        _ => Route::Wait,
-    }
+/// Whether a link keeps batches from being appended to the partition, whose own state can lag behind the image.
+pub(super) fn is_read_only(context: &Context, image: &Image, (topic, index): Key) -> bool {
+    let applied = context.services.partitions.get(topic, index).ok().and_then(|open| open.link_state());
+    let mut states = image.topic(topic).and_then(Topic::link_state).into_iter().chain(applied);
+    context.services.links.is_some() && states.any(|state| !state.is_writable())
 }
 
 pub(super) fn handle(
@@ -56,86 +46,88 @@ pub(super) fn handle(
     mut diverted: Diverted,
 ) -> Answer {
     Answer::Held(Box::pin(async move {
-        // Five requests in flight must be answered before their client gives up the first one.
-        let limit = HOLD_LIMIT.max(time_limit(request.timeout_ms) / 6);
-        wait_for_state(&call, &request, &targets, Instant::now() + limit).await;
-        let (mut batches, mut places) = (Vec::new(), Vec::new());
+        let until = Instant::now() + leader_limit(request.timeout_ms);
+        let is_queued = |key| is_read_only(&call.context, &call.image(), key);
         for (position, (data, target)) in request.topics.iter_mut().zip(&targets).enumerate() {
             let Some(topic) = target.as_ref().ok().filter(|topic| topic.is_linked) else { continue };
             for (index, records) in std::mem::take(&mut data.partitions) {
-                let route = route(&call, topic.id, index);
-                if route == Route::Local {
-                    data.partitions.push((index, records));
-                    continue;
-                }
-                let batch = ForwardedBatch { topic: topic.id, index, records: records.freeze() };
-                match check(&call, &data.key, &batch, route, request.acks) {
-                    Ok(()) => {
-                        batches.push(batch);
-                        places.push((position, index));
-                    }
+                // If the wait times out, the lookup reports the cause.
+                let _ = timeout_at(until, call.context.services.partitions.appendable(topic.id, index)).await;
+                let checked = match BatchHeader::parse(&records) {
+                    _ if !is_queued((topic.id, index)) => Ok(()),
+                    // A producer without acknowledgements would lose its batch, and does not learn of a new leader.
+                    Ok(header) if request.acks == 0 && !header.has_producer_id() => Ok(()),
+                    Ok(_) => find_partition(&call, &data.key, topic.id, index).map(drop),
+                    Err(error) => Err(ApiError::from(&error).into()),
+                };
+                match checked {
+                    Ok(()) => data.partitions.push((index, records)),
                     Err(failure) => {
-                        diverted.settle(position, PartitionOutcome { index, result: Err(failure) });
+                        diverted.settle(position, PartitionOutcome { index, result: Err(failure) })
                     }
                 }
             }
         }
-        if let Some(links) = call.context.services.links.as_ref().filter(|_| !batches.is_empty()) {
-            let results = links.forward(batches, request.acks, time_limit(request.timeout_ms)).await;
-            for ((position, index), result) in places.into_iter().zip(results) {
-                diverted.settle(
-                    position,
-                    PartitionOutcome { index, result: outcome(result).map(|at| (at, None)) },
-                );
-            }
-        }
+        diverted.take_if(&call, &mut request, &targets, |key, _| is_queued(key));
         admit(call, request, targets, diverted)
     }))
 }
 
-/// Waits while a topic of the request is being promoted or reverted, or a partition is opening or being handed over.
-async fn wait_for_state(call: &Call, request: &ProduceRequest, targets: &[Target], until: Instant) {
-    for (data, topic) in writable(request, targets).filter(|(_, topic)| topic.is_linked) {
-        for (index, _) in &data.partitions {
-            // If the wait times out, the batch is rejected with a retriable error.
-            let _ = timeout_at(until, call.context.services.partitions.appendable(topic.id, *index)).await;
-            while route(call, topic.id, *index) == Route::Wait && Instant::now() < until {
-                sleep_until(until.min(Instant::now() + POLL_INTERVAL)).await;
+/// How long a batch waits for a leader on either cluster. Five requests in flight must be answered before their client gives up.
+fn leader_limit(timeout_ms: i32) -> Duration {
+    HOLD_LIMIT.max(time_limit(timeout_ms) / 6)
+}
+
+/// Offers the batches of a round to the links, and returns those that must be sent again.
+pub(super) async fn deliver(context: &Context, shared: &Shared, group: Vec<Queued>) -> Vec<Queued> {
+    let limit = group.iter().map(|it| durability_limit(it.batch.acks, it.batch.timeout_ms)).max();
+    let (Some(links), Some(limit)) = (&context.services.links, limit) else { return group };
+    // Without a response, the end of a promotion could not be ordered after a batch.
+    let acks = if group.iter().any(|it| it.batch.acks == -1) { -1 } else { 1 };
+    let batches = group.iter().map(|Queued { batch, .. }| ForwardedBatch {
+        topic: batch.key.0,
+        index: batch.key.1,
+        records: batch.records.clone(),
+    });
+    let results = links.forward(batches.collect(), acks, limit).await;
+    group
+        .into_iter()
+        .zip(results)
+        .filter_map(|(queued, result)| complete(context, shared, queued, result))
+        .collect()
+}
+
+/// Passes a batch's result to its request, or returns the batch if it may wait for another round.
+fn complete(context: &Context, shared: &Shared, queued: Queued, result: Forwarded) -> Option<Queued> {
+    let batch = &queued.batch;
+    let (limit, message) = match &result {
+        &Forwarded::Stored { base_offset, log_append_time_ms, log_start_offset } => {
+            let position = Position { base_offset, log_append_time_ms, log_start_offset };
+            shared.state.lock().finish(queued, Ok((position, None)));
+            return None;
+        }
+        Forwarded::Failed(code, message) => {
+            let error = ApiError { code: *code, message: message.clone() };
+            match Code::try_from_code(*code).is_some_and(|code| code.is_retriable()) {
+                true => shared.state.lock().give_up(queued, error),
+                false => shared.state.lock().finish(queued, Err(error.into())),
             }
+            return None;
         }
-    }
-}
-
-/// Whether a batch may be forwarded.
-fn check(
-    call: &Call,
-    key: &TopicKey,
-    batch: &ForwardedBatch,
-    route: Route,
-    acks: i16,
-) -> Result<(), BatchFailure> {
-    let header = BatchHeader::parse(&batch.records).map_err(|error| ApiError::from(&error))?;
-    // A producer without acknowledgements would lose its batch, and does not learn of a new leader.
-    if acks == 0 && route == Route::Source && !header.has_producer_id() {
-        return Ok(());
-    }
-    let partition = find_partition(call, key, batch.topic, batch.index)?;
-    let message = match (route, &call.context.services.links) {
-        (Route::Source, Some(_)) if !header.is_transactional() => return Ok(()),
-        (Route::Source, Some(_)) => {
-            "The topic follows the source of a link. Transactions continue when it is promoted."
+        Forwarded::Held => {
+            let limit = HOLD_LIMIT.max(time_limit(batch.timeout_ms) * 3 / 4);
+            (limit, "The topic is being promoted or reverted, or the source of its link is slow.")
         }
-        _ => "The topic is being promoted or reverted.",
+        Forwarded::Unavailable(reason) => (leader_limit(batch.timeout_ms), reason.as_str()),
     };
-    partition.note_refusal(&batch.records);
-    Err(ApiError::new(Code::NotEnoughReplicas, message).into())
-}
-
-fn outcome(forwarded: Forwarded) -> Result<Position, BatchFailure> {
-    match forwarded {
-        Forwarded::Stored { base_offset, log_append_time_ms, log_start_offset } => {
-            Ok(Position { base_offset, log_append_time_ms, log_start_offset })
-        }
-        Forwarded::Failed(code, message) => Err(ApiError { code, message }.into()),
+    if queued.since.elapsed() < limit {
+        return Some(queued);
     }
+    if let Ok(partition) = context.services.partitions.get_for_append(batch.key.0, batch.key.1) {
+        partition.note_refusal(&batch.records);
+    }
+    // Every client retries both errors. Only an idempotent batch may have been stored in an earlier round.
+    let code = if is_idempotent(&batch.records) { Code::RequestTimedOut } else { Code::NotEnoughReplicas };
+    shared.state.lock().give_up(queued, ApiError::new(code, message));
+    None
 }

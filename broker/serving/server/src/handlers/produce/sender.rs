@@ -1,4 +1,4 @@
-//! The task that delivers the batches in a connection's forwarding queue to their leaders.
+//! The task that delivers the batches in a connection's forwarding queue to their leaders, or to the sources of links.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use aquifer_image::Image;
 use aquifer_partition::CommitTicket;
-use aquifer_runtime::OnEnd;
+use aquifer_runtime::{CancellationToken, OnEnd};
 use aquifer_types::NodeId;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use super::{durability_limit, forwarded, is_idempotent};
+use super::{durability_limit, forwarded, is_idempotent, linked};
 use crate::arrival;
 use crate::call::Call;
 use crate::context::Context;
@@ -41,7 +41,7 @@ pub(super) fn enqueue(call: &Call, batch: Batch) -> PendingResult {
         let sender = Sender { context: call.context.clone(), shared };
         // The task outlives the stop signal, because the connection still waits for its pending responses.
         call.context.tasks.spawn("produce forwarding", OnEnd::Continue, async move {
-            dropped.run_until_cancelled(sender.run()).await;
+            sender.run(&dropped).await;
             Ok::<(), Infallible>(())
         });
     })
@@ -54,26 +54,17 @@ struct Sender {
 }
 
 impl Sender {
-    async fn run(self) {
+    async fn run(self, dropped: &CancellationToken) {
         let mut images = self.context.services.metadata.changes();
-        loop {
+        while !dropped.is_cancelled() {
             let round = self.shared.state.lock().next_round();
             self.shared.shrunk.notify_one();
             if round.is_empty() {
-                self.shared.pushed.notified().await;
+                dropped.run_until_cancelled(self.shared.pushed.notified()).await;
                 continue;
             }
             let image = images.borrow_and_update().clone();
-            let mut by_leader: BTreeMap<Option<NodeId>, Vec<Queued>> = BTreeMap::new();
-            for mut queued in round {
-                let partition = image.partition(queued.batch.key.0, queued.batch.key.1);
-                queued.batch.leader_epoch = partition.map_or(arrival::NO_EPOCH, |found| found.leader_epoch.0);
-                // The local append reports a deleted partition.
-                let leader = partition.map_or(Some(self.context.config.node), |found| found.leader);
-                by_leader.entry(leader).or_default().push(queued);
-            }
-            let deliveries = by_leader.into_iter().map(|(leader, group)| self.deliver(&image, leader, group));
-            let returned: Vec<Queued> = join_all(deliveries).await.into_iter().flatten().collect();
+            let returned = self.deliver_round(&image, round, dropped).await;
             drop(image);
             if !returned.is_empty() {
                 for queued in returned.into_iter().rev() {
@@ -84,6 +75,42 @@ impl Sender {
                 }
             }
         }
+    }
+
+    /// Returns the batches that must be sent again.
+    async fn deliver_round(
+        &self,
+        image: &Arc<Image>,
+        round: Vec<Queued>,
+        dropped: &CancellationToken,
+    ) -> Vec<Queued> {
+        let mut by_leader: BTreeMap<Option<NodeId>, Vec<Queued>> = BTreeMap::new();
+        // A partition can become writable at any time, and all its batches must take the same route.
+        let (mut read_only, mut for_links) = (BTreeMap::new(), Vec::new());
+        for mut queued in round {
+            let key = queued.batch.key;
+            if *read_only.entry(key).or_insert_with(|| linked::is_read_only(&self.context, image, key)) {
+                for_links.push(queued);
+                continue;
+            }
+            let partition = image.partition(key.0, key.1);
+            queued.batch.leader_epoch = partition.map_or(arrival::NO_EPOCH, |found| found.leader_epoch.0);
+            // The local append reports a deleted partition.
+            let leader = partition.map_or(Some(self.context.config.node), |found| found.leader);
+            by_leader.entry(leader).or_default().push(queued);
+        }
+        let to_leaders =
+            join_all(by_leader.into_iter().map(|(leader, group)| self.deliver(image, leader, group)));
+        // A promotion must wait for the batches in flight even if their client has disconnected.
+        let to_links = async {
+            tokio::select! {
+                biased;
+                returned = linked::deliver(&self.context, &self.shared, for_links) => returned,
+                _ = join(dropped.cancelled(), self.context.tasks.stopping().cancelled()) => Vec::new(),
+            }
+        };
+        let (by_leaders, by_links) = join(dropped.run_until_cancelled(to_leaders), to_links).await;
+        by_leaders.into_iter().flatten().flatten().chain(by_links).collect()
     }
 
     /// Sends batches to their leader, and returns those that must be sent again.
@@ -131,7 +158,7 @@ impl Sender {
 
     async fn forward(&self, leader: NodeId, batches: &[Batch]) -> Result<Vec<Delivery>, ForwardError> {
         let services = &self.context.services;
-        let forwarder = services.forwarder.as_ref().expect("batches are queued only with a forwarder");
+        let forwarder = services.forwarder.as_ref().expect("a broker with peers has a forwarder");
         if batches.iter().any(|batch| !is_idempotent(&batch.records)) {
             forwarder.note_dependent_client();
         }
