@@ -220,6 +220,14 @@ fn isolate(world: &Arc<World>, node: NodeId, long: Duration) {
     cut(world, links.collect(), long);
 }
 
+/// Makes the quorum's leader silent for 1.5 to 3 s, which is how the other nodes see a frozen process.
+pub(crate) fn pause_quorum(world: &Arc<World>) {
+    let Some(leader) = world.processes().find(|process| process.leads_quorum()) else { return };
+    let others = world.machines.keys().filter(|other| **other != leader.node);
+    let links = others.flat_map(|other| [(leader.node, *other), (*other, leader.node)]);
+    cut(world, links.collect(), Duration::from_millis(1_500 + world.random.below(1_500)));
+}
+
 fn cut(world: &Arc<World>, links: Vec<(NodeId, NodeId)>, long: Duration) {
     event!(world.trace, "cut for {long:?}: {links:?}");
     for (from, to) in &links {

@@ -12,9 +12,12 @@ use aquifer_kafka_client::{
 };
 use aquifer_record::{BatchBuilder, NewRecord};
 use bytes::Bytes;
-use futures::future::join3;
+use futures::future::{join_all, join4};
+use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{EndTxnRequest, InitProducerIdRequest, ProduceRequest, TransactionalId};
+use kafka_protocol::messages::{
+    EndTxnRequest, InitProducerIdRequest, ProduceRequest, ProduceResponse, TransactionalId,
+};
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -31,11 +34,14 @@ const ACKNOWLEDGED: &str = "an acknowledged record is at its offset";
 const ONCE: &str = "a record is in the log once";
 const ATOMIC: &str =
     "a transaction is visible completely if it was committed, and not at all if it was aborted";
+const SEQUENCES: &str = "a producer that retries in order gets no sequence error";
 const POSITIONS: &str = "a group continues at its position on the other cluster";
 
 const GROUP: &str = "billing";
 const TRANSACTIONAL_ID: &str = "transfers";
 const TRANSACTION_TIMEOUT_MS: i32 = 3_000;
+const MAX_IN_FLIGHT: i32 = 5;
+const REQUEST_TIMEOUT_MS: i32 = 3_000;
 const PAUSE_MS: u64 = 200;
 
 type Fallible<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -92,7 +98,13 @@ impl<'a> Clients<'a> {
                 self.pause().await;
             }
         };
-        join3(produce(0), produce(1), transact).await;
+        let pipelines = self.places().into_iter().map(|place| async move {
+            while let Err(error) = self.produce_pipelined(&place, enough).await {
+                event!(self.world.trace, "the producer of {place} cannot start: {error}");
+                self.pause().await;
+            }
+        });
+        join4(produce(0), produce(1), transact, join_all(pipelines)).await;
     }
 
     /// Writes through the local cluster, which must be possible in every stable state.
@@ -131,6 +143,51 @@ impl<'a> Clients<'a> {
         }
     }
 
+    /// An idempotent producer of the local cluster with several batches in flight. After a sequence error, librdkafka would raise its
+    /// epoch and duplicate the batches that are stored but not acknowledged.
+    async fn produce_pipelined(&self, place: &TopicPartition, enough: &watch::Receiver<bool>) -> Fallible {
+        let client = &self.clients[1];
+        let producer = client.any(&InitProducerIdRequest::default().with_transactional_id(None)).await?;
+        accepted("the producer id", producer.error_code, None)?;
+        let (mut unacknowledged, mut next) = (BTreeMap::new(), 0);
+        while !*enough.borrow() {
+            let end = unacknowledged.keys().next().unwrap_or(&next) + MAX_IN_FLIGHT;
+            unacknowledged.extend((next..end).map(|sequence| (sequence, self.next_value())));
+            next = end;
+            let requests = Vec::from_iter(unacknowledged.iter().map(|(sequence, value)| {
+                let batch = BatchBuilder::new(Compression::None);
+                one_record(
+                    place,
+                    batch.producer(producer.producer_id.0, producer.producer_epoch, *sequence),
+                    *value,
+                )
+            }));
+            let mut sent = unacknowledged.clone();
+            let mut receive = |response: ProduceResponse| {
+                let (sequence, value) = sent.pop_first().expect("each request has one response");
+                let result = &response.responses[0].partition_responses[0];
+                let Some(code) = Code::try_from_code(result.error_code) else {
+                    unacknowledged.remove(&sequence);
+                    return self.acknowledged.lock().push(((place.partition, result.base_offset), value));
+                };
+                let text = format!("sequence {sequence} of {place}: {code:?}: {:?}", result.error_message);
+                event!(self.world.trace, "{text}");
+                if code == Code::OutOfOrderSequenceNumber {
+                    self.world.trace.violation(SEQUENCES, format_args!("{text}"));
+                }
+            };
+            let send = async {
+                let address = client.leader_address(place).await?;
+                client.pipeline(&address).await?.produce(&requests, &mut receive).await
+            };
+            let result = send.await;
+            event!(self.world.trace, "the sequences of {place} before {next} were sent: {result:?}");
+            self.pause().await;
+            self.pause().await;
+        }
+        Ok(())
+    }
+
     /// Writes one record to each partition in a transaction, without retries.
     async fn transact(&self, client: &Client) -> Fallible {
         let id = TransactionalId(StrBytes::from_static_str(TRANSACTIONAL_ID));
@@ -143,15 +200,10 @@ impl<'a> Clients<'a> {
         let mut commit = self.world.random.below(3) > 0;
         for place in self.places() {
             let value = self.next_value();
-            let mut batch = BatchBuilder::new(Compression::None)
+            let batch = BatchBuilder::new(Compression::None)
                 .producer(producer.producer_id.0, producer.producer_epoch, 0)
                 .transactional();
-            batch.push(NewRecord {
-                timestamp_ms: NOON_MS,
-                value: Some(&value.to_be_bytes()),
-                ..NewRecord::default()
-            });
-            let offset = append(client, &place, batch.build().freeze(), &id).await;
+            let offset = append(client, &place, one_record(&place, batch, value), &id).await;
             event!(self.world.trace, "producer {} writes to {place}: {offset:?}", producer.producer_id.0);
             commit &= offset.is_ok();
             written.insert((place.partition, offset.unwrap_or(-1)), value);
@@ -214,19 +266,28 @@ impl<'a> Clients<'a> {
     }
 }
 
+/// A request with one record.
+fn one_record(place: &TopicPartition, mut batch: BatchBuilder, value: u64) -> ProduceRequest {
+    batch.push(NewRecord {
+        timestamp_ms: NOON_MS,
+        value: Some(&value.to_be_bytes()),
+        ..NewRecord::default()
+    });
+    let records = Some(batch.build().freeze());
+    let data = PartitionProduceData::default().with_index(place.partition).with_records(records);
+    let topic = TopicProduceData::default().with_name(StrBytes::from_static_str(TOPIC).into());
+    let request = ProduceRequest::default().with_transactional_id(None).with_acks(-1);
+    request.with_timeout_ms(REQUEST_TIMEOUT_MS).with_topic_data(vec![topic.with_partition_data(vec![data])])
+}
+
 /// Version 12 adds the partition to the transaction.
 async fn append(
     client: &Client,
     place: &TopicPartition,
-    batch: Bytes,
+    request: ProduceRequest,
     id: &TransactionalId,
 ) -> Fallible<i64> {
-    let data = PartitionProduceData::default().with_index(place.partition).with_records(Some(batch));
-    let topic = TopicProduceData::default().with_name(StrBytes::from_static_str(TOPIC).into());
-    let request = ProduceRequest::default().with_transactional_id(Some(id.clone())).with_acks(-1);
-    let request = request
-        .with_timeout_ms(TRANSACTION_TIMEOUT_MS)
-        .with_topic_data(vec![topic.with_partition_data(vec![data])]);
+    let request = request.with_transactional_id(Some(id.clone()));
     let response = client.to_in_versions(&client.leader_address(place).await?, &request, 12..=12).await?;
     let result = &response.responses[0].partition_responses[0];
     Ok(accepted(place, result.error_code, None).map(|()| result.base_offset)?)

@@ -125,6 +125,10 @@ impl Operator<'_> {
         let operate = async {
             self.lag(&clients).await;
             for _ in 0..CHANGES {
+                sleep(nemesis::a_while(self.local)).await;
+                if self.state() == Some(LinkState::Following) {
+                    nemesis::pause_quorum(self.local);
+                }
                 sleep(2 * nemesis::a_while(self.local)).await;
                 self.change_direction().await;
             }

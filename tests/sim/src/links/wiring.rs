@@ -16,9 +16,9 @@ use aquifer_lifecycle::{Broker, BrokerDeps};
 use aquifer_link::{LinkConfig, LinkParts, Links, SourceConfigs};
 use aquifer_partition::Partition;
 use aquifer_server::ServerConfig;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join};
 use kafka_protocol::messages::ApiKey;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split};
 use tokio::time::sleep;
 
 use crate::planted::Planted;
@@ -80,8 +80,28 @@ impl Route {
         Ok(())
     }
 
-    /// The client has one request in flight on a connection, and every request has a response.
-    async fn relay(&self, mut client: DuplexStream, mut server: DuplexStream) -> io::Result<()> {
+    async fn relay(&self, client: DuplexStream, server: DuplexStream) -> io::Result<()> {
+        if self.host == LINK_HOST {
+            return self.relay_in_turn(client, server).await;
+        }
+        let ((requests, client), (responses, server)) = (split(client), split(server));
+        try_join(self.pass(requests, server), self.pass(responses, client)).await.map(drop)
+    }
+
+    async fn pass(
+        &self,
+        mut from: ReadHalf<DuplexStream>,
+        mut to: WriteHalf<DuplexStream>,
+    ) -> io::Result<()> {
+        loop {
+            let message = frame(&mut from).await?;
+            self.travel().await?;
+            to.write_all(&message).await?;
+        }
+    }
+
+    /// As Kafka does, the source reads a connection's next request after it has responded to the previous one.
+    async fn relay_in_turn(&self, mut client: DuplexStream, mut server: DuplexStream) -> io::Result<()> {
         loop {
             let request = frame(&mut client).await?;
             let is_markers = request[4..6] == (ApiKey::WriteTxnMarkers as i16).to_be_bytes();
@@ -182,7 +202,10 @@ impl LinkGateway for LinkedBroker {
         Box::pin(async move {
             let mut results = self.links.forward(batches, acks, limit).await;
             if self.planted == Some(Planted::AssumedForward) {
-                for result in results.iter_mut().filter(|result| matches!(result, Forwarded::Failed(..))) {
+                for result in results
+                    .iter_mut()
+                    .filter(|result| matches!(result, Forwarded::Failed(..) | Forwarded::Unavailable(_)))
+                {
                     *result =
                         Forwarded::Stored { base_offset: 0, log_append_time_ms: -1, log_start_offset: 0 };
                 }
