@@ -112,7 +112,8 @@ def a_cancelled_promotion_forwards_held_batches() -> None:
     blocker.init_transactions(60)
     with writing("cancelled", retries=3):
         blocker.begin_transaction()
-        send(blocker, "cancelled", ["undecided"])
+        # A promotion notices a transaction without records only after it has fenced the source.
+        check(send(blocker, "cancelled", ["x" * 50_000]), "the oversized record was stored")
         words = [
             "link",
             "promote",
@@ -150,7 +151,7 @@ source.wait()
 local.wait()
 source.prepare_as_source()
 for name in "distant", "promoted", "cancelled", "paused":
-    source.run("topic", "create", name, "--partitions", 1)
+    source.run("topic", "create", name, "--partitions", 1, "--config", "max.message.bytes=40000")
 local.link("create")
 local.link("status", "--wait")
 run_cases(
