@@ -281,7 +281,7 @@ groups:
         expr: sum by (link) (aquifer_link_groups_on_both_clusters) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} group(s) of link {{ $labels.link }} process the same records on both clusters."
+          summary: "{{ $value }} group(s) of link {{ $labels.link }} have moved, but have members on the source."
           action: "Find the groups with `aquifer link status {{ $labels.link }}`, and stop their members on one cluster."
 
       - alert: AquiferFilesRunOut
