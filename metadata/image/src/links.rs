@@ -152,9 +152,9 @@ pub struct TopicLink {
     pub identical_ends: Vec<i64>,
     /// The end of each partition at the last promotion.
     pub promoted_ends: Vec<i64>,
-    /// A time at which the copy was current. It is maintained only for compacted topics.
+    /// A time at which the copy was current. After the first copy, it is maintained only for compacted topics.
     pub synced_ms: i64,
-    /// When an operator last accepted the loss of records.
+    /// When the copy was created or resumed. While `synced_ms` is the same, it skips the records that the source has deleted.
     pub resumed_ms: i64,
     /// The partitions that the link no longer works on.
     pub stopped: OrdMap<i32, LinkStop>,

@@ -295,7 +295,8 @@ async fn end(
     let count = |filter: fn(LinkState) -> bool| {
         selected(&status, patterns).filter(|topic| filter(topic.state)).count()
     };
-    let stragglers = status.stragglers().inspect(|warning| warn(warning));
+    let warnings = status.leftovers();
+    warnings.iter().for_each(|warning| warn(warning));
     match (count(|state| !state.is_writable()), count(LinkState::returns)) {
         (unpromoted @ 1.., _) if ending.force => {
             confirm(
@@ -311,7 +312,7 @@ async fn end(
         _ => {}
     }
     let mut reply = session.operate(&operation).await?;
-    reply.warnings.extend(stragglers);
+    reply.warnings.extend(warnings);
     let text = match operation {
         Operation::Delete { .. } => format!(
             "deleted link '{}'; its topics remain, and so do the ACLs that deny writes to them on the source",

@@ -151,7 +151,7 @@ pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<LinkError
     let described = topic_configs::describe(&view.client, ResourceKind::Topic, &names).await?;
     // Each topic is placed with the earlier ones in mind, and one that the quorum would reject is left out.
     let (mut planned, mut topics) = (Image::clone(&worker.broker.image()), Vec::new());
-    let command = |topics| LinkChange::Follow { topics, now_ms: first_copy_ms(worker.broker.now_ms()) };
+    let command = |topics| LinkChange::Follow { topics, now_ms: worker.broker.now_ms() };
     for (name, configs) in described {
         let Some(source) = view.topics.get(&name) else { continue };
         let checked =
@@ -169,13 +169,21 @@ pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<LinkError
         if topics.len() >= TOPICS_PER_COMMAND
             || topics.iter().map(|it| it.leaders.len()).sum::<usize>() >= PARTITIONS_PER_COMMAND
         {
-            worker.change(command(std::mem::take(&mut topics))).await?;
+            commit(worker, std::mem::take(&mut topics)).await?;
         }
     }
     if !topics.is_empty() {
-        worker.change(command(topics)).await?;
+        commit(worker, topics).await?;
     }
     Ok(failures)
+}
+
+/// A new copy begins like a resumed one, so that it skips the records that the source deletes before it is current.
+async fn commit(worker: &Worker, topics: Vec<FollowedTopic>) -> Result<()> {
+    let (image, now_ms) = (worker.broker.image(), worker.broker.now_ms());
+    let new: Vec<_> = topics.iter().map(|it| it.id).filter(|id| image.topic(*id).is_none()).collect();
+    worker.change(LinkChange::Follow { topics, now_ms }).await?;
+    if new.is_empty() { Ok(()) } else { worker.change(LinkChange::Resume(new, now_ms)).await }
 }
 
 /// The change that makes a topic equal to the source's, if it is not.
@@ -284,15 +292,9 @@ async fn grow_source(worker: &Worker, view: &View) -> Result<()> {
     Ok(())
 }
 
-/// The [`TopicLink::synced_ms`] of a new copy. The stored format has no other field for it, so a whole second means that the topic has
-/// never been current.
-fn first_copy_ms(now_ms: i64) -> i64 {
-    now_ms - now_ms % 1000
-}
-
-/// Whether no broker has seen all partitions of the topic current yet.
+/// Whether no broker has seen the topic current since it was created or resumed.
 pub(crate) fn is_first_copy(link: &TopicLink) -> bool {
-    link.synced_ms == first_copy_ms(link.synced_ms) && link.reverts == 0
+    link.synced_ms == link.resumed_ms
 }
 
 /// Records that topics are current, so that a later leader knows that their first copy is complete, and how long compacted topics have
@@ -316,9 +318,6 @@ async fn record_current(worker: &Worker) -> Result<()> {
     due.retain(|topic| progress.of(topic).all(|(_, it)| it.is_some_and(|it| it.is_current)));
     match due.is_empty() {
         true => Ok(()),
-        // An odd time is never a whole second.
-        false => {
-            worker.change(LinkChange::Synced(due.iter().map(|topic| topic.id).collect(), now_ms | 1)).await
-        }
+        false => worker.change(LinkChange::Synced(due.iter().map(|topic| topic.id).collect(), now_ms)).await,
     }
 }

@@ -4,7 +4,7 @@
 //!   every broker                                                    the source
 //!     copy        leaders fetch their partitions            <────── Fetch
 //!     forward     the batches of moved producers            ──────> Produce
-//!     changes     new topics and deletions of records       ──────> CreateTopics, DeleteRecords
+//!     changes     new topics and purges of Streams          ──────> CreateTopics, DeleteRecords
 //!     ends        the end offsets that clients query        <────── ListOffsets
 //!     groups      coordinators copy positions, both ways    <─────> OffsetFetch, OffsetCommit
 //!     give_back   leaders append the records of promoted topics ──> Produce, WriteTxnMarkers

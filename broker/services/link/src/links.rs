@@ -112,7 +112,7 @@ pub struct LinkMetrics {
     pub stopped_partitions: u64,
     /// Tasks and partitions whose last attempt has failed.
     pub failures: u64,
-    /// Groups that have members on both clusters.
+    /// Moved groups that have members on the source.
     pub groups_on_both: u64,
     /// Bytes copied from the source.
     pub copied_bytes: u64,

@@ -469,15 +469,16 @@ impl LinkStatus {
         topic.writers_since(self.now_ms - QUIET_MS)
     }
 
-    /// A warning about the groups that still have members on the source, for a command that ends the link of topics.
-    pub fn stragglers(&self) -> Option<String> {
+    /// Warnings about the groups and topics that remain on the source, for a command that ends the link of topics.
+    pub fn leftovers(&self) -> Vec<String> {
         let groups =
             self.groups.iter().filter(|it| matches!(it.state, GroupState::OnSource | GroupState::OnBoth));
         let names = listed(groups.map(|it| &it.group));
-        (!names.is_empty()).then(|| format!(
+        let stragglers = (!names.is_empty()).then(|| format!(
             "the source still has members of group {names}; without the link, they receive no records that are written to these \
              topics here, and their positions in them are not copied"
-        ))
+        ));
+        stragglers.into_iter().chain(check_clashes(&self.clashing_topics).err().map(String::from)).collect()
     }
 
     fn next_step(&self) -> String {

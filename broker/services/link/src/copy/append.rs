@@ -15,7 +15,7 @@ use tracing::warn;
 use super::priority::Priority;
 use super::session::Fetched;
 use crate::assignment::Tracked;
-use crate::catalog::{is_first_copy, tombstone_lifetime_ms};
+use crate::catalog::{is_first_copy, is_repartition, tombstone_lifetime_ms};
 use crate::source::{Bound, View};
 use crate::worker::Worker;
 use crate::writers::Writer;
@@ -25,8 +25,6 @@ const SHORT_PAUSE: Duration = Duration::from_millis(100);
 const LONG_PAUSE: Duration = Duration::from_secs(1);
 /// WAL space is reserved for this many bytes at a time, so that producers get their turn.
 const CHUNK_BYTES: usize = 1 << 20;
-/// For this time after `aquifer link resume`, the copy skips the records that the source has deleted.
-const RESUME_MS: i64 = 60_000;
 
 /// Why a partition's response was not appended completely.
 enum Interruption {
@@ -108,12 +106,9 @@ impl Copy<'_> {
         let (mut state, partition) = (self.tracked.state.lock(), &self.tracked.partition);
         // A copy that has not begun starts wherever the source does.
         if partition.log_end_offset() > 0 || state.current_ms.is_some() {
-            // Kafka Streams deletes the records of its repartition topics as soon as it has processed them.
-            let is_processed = self.tracked.place.topic.ends_with("-repartition");
             // The first copy begins with the oldest records, which the source's retention deletes next.
             let is_first = state.current_ms.is_none() && is_first_copy(&state.link);
-            let is_resumed = self.worker.broker.now_ms() - state.link.resumed_ms <= RESUME_MS;
-            if !(is_processed || is_first || is_resumed) {
+            if !is_first && !is_repartition(&self.tracked.place.topic) {
                 return Err(Interruption::Stop(LinkStop::Outrun(offset, start)));
             }
             // The log's first batch may begin before its start, so the gap is filled only when that batch arrives.

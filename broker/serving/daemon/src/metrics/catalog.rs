@@ -220,7 +220,7 @@ catalog! {
             "Partitions that the link has stopped working on, for example because their offsets have diverged.";
         LINK_FAILURES: Gauge "aquifer_link_failures" [link]
             "Partitions, groups and tasks whose last attempt has failed, and is retried.";
-        LINK_GROUPS_ON_BOTH: Gauge "aquifer_link_groups_on_both_clusters" [link] "Groups that have members on both clusters.";
+        LINK_GROUPS_ON_BOTH: Gauge "aquifer_link_groups_on_both_clusters" [link] "Moved groups that have members on the source.";
         LINK_COPIED: Counter "aquifer_link_copied_bytes_total" [link] "Bytes fetched from the source.";
         LINK_FORWARDED: Counter "aquifer_link_forwarded_bytes_total" [link] "Bytes of producers that were forwarded to the source.";
         LINK_RETURNED: Counter "aquifer_link_returned_bytes_total" [link] "Bytes appended to the source to keep it current.";
