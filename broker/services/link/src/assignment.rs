@@ -227,7 +227,7 @@ fn assign(worker: &Worker, image: &Image) -> BTreeMap<LaneId, Vec<Arc<Tracked>>>
             match view.as_ref().map_err(Clone::clone).and_then(|view| lane_of(view, &tracked, link)) {
                 Ok(id) => lanes.entry(id).or_default().push(tracked.clone()),
                 Err(_) if view.is_ok() && !is_electing(&view, &tracked) && is_new(worker, link) => {
-                    worker.source.refresh()
+                    worker.source.refresh();
                 }
                 Err(reason) => {
                     tracked.state.lock().failure = Some(reason);

@@ -63,7 +63,7 @@ pub(super) fn handle(
                 match checked {
                     Ok(()) => data.partitions.push((index, records)),
                     Err(failure) => {
-                        diverted.settle(position, PartitionOutcome { index, result: Err(failure) })
+                        diverted.settle(position, PartitionOutcome { index, result: Err(failure) });
                     }
                 }
             }
