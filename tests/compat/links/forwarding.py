@@ -133,6 +133,18 @@ def a_cancelled_promotion_forwards_held_batches() -> None:
         blocker.abort_transaction(60)
 
 
+def a_producer_without_acknowledgements_may_leave_early() -> None:
+    writer = producer(local, acks=0)
+    source.processes[0].send_signal(signal.SIGSTOP)
+    for number in range(10):
+        send(writer, "left", [number])
+        time.sleep(0.05)
+    del writer
+    time.sleep(6)
+    source.processes[0].send_signal(signal.SIGCONT)
+    until(lambda: len(records(source, "left")) == 10, lambda: records(source, "left"), 30)
+
+
 def a_pause_of_the_quorum_duplicates_nothing() -> None:
     (partition,) = local.json("topic", "describe", "paused")[0]["partitions"]
     others = [process for index, process in local.processes.items() if index + 1 != partition["leader"]]
@@ -150,7 +162,7 @@ threading.Thread(target=asyncio.run, args=[source.serve()], daemon=True).start()
 source.wait()
 local.wait()
 source.prepare_as_source()
-for name in "distant", "promoted", "cancelled", "paused":
+for name in "distant", "promoted", "cancelled", "left", "paused":
     source.run("topic", "create", name, "--partitions", 1, "--config", "max.message.bytes=40000")
 local.link("create")
 local.link("status", "--wait")
@@ -159,4 +171,5 @@ run_cases(
     a_promotion_holds_denied_batches,
     a_cancelled_promotion_forwards_held_batches,
     a_pause_of_the_quorum_duplicates_nothing,
+    a_producer_without_acknowledgements_may_leave_early,
 )

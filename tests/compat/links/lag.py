@@ -10,7 +10,7 @@ from confluent_kafka import Consumer, IsolationLevel, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
 from applications import STREAMS_JARS, Streams
-from clusters import Aquifer, Cluster, Kafka, check, java, run_cases, spawn, until
+from clusters import AQUIFER, ROOT, Aquifer, Cluster, Kafka, check, java, run_cases, spawn, until
 from logs import produce, producer, records, send
 
 source, local = Kafka("4.4"), Aquifer()
@@ -96,6 +96,21 @@ def end_of_partition() -> None:
     reader.close()
 
 
+def share_group() -> None:
+    fill("jobs")
+    stall("jobs")
+    spawn("worker", [AQUIFER, "consume", "jobs", "--share-group", "workers", "-b", local.bootstrap])
+    until(lambda: "jobs" in local.run("group", "describe", "workers", expect=None), "the worker")
+    time.sleep(3)
+    catch_up()
+
+    def received() -> list[str]:
+        produce(source, "jobs", [999])
+        return [line for line in (ROOT / "worker.log").read_text().splitlines() if line.isdigit()]
+
+    check(set(until(received, "a new job")) == {"999"}, "a new group has received history")
+
+
 def retention() -> None:
     fill("clicks")
     stall("clicks")
@@ -149,8 +164,15 @@ def lost_source() -> None:
     fill("orders")
     stall("orders")
     source.kill(0)
+    local.kill(0)
+    local.start(0)
+    local.wait()
+    reader = Consumer({"bootstrap.servers": local.bootstrap, "group.id": "a", "enable.partition.eof": True})
+    reader.assign([TopicPartition("orders", 0, 0)])
+    received = until(lambda: reader.consume(500, 3), "the first records")
+    check(not any(it.error() for it in received), "a restart has made the end of the copy the end")
     (bounds,) = local.json("topic", "offsets", "orders")
     check(0 < len(records(local, "orders")) == bounds["latest"] < 200, "the copy ends at", bounds)
 
 
-run_cases(ends, end_of_partition, retention, streams, lost_source)
+run_cases(ends, end_of_partition, share_group, retention, streams, lost_source)

@@ -103,7 +103,7 @@ impl Owner<'_> {
     /// Applies `share.auto.offset.reset`.
     async fn reset_offset(&self) -> Result<i64, ShareError> {
         let partition = &self.share.partition;
-        let end = partition.high_watermark();
+        let end = partition.known_end();
         Ok(match self.shares.settings(&self.key.group_id).auto_offset_reset {
             AutoOffsetReset::Latest => end,
             AutoOffsetReset::Earliest => partition.log_start_offset(),

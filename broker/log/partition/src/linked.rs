@@ -3,7 +3,7 @@
 //! While a partition follows its source, its history of leader epochs is the source's. Its own leader epoch is far higher, and enters
 //! the history at the promotion.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use aquifer_image::{Image, LinkState, Topic};
 use aquifer_record::{BatchHeader, EndMarker, empty_batch, patch_offset_and_epoch};
@@ -62,6 +62,14 @@ pub(crate) struct SourceOffsets {
     end: AtomicI64,
     expected_end: AtomicI64,
     expected_stable: AtomicI64,
+    /// Set while a following partition has not learned the expected offsets since it was opened.
+    is_unknown: AtomicBool,
+}
+
+impl SourceOffsets {
+    pub(crate) fn new(role: LinkRole) -> Self {
+        Self { is_unknown: role.follows().into(), ..Self::default() }
+    }
 }
 
 /// The ends of a linked partition at one moment.
@@ -116,18 +124,30 @@ impl Partition {
     /// Sets the source's high watermark and last stable offset, or zeros if the copy is not expected to reach them.
     pub fn expect_ends(&self, high_watermark: i64, last_stable_offset: i64) {
         self.source.expected_stable.store(last_stable_offset, Ordering::Relaxed);
-        if self.source.expected_end.swap(high_watermark, Ordering::Relaxed) > high_watermark {
+        let before = self.source.expected_end.swap(high_watermark, Ordering::Relaxed);
+        if self.source.is_unknown.swap(false, Ordering::Release) || before > high_watermark {
             self.watchers().wake_all();
         }
     }
 
     /// The value of [`ReadResult::expected_ends`](crate::ReadResult::expected_ends).
     pub fn expected_ends(&self) -> (i64, i64) {
+        if self.source.is_unknown.load(Ordering::Acquire) && self.follows() {
+            // A client must not take the end of the copy for the end of the log.
+            let stable = self.last_stable_offset();
+            return (self.high_watermark().max(stable) + 1, stable + 1);
+        }
         let end = self.source.expected_end.load(Ordering::Relaxed);
         match end > 0 && self.follows() {
             true => (end, self.source.expected_stable.load(Ordering::Relaxed).min(end)),
             false => (0, 0),
         }
+    }
+
+    /// The high watermark, or the last known one of the source that the partition follows.
+    pub fn known_end(&self) -> i64 {
+        let expected = if self.follows() { self.source.expected_end.load(Ordering::Relaxed) } else { 0 };
+        self.high_watermark().max(expected)
     }
 
     /// Whether the source may have records of this leader epoch that the copy lacks.

@@ -172,7 +172,7 @@ impl Partition {
             state: Mutex::new(state),
             watchers,
             config: RwLock::new(config),
-            source: SourceOffsets::default(),
+            source: SourceOffsets::new(role),
             closed: AtomicBool::new(false),
             held: watch::Sender::new(false),
         });

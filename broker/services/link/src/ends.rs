@@ -199,8 +199,9 @@ impl Track {
 impl Tracked {
     /// Sets the ends that fetch responses report.
     pub(crate) fn announce_ends(&self, state: &Track) {
-        let end =
-            state.source_end.filter(|_| state.is_copied(self.key.1) && !state.is_cut_off()).unwrap_or(0);
-        self.partition.expect_ends(end, state.source_stable.min(end));
+        let is_expected = state.is_copied(self.key.1) && !state.is_cut_off();
+        if let Some(end) = if is_expected { state.source_end } else { Some(0) } {
+            self.partition.expect_ends(end, state.source_stable.min(end));
+        }
     }
 }

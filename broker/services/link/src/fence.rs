@@ -83,6 +83,11 @@ pub(crate) async fn lift(client: &Client, topics: &[&str]) -> Result<()> {
 
 /// The topics that are fenced on every broker of the source. `None` if it has no authorizer.
 pub(crate) async fn applied(view: &View) -> Result<Option<BTreeSet<String>>> {
+    Ok(of_brokers(view).await?.into_iter().reduce(|all, next| &all & &next))
+}
+
+/// The topics that each broker of the source has fenced. The list is empty if the source has no authorizer.
+pub(crate) async fn of_brokers(view: &View) -> Result<Vec<BTreeSet<String>>> {
     let Acl { resource, pattern, principal, host, operation, permission, .. } = acl("");
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(resource.code())
@@ -94,18 +99,15 @@ pub(crate) async fn applied(view: &View) -> Result<Option<BTreeSet<String>>> {
         .with_permission_type(permission.code());
     let responses =
         try_join_all(view.brokers.iter().map(|address| view.client.to(address, &request))).await?;
-    let mut everywhere: Option<BTreeSet<String>> = None;
+    let mut all = Vec::new();
     for response in responses {
         match accepted("the source's ACLs", response.error_code, response.error_message.as_deref()) {
-            Err(error) if error.code() == Some(Code::SecurityDisabled) => return Ok(None),
+            Err(error) if error.code() == Some(Code::SecurityDisabled) => return Ok(Vec::new()),
             result => result?,
         }
-        let topics = response.resources.iter().map(|resource| resource.resource_name.to_string());
-        let known = everywhere.take();
-        everywhere =
-            Some(topics.filter(|topic| known.as_ref().is_none_or(|known| known.contains(topic))).collect());
+        all.push(response.resources.iter().map(|resource| resource.resource_name.to_string()).collect());
     }
-    everywhere.map(Some).ok_or_else(|| other("the source lists no brokers"))
+    if all.is_empty() { Err(other("the source lists no brokers")) } else { Ok(all) }
 }
 
 /// The topics on which the client's user lacks one of these permissions, with the permission.

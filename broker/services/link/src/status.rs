@@ -469,7 +469,7 @@ impl LinkStatus {
         topic.writers_since(self.now_ms - QUIET_MS)
     }
 
-    /// Warnings about the groups and topics that remain on the source, for a command that ends the link of topics.
+    /// Warnings about the groups, topics and ACLs that only the source has, for a command that ends the link of topics.
     pub fn leftovers(&self) -> Vec<String> {
         let groups =
             self.groups.iter().filter(|it| matches!(it.state, GroupState::OnSource | GroupState::OnBoth));
@@ -478,7 +478,11 @@ impl LinkStatus {
             "the source still has members of group {names}; without the link, they receive no records that are written to these \
              topics here, and their positions in them are not copied"
         ));
-        stragglers.into_iter().chain(check_clashes(&self.clashing_topics).err().map(String::from)).collect()
+        stragglers
+            .into_iter()
+            .chain(check_clashes(&self.clashing_topics).err().map(String::from))
+            .chain(self.notices.clone())
+            .collect()
     }
 
     fn next_step(&self) -> String {

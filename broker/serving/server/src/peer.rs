@@ -55,7 +55,7 @@ pub(crate) struct Activity {
     stall_watch: StallWatch,
     fetch_hold: Mutex<FetchHold>,
     fetch_rounds: Mutex<[Round; Source::ALL.len()]>,
-    forward_queue: ForwardQueue,
+    pub(crate) forward_queue: ForwardQueue,
     is_starved: AtomicBool,
     handler_state: OnceLock<Arc<dyn Any + Send + Sync>>,
     hung_up: CancellationToken,

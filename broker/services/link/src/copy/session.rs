@@ -67,7 +67,8 @@ impl Session {
             self.by_id.insert(source_id, key.0);
             self.by_name.insert(tracked.place.topic.clone(), key.0);
         }
-        if !former.is_empty() {
+        // Only a response clears a failure, and an incremental one omits idle partitions.
+        if !former.is_empty() || partitions.iter().any(|it| it.state.lock().failure.is_some()) {
             self.reset();
         }
     }

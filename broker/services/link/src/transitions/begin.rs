@@ -66,7 +66,8 @@ impl Worker {
             );
         }
         let steps = topics.iter().map(|it| {
-            let fences = fences.as_ref().is_some_and(|present| !present.contains(&*it.0.name));
+            // The fence of a cancelled promotion may be lifted before this step is applied.
+            let fences = it.1.fenced || fences.as_ref().is_some_and(|present| !present.contains(&*it.0.name));
             TopicStep { keeps_current, fences, ..step(*it, LinkState::Fencing) }
         });
         self.change(LinkChange::Advance(steps.collect())).await?;

@@ -279,8 +279,8 @@ impl Round<'_> {
         }
         let view = self.worker.view()?;
         fence::lift(&view.client, &names(topics)).await?;
-        let fenced = fence::applied(&view).await?.unwrap_or_default();
-        let open = topics.iter().filter(|(topic, _)| !fenced.contains(&*topic.name));
+        let fenced = fence::of_brokers(&view).await?;
+        let open = topics.iter().filter(|(topic, _)| !fenced.iter().any(|it| it.contains(&*topic.name)));
         let open: Vec<_> = open.map(|(topic, link)| (topic.id, link.since)).collect();
         if open.is_empty() { Ok(()) } else { self.worker.change(LinkChange::Unfenced(open)).await }
     }

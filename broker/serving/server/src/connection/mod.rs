@@ -176,9 +176,14 @@ where
             }
         };
         // The reader has dropped its end of the queue. Pending replies are still sent.
-        match timeout(DRAIN, writing).await {
-            Ok(Ok(())) | Err(_) => read,
-            Ok(Err(error)) => read.and(Err(error)),
+        let limit = async {
+            stopping.run_until_cancelled(incoming.activity.forward_queue.unacknowledged_delivered()).await;
+            sleep(DRAIN).await;
+        };
+        tokio::select! {
+        biased;
+        written = writing => read.and(written),
+        () = limit => read,
         }
     };
     tokio::pin!(served);

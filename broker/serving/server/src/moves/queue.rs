@@ -166,6 +166,13 @@ impl ForwardQueue {
         self.shared.state.lock().bytes >= MAX_QUEUED_BYTES
     }
 
+    /// Waits until no batch with acks=0 can be left. Its producer considers it sent, and may already have disconnected.
+    pub(crate) async fn unacknowledged_delivered(&self) {
+        while self.has_unacknowledged() && !self.is_empty() {
+            self.shared.shrunk.notified().await;
+        }
+    }
+
     /// Waits until the queue is not full.
     pub(crate) async fn capacity(&self) {
         while self.is_full() {
