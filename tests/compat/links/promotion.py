@@ -1,6 +1,8 @@
 """A promotion checks before it fences, and leaves no fence behind. The tools report what is in its way."""
 
-from confluent_kafka import Producer
+import time
+
+from confluent_kafka import Consumer, Producer
 
 from clusters import Aquifer, Kafka, aquifer, check, run_cases, until
 from logs import produce, producer, send
@@ -55,8 +57,20 @@ def an_occasional_producer_is_named() -> None:
         "it",
         30,
     )
+    local.kill(0)
+    local.start(0)
+    local.wait()
+    local.link("status", "--wait", expect=None)
     output = promote("nightly")
     check("topic 'nightly' was written on the source by producer id" in output, output)
+
+
+def a_final_promotion_names_consumers_before_the_confirmation() -> None:
+    member = Consumer({"bootstrap.servers": source.bootstrap, "group.id": "late"})
+    member.subscribe(["slow"])
+    until(lambda: member.poll(0.1) or local.group_state("late") == "on-source", "the member")
+    check("group late" in (question := local.link("promote", expect=None)), question)
+    member.close()
 
 
 def quotas_are_part_of_the_estimate() -> None:
@@ -78,12 +92,16 @@ def a_source_that_falls_behind_is_reported() -> None:
 def a_lost_source_has_a_remedy() -> None:
     source.kill(0)
     until(lambda: "link delete" in local.link("status", expect=None), "the remedy", 40)
+    time.sleep(12)
+    causes = [it["cause"] for it in local.status()["problems"]]
+    check(len(causes) == len(set(causes)), "a cause is repeated:", causes)
 
 
 run_cases(
     a_stuck_transaction_is_found_before_the_fence,
     a_promotion_that_cannot_finish_lifts_its_fence,
     an_occasional_producer_is_named,
+    a_final_promotion_names_consumers_before_the_confirmation,
     quotas_are_part_of_the_estimate,
     a_source_that_falls_behind_is_reported,
     a_lost_source_has_a_remedy,

@@ -81,10 +81,9 @@ pub(crate) async fn run(command: &LinkCommand) -> Result<ExitCode> {
                     .await
                 }
                 false => {
-                    confirm(
-                        *yes || *keep_source_current,
-                        "without --keep-source-current, the topics can never be reverted",
-                    )?;
+                    if !yes && !keep_source_current {
+                        confirm_final(&Session::of(&change.link)?.status().await?)?;
+                    }
                     await_transactions(change, quiet_ms).await?;
                     let operation =
                         Operation::Promote { topics, keeps_current: *keep_source_current, quiet_ms };
@@ -222,6 +221,17 @@ async fn create(link: &LinkArgs, operation: Operation) -> Result<ExitCode> {
     let status = session.poll(PATIENCE, is_started).await?;
     link.admin.print(&status, &text::status(&status));
     Ok(code(status.problems.is_empty()))
+}
+
+fn confirm_final(status: &LinkStatus) -> Result<()> {
+    let consumers = match &*status.groups_on_source() {
+        "" => String::new(),
+        groups => format!(", and the source's members of group {groups} receive no new records of them"),
+    };
+    Ok(confirm(
+        false,
+        &format!("without --keep-source-current, the topics can never be reverted{consumers}"),
+    )?)
 }
 
 /// Gives the transactions of stopped applications the time to expire, because a promotion does not begin while they are open.

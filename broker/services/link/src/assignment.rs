@@ -15,7 +15,7 @@ use crate::copy::priority::{self, Priority, Rate};
 use crate::delay::Delay;
 use crate::source::View;
 use crate::worker::{ROUND_INTERVAL, Worker};
-use crate::writers::Writers;
+use crate::writers::{Writer, Writers};
 use crate::{Key, LinkError, Result, copy, give_back, other};
 
 /// Lanes for each priority and broker of the source. Kafka's small socket buffers limit each connection between distant sites.
@@ -81,9 +81,19 @@ impl Track {
 }
 
 impl Tracked {
-    fn new(partition: Arc<Partition>, link: Arc<TopicLink>) -> Self {
+    fn new(worker: &Worker, partition: Arc<Partition>, link: Arc<TopicLink>) -> Self {
         let id = partition.id();
         let pause = if link.state.follows() { Duration::ZERO } else { give_back::SETTLE_TIME };
+        // The log remembers the idempotent producers that an earlier leader has seen.
+        let (mut writers, now_ms) = (Writers::default(), worker.broker.now_ms());
+        for it in partition.producers() {
+            if link.state.follows() && it.last_sequence >= 0 && !worker.ids.is_own(it.producer_id) {
+                writers.note(Writer {
+                    producer_id: it.producer_id,
+                    last_write_ms: it.last_timestamp_ms.min(now_ms),
+                });
+            }
+        }
         let state = Track {
             link,
             is_stopped: false,
@@ -100,7 +110,7 @@ impl Tracked {
             began_ms: 0,
             decided_ms: 0,
             skipped_to: 0,
-            writers: Writers::default(),
+            writers,
             return_delay: Delay::default(),
             stable_delay: Delay::default(),
             next_sequence: None,
@@ -221,7 +231,7 @@ fn assign(worker: &Worker, image: &Image) -> BTreeMap<LaneId, Vec<Arc<Tracked>>>
         };
         let tracked = match known.get(&key).filter(|known| continues(known, &partition, link)) {
             Some(known) => known.clone(),
-            None => Arc::new(Tracked::new(partition, link.clone())),
+            None => Arc::new(Tracked::new(worker, partition, link.clone())),
         };
         if !link.stopped.contains_key(&key.1) {
             match view.as_ref().map_err(Clone::clone).and_then(|view| lane_of(view, &tracked, link)) {

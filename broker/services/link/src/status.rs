@@ -210,7 +210,8 @@ pub(crate) fn explain(link: &str, topic: &str, stop: LinkStop) -> (String, Strin
                  has lost records"
             ),
             format!(
-                "stop any producer that still uses the source. This cluster lacks the records that it has written there, so save them; \
+                "stop any producer that still uses the source, and keep the ACL that denies its writes. This cluster lacks the records \
+                 that it has written there, so save them; \
                  then run `aquifer link detach {link} --topics {topic}`. The topic can return to the source only with MirrorMaker"
             ),
         ),
@@ -264,6 +265,9 @@ impl Worker {
         progress.groups.sort_by(|one, other| one.group.cmp(&other.group));
         progress.groups.dedup_by(|one, other| one.group == other.group);
         problems.extend(group_problems(&progress.groups, needs_source(&image, &self.name)));
+        // Every task, partition and group reports a source that is down.
+        let mut causes = BTreeSet::new();
+        problems.retain(|it| it.remedy != ErrorKind::Unreachable.remedy() || causes.insert(it.cause.clone()));
         let mut status = LinkStatus {
             name: link.name.to_string(),
             source: link.source.clone(),
@@ -469,11 +473,16 @@ impl LinkStatus {
         topic.writers_since(self.now_ms - QUIET_MS)
     }
 
-    /// Warnings about the groups, topics and ACLs that only the source has, for a command that ends the link of topics.
-    pub fn leftovers(&self) -> Vec<String> {
+    /// Lists the groups that have members on the source.
+    pub fn groups_on_source(&self) -> String {
         let groups =
             self.groups.iter().filter(|it| matches!(it.state, GroupState::OnSource | GroupState::OnBoth));
-        let names = listed(groups.map(|it| &it.group));
+        listed(groups.map(|it| &it.group))
+    }
+
+    /// Warnings about the groups, topics and ACLs that only the source has, for a command that ends the link of topics.
+    pub fn leftovers(&self) -> Vec<String> {
+        let names = self.groups_on_source();
         let stragglers = (!names.is_empty()).then(|| format!(
             "the source still has members of group {names}; without the link, they receive no records that are written to these \
              topics here, and their positions in them are not copied"

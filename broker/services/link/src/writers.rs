@@ -69,12 +69,16 @@ impl Writers {
         while let Some((_, writer)) =
             self.unclaimed.pop_front_if(|(_, it)| it.last_write_ms <= now_ms - CLAIM_MS)
         {
-            let last = self.last_writes.entry(writer.producer_id).or_insert(writer.last_write_ms);
-            *last = writer.last_write_ms.max(*last);
-            if self.last_writes.len() > MAX_WRITERS {
-                let oldest = self.last_writes.iter().min_by_key(|(_, at_ms)| **at_ms).map(|(id, _)| *id);
-                oldest.and_then(|id| self.last_writes.remove(&id));
-            }
+            self.note(writer);
+        }
+    }
+
+    pub(crate) fn note(&mut self, writer: Writer) {
+        let last = self.last_writes.entry(writer.producer_id).or_insert(writer.last_write_ms);
+        *last = writer.last_write_ms.max(*last);
+        if self.last_writes.len() > MAX_WRITERS {
+            let oldest = self.last_writes.iter().min_by_key(|(_, at_ms)| **at_ms).map(|(id, _)| *id);
+            oldest.and_then(|id| self.last_writes.remove(&id));
         }
     }
 

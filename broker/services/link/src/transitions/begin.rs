@@ -9,7 +9,7 @@ use aquifer_kafka_client::{AclFilter, AclOperation, AclPermission, AclResource, 
 use crate::catalog::check_clashes;
 use crate::operations::{Linked, NOT_KEPT, Reply, refuse, reply, shortened, step};
 use crate::source::{QUERY_LIMIT, View};
-use crate::status::{END_TRANSACTIONS, GroupState, LASTING_MS, LinkStatus, TopicStatus, listed};
+use crate::status::{END_TRANSACTIONS, LASTING_MS, LinkStatus, TopicStatus, listed};
 use crate::worker::{Worker, within};
 use crate::{LinkError, Result, fence, other};
 
@@ -78,12 +78,10 @@ impl Worker {
                     .to_owned(),
             );
         }
-        let consuming: Vec<_> =
-            status.groups.iter().filter(|it| it.state == GroupState::OnSource).map(|it| &it.group).collect();
+        let consuming = status.groups_on_source();
         if !keeps_current && !consuming.is_empty() {
             warnings.push(format!(
-                "consumers on the source receive no new records of these topics; it has members of {}",
-                listed(consuming)
+                "consumers on the source receive no new records of these topics; it has members of {consuming}"
             ));
         }
         Ok(reply(selected, warnings))
