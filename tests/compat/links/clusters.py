@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NoReturn, TypeVar
@@ -358,6 +359,11 @@ class Aquifer(Cluster):
             return self.run("cluster", "status", "--format", "json", expect=None)
 
         until(lambda: '"conditions"' in (text := report()) and (f'"{name}"' in text) == holds, report)
+
+    def metric(self, prefix: str) -> float:
+        """The sum of the first node's series that begin with the prefix."""
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.http_ports[0]}/metrics") as page:
+            return sum(float(line.split()[-1]) for line in page if line.startswith(prefix.encode()))
 
     def link(self, command: str, *words: object, expect: int | None = 0) -> str:
         return self.run("link", command, "old", *words, expect=expect)

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from clusters import AQUIFER, Aquifer, Kafka, check, free_port, run_cases, spawn, until
+from clusters import AQUIFER, Aquifer, Cluster, Kafka, check, free_port, run_cases, spawn, until
 from logs import producer, records, send
 
 ROUND_TRIP = 0.05
@@ -145,6 +145,19 @@ def a_producer_without_acknowledgements_may_leave_early() -> None:
     until(lambda: len(records(source, "left")) == 10, lambda: records(source, "left"), 30)
 
 
+def only_the_invalid_record_is_blamed() -> None:
+    def errors(cluster: Cluster) -> list[str]:
+        writer, found = producer(cluster, linger_ms=60_000, batch_num_messages=3), []
+        writer.list_topics("keyed", 60)
+        for key in "a", None, "b":
+            writer.produce("keyed", "value", key, 0, on_delivery=lambda error, _: found.append(error.name()))
+        until(lambda: writer.poll(0.1) and len(found) == 3, "the errors")
+        return found
+
+    local.run("topic", "create", "keyed", "--config", "cleanup.policy=compact")
+    check(errors(local) == errors(source), errors(local), "instead of", errors(source))
+
+
 def a_pause_of_the_quorum_duplicates_nothing() -> None:
     (partition,) = local.json("topic", "describe", "paused")[0]["partitions"]
     others = [process for index, process in local.processes.items() if index + 1 != partition["leader"]]
@@ -170,6 +183,7 @@ run_cases(
     several_requests_of_one_partition_are_in_flight,
     a_promotion_holds_denied_batches,
     a_cancelled_promotion_forwards_held_batches,
+    only_the_invalid_record_is_blamed,
     a_pause_of_the_quorum_duplicates_nothing,
     a_producer_without_acknowledgements_may_leave_early,
 )

@@ -5,7 +5,6 @@ history.py SOURCE, where SOURCE is 2.8, 3.9, 4.4 or aquifer.
 
 import sys
 import time
-import urllib.request
 
 from clusters import ROOT, Aquifer, Cluster, Kafka, aquifer, check, finish, say, until
 from logs import batches, final_values, produce, producer, records, send
@@ -58,10 +57,7 @@ def problem(text: str) -> None:
 
 
 def metric(name: str) -> float:
-    with urllib.request.urlopen(f"http://127.0.0.1:{local.http_ports[0]}/metrics") as page:
-        return sum(
-            float(line.split()[1]) for line in page if line.startswith(f"aquifer_link_{name}{{".encode())
-        )
+    return local.metric(f"aquifer_link_{name}{{")
 
 
 def fill_source() -> None:

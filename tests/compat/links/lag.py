@@ -1,5 +1,6 @@
 """What clients see while the copy lags, while the source deletes old records, and after its loss."""
 
+import signal
 import socket
 import struct
 import subprocess
@@ -74,10 +75,8 @@ def ends() -> None:
         offset(local, "configs", OffsetSpec.max_timestamp()),
         offset(local, "configs", OffsetSpec.for_timestamp(later)),
         last_int64(2, struct.pack(">i", -1), "configs", struct.pack(">qi", -1, 1)),
-        # OffsetForLeaderEpoch, with which a client validates a position beyond the copy.
-        last_int64(23, b"", "configs", struct.pack(">i", 0)),
     ]
-    check(found == [202, 201, 201, 200, 202, 202], "the offsets are", found)
+    check(found == [202, 201, 201, 200, 202], "the offsets are", found)
     writer.abort_transaction(60)
     local.verify()
 
@@ -94,6 +93,27 @@ def end_of_partition() -> None:
     end = next(it.offset() for it in received if it.error())
     check(end == 200, "the consumer saw the end at", end)
     reader.close()
+
+
+def group_lag() -> None:
+    fill("unread")
+    stall("unread")
+    local.run("group", "reset", "slow", "--topic", "unread", "--to-offset", 0, "--execute")
+    until(lambda: local.metric('aquifer_group_lag_records{group="slow"') == 200, "the group's lag", 45)
+
+
+def silent_source() -> None:
+    fill("frozen")
+    stall("frozen")
+    source.processes[0].send_signal(signal.SIGSTOP)
+    began = time.monotonic()
+    # OffsetForLeaderEpoch, with which a client validates its position, also beyond the copy.
+    epoch_end = last_int64(23, b"", "frozen", struct.pack(">i", 0))
+    local.run("topic", "offsets", "frozen", expect=None)
+    waited = time.monotonic() - began
+    check(epoch_end >= 200 and waited < 55, "the epoch ends at", epoch_end, "and the end took", waited)
+    source.processes[0].send_signal(signal.SIGCONT)
+    until(lambda: not local.status()["problems"], local.status)
 
 
 def share_group() -> None:
@@ -175,4 +195,4 @@ def lost_source() -> None:
     check(0 < len(records(local, "orders")) == bounds["latest"] < 200, "the copy ends at", bounds)
 
 
-run_cases(ends, end_of_partition, share_group, retention, streams, lost_source)
+run_cases(ends, end_of_partition, group_lag, share_group, retention, streams, silent_source, lost_source)

@@ -1,6 +1,7 @@
 """Moved clients create and delete topics and records while a link follows its source."""
 
 import signal
+import time
 
 from confluent_kafka import KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -158,6 +159,11 @@ def second_link() -> None:
     check(not create("own-other-a") and "own-other-a" in names(other), "the topic has split")
     unknown = producer(local).list_topics("own-other-b", 60).topics["own-other-b"].error
     check(unknown == KafkaError.UNKNOWN_TOPIC_OR_PART, "the source creates no topics, but got", unknown)
+    other.kill(0)
+    (result,) = admin.create_topics([NewTopic("own-other-c")]).values()
+    time.sleep(1)
+    other.start(0)
+    check(not result.exception(), "a creation does not outlast a restart:", result.exception())
     local.run("link", "delete", "other", "--force", "--yes")
     local.status()
     other.stop()

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aquifer_partition::Partition;
+use aquifer_record::RecordError;
 use aquifer_types::TopicId;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -31,8 +32,8 @@ pub enum Forwarded {
         /// The first offset of the source's log.
         log_start_offset: i64,
     },
-    /// Kafka's error code, and a message.
-    Failed(i16, String),
+    /// Kafka's error code, a message, and the records that are at fault.
+    Failed(i16, String, Vec<RecordError>),
     /// The batch must be offered again, because it waits for an earlier batch or for a change of the topic's state.
     Held,
     /// The batch may be offered again, because the source is unavailable for this reason. If it is idempotent, it may have been stored.

@@ -89,5 +89,5 @@ impl EndOffsets {
 }
 
 fn local_ends(partitions: &Partitions, ids: &[PartitionId]) -> HighWatermarks {
-    ids.iter().map(|(topic, index)| Some(partitions.get(*topic, *index).ok()?.high_watermark())).collect()
+    ids.iter().map(|(topic, index)| Some(partitions.get(*topic, *index).ok()?.known_end())).collect()
 }

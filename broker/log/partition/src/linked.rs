@@ -146,8 +146,8 @@ impl Partition {
 
     /// The high watermark, or the last known one of the source that the partition follows.
     pub fn known_end(&self) -> i64 {
-        let expected = if self.follows() { self.source.expected_end.load(Ordering::Relaxed) } else { 0 };
-        self.high_watermark().max(expected)
+        let (end, expected) = (self.high_watermark(), self.source.expected_end.load(Ordering::Relaxed));
+        if expected > end && self.follows() { expected } else { end }
     }
 
     /// Whether the source may have records of this leader epoch that the copy lacks.

@@ -175,8 +175,14 @@ pub(crate) async fn watch_failures(worker: Arc<Worker>) {
     loop {
         sleep(CHECK_INTERVAL).await;
         // A lane that waits for the rate does not notice the loss of the source.
-        let is_unreachable =
-            worker.failures.lock().get(CONNECTION).is_some_and(|it| it.kind == ErrorKind::Unreachable);
+        let failure = worker.failures.lock().get(CONNECTION).map(|it| it.kind);
+        // A request to a silent source fails only after its timeout.
+        let silent_since = worker
+            .view()
+            .ok()
+            .map(|it| it.read_at)
+            .filter(|at| failure.is_none() && at.elapsed() >= CUT_OFF_AFTER);
+        let is_unreachable = failure == Some(ErrorKind::Unreachable) || silent_since.is_some();
         let waits_for_store = worker.broker.parts.streams.outage().is_some();
         let mut all: Vec<_> = worker.tracked.lock().values().cloned().collect();
         // The order in which fetches wake must be reproducible.
@@ -184,7 +190,8 @@ pub(crate) async fn watch_failures(worker: Arc<Worker>) {
         for tracked in all {
             let mut state = tracked.state.lock();
             let is_failing = is_unreachable || (state.failure.is_some() && !waits_for_store);
-            state.failing_since = is_failing.then(|| state.failing_since.unwrap_or_else(Instant::now));
+            state.failing_since =
+                is_failing.then(|| silent_since.or(state.failing_since).unwrap_or_else(Instant::now));
             tracked.announce_ends(&state);
         }
     }

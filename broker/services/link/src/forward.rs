@@ -11,7 +11,7 @@ use std::time::Duration;
 use aquifer_coordinator::{Forwarded, ForwardedBatch};
 use aquifer_image::{Image, LinkState, TopicLink};
 use aquifer_partition::{AppendError, Appended, Partition};
-use aquifer_record::BatchHeader;
+use aquifer_record::{BatchHeader, RecordError};
 use aquifer_types::TopicId;
 use bytes::Bytes;
 use futures::future::join_all;
@@ -225,8 +225,15 @@ impl<'a> Series<'a> {
             }
             Some(Code::OutOfOrderSequenceNumber) if !self.results.iter().all(is_stored) => Forwarded::Held,
             Some(code) => {
-                let message = response.error_message.as_deref();
-                failed(code, message.unwrap_or("The source of the link has rejected the batch."))
+                let message = response
+                    .error_message
+                    .as_deref()
+                    .unwrap_or("The source of the link has rejected the batch.");
+                let records = response.record_errors.iter().map(|it| RecordError {
+                    index: it.batch_index,
+                    message: it.batch_index_error_message.as_deref().unwrap_or(message).to_owned(),
+                });
+                Forwarded::Failed(code.code(), message.to_owned(), records.collect())
             }
         };
         self.results.push(result);
@@ -287,7 +294,7 @@ impl<'a> Series<'a> {
             for ((header, records), result) in sent.clone() {
                 match result {
                     Forwarded::Stored { .. } => partition.note_forwarded(header, true),
-                    Forwarded::Failed(code, _)
+                    Forwarded::Failed(code, ..)
                         if !Code::try_from_code(*code).is_some_and(|it| it.is_retriable()) =>
                     {
                         partition.note_forwarded(header, false);
@@ -378,7 +385,7 @@ fn unavailable(reason: impl std::fmt::Display) -> Forwarded {
 }
 
 fn failed(code: Code, message: impl ToString) -> Forwarded {
-    Forwarded::Failed(code.code(), message.to_string())
+    Forwarded::Failed(code.code(), message.to_string(), Vec::new())
 }
 
 /// Every client retries this error, and knows that the batch was not stored.

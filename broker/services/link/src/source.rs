@@ -63,6 +63,7 @@ impl SourceConfigs for ConfigDirectory {
 pub(crate) struct View {
     pub(crate) client: Arc<Client>,
     pub(crate) cluster: String,
+    pub(crate) read_at: Instant,
     /// The addresses of the live brokers.
     pub(crate) brokers: Vec<Arc<str>>,
     /// The topics that the link's user may describe.
@@ -124,6 +125,7 @@ impl View {
         Ok(Self {
             client,
             cluster,
+            read_at: Instant::now(),
             brokers: nodes.iter().map(|node| addresses[&node.id].clone()).collect(),
             topics,
         })

@@ -22,8 +22,8 @@ use crate::{ErrorKind, LinkError, Result, catalog, other};
 const CREATION: Change = Change { task: "creation of topics", permission: "Create" };
 /// The limit of a step that delays a Metadata response, or a creation that does not need the source.
 const SHORT_LIMIT: Duration = Duration::from_secs(2);
-/// A new topic takes a moment to reach all brokers of the source.
-const COPY_RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// A new topic takes a moment to reach all brokers of the source, and a failed broker to leave its metadata.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How a link that selects a name relates to it, from the weakest claim to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,7 +48,7 @@ pub(crate) async fn run(links: &Links, topics: &[TopicCreation], mode: CreationM
     let workers = links.workers();
     let limit = if mode == CreationMode::Automatic { SHORT_LIMIT } else { QUERY_LIMIT };
     let surveys = join_all(workers.iter().map(|worker| survey(worker, topics, limit))).await;
-    let surveys: Vec<_> = surveys.into_iter().flatten().collect();
+    let mut surveys: Vec<_> = surveys.into_iter().flatten().collect();
     let (mut results, mut shares) = (SourceCreations::new(), vec![Vec::new(); surveys.len()]);
     for topic in topics {
         let claims: Vec<_> = surveys.iter().map(|it| it.claims.get(&*topic.name).copied()).collect();
@@ -66,8 +66,8 @@ pub(crate) async fn run(links: &Links, topics: &[TopicCreation], mode: CreationM
             }
         }
     }
-    for (survey, topics) in surveys.iter().zip(shares).filter(|(_, topics)| !topics.is_empty()) {
-        let created = within(limit, survey.create(&topics, mode)).await;
+    for (survey, topics) in surveys.iter_mut().zip(shares).filter(|(_, topics)| !topics.is_empty()) {
+        let created = within(limit, survey.create_patiently(&topics, mode)).await;
         for TopicCreation { name, .. } in topics {
             let result = created.as_ref().map_err(Clone::clone).and_then(|created| {
                 created.get(name).cloned().ok_or_else(|| other("the source's response lacks the topic"))
@@ -125,6 +125,23 @@ async fn look_up(worker: &Worker, names: &[&str]) -> Result<View> {
 }
 
 impl Survey<'_> {
+    /// Outlasts the failure of a broker of the source, because a task of Kafka Connect does not repeat a creation.
+    async fn create_patiently(
+        &mut self,
+        topics: &[&TopicCreation],
+        mode: CreationMode,
+    ) -> Result<SourceCreations> {
+        loop {
+            match self.create(topics, mode).await {
+                Err(error) if error.kind == ErrorKind::Unreachable && mode == CreationMode::Explicit => {
+                    sleep(RETRY_PAUSE).await
+                }
+                result => return result,
+            }
+            self.found = look_up(self.worker, &Vec::from_iter(self.claims.keys().copied())).await;
+        }
+    }
+
     async fn create(&self, topics: &[&TopicCreation], mode: CreationMode) -> Result<SourceCreations> {
         let (worker, view) = (self.worker, self.found.as_ref().map_err(Clone::clone)?);
         let turn = worker.changes.creations.try_acquire();
@@ -220,7 +237,7 @@ async fn copy(worker: &Worker, missing: &mut Vec<&str>, patience: Duration) -> R
         if error.kind == ErrorKind::Permission || began.elapsed() >= patience {
             return Err(error);
         }
-        sleep(COPY_RETRY_PAUSE).await;
+        sleep(RETRY_PAUSE).await;
     }
     Ok(())
 }

@@ -61,7 +61,7 @@ impl Worker {
         self.view()
     }
 
-    /// Kafka Streams and Kafka Connect repeat a creation only after a timeout, so every failure that can pass has that code.
+    /// Kafka Streams repeats a creation only after a timeout, so every failure that can pass has that code.
     fn unavailable(&self, error: &LinkError) -> SourceRefusal {
         let message = format!("The topic belongs to the source of link '{}': {error}.", self.name);
         SourceRefusal { code: Code::RequestTimedOut.code(), message }

@@ -30,7 +30,7 @@ pub(super) fn here(partitions: &Partitions) -> EndOffsets {
     let mut topics = BTreeMap::<TopicId, Vec<(i32, i64)>>::new();
     for partition in partitions.open().iter().take(MOST) {
         let id = partition.id();
-        topics.entry(id.topic_id).or_default().push((id.index, partition.high_watermark()));
+        topics.entry(id.topic_id).or_default().push((id.index, partition.known_end()));
     }
     topics.into_iter().collect()
 }

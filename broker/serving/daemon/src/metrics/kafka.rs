@@ -37,7 +37,7 @@ pub(super) fn exporter(
 fn partitions(out: &mut Encoder<'_>, topics: &Topics, limit: usize) -> Result {
     type Read = fn(&LedPartition, &Replicas) -> i64;
     const METRICS: [(Metric, Read); 7] = [
-        (catalog::KAFKA_CURRENT_OFFSET, |led, _| led.partition.high_watermark()),
+        (catalog::KAFKA_CURRENT_OFFSET, |led, _| led.partition.known_end()),
         (catalog::KAFKA_OLDEST_OFFSET, |led, _| led.partition.log_start_offset()),
         (catalog::KAFKA_LEADER, |led, _| led.partition.leader().0.get().into()),
         (catalog::KAFKA_LEADER_IS_PREFERRED, |_, replicas| replicas.led_by_first.into()),

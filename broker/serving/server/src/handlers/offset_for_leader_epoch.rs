@@ -1,7 +1,7 @@
 //! OffsetForLeaderEpoch: the end offset of a leader epoch, with which a client detects log truncation.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_partition::{OffsetSpec, ReadError};
+use aquifer_partition::ReadError;
 use futures::future::join_all;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -11,7 +11,6 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
 };
 use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-use super::list_offsets::linked;
 use crate::arrival;
 use crate::call::{Answer, Call};
 use crate::errors::ApiError;
@@ -58,8 +57,8 @@ async fn find(call: &Call, topic: &str, asked: &OffsetForLeaderPartition) -> Res
     };
     partition.check_leader_epoch(Some(asked.current_leader_epoch))?;
     if partition.may_copy_epoch(asked.leader_epoch) {
-        // A client whose position is beyond the copy would take the copy's end for a truncation.
-        return Ok((asked.leader_epoch, linked::find(call, &partition, OffsetSpec::Latest).await?.offset));
+        // A client whose position is beyond the copy would take the copy's end for a truncation, and the source may not respond.
+        return Ok((asked.leader_epoch, i64::MAX));
     }
     match partition.epoch_end_offset(asked.leader_epoch) {
         Some(end) => Ok(end),

@@ -51,7 +51,7 @@ pub(super) async fn complete(
 }
 
 /// Looks up one offset for a `read_uncommitted` client, also on the source if the partition follows one.
-pub(in crate::handlers) async fn find(
+pub(super) async fn find(
     call: &Call,
     partition: &Partition,
     spec: OffsetSpec,

@@ -1,7 +1,7 @@
 //! ListOffsets: special offsets and offsets by time.
 
 mod legacy;
-pub(super) mod linked;
+mod linked;
 
 use std::sync::Arc;
 

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::call::{Answer, Call};
 use crate::context::Context;
-use crate::errors::ApiError;
+use crate::errors::{ApiError, BatchFailure};
 use crate::moves::Key;
 use crate::moves::codec::Position;
 use crate::moves::queue::{Queued, Shared};
@@ -106,11 +106,14 @@ fn complete(context: &Context, shared: &Shared, queued: Queued, result: Forwarde
             shared.state.lock().finish(queued, Ok((position, None)));
             return None;
         }
-        Forwarded::Failed(code, message) => {
+        Forwarded::Failed(code, message, records) => {
             let error = ApiError { code: *code, message: message.clone() };
             match Code::try_from_code(*code).is_some_and(|code| code.is_retriable()) {
                 true => shared.state.lock().give_up(queued, error),
-                false => shared.state.lock().finish(queued, Err(error.into())),
+                false => shared
+                    .state
+                    .lock()
+                    .finish(queued, Err(BatchFailure { records: records.clone(), ..error.into() })),
             }
             return None;
         }
