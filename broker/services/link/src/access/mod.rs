@@ -8,7 +8,7 @@ use std::sync::Arc;
 use aquifer_group_configs::GroupKey;
 use aquifer_image::{
     AccessChanges, Acl, ConfigResource, Configs, Image, LINK_PRODUCER_IDS, Link, LinkChange, LinkState,
-    Named, QuotaEntity, TopicLink, is_internal,
+    Named, QuotaEntity, is_internal,
 };
 use aquifer_kafka_client::{
     self as client, AclFilter, AclOperation, AclPermission, AclResource, Client, ResourceKind,
@@ -75,21 +75,26 @@ fn ownership<'a>(image: &'a Image, link: &'a Link, view: &'a View) -> Ownership<
     )
 }
 
-fn notice(what: &str, names: impl ExactSizeIterator<Item = String>) -> Option<String> {
-    (names.len() > 0).then(|| format!("topics have moved here, so {what}: {}", listed(names)))
+/// Names a topic, because after an earlier link, one that was created for a test cannot be distinguished from a moved one.
+fn notice(
+    ownership: &Ownership<'_>,
+    what: &str,
+    names: impl ExactSizeIterator<Item = String>,
+) -> Option<String> {
+    let topic = ownership.own.first().filter(|_| names.len() > 0)?;
+    Some(format!("topics such as '{topic}' belong to this cluster, so {what}: {}", listed(names)))
 }
 
-fn topic_link<'a>(image: &'a Image, acl: &Acl) -> Option<&'a TopicLink> {
-    image.topic_by_name(&acl.resource_name)?.link.as_deref()
-}
-
-/// Whether an ACL is a fence that must not apply here. A fence that this link has not raised applies until the promotion begins,
-/// because forwarded batches would otherwise bypass it.
-fn is_void_fence(image: &Image, acl: &Acl) -> bool {
+/// Whether an ACL is a fence that must not apply here. A fence that this link has not raised applies from before the copy exists
+/// until the promotion begins, because forwarded batches would otherwise bypass it.
+fn is_void_fence(image: &Image, link: &Link, acl: &Acl) -> bool {
     acl.permission == AclPermission::Deny.code()
         && prefix(acl).is_none()
         && *acl == stored(&fence::acl(&acl.resource_name))
-        && topic_link(image, acl).is_none_or(|it| it.fenced || it.state != LinkState::Following)
+        && match image.topic_by_name(&acl.resource_name) {
+            Some(topic) => topic.link.as_ref().is_none_or(|it| it.fenced || it.state != LinkState::Following),
+            None => link.skipped.contains(&acl.resource_name),
+        }
 }
 
 /// Removes copied fences without waiting for the source, because the link may be deleted right after a promotion.
@@ -97,9 +102,10 @@ pub(crate) async fn remove_fences(worker: Arc<Worker>) {
     let mut images = worker.broker.parts.metadata.changes();
     loop {
         let image = images.borrow_and_update().clone();
-        let copied = image.link(&worker.name).filter(|_| worker.broker.supervises(&image));
-        let copied = copied.into_iter().flat_map(|link| &link.acls);
-        let fences: Vec<_> = copied.filter(|acl| is_void_fence(&image, acl)).cloned().collect();
+        let link = image.link(&worker.name).filter(|_| worker.broker.supervises(&image));
+        let fences =
+            link.iter().flat_map(|link| link.acls.iter().filter(|acl| is_void_fence(&image, link, acl)));
+        let fences: Vec<_> = fences.cloned().collect();
         let version =
             |image: &Image| (image.changed().topics, image.changed().brokers, image.changed().security);
         let seen = version(&image);
@@ -141,20 +147,22 @@ async fn follow_acls(worker: &Worker, view: &View, notices: &mut Vec<String>) ->
     let image = worker.broker.image();
     let link = worker.link(&image)?;
     // A fence may have been raised or lifted during the query.
-    let is_void = |acl: &Acl| is_void_fence(&before, acl) || is_void_fence(&image, acl);
+    let is_void = |acl: &Acl| is_void_fence(&before, link, acl) || is_void_fence(&image, link, acl);
     let (fences, theirs): (BTreeSet<_>, _) = found.iter().map(stored).partition(is_void);
-    let mut plan = ownership(&image, link, view).plan(&theirs, &link.acls.iter().cloned().collect());
+    let ownership = ownership(&image, link, view);
+    let mut plan = ownership.plan(&theirs, &link.acls.iter().cloned().collect());
     // A split pattern can have the form of a fence too.
     plan.added.retain(|acl| !is_void(acl));
     // An operator may have created such an ACL to make the topic read-only.
     plan.withheld.extend(fences.into_iter().filter(|acl| {
-        topic_link(&image, acl).is_some_and(|it| !it.fenced && it.state.is_writable())
+        let topic = image.topic_by_name(&acl.resource_name).filter(|topic| topic.is_writable());
+        topic.is_some_and(|topic| topic.link.as_ref().map_or(!ownership.has_moved, |it| !it.fenced))
             && !image.security().acls.contains(acl)
     }));
-    let withheld = "these ACLs of the source apply at most to the topics that follow it; create them here if they are needed";
-    notices.extend(notice(withheld, plan.withheld.iter().map(describe)));
+    let withheld = "these ACLs of the source are missing here, or cover only single topics and allow no new ones; create them here if they are needed";
+    notices.extend(notice(&ownership, withheld, plan.withheld.iter().map(describe)));
     let kept = "these ACLs remain although the source lacks them; delete them here to revoke them";
-    notices.extend(notice(kept, plan.kept.iter().map(describe)));
+    notices.extend(notice(&ownership, kept, plan.kept.iter().map(describe)));
     apply(worker, &plan.added, |it| &mut it.added).await?;
     apply(worker, &plan.removed, |it| &mut it.removed).await?;
     if plan.unsplit.is_empty() {
@@ -214,7 +222,7 @@ async fn follow_quotas(worker: &Worker, view: &View, notices: &mut Vec<String>) 
             ownership.follows_quota(entity) || is_equal(image.security().quotas.get(entity), values)
         });
     let withheld = withheld.iter().map(|(entity, _)| describe_entity(entity));
-    notices.extend(notice("the source's changes of these quotas are not applied", withheld));
+    notices.extend(notice(&ownership, "the source's changes of these quotas are not applied", withheld));
     apply(worker, &changed, |it| &mut it.quotas).await
 }
 
@@ -256,17 +264,21 @@ async fn follow_group_configs(
     }
     let image = worker.broker.image();
     let link = worker.link(&image)?;
-    let has_moved = ownership(&image, link, view).has_moved;
+    let ownership = ownership(&image, link, view);
     let (changed, withheld): (Vec<_>, Vec<_>) =
         differences(link.group_configs.iter(), theirs).into_iter().partition(|(group, values)| {
             let present = image.configs(&ConfigResource::Group(group.clone()));
             // A new link does not know yet which groups an earlier one has moved.
             let is_own = link.moved_groups.contains(group)
                 || (present.is_some() && !link.group_configs.contains_key(group));
-            !(has_moved && is_own) || is_equal(present, values)
+            !(ownership.has_moved && is_own) || is_equal(present, values)
         });
     let withheld = withheld.into_iter().map(|(group, _)| group);
-    notices.extend(notice("the source's changes of the configs of these groups are not applied", withheld));
+    notices.extend(notice(
+        &ownership,
+        "the source's changes of the configs of these groups are not applied",
+        withheld,
+    ));
     apply(worker, &changed, |it| &mut it.group_configs).await
 }
 

@@ -2,6 +2,9 @@
 //!
 //! No change alters the access to a topic that is writable here. A prefixed or wildcard ACL that covers both such topics and
 //! following ones is therefore split into literal ACLs. The link records them like the source's ACLs, so a revert removes them again.
+//!
+//! A grant relies on denials for its exceptions. Where only some changes apply, a grant is therefore not added without the denials that
+//! overlap it, and a denial is not removed before the grants that overlap it.
 
 use std::collections::BTreeSet;
 
@@ -9,16 +12,16 @@ use aquifer_image::{Acl, Named, QuotaEntity};
 use aquifer_kafka_client::{AclOperation, AclPattern, AclPermission, AclResource};
 
 /// The literal ACLs into which one plan may split patterns, so that they do not exhaust the cluster's limit.
-pub(super) const MAX_SPLIT_ACLS: usize = 20_000;
+pub(super) const MAX_SPLIT_ACLS: usize = if cfg!(test) { 4 } else { 20_000 };
 const EVERYONE: &str = "User:*";
 
 /// Which cluster governs each topic.
 pub(super) struct Ownership<'a> {
     /// The topics that are writable here, or were promoted and then deleted.
-    own: BTreeSet<&'a str>,
+    pub(super) own: BTreeSet<&'a str>,
     /// The topics that follow the source, or are about to.
     following: BTreeSet<&'a str>,
-    /// Whether a link has handed over any topic. Until then, a topic that was created for a test splits no pattern.
+    /// Whether a link has handed over any topic. Until then, every change applies.
     pub(super) has_moved: bool,
     /// The ACLs of this cluster.
     present: BTreeSet<&'a Acl>,
@@ -59,7 +62,6 @@ impl<'a> Ownership<'a> {
 
     /// Whether a moved application may run as this principal. That is true of all principals unless the ACLs name single users.
     fn may_have_moved(&self, principal: &str) -> bool {
-        let is_many = |name: &str| name == EVERYONE || !name.starts_with("User:");
         let moved = &self.moved_principals;
         // `Group:` sorts before `User:`.
         is_many(principal)
@@ -80,13 +82,17 @@ impl<'a> Ownership<'a> {
             .map(AclResource::code)
             .contains(&acl.resource_type)
             || acl.operation == AclOperation::IdempotentWrite.code();
-        if self.is_finished() {
-            false
-        } else if acl.resource_type == AclResource::Topic.code() {
-            covered(acl, &self.own).next().is_none() || (!self.has_moved && prefix(acl).is_some())
+        let spares_moved = if acl.resource_type == AclResource::Topic.code() {
+            covered(acl, &self.own).next().is_none()
         } else {
-            !self.has_moved || (is_of_application && !(restricts && self.may_have_moved(&acl.principal)))
-        }
+            is_of_application && !(restricts && self.may_have_moved(&acl.principal))
+        };
+        !self.has_moved || (spares_moved && !self.is_finished())
+    }
+
+    /// Whether an ACL overlaps a denial of the source that has no effect here.
+    fn lacks_denial(&self, acl: &Acl, plan: &Plan) -> bool {
+        overlaps_denial(acl, if names_one_of(acl, &self.following) { &plan.unsplit } else { &plan.withheld })
     }
 
     /// Compares the source's ACLs with the `copied` ones. A change that an operator has made here too is only recorded.
@@ -94,48 +100,50 @@ impl<'a> Ownership<'a> {
         let (mut plan, mut wanted, mut budget) = (Plan::default(), BTreeSet::new(), MAX_SPLIT_ACLS);
         let mut split = |acl: &Acl, topics: &BTreeSet<&str>, wanted: &mut BTreeSet<Acl>| {
             budget = budget.checked_sub(covered(acl, topics).count())?;
-            let literals = covered(acl, topics).map(|topic| Acl {
-                resource_name: topic.to_owned(),
-                pattern_type: AclPattern::Literal.code(),
-                ..acl.clone()
-            });
+            let literals = covered(acl, topics).map(|topic| literal(acl, topic));
             // An operator's ACL must not become one that the link removes later.
             wanted.extend(literals.filter(|it| copied.contains(it) || !self.present.contains(it)));
             Some(())
         };
-        // A grant may rely on a denial for its exceptions, so it is not applied without that denial.
-        let mut undenied = BTreeSet::new();
-        let (grants, denials): (Vec<_>, Vec<_>) = theirs.iter().partition(|acl| allows(acl));
-        for acl in denials.into_iter().chain(grants) {
-            let lacks_denial = allows(acl)
-                && [&*acl.principal, EVERYONE].iter().any(|it| undenied.contains(&(acl.resource_type, *it)));
+        for acl in theirs.iter().filter(|acl| !allows(acl)).chain(theirs.iter().filter(|acl| allows(acl))) {
             if copied.contains(acl)
                 || self.present.contains(acl)
-                || (self.follows(acl, !allows(acl)) && !lacks_denial)
+                || (self.follows(acl, !allows(acl)) && !(allows(acl) && self.lacks_denial(acl, &plan)))
             {
                 wanted.insert(acl.clone());
                 continue;
             }
             plan.withheld.push(acl.clone());
-            if split(acl, &self.following, &mut wanted).is_none() {
+            if (allows(acl) && overlaps_denial(acl, &plan.unsplit))
+                || split(acl, &self.following, &mut wanted).is_none()
+            {
                 plan.unsplit.push(acl.clone());
-            }
-            if !allows(acl) && acl.resource_type != AclResource::Topic.code() {
-                undenied.insert((acl.resource_type, &*acl.principal));
             }
         }
-        for acl in copied {
-            if wanted.contains(acl) || !self.present.contains(acl) || self.follows(acl, allows(acl)) {
-                continue;
-            }
-            if covered(acl, &self.following).next().is_some() {
-                if split(acl, &self.own, &mut wanted).is_some() {
+        let withheld = plan.withheld.iter().cloned().collect();
+        let (grants, denials): (Vec<&Acl>, Vec<_>) =
+            self.present.iter().copied().filter(|acl| !wanted.contains(*acl)).partition(|acl| allows(acl));
+        // The remaining grants that the source lacks. Those of single `own` topics do not matter, because these keep their denials.
+        let mut extra = Vec::new();
+        for acl in grants.into_iter().chain(denials) {
+            if copied.contains(acl) && !is_part_of(acl, &withheld) {
+                let is_needed = !allows(acl)
+                    && (self.lacks_denial(acl, &plan) || extra.iter().any(|grant| overlap(acl, grant)));
+                if !is_needed && self.follows(acl, allows(acl)) {
                     continue;
                 }
-                plan.unsplit.push(acl.clone());
+                if !is_needed && covered(acl, &self.following).next().is_some() {
+                    if split(acl, &self.own, &mut wanted).is_some() {
+                        continue;
+                    }
+                    plan.unsplit.push(acl.clone());
+                }
+                plan.kept.extend((!is_part_of(acl, theirs)).then(|| acl.clone()));
             }
-            wanted.insert(acl.clone());
-            plan.kept.push(acl.clone());
+            wanted.extend(copied.get(acl).cloned());
+            if self.has_moved && allows(acl) && !names_one_of(acl, &self.own) && !is_part_of(acl, theirs) {
+                extra.push(acl.clone());
+            }
         }
         plan.added = wanted.difference(copied).cloned().collect();
         plan.removed = copied.difference(&wanted).cloned().collect();
@@ -150,6 +158,46 @@ fn allows(acl: &Acl) -> bool {
     acl.permission == AclPermission::Allow.code()
 }
 
+fn is_many(principal: &str) -> bool {
+    principal == EVERYONE || !principal.starts_with("User:")
+}
+
+/// Whether both ACLs may apply to one request.
+fn overlap(a: &Acl, b: &Acl) -> bool {
+    // Grants of other operations imply the describing ones.
+    const BROAD: [AclOperation; 3] =
+        [AclOperation::All, AclOperation::Describe, AclOperation::DescribeConfigs];
+    let either = |test: fn(&Acl, &Acl) -> bool| test(a, b) || test(b, a);
+    a.resource_type == b.resource_type
+        && either(|a, b| a.principal == b.principal || is_many(&a.principal))
+        && either(|a, b| matches(a, &b.resource_name))
+        && either(|a, b| a.operation == b.operation || BROAD.map(AclOperation::code).contains(&a.operation))
+}
+
+/// Whether an ACL overlaps one of the denials with which a list begins.
+fn overlaps_denial(acl: &Acl, list: &[Acl]) -> bool {
+    list.iter().take_while(|it| !allows(it)).any(|denial| overlap(acl, denial))
+}
+
+/// Whether an ACL differs from one of the `patterns` only in that it covers fewer names.
+fn is_part_of(acl: &Acl, patterns: &BTreeSet<Acl>) -> bool {
+    let mut wider = Acl {
+        resource_name: prefix(acl).unwrap_or(&acl.resource_name).to_owned(),
+        pattern_type: AclPattern::Prefixed.code(),
+        ..acl.clone()
+    };
+    while !patterns.contains(&wider) {
+        if wider.resource_name.pop().is_none() {
+            return patterns.contains(&literal(acl, "*"));
+        }
+    }
+    true
+}
+
+fn literal(acl: &Acl, name: &str) -> Acl {
+    Acl { resource_name: name.to_owned(), pattern_type: AclPattern::Literal.code(), ..acl.clone() }
+}
+
 /// The prefix of the names that a prefixed or wildcard ACL covers.
 pub(super) fn prefix(acl: &Acl) -> Option<&str> {
     match &*acl.resource_name {
@@ -159,12 +207,17 @@ pub(super) fn prefix(acl: &Acl) -> Option<&str> {
     }
 }
 
+fn matches(acl: &Acl, name: &str) -> bool {
+    prefix(acl).map_or(acl.resource_name == name, |prefix| name.starts_with(prefix))
+}
+
 fn covered<'a>(acl: &'a Acl, topics: &'a BTreeSet<&'a str>) -> impl Iterator<Item = &'a str> {
-    let (prefix, name) = (prefix(acl), &*acl.resource_name);
-    topics.range(prefix.unwrap_or(name)..).copied().take_while(move |topic| {
-        acl.resource_type == AclResource::Topic.code()
-            && prefix.map_or(*topic == name, |prefix| topic.starts_with(prefix))
-    })
+    let from_first = topics.range(prefix(acl).unwrap_or(&acl.resource_name)..).copied();
+    from_first.take_while(|topic| acl.resource_type == AclResource::Topic.code() && matches(acl, topic))
+}
+
+fn names_one_of(acl: &Acl, topics: &BTreeSet<&str>) -> bool {
+    prefix(acl).is_none() && covered(acl, topics).next().is_some()
 }
 
 #[cfg(test)]
@@ -178,7 +231,7 @@ mod tests {
             let prefix = words[3].strip_suffix('*').filter(|prefix| !prefix.is_empty());
             Acl {
                 permission: words[0].parse::<AclPermission>().unwrap().code(),
-                principal: format!("User:{}", words[1]),
+                principal: format!("{}:{}", if words[1] == "staff" { "Group" } else { "User" }, words[1]),
                 resource_type: words[2].parse::<AclResource>().unwrap().code(),
                 resource_name: prefix.unwrap_or(words[3]).to_owned(),
                 pattern_type: prefix.map_or(AclPattern::Literal, |_| AclPattern::Prefixed).code(),
@@ -241,6 +294,63 @@ mod tests {
     fn a_moved_principal_gains_groups_unless_a_denial_is_withheld() {
         check(PARTLY, MOVED, "allow ann group b", &format!("{MOVED}, allow ann group b"));
         check(PARTLY, MOVED, "allow ann group *, deny ann group b", MOVED);
+        check(PARTLY, MOVED, "allow bob group b, deny * group x", &format!("{MOVED}, allow bob group b"));
+    }
+
+    #[test]
+    fn the_literals_of_a_withheld_pattern_are_not_reported_as_revoked() {
+        let (present, theirs) = (acls(MOVED), acls("allow ann topic app-*"));
+        assert_eq!(ownership(PARTLY, &present).plan(&theirs, &present).kept, []);
+    }
+
+    /// One bit for each pair of a user and a name. Ann and Bob belong to the staff.
+    fn permitted(acls: &BTreeSet<Acl>, kind: AclResource) -> u8 {
+        let mut bits = [0, 0];
+        for acl in acls.iter().filter(|acl| acl.resource_type == kind.code()) {
+            let users = u8::from(acl.principal != "User:bob") | (u8::from(acl.principal != "User:ann") << 4);
+            for (index, name) in ["m", "m-new", "n", "n-new"].into_iter().enumerate() {
+                if prefix(acl).map_or(acl.resource_name == name, |prefix| name.starts_with(prefix)) {
+                    bits[usize::from(allows(acl))] |= users << index;
+                }
+            }
+        }
+        bits[1] & !bits[0]
+    }
+
+    #[test]
+    fn no_plan_widens_access_or_locks_a_moved_application_out() {
+        let mut seed = 1_u64;
+        let mut pick = |count: usize| {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            usize::try_from(seed >> 40).unwrap() % count
+        };
+        for _ in 0..30_000 {
+            let (kind, base, needed) =
+                [(AclResource::Topic, "", 0x11), (AclResource::Group, "allow ann topic m", 0x0f)][pick(2)];
+            let mut sides = [acls(base), acls(base)];
+            for _ in 0..=pick(7) {
+                let (permission, user) = (["allow", "deny"][pick(2)], ["ann", "bob", "*", "staff"][pick(4)]);
+                let acl =
+                    acls(&format!("{permission} {user} {kind} {}", ["m", "m*", "n", "n*", "*"][pick(5)]));
+                for side in &mut sides[[0..1, 1..2, 0..2][pick(3)].clone()] {
+                    side.extend(acl.clone());
+                }
+            }
+            let ([before, theirs], has_moved) = (sides, pick(4) > 0);
+            // With more topics, the patterns exceed the limit of splitting.
+            let following = ["n", "o", "p", "q", "r"].into_iter().take(pick(6)).collect();
+            let plan = Ownership::new(["m"].into(), following, has_moved, before.iter().collect())
+                .plan(&theirs, &before);
+            let (old, source, mut after) =
+                (permitted(&before, kind), permitted(&theirs, kind), before.clone());
+            for acl in plan.added.iter().chain(&plan.removed) {
+                after = &after ^ &[acl.clone()].into();
+                let new = permitted(&after, kind);
+                assert_eq!(new & !old & !source, 0, "wider: {before:?} {theirs:?} {plan:?}");
+                assert!(!has_moved || old & needed & !new == 0, "locked out: {before:?} {plan:?}");
+            }
+            assert!(theirs.difference(&after).all(|acl| plan.withheld.contains(acl)), "{plan:?}");
+        }
     }
 
     #[test]
@@ -251,7 +361,7 @@ mod tests {
     #[test]
     fn a_test_topic_splits_no_pattern_of_the_first_link() {
         let first = Ownership::new(["test"].into(), ["orders"].into(), false, BTreeSet::new());
-        let theirs = acls("allow ann topic *, allow root cluster c");
+        let theirs = acls("allow ann topic *, deny ann topic test, allow root cluster c");
         assert_eq!(BTreeSet::from_iter(first.plan(&theirs, &acls("")).added), theirs);
     }
 
