@@ -76,12 +76,14 @@ def acls() -> None:
     create("app", "app-first", "app-second")
     leaver = ["--principal", "User:leaver", "--operation", "read", "--topic", "app-", "--prefixed"]
     source.run("acl", "create", *leaver)
-    follow("app-first")
-    promote("app-first")
     # A rehearsal has left this fence.
     source.run("acl", "create", "--deny", "--principal=User:*", "--operation=write", "--topic=app-second")
+    follow("app-first")
+    until(lambda: "app-second" in topics_of("User:*"), "the fence of a topic without a copy")
+    promote("app-first")
+    source.run("acl", "create", "--principal=User:joiner", "--operation=read", "--topic=app-", "--prefixed")
     follow("app-second")
-    until(lambda: "app-second" in topics_of("User:*"), "the fence of the following topic")
+    until(lambda: topics_of("User:joiner") == ["app-second"], "the split pattern")
     produce(local, "app-first", [0])
     source.run("acl", "delete", *leaver, "--yes")
     until(lambda: topics_of("User:leaver") == ["app-first"], "the revocation")
@@ -117,20 +119,60 @@ def later_topic_of_share_group() -> None:
 
 
 def reset_on_source() -> None:
+    def consume(count: int) -> None:
+        Member(local, "returned", "events").receives(count).stop()
+        # The member may have come and gone between two rounds, which the state does not show.
+        until(lambda: position(source, "returned", "events") == 100, "the position on the source")
+        reaches("returned", "moved-idle")
+
     create("returned", "events")
     follow("events")
-    Member(local, "returned", "events").receives(60).stop()
-    reaches("returned", "moved-idle")
+    consume(60)
     reset(source, "returned", "events", 10)
-    until(lambda: position(local, "returned", "events") == 10, "the reset", 45)
+    reaches("returned", "idle")
     check(position(source, "returned", "events") == 10, "the reset was undone")
     promote("events", "--keep-source-current")
-    Member(local, "returned", "events").receives(90).stop()
-    reaches("returned", "moved-idle")
+    consume(90)
+    for offset in (20, 30):
+        reset(source, "returned", "events", offset)
+        consume(100 - offset)
     produce(local, "events", range(5))
     member = Member(source, "returned", "events").receives(5)
     reaches("returned", "on-source")
     member.stop()
+
+
+def rehearsed_group() -> None:
+    create("pilot", "flights")
+    follow("flights")
+    local.link("status", "--wait")
+    local.link("delete", "--force", "--yes")
+    local.run("topic", "create", "trial")
+    produce(local, "trial", range(5))
+    reset(local, "pilot", "trial", 0)
+    Member(local, "pilot", "trial").receives(5).stop()
+    local.run("topic", "delete", "flights", "--yes")
+    member = Member(source, "pilot", "flights").receives(60)
+    follow("flights")
+    reaches("pilot", "on-source")
+    member.stop()
+
+
+def group_configs() -> None:
+    def configure(value: str) -> None:
+        for group in ("gone", "staying"):
+            source.run("config", "alter", "group", group, "--set", f"consumer.session.timeout.ms={value}")
+        until(lambda: value in local.run("config", "describe", "group", "staying"), "the config", 45)
+
+    create("gone", "sales")
+    create("staying", "stock")
+    follow("sales,stock")
+    configure("50000")
+    Member(local, "gone", "sales").receives(60).stop()
+    promote("sales")
+    configure("55000")
+    until(lambda: "groups are not applied: gone" in local.link("status"), lambda: local.link("status"))
+    check("50000" in local.run("config", "describe", "group", "gone"), "the moved group has lost its config")
 
 
 def forgotten_member() -> None:
@@ -162,4 +204,12 @@ def forgotten_member() -> None:
 source.wait()
 local.wait()
 source.prepare_as_source()
-run_cases(acls, later_topic, reset_on_source, forgotten_member, later_topic_of_share_group)
+run_cases(
+    acls,
+    later_topic,
+    reset_on_source,
+    rehearsed_group,
+    group_configs,
+    forgotten_member,
+    later_topic_of_share_group,
+)

@@ -217,6 +217,22 @@ impl Worker {
         if is_connected { within(REFRESH_LIMIT, step).await.ok() } else { None }
     }
 
+    /// Takes the source's changes of the positions of a moved group that was idle in the last round. Once it runs, they are overruled.
+    async fn take_resets(&self, group: &Group<'_>) {
+        let agreed = self
+            .groups
+            .update(group.id, |known| (known.state == GroupState::MovedIdle).then(|| known.agreed.clone()));
+        let Some(agreed) = agreed.filter(|agreed| !agreed.is_empty()) else { return };
+        let take = async {
+            let (ours, theirs) = (group.here().await?, group.on_source(false).await?);
+            let idle = Members { here: false, on_source: false };
+            let merge =
+                Comparison { ours: &ours, theirs: &theirs, stage: &group.stages() }.merge(&agreed, idle);
+            group.take(merge.take, &ours, idle).await
+        };
+        self.if_prompt(take).await;
+    }
+
     /// A consumer that finds no position skips or repeats records, so it cannot wait for the next round. This takes no lock, because
     /// a round holds the group's lock while it waits for an unreachable source.
     pub(crate) async fn complete_group(&self, id: &str, partitions: Option<&[(&str, i32)]>) -> Result<()> {
@@ -230,6 +246,9 @@ impl Worker {
         let stage = group.stages();
         let wanted =
             partitions.into_iter().flatten().map(|(topic, index)| TopicPartition::new(*topic, *index));
+        if group.is_share || wanted.clone().any(|place| stage(&place).is_shared()) {
+            self.take_resets(&group).await;
+        }
         let mut wanted: Vec<_> =
             wanted.filter(|it| matches!(stage(it), Stage::Coming | Stage::Following)).collect();
         let known = self.groups.update(id, |known| {
@@ -394,6 +413,10 @@ impl Round<'_> {
             Members { here: true, .. } => GroupState::Moved,
             Members { .. } => GroupState::MovedIdle,
         };
+        // The first members may not have read their positions yet.
+        if members.here {
+            worker.take_resets(group).await;
+        }
         // In this order, a position that `complete_group` copies meanwhile does not look like a change here.
         let agreed = worker.groups.update(id, |known| known.agreed.clone());
         let (ours, stage) = (group.here().await?, group.stages());

@@ -20,7 +20,7 @@ pub(super) enum Stage {
     /// Its promotion is final.
     Promoted,
     Detached,
-    /// It belongs to no link, and an earlier link may have moved it.
+    /// It belongs to no link, and the source is not known to lack it, so an earlier link may have moved it.
     Earlier,
 }
 
@@ -48,7 +48,9 @@ impl Stage {
             Some(it) if exists && it.state == LinkState::Promoted => Self::Promoted,
             Some(_) if exists => Self::Returning,
             None if link.skipped.contains(name) => Self::Detached,
-            None if had_earlier_link(link) => Self::Earlier,
+            None if had_earlier_link(link) && view.is_none_or(|it| it.topics.contains_key(name)) => {
+                Self::Earlier
+            }
             _ => Self::Unrelated,
         }
     }
