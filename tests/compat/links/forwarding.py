@@ -6,12 +6,13 @@ Every record must be stored once and in order.
 import asyncio
 import contextlib
 import signal
+import struct
 import threading
 import time
 from collections.abc import Iterator
 
-from clusters import AQUIFER, Aquifer, Cluster, Kafka, check, free_port, run_cases, spawn, until
-from logs import producer, records, send
+from clusters import AQUIFER, Aquifer, Kafka, check, free_port, run_cases, spawn, until
+from logs import batches, exchange, producer, records, send
 
 ROUND_TRIP = 0.05
 
@@ -146,16 +147,19 @@ def a_producer_without_acknowledgements_may_leave_early() -> None:
 
 
 def only_the_invalid_record_is_blamed() -> None:
-    def errors(cluster: Cluster) -> list[str]:
-        writer, found = producer(cluster, linger_ms=60_000, batch_num_messages=3), []
-        writer.list_topics("keyed", 60)
-        for key in "a", None, "b":
-            writer.produce("keyed", "value", key, 0, on_delivery=lambda error, _: found.append(error.name()))
-        until(lambda: writer.poll(0.1) and len(found) == 3, "the errors")
-        return found
-
+    """Only Java shows the errors of single records, which are in Produce from version 8 on."""
     local.run("topic", "create", "keyed", "--config", "cleanup.policy=compact")
-    check(errors(local) == errors(source), errors(local), "instead of", errors(source))
+    source.run("topic", "create", "keyless")
+    writer = producer(source)
+    writer.produce("keyless", "value")
+    writer.flush(60)
+    (batch,) = batches(source, "keyless", 0)
+    request = struct.pack(">hhihhhiih5siii", 0, 8, 1, -1, -1, 1, 30_000, 1, 5, b"keyed", 1, 0, len(batch))
+
+    def blamed(port: int) -> int:
+        return int(struct.unpack_from(">49xi", exchange(port, request + batch))[0])
+
+    until(lambda: blamed(source.ports[0]) == max(map(blamed, local.ports)) == 1, "the record's error", 15)
 
 
 def a_pause_of_the_quorum_duplicates_nothing() -> None:

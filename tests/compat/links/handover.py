@@ -6,7 +6,7 @@ from typing import Any
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from clusters import AQUIFER, ROOT, Aquifer, Cluster, Kafka, check, run_cases, spawn, until
+from clusters import AQUIFER, ROOT, Aquifer, Cluster, Kafka, aquifer, check, run_cases, spawn, until
 from logs import produce, producer, send
 
 source, local = Kafka("4.4"), Aquifer()
@@ -201,6 +201,34 @@ def forgotten_member() -> None:
     reaches("shop", "moved-idle")
 
 
+def late_group_of_diverged_source() -> None:
+    create("sleeper", "mail")
+    follow("mail")
+    promote("mail")
+    aquifer("produce", "mail", "--command-config", ROOT / "links/old.properties", text="only there\n")
+    reset(source, "sleeper", "mail", 101)
+    produce(local, "mail", range(5))
+    Member(local, "sleeper", "mail").receives(5).stop()
+
+
+def restart_without_source() -> None:
+    """Comes last, because it stops the source."""
+    create("steady", "busy")
+    source.run("topic", "create", "empty")
+    follow("busy,empty")
+    Member(local, "steady", "busy", "empty").receives(60).stop()
+    reset(local, "steady", "busy", 90)
+    # The next round of the link records that the first copy is complete.
+    for topic in "next", "after-next":
+        source.run("topic", "create", topic)
+        local.link("alter", "--topics", topic)
+        until(lambda: topic in local.run("topic", "list"), topic)  # noqa: B023
+    source.kill(0)
+    local.kill(0)
+    local.start(0)
+    Member(local, "steady", "busy", "empty").receives(10).stop()
+
+
 source.wait()
 local.wait()
 source.prepare_as_source()
@@ -212,4 +240,6 @@ run_cases(
     group_configs,
     forgotten_member,
     later_topic_of_share_group,
+    late_group_of_diverged_source,
+    restart_without_source,
 )

@@ -1,7 +1,6 @@
 """What clients see while the copy lags, while the source deletes old records, and after its loss."""
 
 import signal
-import socket
 import struct
 import subprocess
 import time
@@ -12,7 +11,7 @@ from confluent_kafka.admin import AdminClient, OffsetSpec
 
 from applications import STREAMS_JARS, Streams
 from clusters import AQUIFER, ROOT, Aquifer, Cluster, Kafka, check, java, run_cases, spawn, until
-from logs import produce, producer, records, send
+from logs import exchange, produce, producer, records, send
 
 source, local = Kafka("4.4"), Aquifer()
 Streams()
@@ -55,9 +54,7 @@ def last_int64(api: int, head: bytes, topic: str, partition: bytes) -> int:
     """Sends version 0 of a request for partition 0, and returns the last field of the response."""
     request = struct.pack(">hhih", api, 0, 1, -1) + head + struct.pack(">ih", 1, len(topic)) + topic.encode()
     request += struct.pack(">ii", 1, 0) + partition
-    with socket.create_connection(("127.0.0.1", local.ports[0]), 30) as it, it.makefile("rb") as stream:
-        it.sendall(struct.pack(">i", len(request)) + request)
-        return int.from_bytes(stream.read(int.from_bytes(stream.read(4)))[-8:], signed=True)
+    return int.from_bytes(exchange(local.ports[0], request)[-8:], signed=True)
 
 
 def ends() -> None:

@@ -84,6 +84,12 @@ def batches(cluster: Cluster, topic: str, partition: int) -> list[bytes]:
     return found
 
 
+def exchange(port: int, request: bytes) -> bytes:
+    with socket.create_connection(("127.0.0.1", port), 30) as connection, connection.makefile("rb") as stream:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        return stream.read(int.from_bytes(stream.read(4)))
+
+
 def fetch(port: int, topic: str, partition: int, offset: int) -> bytes:
     """Fetch version 10, which is the first one for zstd."""
     name = struct.pack(">h", len(topic)) + topic.encode()
@@ -94,8 +100,6 @@ def fetch(port: int, topic: str, partition: int, offset: int) -> bytes:
         + name
         + struct.pack(">iiiqqii", 1, partition, -1, offset, -1, 1 << 22, 0)
     )
-    with socket.create_connection(("127.0.0.1", port), 30) as connection, connection.makefile("rb") as stream:
-        connection.sendall(struct.pack(">i", len(request)) + request)
-        response = stream.read(int.from_bytes(stream.read(4)))
+    response = exchange(port, request)
     # The headers of the response, the topic and the partition, and an empty list of aborted transactions.
     return response[18 + len(name) + 4 + 30 + 4 + 4 :]

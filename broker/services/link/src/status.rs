@@ -226,9 +226,13 @@ pub(crate) fn needs_source(image: &Image, link: &str) -> bool {
 
 /// Joins the first few names.
 pub(crate) fn listed<T: ToString>(names: impl IntoIterator<Item = T>) -> String {
+    list_first(MAX_NAMES, names)
+}
+
+pub(crate) fn list_first<T: ToString>(count: usize, names: impl IntoIterator<Item = T>) -> String {
     let mut names: Vec<String> = names.into_iter().map(|name| name.to_string()).collect();
-    let more = names.len().saturating_sub(MAX_NAMES);
-    names.truncate(MAX_NAMES);
+    let more = names.len().saturating_sub(count);
+    names.truncate(count);
     if more == 0 { names.join(", ") } else { format!("{} and {more} more", names.join(", ")) }
 }
 

@@ -21,10 +21,12 @@ use tracing::warn;
 use self::plan::{MAX_SPLIT_ACLS, Ownership, prefix};
 use crate::catalog::is_selected;
 use crate::source::{View, newest_version};
-use crate::status::listed;
+use crate::status::{list_first, listed};
 use crate::worker::{ROUND_INTERVAL, Worker};
 use crate::{Result, fence, other, topic_configs};
 
+/// An operator works through a notice, so it lists more than a sample.
+const NAMES_PER_NOTICE: usize = 100;
 const CHANGES_PER_COMMAND: usize = 500;
 /// Kafka 4.0 added this version of Produce, and the configs of groups.
 const GROUP_CONFIGS_PRODUCE_VERSION: i16 = 12;
@@ -82,7 +84,10 @@ fn notice(
     names: impl ExactSizeIterator<Item = String>,
 ) -> Option<String> {
     let topic = ownership.own.first().filter(|_| names.len() > 0)?;
-    Some(format!("topics such as '{topic}' belong to this cluster, so {what}: {}", listed(names)))
+    Some(format!(
+        "topics such as '{topic}' belong to this cluster, so {what}: {}",
+        list_first(NAMES_PER_NOTICE, names)
+    ))
 }
 
 /// Whether an ACL is a fence that must not apply here. A fence that this link has not raised applies from before the copy exists

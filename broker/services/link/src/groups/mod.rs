@@ -23,6 +23,7 @@ use tracing::info;
 
 use self::ownership::{Comparison, Members, Stage};
 use self::positions::{Group, Positions};
+use crate::catalog::is_first_copy;
 use crate::source::QUERY_LIMIT;
 use crate::status::{GroupState, GroupStatus};
 use crate::worker::{ROUND_INTERVAL, Worker, within};
@@ -274,9 +275,12 @@ impl Worker {
             group.take(merge.take, &ours, members).await?;
             wanted.iter().find(|place| theirs.contains_key(place) && stage(place) == Stage::Coming)
         } else {
-            // A position in another partition shows that the topic's positions were copied.
+            // A position in another partition shows that the topic's positions were copied, and so does the end of its first copy.
             let copied: BTreeSet<_> = ours.keys().map(|place| &place.topic).collect();
-            wanted.iter().find(|place| !copied.contains(&place.topic))
+            let image = self.broker.image();
+            let is_new =
+                |name| image.topic_by_name(name).and_then(|it| it.link.as_deref()).is_none_or(is_first_copy);
+            wanted.iter().find(|place| !copied.contains(&place.topic) && is_new(&place.topic))
         };
         let reason = awaited.map(|place| other(format!(
             "link '{}' has not copied the group's position in {place} yet, and --exclude-groups does not exclude the group", self.name

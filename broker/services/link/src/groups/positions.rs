@@ -42,7 +42,14 @@ impl Group<'_> {
 
     /// Copies the positions from the source. The `last` copy waits for open transactions, and for topics that are not copied yet.
     pub(super) async fn follow(&self, last: bool) -> Result<()> {
-        let (theirs, ours, stage) = (self.on_source(last).await?, self.here().await?, self.stages());
+        let (mut theirs, ours, stage) = (self.on_source(last).await?, self.here().await?, self.stages());
+        let image = self.worker.broker.image();
+        // After a final promotion, the later offsets of the two clusters have different records.
+        for (place, (offset, _)) in theirs.iter_mut().filter(|it| stage(it.0) == Stage::Promoted) {
+            let link = image.topic_by_name(&place.topic).and_then(|topic| topic.link.as_ref());
+            let end = link.and_then(|link| link.promoted_ends.get(place.partition as usize));
+            *offset = end.map_or(0, |end| *end.min(offset));
+        }
         if let Some(place) = theirs.keys().find(|place| last && stage(place) == Stage::Coming) {
             return Err(other(format!("the link has not created the partition {place} yet")));
         }
