@@ -159,7 +159,7 @@ EXTENDED = [
         tests=matching("compat", "^links::routine::"),
         installs=f"{NEXTEST} kafka streams",
         covers=f"{COMPAT}/links.rs tests/compat/links broker/services/link",
-        minutes=4,
+        minutes=5,
     ),
     Part(
         "links-waves",

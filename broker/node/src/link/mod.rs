@@ -228,10 +228,7 @@ fn confirm_final(status: &LinkStatus) -> Result<()> {
         "" => String::new(),
         groups => format!(", and the source's members of group {groups} receive no new records of them"),
     };
-    Ok(confirm(
-        false,
-        &format!("without --keep-source-current, the topics can never be reverted{consumers}"),
-    )?)
+    confirm(false, &format!("without --keep-source-current, the topics can never be reverted{consumers}"))
 }
 
 /// Gives the transactions of stopped applications the time to expire, because a promotion does not begin while they are open.

@@ -134,7 +134,7 @@ impl Survey<'_> {
         loop {
             match self.create(topics, mode).await {
                 Err(error) if error.kind == ErrorKind::Unreachable && mode == CreationMode::Explicit => {
-                    sleep(RETRY_PAUSE).await
+                    sleep(RETRY_PAUSE).await;
                 }
                 result => return result,
             }

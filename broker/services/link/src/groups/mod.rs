@@ -352,7 +352,7 @@ async fn round(worker: &Worker, lists: bool) -> Result<()> {
     let steps = ids.into_iter().map(|id| {
         let step = Round { worker, id, source: listed.get(id), local: local.get(id), lists };
         async move {
-            let result = within(QUERY_LIMIT, step.run()).await;
+            let result = within(QUERY_LIMIT, Box::pin(step.run())).await;
             worker.groups.update(id, |known| match result {
                 Ok(Some(state)) => (known.state, known.failure) = (state, None),
                 Ok(None) => {}
