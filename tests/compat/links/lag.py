@@ -108,7 +108,7 @@ def silent_source() -> None:
     epoch_end = last_int64(23, b"", "frozen", struct.pack(">i", 0))
     local.run("topic", "offsets", "frozen", expect=None)
     waited = time.monotonic() - began
-    check(epoch_end >= 200 and waited < 55, "the epoch ends at", epoch_end, "and the end took", waited)
+    check(epoch_end == 2**63 - 1 and waited < 55, "the epoch ends at", epoch_end, "and the end took", waited)
     source.processes[0].send_signal(signal.SIGCONT)
     until(lambda: not local.status()["problems"], local.status)
 
