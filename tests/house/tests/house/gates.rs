@@ -82,7 +82,8 @@ case $line in
       "$failure" '</testcase></testsuite>' >"target/nextest/$4/junit.xml"
     [ -z "$SKIP" ] || echo "SKIPPED: $SKIP" >>"$AQUIFER_SKIP_LOG" ;;
   "id -u") echo "${USER_ID:-0}" ;;
-  "git rev-"* | "git log"*) echo "${COMMIT:-1234567}" ;;
+  "git rev-"*) echo "${COMMIT:-1234567}" ;;
+  "git log"*) date +%s ;;
   "git diff"*" ${CHANGED:-nothing} "*) echo "$CHANGED" ;;
 esac
 [ -z "$failure" ]
@@ -278,10 +279,8 @@ fn ci_runs_the_extended_parts_that_a_change_touches_and_the_others_in_turn() {
             if turn == 0 || !keeps_cache {
                 fs::remove_dir_all(&cache).expect("removed");
             }
-            // The stub's commit is also its time, so only decimal digits are valid.
-            let mut commits = (turn..).step_by(all.len()).map(|number| format!("{number:x}"));
-            let commit = commits.find(|commit| commit.parse::<u64>().is_ok()).filter(|_| !keeps_cache);
-            sandbox.run(&["--due", "build"], &[("COMMIT", &commit.unwrap_or_default())]);
+            let commit = format!("{:07x}", if keeps_cache { 0 } else { turn });
+            sandbox.run(&["--due", "build"], &[("COMMIT", &commit)]);
             seen.extend(passed());
         }
         assert_eq!(seen, all);
