@@ -125,13 +125,14 @@ def missing_permissions() -> None:
     deny = ["acl", "create", "--deny", "--principal=User:link"]
     source.run(*deny, "--operation=create", "--cluster")
     source.run(*deny, "--operation=create,delete,describe-configs", "--topic=denied-new")
-    source.run(*deny, "--operation=delete", "--topic=denied-repartition")
+    source.run(*deny, "--operation=create,delete", "--topic=denied-repartition")
     until(lambda: "POLICY" in delete_records("denied-repartition", 0), "the ACLs")
     check("the link's user lacks the Create permission" in (error := create("denied-new")), error)
     status = local.link("status", expect=3)
     check("the Create permission" in status and "the Delete permission" in status, status)
     report = aquifer("link", "check", "--source-config", ROOT / "links/old.properties", expect=None)
     check("lacks Delete on them: denied-repartition" in report, report)
+    check("lacks Create on topics such as: denied-repartition" in report, report)
     source.run("topic", "create", "denied-new")
     check(create("denied-new") and "denied-new" not in names(local), "the topic has split")
     check("has not copied it" in local.verify("--topics", "denied-new", expect=3), "no reason")
@@ -139,12 +140,17 @@ def missing_permissions() -> None:
 
 
 def name_clash() -> None:
+    copied("promoted")
     for cluster in source, local:
         cluster.run("topic", "create", "own-twice")
     change("alter", "--exclude-topics", "")
     until(lambda: "own-twice" in str(local.status()["problems"]), "the problem")
     check("own-twice" in local.verify(expect=3), "the topic is not named")
     until(lambda: local.status()["clashing_topics"] == ["own-twice"], "the clash")
+    until(lambda: {it["topic"]: it["is_current"] for it in local.status()["topics"]}["promoted"], "the copy")
+    promotion = local.link("promote", "--topics", "promoted", "--quiet-for", "0s", "--yes")
+    for output in promotion, local.link("delete", expect=1):
+        check("of the same names: own-twice" in output, output)
     change("alter", "--exclude-topics", "own-*")
 
 
