@@ -136,6 +136,9 @@ pub struct Topic {
     /// Present if a link has created the topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<Arc<crate::TopicLink>>,
+    /// The offset at which each partition continued after the source of the link was lost. It outlasts the link.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failover_offsets: Vec<i64>,
 }
 
 /// A partition: who leads it and where its records are.

@@ -80,6 +80,8 @@ impl Level {
     pub const INTEGRITY: Self = Self(12);
     /// The erasure of topics that are purged without a deadline, and the expiry times of tombstones.
     pub const FULL_ERASURE: Self = Self::INTEGRITY;
+    /// Standby links, and the repairs after the loss of a link's source.
+    pub const FAILOVER: Self = Self::INTEGRITY;
     /// The highest level, at which new clusters start.
     pub const NEWEST: Self = Self::INTEGRITY;
 }
@@ -158,7 +160,7 @@ impl Command {
             | Self::UndeleteTopic(_)
             | Self::PurgeTopic(_)
             | Self::ChangeStore(_) => Level::RECOVERY,
-            Self::ChangeLink(_) => Level::LINKS,
+            Self::ChangeLink(command) => command.change.level(),
             Self::Erase(_) => Level::ERASURE,
             Self::AdvanceSegment(_) => Level::INTEGRITY,
         }

@@ -8,7 +8,8 @@
 //!   └──────────────────────── the source has all records ───────────────── Reverting ────┘
 //! ```
 //!
-//! A topic that drains for too long returns to `Fencing`, so that its producers are not held indefinitely.
+//! A topic that drains for too long returns to `Fencing`, so that its producers are not held indefinitely. If the source is
+//! lost, a topic that is still copied passes through `FailingOver` to `Promoted`.
 
 use std::sync::Arc;
 
@@ -44,6 +45,23 @@ pub struct Link {
     pub quotas: OrdMap<QuotaEntity, Configs>,
     /// The source's group configs at the last copy.
     pub group_configs: OrdMap<String, Configs>,
+    /// The SCRAM credentials that follow the source, by user and mechanism.
+    #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
+    pub users: OrdSet<(String, i8)>,
+    /// Present if this cluster has replaced the source. The link then copies nothing, and only fences the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<Failover>,
+}
+
+/// The failover of a whole link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failover {
+    /// When it began.
+    pub at_ms: i64,
+    /// The number of offsets that each partition skips, in addition to those that the source is known to have used.
+    pub offset_gap: i64,
+    /// Whether all brokers of the source have been seen to reject writes.
+    pub is_source_fenced: bool,
 }
 
 /// What a link copies, and how fast.
@@ -57,6 +75,9 @@ pub struct LinkSettings {
     pub copies_access: bool,
     /// The limit of the copy, for all brokers together.
     pub bytes_per_second: u64,
+    /// Whether the link only reads from its source until a failover.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
 }
 
 /// Selects names by patterns, in which `*` matches any text.
@@ -92,12 +113,14 @@ pub enum LinkState {
     Returning,
     /// Produced batches wait until the source has all records.
     Reverting,
+    /// The copy has ended without the source. Produced batches wait until the positions of groups are limited.
+    FailingOver,
 }
 
 impl LinkState {
-    /// Whether records are copied from the source.
+    /// Whether the log is a copy of the source's.
     pub fn follows(self) -> bool {
-        matches!(self, Self::Following | Self::Fencing | Self::Draining)
+        matches!(self, Self::Following | Self::Fencing | Self::Draining | Self::FailingOver)
     }
 
     /// Whether records are appended to the source.
@@ -117,12 +140,13 @@ impl LinkState {
 
     /// Whether the state may change to `next`.
     pub(crate) fn leads_to(self, next: Self) -> bool {
-        use LinkState::{Draining, Fencing, Following, Promoted, Returning, Reverting};
+        use LinkState::{Draining, FailingOver, Fencing, Following, Promoted, Returning, Reverting};
         matches!(
             (self, next),
             (Following, Fencing)
                 | (Fencing, Draining | Following)
                 | (Draining, Promoted | Returning | Following | Fencing)
+                | (Following | Fencing | Draining, FailingOver)
                 | (Returning, Reverting)
                 | (Reverting, Following | Returning)
         )
@@ -152,7 +176,7 @@ pub struct TopicLink {
     pub identical_ends: Vec<i64>,
     /// The end of each partition at the last promotion.
     pub promoted_ends: Vec<i64>,
-    /// A time at which the copy was current. After the first copy, it is maintained only for compacted topics.
+    /// A time at which the copy was current. It is renewed every few minutes.
     pub synced_ms: i64,
     /// When the copy was created or resumed. While `synced_ms` is the same, it skips the records that the source has deleted.
     pub resumed_ms: i64,

@@ -119,6 +119,8 @@ channels! {
     72 HEALTH "health": Control, Empty => Json, MIB, 4 * MIB, 16;
     /// What compaction has yet to remove from a broker's partitions.
     73 ERASURE "erasure": Bulk, Empty => PackedMap, 64 * MIB, 64 * MIB, 16;
+    /// The groups and transactions of a broker that the failover of a link affects.
+    74 LINK_FAILOVER "link-failover": Bulk, PackedMap => PackedMap, 64 * MIB, 128 * MIB, 16;
 }
 
 const _: () = {

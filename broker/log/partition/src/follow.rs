@@ -187,7 +187,7 @@ fn configure(inner: &Inner, image: &Image, topic: TopicId) {
     for (index, _) in image.partitions_of(topic.id) {
         if let Some(partition) = inner.opened((topic.id, index)) {
             let was_compacted = partition.config().compact;
-            partition.configure(config.clone(), LinkRole::of(image, topic));
+            partition.configure(config.clone(), LinkRole::of(image, topic, index), &inner.tasks);
             if was_compacted || config.compact {
                 inner.shared.compaction_schedule.check_soon((topic.id, index));
             }

@@ -1,11 +1,13 @@
-//! Producers that outlive a restore of the cluster, or the deletion of a topic that is then undeleted.
+//! Producers that outlive a restore of the cluster, the deletion of a topic that is then undeleted, or the failover of a link.
 //!
 //! - A restore loses the newest writes. An idempotent producer from before it may skip the sequences of these writes. A transactional
 //!   producer needs a new producer id, because its transaction may have lost records.
 //! - While a topic is deleted, producers may use up sequences in another topic of the same name, and the transaction coordinator skips
 //!   the topic's markers. A transaction that was open at the deletion is therefore *orphaned*, and the partition aborts it.
+//! - A failover loses the writes that were not copied, and the coordinators of the source. It has both effects. The log also skips the
+//!   offsets of the lost writes, because running consumers may already be beyond them.
 //!
-//! Both events raise the leader epoch, so every leader derives these rules from the image and the log.
+//! The image has a leader epoch or an offset for each event, so every leader derives these rules from the image and the log.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -27,13 +29,15 @@ use crate::progress::TransactionStep;
 /// The pause before retrying an abort marker that the WAL rejected.
 const ABORT_PAUSE: Duration = Duration::from_millis(200);
 
-/// The last restore and the last undelete of a partition. Neither changes while the partition is open.
+/// The last restore and the last undelete of a partition, which do not change while it is open, and its failover.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Interruptions {
     /// Lower producer ids were assigned before the restore.
     first_producer: i64,
     restored: Option<LeaderEpoch>,
     undeleted: Option<LeaderEpoch>,
+    /// The offset at which the log continued after the failover.
+    pub(crate) failover: Option<i64>,
 }
 
 impl Interruptions {
@@ -42,6 +46,7 @@ impl Interruptions {
             first_producer: image.restored().map_or(0, |restored| restored.first_producer.get()),
             restored: image.restored_epoch(partition),
             undeleted: image.undeleted_epoch(topic),
+            failover: None,
         }
     }
 
@@ -52,7 +57,7 @@ impl Interruptions {
 
     /// Whether the producer may have outlived an interruption.
     pub(crate) fn concern(&self, producer_id: i64) -> bool {
-        self.is_stale(producer_id) || self.undeleted.is_some()
+        self.is_stale(producer_id) || self.undeleted.is_some() || self.failover.is_some()
     }
 
     /// Whether a batch after a sequence gap is its producer's first one since an interruption.
@@ -61,33 +66,37 @@ impl Interruptions {
         let restored = self.restored.filter(|_| self.is_stale(header.producer_id));
         known.transaction.is_none()
             && known.is_followed_by(header)
-            && restored.max(self.undeleted).is_some_and(|epoch| wrote_before(known, epoch, epochs))
+            && self.wrote_before(known, restored.max(self.undeleted), epochs)
     }
 
-    /// The producers of the orphaned transactions. No batch continues such a transaction, so all its batches precede the undelete.
+    /// The producers of the orphaned transactions. No batch continues such a transaction, so all its batches precede the event.
     pub(crate) fn orphaned(&self, producers: &Producers, epochs: &Epochs) -> BTreeSet<i64> {
-        let Some(epoch) = self.undeleted else { return BTreeSet::new() };
-        let is_orphaned =
-            |known: &Producer| known.transaction.is_some() && wrote_before(known, epoch, epochs);
+        if self.undeleted.is_none() && self.failover.is_none() {
+            return BTreeSet::new();
+        }
+        let is_orphaned = |known: &Producer| {
+            known.transaction.is_some() && self.wrote_before(known, self.undeleted, epochs)
+        };
         producers.iter().filter(|(_, known)| is_orphaned(known)).map(|(id, _)| id).collect()
     }
-}
 
-/// Whether the producer's last batch precedes a leader epoch, or has been deleted.
-fn wrote_before(producer: &Producer, epoch: LeaderEpoch, epochs: &Epochs) -> bool {
-    producer.last_offset().is_some_and(|offset| epochs.is_before(offset, epoch.get()))
+    /// Whether the producer's last batch precedes the failover, or precedes `epoch` or has been deleted.
+    fn wrote_before(&self, producer: &Producer, epoch: Option<LeaderEpoch>, epochs: &Epochs) -> bool {
+        producer.last_offset().is_some_and(|offset| {
+            Some(offset) < self.failover || epoch.is_some_and(|epoch| epochs.is_before(offset, epoch.get()))
+        })
+    }
 }
 
 impl Partition {
-    /// Applies the rules to a partition that is being opened. If a marker is lost with this broker, the next leader appends it again.
-    pub(crate) fn resume_after(self: &Arc<Self>, interruptions: Interruptions, tasks: &TaskGroup) {
-        self.state().resume_after(interruptions);
-        if self.abort_orphans().is_ok() {
+    /// Appends the gap and the markers that the rules require. If they are lost with this broker, the next leader appends them again.
+    pub(crate) fn repair(self: &Arc<Self>, tasks: &TaskGroup) {
+        if self.append_repairs().is_ok() {
             return;
         }
         let (weak, stopping) = (Arc::downgrade(self), tasks.stopping().clone());
         let retry = async move {
-            while weak.upgrade().is_some_and(|it| !it.is_closed() && it.abort_orphans().is_err()) {
+            while weak.upgrade().is_some_and(|it| !it.is_closed() && it.append_repairs().is_err()) {
                 tokio::time::sleep(ABORT_PAUSE).await;
             }
         };
@@ -97,7 +106,8 @@ impl Partition {
         });
     }
 
-    fn abort_orphans(&self) -> Result<(), AppendError> {
+    fn append_repairs(&self) -> Result<(), AppendError> {
+        self.skip_lost()?;
         loop {
             let state = self.state();
             let Some(marker) = state.next_orphan() else { return Ok(()) };
@@ -110,8 +120,8 @@ impl Partition {
             let batch = PlacedBatch { place, header, marker: Some((marker, self.next_moment())), bytes };
             self.append_placed(state, batch, &AppendRequest::coordinator(), now_ms)?;
             info!(
-                topic = %self.id().topic, partition = self.id().index, producer = marker.producer_id, first_offset,
-                "aborted a transaction that was open when the topic was deleted"
+                            topic = %self.id().topic, partition = self.id().index, producer = marker.producer_id, first_offset,
+                            "aborted a transaction that was open when the topic was deleted or failed over"
             );
         }
     }

@@ -29,16 +29,19 @@ pub(crate) struct LinkRole {
     first_epoch: i32,
     /// Lower producer ids may also be the source's.
     pub(crate) earlier_producers: i64,
+    /// The offset at which the log continued after a failover.
+    pub(crate) failover: Option<i64>,
 }
 
 impl LinkRole {
-    pub(crate) fn of(image: &Image, topic: &Topic) -> Self {
+    pub(crate) fn of(image: &Image, topic: &Topic, index: i32) -> Self {
         let (seen, link) = (image.applied(), topic.link.as_deref());
         Self {
             seen,
             state: topic.link_state(),
             first_epoch: link.map_or(0, |link| link.first_epoch.get()),
             earlier_producers: link.and_then(|it| image.link(&it.link)).map_or(0, |it| it.earlier_producers),
+            failover: topic.failover_offsets.get(index.unsigned_abs() as usize).copied(),
         }
     }
 
@@ -244,6 +247,23 @@ impl Partition {
             self.write_own(&mut state, marker.batch(self.now_ms()), -1, Some(marker), turn)?;
         }
         Ok(())
+    }
+
+    /// Continues the log at the offset that a failover has chosen.
+    pub(crate) fn skip_lost(&self) -> Result<(), AppendError> {
+        let mut state = self.state();
+        let Some(offset) = state.unreached_failover() else { return Ok(()) };
+        state.check_open()?;
+        self.fill(&mut state, offset, None)
+    }
+
+    /// The producers whose transactions are open, each with its first offset, and those that have ended one since this time.
+    pub fn transactions_since(&self, since_ms: i64) -> Vec<(i64, Option<i64>)> {
+        let state = self.state();
+        let recent = state.producers().iter().filter(|(_, it)| {
+            it.transaction.is_some() || (it.coordinator_epoch.is_some() && it.appended_ms >= since_ms)
+        });
+        recent.map(|(id, it)| (id, it.transaction)).collect()
     }
 
     fn fill(&self, state: &mut State, offset: i64, epoch: Option<i32>) -> Result<(), AppendError> {

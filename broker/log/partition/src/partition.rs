@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use aquifer_record::{BatchHeader, EndMarker, Origin, Validated, Validator, empty_batch};
+use aquifer_runtime::TaskGroup;
 use aquifer_stream::{Description, Durability, Lsn, Stream, StreamOwner};
 use aquifer_types::{NodeId, StreamId, TopicId};
 use bytes::BytesMut;
@@ -464,9 +465,11 @@ impl Partition {
     }
 
     /// Applies changed configs, and the state of the topic's link.
-    pub(crate) fn configure(&self, config: Arc<TopicConfig>, role: LinkRole) {
-        self.state().assume(role);
+    pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicConfig>, role: LinkRole, tasks: &TaskGroup) {
         *self.config.write() = config;
+        if self.state().assume(role) {
+            self.repair(tasks);
+        }
     }
 
     /// Rejects all further appends and reads, and wakes all waiters.

@@ -454,7 +454,7 @@ impl Inner {
         let stream = self.streams.stream(metadata.data, metadata.meta)?;
         let id = PartitionId { topic: topic.name.clone(), topic_id: topic.id, index };
         let epoch = metadata.leader_epoch.get();
-        let role = LinkRole::of(&now, now.topic(topic.id).unwrap_or(topic));
+        let role = LinkRole::of(&now, now.topic(topic.id).unwrap_or(topic), index);
         let partition = Partition::open(id, self.shared.clone(), epoch, stream, replay, config, role)?;
         let key = (topic.id, index);
         if let Some(refused_at) = self.refusals().take(key) {
@@ -462,7 +462,8 @@ impl Inner {
         }
         let continuing_below = self.deleted_topics().continuing_below(&topic.name);
         partition.state().allow_continuing(continuing_below, Instant::now());
-        partition.resume_after(Interruptions::of(image, topic.id, metadata), &self.tasks);
+        partition.state().resume_after(Interruptions::of(image, topic.id, metadata));
+        partition.repair(&self.tasks);
         self.set(&mut slots, key, Some(Slot::Open(partition.clone())));
         drop(slots);
         self.tick();

@@ -206,7 +206,7 @@ impl Partition {
     /// have copied it yet.
     fn may_reach(&self, offset: i64) -> bool {
         let state = self.state();
-        offset <= state.end() || state.role.follows()
+        offset <= state.unreached_failover().unwrap_or(state.end()) || state.role.follows()
     }
 
     /// Performs the checks that precede a read from the stream. Returns no stream request if there is nothing

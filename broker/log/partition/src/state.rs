@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aquifer_image::LinkState;
 use aquifer_record::{BatchHeader, EndMarker, Origin};
 use aquifer_stream::Lsn;
 use tokio::time::Instant;
@@ -51,7 +52,7 @@ pub(crate) struct State {
     /// Producers with lower ids may have written to a deleted topic of the same name.
     continuing_below: i64,
     interruptions: Interruptions,
-    /// Producers whose transactions were open when the topic was deleted, until their abort markers are appended.
+    /// Producers whose transactions are orphaned, until their abort markers are appended.
     orphaned: BTreeSet<i64>,
 }
 
@@ -204,18 +205,30 @@ impl State {
         }
     }
 
-    /// Applies the state of the topic's link, unless the partition was opened with a newer one.
-    pub(crate) fn assume(&mut self, role: LinkRole) {
+    /// Applies the state of the topic's link, unless the partition was opened with a newer one. Returns whether the topic has just
+    /// failed over.
+    pub(crate) fn assume(&mut self, role: LinkRole) -> bool {
         if role.is_newer_than(self.role) {
             self.role = role;
             self.lead(self.leader_epoch);
         }
+        let has_failed_over = self.role.failover != self.interruptions.failover;
+        if has_failed_over {
+            self.resume_after(self.interruptions);
+        }
+        has_failed_over
+    }
+
+    /// The offset at which the log must continue after a failover, if it still ends earlier.
+    pub(crate) fn unreached_failover(&self) -> Option<i64> {
+        self.role.failover.filter(|offset| self.end < *offset)
     }
 
     /// Checks that a batch of the link's source may be appended at `offset`.
     pub(crate) fn check_copy(&self, offset: i64) -> Result<(), AppendError> {
         self.check_open()?;
-        if self.role.follows() && offset >= self.end { Ok(()) } else { Err(AppendError::NotLeader) }
+        let copies = self.role.follows() && self.role.state != Some(LinkState::FailingOver);
+        if copies && offset >= self.end { Ok(()) } else { Err(AppendError::NotLeader) }
     }
 
     /// A producer whose id the link's source may also have assigned could lose batches as duplicates of the other producer's.
@@ -238,6 +251,9 @@ impl State {
         self.check_open()?;
         if !self.role.is_writable() {
             return Err(AppendError::Linked);
+        }
+        if origin == Origin::Client && self.unreached_failover().is_some() {
+            return Err(AppendError::NotLeader);
         }
         self.check_producer_id(header.producer_id)?;
         if header.is_transactional() {
@@ -302,7 +318,7 @@ impl State {
         BatchPosition { base_offset: self.end, leader_epoch: self.leader_epoch, turn }
     }
 
-    fn check_open(&self) -> Result<(), AppendError> {
+    pub(crate) fn check_open(&self) -> Result<(), AppendError> {
         if self.closed || self.held { Err(AppendError::NotLeader) } else { Ok(()) }
     }
 
@@ -312,7 +328,8 @@ impl State {
     }
 
     /// Applies the rules of [`crate::interruptions`] from now on.
-    pub(crate) fn resume_after(&mut self, interruptions: Interruptions) {
+    pub(crate) fn resume_after(&mut self, mut interruptions: Interruptions) {
+        interruptions.failover = self.role.failover;
         self.orphaned = interruptions.orphaned(&self.producers, &self.epochs);
         self.interruptions = interruptions;
     }
@@ -336,7 +353,8 @@ impl State {
     fn check_first_sequence(&self, header: &BatchHeader, request: &AppendRequest) -> Result<(), AppendError> {
         let (producer_id, sequence) = (header.producer_id, header.base_sequence);
         let own_epoch = request.admitted.is_some_and(|admitted| admitted.own_epoch);
-        let starts_at_zero = own_epoch || (self.end == 0 && producer_id >= self.continuing_below);
+        let is_unwritten = self.end == 0 && self.role.failover.is_none();
+        let starts_at_zero = own_epoch || (is_unwritten && producer_id >= self.continuing_below);
         if self.refused_batches.precedes(header) || (starts_at_zero && self.producers.is_new(producer_id)) {
             return Err(AppendError::OutOfOrderSequence { producer_id, sequence, last: -1 });
         }

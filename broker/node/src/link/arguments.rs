@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use aquifer_cli::{ConnectionArgs, OutputFormat};
 use aquifer_image::{LinkSettings, Selection};
-use clap::{Args, Subcommand};
+use aquifer_link::MAX_OFFSET_GAP;
+use clap::{Args, Subcommand, value_parser};
 
 use crate::arguments::AdminArgs;
 
@@ -41,6 +42,9 @@ pub(crate) enum LinkCommand {
         link: LinkArgs,
         #[command(flatten)]
         settings: SettingsArgs,
+        /// Turn a standby into an ordinary link, so that clients can move and topics can be promoted.
+        #[arg(long, conflicts_with = "standby")]
+        no_standby: bool,
     },
     /// Import the SCRAM users of a Kafka cluster, without their passwords.
     ImportUsers {
@@ -97,6 +101,11 @@ pub(crate) enum LinkCommand {
     },
     /// Return promoted topics to the source. Producers that still use this cluster are forwarded again.
     Revert(ChangeArgs),
+    /// Make all topics of a link writable although its source is lost. The records that were not copied are missing.
+    ///
+    /// Aborts the open transactions, limits the positions of groups to the ends of the logs, and lets running producers continue. The
+    /// link then stops the source's producers as soon as the source responds again. A failover cannot be reverted.
+    Failover(FailoverArgs),
     /// Continue stopped partitions, and skip the records that the source deleted before they were copied.
     Resume {
         #[command(flatten)]
@@ -159,8 +168,26 @@ pub(crate) struct ChangeArgs {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct FailoverArgs {
+    #[command(flatten)]
+    pub(crate) link: LinkArgs,
+    /// Only print the last known lag, the affected groups, and the transactions that may be torn.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Skip this many further offsets in each partition, for applications that store offsets outside Kafka.
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = value_parser!(i64).range(0..=MAX_OFFSET_GAP))]
+    pub(crate) offset_gap: i64,
+    /// Also fail over if the source still responds.
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    pub(crate) yes: bool,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct EndingArgs {
-    /// Also make topics writable that are not promoted, because the source is lost. Records that were not copied are missing.
+    /// Also make topics writable that are not promoted, with the repairs of `failover` but without fencing the source.
     #[arg(long)]
     pub(crate) force: bool,
     /// Do not ask for confirmation.
@@ -188,6 +215,9 @@ pub(crate) struct SettingsArgs {
     /// Do not copy ACLs and quotas.
     #[arg(long)]
     no_access: bool,
+    /// Keep a read-only copy for a failover: never write to the source, and follow the SCRAM users of an Aquifer source.
+    #[arg(long)]
+    standby: bool,
 }
 
 impl SettingsArgs {
@@ -199,6 +229,7 @@ impl SettingsArgs {
             groups: all,
             copies_access: true,
             bytes_per_second: DEFAULT_RATE,
+            standby: false,
         })
     }
 
@@ -216,6 +247,7 @@ impl SettingsArgs {
             }
         }
         settings.copies_access &= !self.no_access;
+        settings.standby |= self.standby;
         settings.bytes_per_second = self.rate.unwrap_or(settings.bytes_per_second);
         settings
     }

@@ -1,6 +1,7 @@
 //! `aquifer link …`: moves from another cluster at the same offsets, and back.
 
 mod arguments;
+mod failover;
 mod text;
 mod users;
 
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use aquifer_admin::AdminClient;
 use aquifer_cli::{ConnectionArgs, Progress, confirm, note, warn};
-use aquifer_image::LinkState;
+use aquifer_image::{LinkSettings, LinkState};
 use aquifer_kafka_client::{Client, ClientFile};
 use aquifer_link::{LinkStatus, Operation, Reply, TopicStatus, tools};
 use aquifer_types::matches_pattern;
@@ -41,11 +42,12 @@ pub(crate) async fn run(command: &LinkCommand) -> Result<ExitCode> {
             say(*format, &report, &text::check(&report));
             Ok(code(report.missing_permissions.is_empty()))
         }
-        LinkCommand::Create { link, settings } => create(link, Operation::Create(settings.settings())).await,
-        LinkCommand::Alter { link, settings } => {
+        LinkCommand::Create { link, settings } => create(link, &settings.settings()).await,
+        LinkCommand::Alter { link, settings, no_standby } => {
             let session = Session::of(link)?;
-            let settings = settings.change(session.status().await?.settings);
-            session.operate(&Operation::Alter(settings.clone())).await?;
+            let mut settings = settings.change(session.status().await?.settings);
+            settings.standby &= !no_standby;
+            session.configure(Operation::Alter, &settings).await?;
             link.admin.print(&settings, &text::settings(&settings));
             Ok(ExitCode::SUCCESS)
         }
@@ -98,6 +100,7 @@ pub(crate) async fn run(command: &LinkCommand) -> Result<ExitCode> {
             }
             (false, topics) => transition(change, Operation::Revert(topics), "reverted", follows).await,
         },
+        LinkCommand::Failover(arguments) => failover::run(arguments).await,
         LinkCommand::Resume { link, topics } => {
             let reply = Session::of(link)?.operate(&Operation::Resume(topics.topics.clone())).await?;
             link.admin.print(&reply, &text::changed(&reply.topics, "resumed"));
@@ -165,6 +168,19 @@ impl<'a> Session<'a> {
         Ok(reply)
     }
 
+    async fn configure(
+        &self,
+        operation: fn(LinkSettings) -> Operation,
+        settings: &LinkSettings,
+    ) -> Result<()> {
+        self.operate(&operation(settings.clone())).await?;
+        if settings.standby && !self.status().await?.settings.standby {
+            return Err("the link is an ordinary one, because the broker's release has no standby links; upgrade the cluster, and \
+                run `aquifer link alter --standby`".into());
+        }
+        Ok(())
+    }
+
     /// Polls the status until `is_done`, or until `limit` has passed. A broker that restarts meanwhile is no failure.
     async fn poll(
         &self,
@@ -211,9 +227,9 @@ impl<'a> Session<'a> {
     }
 }
 
-async fn create(link: &LinkArgs, operation: Operation) -> Result<ExitCode> {
+async fn create(link: &LinkArgs, settings: &LinkSettings) -> Result<ExitCode> {
     let session = Session::of(link)?;
-    session.operate(&operation).await?;
+    session.configure(Operation::Create, settings).await?;
     note(&format!("created link '{}'", link.name));
     let is_started = |status: &LinkStatus| {
         status.pending_topics == Some(0) && status.topics.iter().all(|topic| topic.lag.is_some())
@@ -224,6 +240,10 @@ async fn create(link: &LinkArgs, operation: Operation) -> Result<ExitCode> {
 }
 
 fn confirm_final(status: &LinkStatus) -> Result<()> {
+    // The broker explains why it refuses.
+    if status.settings.standby || status.failover.is_some() {
+        return Ok(());
+    }
     let consumers = match &*status.groups_on_source() {
         "" => String::new(),
         groups => format!(", and the source's members of group {groups} receive no new records of them"),
@@ -309,12 +329,15 @@ async fn end(
             confirm(
                 ending.yes,
                 &format!(
-                    "{unpromoted} topic(s) are not promoted, and will lack the records that were not copied. Groups whose positions are beyond the copy must be reset before producers start"
+                    "{unpromoted} topic(s) are not promoted, and will lack the records that were not copied. Unlike `aquifer link failover`, this command does not stop the producers on the source"
                 ),
             )?;
         }
         (0, kept @ 1..) => {
             confirm(ending.yes, &format!("{kept} topic(s) can no longer be reverted afterwards"))?;
+        }
+        _ if status.failover.is_some_and(|it| !it.is_source_fenced) => {
+            confirm(ending.yes, "the source is not fenced, so it may accept writes if it starts again")?;
         }
         _ => {}
     }
@@ -322,12 +345,12 @@ async fn end(
     reply.warnings.extend(warnings);
     let text = match operation {
         Operation::Delete { .. } => format!(
-            "deleted link '{}'; its topics remain, and so do the ACLs that deny writes to them on the source",
+            "deleted link '{}'; its topics remain, and so do any ACLs that deny writes to them on the source",
             link.name
         ),
         _ => text::changed(&reply.topics, "detached"),
     };
-    link.admin.print(&reply, &text);
+    link.admin.print(&reply, &(failover::text(&reply) + &text));
     Ok(ExitCode::SUCCESS)
 }
 

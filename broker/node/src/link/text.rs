@@ -18,8 +18,9 @@ pub(super) fn settings(settings: &LinkSettings) -> String {
     };
     let access = if settings.copies_access { "with" } else { "without" };
     let (topics, groups) = (selection(&settings.topics), selection(&settings.groups));
+    let standby = if settings.standby { "standby; " } else { "" };
     format!(
-        "topics {topics}; groups {groups}; {access} ACLs and quotas; at most {}/s",
+        "{standby}topics {topics}; groups {groups}; {access} ACLs and quotas; at most {}/s",
         BinaryBytes(settings.bytes_per_second)
     )
 }
@@ -38,6 +39,7 @@ pub(super) fn status(status: &LinkStatus) -> String {
             "PARTITIONS",
             "OFFSETS",
             "LAG",
+            "LAG-SECONDS",
             "PRODUCERS-ON-SOURCE",
             "LAST-WRITER-ON-SOURCE",
         ]);
@@ -50,6 +52,7 @@ pub(super) fn status(status: &LinkStatus) -> String {
                 partitions,
                 offsets,
                 cell(topic.lag),
+                cell(topic.lag_seconds),
                 writers,
                 cell(topic.writers_since(0).next().map(|writer| writer.describe(None, status.now_ms))),
             ]);

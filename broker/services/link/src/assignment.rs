@@ -12,7 +12,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::copy::priority::{self, Priority, Rate};
-use crate::delay::Delay;
+use crate::delay::{Completeness, Delay};
+use crate::failover::lost_source;
 use crate::source::View;
 use crate::worker::{ROUND_INTERVAL, Worker};
 use crate::writers::{Writer, Writers};
@@ -46,6 +47,11 @@ pub(crate) struct Track {
     pub(crate) failing_since: Option<Instant>,
     pub(crate) source_start: i64,
     pub(crate) source_end: Option<i64>,
+    /// The highest end of the source that a response to a client has shown.
+    pub(crate) announced_end: Option<i64>,
+    pub(crate) complete: Completeness,
+    /// When the tracking began.
+    pub(crate) opened: Instant,
     /// The source's last stable offset.
     pub(crate) source_stable: i64,
     pub(crate) priority: Priority,
@@ -87,7 +93,7 @@ impl Tracked {
         // The log remembers the idempotent producers that an earlier leader has seen.
         let (mut writers, now_ms) = (Writers::default(), worker.broker.now_ms());
         for it in partition.producers() {
-            if link.state.follows() && it.last_sequence >= 0 && !worker.ids.is_own(it.producer_id) {
+            if link.state.follows() && it.last_sequence >= 0 && !worker.is_own(it.producer_id) {
                 writers.note(Writer {
                     producer_id: it.producer_id,
                     last_write_ms: it.last_timestamp_ms.min(now_ms),
@@ -101,6 +107,9 @@ impl Tracked {
             failing_since: None,
             source_start: 0,
             source_end: None,
+            announced_end: None,
+            complete: Completeness::default(),
+            opened: Instant::now(),
             source_stable: 0,
             priority: Priority::SmallBacklog,
             behind_since: None,
@@ -233,7 +242,9 @@ fn assign(worker: &Worker, image: &Image) -> BTreeMap<LaneId, Vec<Arc<Tracked>>>
             Some(known) => known.clone(),
             None => Arc::new(Tracked::new(worker, partition, link.clone())),
         };
-        if !link.stopped.contains_key(&key.1) {
+        let has_source =
+            !worker.following.is_cancelled() && image.topic(key.0).is_some_and(|it| !lost_source(it));
+        if has_source && !link.stopped.contains_key(&key.1) {
             match view.as_ref().map_err(Clone::clone).and_then(|view| lane_of(view, &tracked, link)) {
                 Ok(id) => lanes.entry(id).or_default().push(tracked.clone()),
                 Err(_) if view.is_ok() && !is_electing(&view, &tracked) && is_new(worker, link) => {

@@ -15,6 +15,7 @@ use aquifer_types::{LeaderEpoch, TopicId};
 use kafka_protocol::ResponseError as Code;
 use tokio::time::Instant;
 
+use crate::progress::PartitionProgress;
 use crate::source::{SourceTopic, View};
 use crate::status::listed;
 use crate::topic_configs::{self, Described, translate};
@@ -31,6 +32,10 @@ const MISSING_ROUNDS: u32 = 2;
 /// A shorter `delete.retention.ms` would stop every copy that takes more than a few fetches.
 const MIN_TOMBSTONE_LIFETIME_MS: i64 = 60_000;
 
+/// How often the image records that a topic is current. A new leader that cannot reach the source knows only that time.
+const SYNC_INTERVAL_MS: i64 = 300_000;
+const RECENT_MS: i64 = 5_000;
+
 const TASK: &str = "topics";
 const NAMES_TASK: &str = "topic names";
 
@@ -41,7 +46,10 @@ pub(crate) fn is_selected(link: &Link, name: &str, topic: &SourceTopic) -> bool 
 
 /// Whether the link would copy a topic of this name.
 pub(crate) fn selects(link: &Link, name: &str) -> bool {
-    !is_internal(name) && link.settings.topics.contains(name) && !link.skipped.contains(name)
+    !is_internal(name)
+        && link.settings.topics.contains(name)
+        && !link.skipped.contains(name)
+        && link.failover.is_none()
 }
 
 /// Whether Kafka Streams deletes the records of a topic as soon as it has processed them.
@@ -62,8 +70,18 @@ pub(crate) fn pending(image: &Image, link: &Link, view: &View) -> usize {
 
 /// The selected topics that cannot be copied, because this cluster has other topics of their names.
 pub(crate) fn clashes(image: &Image, link: &Link, view: &View) -> Vec<String> {
-    let is_other = |local: &Topic| local.link.as_ref().is_none_or(|it| it.link != link.name);
-    selected(link, view).filter(|name| image.topic_by_name(name).is_some_and(is_other)).cloned().collect()
+    uncopied(image, link, view).filter(|name| image.topic_by_name(name).is_some()).cloned().collect()
+}
+
+/// The selected topics that have no copy, for either reason.
+pub(crate) fn uncopied<'a>(
+    image: &'a Image,
+    link: &'a Link,
+    view: &'a View,
+) -> impl Iterator<Item = &'a String> {
+    selected(link, view).filter(|name| {
+        image.topic_by_name(name).and_then(|it| it.link.as_ref()).is_none_or(|it| it.link != link.name)
+    })
 }
 
 /// Fails if there are [`clashes`].
@@ -297,17 +315,19 @@ pub(crate) fn is_first_copy(link: &TopicLink) -> bool {
     link.synced_ms == link.resumed_ms
 }
 
-/// Records that topics are current, so that a later leader knows that their first copy is complete, and how long compacted topics have
-/// been behind.
+/// Records that topics are current, so that a later leader knows that their first copy is complete, and how long they have been
+/// behind.
 async fn record_current(worker: &Worker) -> Result<()> {
     let (broker, image, now_ms) = (&worker.broker, worker.broker.image(), worker.broker.now_ms());
     let is_due = |topic: &Topic, synced_ms: i64| {
         let sources =
             ConfigSources::new(&image, broker.parts.node, &broker.config.options, Some(&topic.configs));
-        tombstone_lifetime_ms(&TopicConfig::new(&sources)).is_some_and(|limit| now_ms - synced_ms > limit / 4)
+        now_ms / SYNC_INTERVAL_MS > synced_ms / SYNC_INTERVAL_MS
+            || tombstone_lifetime_ms(&TopicConfig::new(&sources))
+                .is_some_and(|limit| now_ms - synced_ms > limit / 4)
     };
     let following = image.linked_topics(&worker.name).filter(|(_, link)| link.state.follows());
-    let mut due: Vec<_> = following
+    let due: Vec<_> = following
         .filter(|(topic, link)| is_first_copy(link) || is_due(topic, link.synced_ms))
         .map(|it| it.0)
         .collect();
@@ -315,9 +335,15 @@ async fn record_current(worker: &Worker) -> Result<()> {
         return Ok(());
     }
     let progress = worker.gather(Some(due.iter().map(|topic| topic.id).collect()), &image).await;
-    due.retain(|topic| progress.of(topic).all(|(_, it)| it.is_some_and(|it| it.is_current)));
-    match due.is_empty() {
-        true => Ok(()),
-        false => worker.change(LinkChange::Synced(due.iter().map(|topic| topic.id).collect(), now_ms)).await,
+    // A copy also looks current while a fetch waits for a source that has gone silent.
+    let recent_ms = |it: &PartitionProgress| {
+        Some(it.complete_ms.unwrap_or(now_ms)).filter(|at_ms| it.is_current && now_ms - at_ms < RECENT_MS)
+    };
+    let complete_ms = |topic| progress.of(topic).map(|(_, it)| recent_ms(it?)).min().flatten();
+    let (topics, times): (Vec<_>, Vec<_>) =
+        due.into_iter().filter_map(|it| Some((it.id, complete_ms(it)?))).unzip();
+    match times.into_iter().min() {
+        Some(at_ms) => worker.change(LinkChange::Synced(topics, at_ms)).await,
+        None => Ok(()),
     }
 }

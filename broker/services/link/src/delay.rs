@@ -23,9 +23,39 @@ impl Delay {
     }
 }
 
+/// The last time at which a copy had all records of its source. It stands still while the source is silent.
+#[derive(Debug, Default)]
+pub(crate) struct Completeness {
+    ends: Delay,
+    pub(crate) at_ms: Option<i64>,
+}
+
+impl Completeness {
+    /// Records that the copy has `reached` an offset, and that the source ended at or before `source_end` at `asked_ms`.
+    pub(crate) fn note(&mut self, reached: i64, source_end: i64, asked_ms: i64) {
+        let ends = self.ends.0.iter().copied().chain([(source_end, asked_ms)]);
+        self.at_ms = self.at_ms.max(ends.filter(|(end, _)| *end <= reached).map(|(_, at_ms)| at_ms).max());
+        self.ends.measure(reached, source_end, asked_ms);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_is_never_reported_as_more_complete_than_it_is() {
+        let mut copy = Completeness::default();
+        for second in 0..10_000 {
+            copy.note(second / 2, second, 1000 * second);
+            assert!(
+                (Some(400 * second - 2000)..=Some(500 * second)).contains(&copy.at_ms),
+                "{copy:?} at {second}"
+            );
+        }
+        copy.note(10_000, 10_000, 20_000_000);
+        assert_eq!(copy.at_ms, Some(20_000_000));
+    }
 
     #[test]
     fn the_delay_follows_a_slow_reader_and_ends_when_it_arrives() {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_coordinator::{OffsetQuery, SourceOffset};
+use aquifer_image::LinkState;
 use aquifer_kafka_client::{ClientError, TopicPartition};
 use futures::future::join_all;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -71,7 +72,8 @@ pub(crate) async fn query_all(links: &Links, queries: Vec<OffsetQuery>) -> Vec<S
 async fn query_once(links: &Links, workers: &[Arc<Worker>], query: OffsetQuery) -> SourceOffset {
     let OffsetQuery { topic, index, timestamp, read_committed } = query;
     let found = links.broker.image().topic(topic).and_then(|topic| {
-        let link = topic.link.clone().filter(|link| link.state.follows())?;
+        let link =
+            topic.link.clone().filter(|link| link.state.follows() && link.state != LinkState::FailingOver)?;
         let worker = workers.iter().find(|worker| worker.name == link.link)?;
         Some((TopicPartition::new(&*topic.name, index), link, worker))
     });
@@ -89,6 +91,9 @@ async fn query_once(links: &Links, workers: &[Arc<Worker>], query: OffsetQuery) 
         enqueue(worker, id, Waiter { place, timestamp, result });
         if let Ok(Ok(result)) = timeout(if is_cut_off { SHORT_LIMIT } else { RESPONSE_LIMIT }, received).await
         {
+            if let SourceOffset::Found { offset, .. } = result {
+                worker.note_announced((topic, index), offset);
+            }
             return result;
         }
     }

@@ -42,7 +42,7 @@ impl ErrorKind {
             }
             Self::Unreachable => {
                 "check the source, the network and the link's file in link.config.dir; the link retries by itself. If the source \
-                 is lost permanently, end the link with `aquifer link delete --force`"
+                 is lost permanently, replace it with `aquifer link failover`"
             }
             Self::NameClash => {
                 "the two topics have different records. To keep both, exclude the name with `aquifer link alter --exclude-topics`. To \

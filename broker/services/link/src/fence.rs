@@ -62,12 +62,26 @@ pub(crate) async fn awaiting_markers(client: &Client) -> Result<BTreeSet<String>
 /// Fences the topics, and returns those whose fence every broker of the source has applied. `None` if it has no authorizer.
 pub(crate) async fn raise(view: &View, topics: &[&str]) -> Result<Option<BTreeSet<String>>> {
     let Some(present) = applied(view).await? else { return Ok(None) };
+    if create(&view.client, topics, &present).await? { applied(view).await } else { Ok(Some(present)) }
+}
+
+/// Fences the topics through any broker of the source. Returns whether it has an authorizer.
+pub(crate) async fn create_missing(client: &Client, topics: &[&str]) -> Result<bool> {
+    let present = match client.acls(&AclFilter { name: None, ..AclFilter::from(&acl("")) }).await {
+        Err(error) if error.code() == Some(Code::SecurityDisabled) => return Ok(false),
+        present => present?.into_iter().map(|acl| acl.name).collect(),
+    };
+    create(client, topics, &present).await.map(|_| true)
+}
+
+/// Returns whether any fence was missing.
+async fn create(client: &Client, topics: &[&str], present: &BTreeSet<String>) -> Result<bool> {
     let missing: Vec<_> =
         topics.iter().filter(|topic| !present.contains(**topic)).map(|topic| acl(topic)).collect();
     for acls in missing.chunks(ACLS_PER_REQUEST) {
-        view.client.create_acls(acls).await?;
+        client.create_acls(acls).await?;
     }
-    if missing.is_empty() { Ok(Some(present)) } else { applied(view).await }
+    Ok(!missing.is_empty())
 }
 
 pub(crate) async fn lift(client: &Client, topics: &[&str]) -> Result<()> {

@@ -22,6 +22,7 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use crate::failover::lost_source;
 use crate::links::Links;
 use crate::source::{View, by_topic};
 use crate::worker::{Worker, within};
@@ -32,6 +33,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The pause between two attempts to reach the quorum.
 const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
 const TASK: &str = "forwarding";
+const FAILED_OVER: &str = "the topic has failed over";
 
 /// The time and the result of each partition's last attempt, if that attempt must be repeated.
 pub(crate) type Setbacks = Mutex<HashMap<Key, (Instant, Forwarded)>>;
@@ -52,7 +54,14 @@ pub(crate) async fn run(
         for (key, positions) in &positions {
             series.extend(Series::new(&worker, *key, positions.iter().map(|at| &batches[*at].records)));
         }
-        send_all(&worker, &mut series, acks, limit).await;
+        let topics: Vec<_> = series.iter().map(|it| it.key.0).collect();
+        tokio::select! {
+            biased;
+            () = send_all(&worker, &mut series, acks, limit) => {}
+            () = failed_over(&worker, &topics) => {
+                series.iter_mut().filter(|it| it.awaits_response()).for_each(|it| it.lose(FAILED_OVER));
+            }
+        }
         let needs_image = series.iter().any(Series::needs_image);
         let image = if needs_image { current_image(&worker, deadline).await } else { None };
         for series in series {
@@ -62,6 +71,13 @@ pub(crate) async fn run(
         }
     }
     results
+}
+
+/// Resolves when none of the topics needs the source any more, which may never respond.
+async fn failed_over(worker: &Worker, topics: &[TopicId]) {
+    let mut images = worker.broker.parts.metadata.changes();
+    // The channel closes only when the broker stops.
+    let _ = images.wait_for(|image| topics.iter().all(|id| image.topic(*id).is_some_and(lost_source))).await;
 }
 
 /// An image with all entries that were committed before the call. A producer would send a stored batch again after an error, so the call
@@ -140,6 +156,7 @@ impl<'a> Series<'a> {
         // If an obstacle ended between two batches in flight, the second one would overtake the first one.
         let is_probe = setback.is_some() || (series.link.fenced && series.link.state == LinkState::Following);
         let first = match setback {
+            _ if worker.is_standby() => Err(series.refuse_as_standby(waiting.next()?)),
             Some((at, result)) if at.elapsed() < RETRY_PAUSE => Err(result),
             _ => series.push(waiting.next()?),
         };
@@ -149,6 +166,17 @@ impl<'a> Series<'a> {
             Ok(()) => drop(waiting.try_for_each(|records| series.push(records))),
         }
         Some(series)
+    }
+
+    /// The producer retries, so it continues after a failover.
+    fn refuse_as_standby(&self, records: &[u8]) -> Forwarded {
+        if let Ok(partition) = self.worker.broker.parts.partitions.get_for_append(self.key.0, self.key.1) {
+            partition.note_refusal(records);
+        }
+        not_stored(format!(
+            "The topic is a read-only copy until the standby link '{}' fails over.",
+            self.worker.name
+        ))
     }
 
     /// The error is the result of a batch that must not be sent.
@@ -209,8 +237,9 @@ impl<'a> Series<'a> {
             None => {
                 let PartitionProduceResponse { base_offset, log_append_time_ms, log_start_offset, .. } =
                     *response;
+                worker.note_announced(self.key, BatchHeader { base_offset, ..*header }.end_offset());
                 worker.forwarded_bytes.fetch_add(records.len() as u64, Ordering::Relaxed);
-                if !worker.ids.is_own(header.producer_id) {
+                if !worker.is_own(header.producer_id) {
                     let tracked = worker.tracked.lock().get(&self.key).cloned();
                     tracked.inspect(|tracked| tracked.state.lock().writers.forwarded(base_offset));
                 }
@@ -270,6 +299,13 @@ impl<'a> Series<'a> {
                 .iter_mut()
                 .filter(|it| **it == Forwarded::Held)
                 .for_each(|it| *it = not_stored(&reason));
+        }
+        if image.and_then(|image| image.topic(self.key.0)).is_some_and(lost_source)
+            && !self.batches.is_empty()
+        {
+            // The copy may have ended before the source stored the batches.
+            self.results.clear();
+            self.lose(FAILED_OVER);
         }
         self.note_results();
         // A promotion includes the stored batches if it drains later, or if it waits for this broker. It waits for no fenced broker.

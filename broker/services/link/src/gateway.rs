@@ -43,7 +43,7 @@ impl LinkGateway for Links {
         partitions: Option<&'a [(&'a str, i32)]>,
     ) -> BoxFuture<'a, std::result::Result<(), String>> {
         Box::pin(async move {
-            for worker in self.workers() {
+            for worker in self.following() {
                 worker.complete_group(group, partitions).await?;
             }
             Ok(())
@@ -52,7 +52,7 @@ impl LinkGateway for Links {
 
     fn refresh_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            for worker in self.workers() {
+            for worker in self.following() {
                 worker.refresh_group(group).await;
             }
         })
@@ -83,7 +83,7 @@ impl LinkGateway for Links {
         transaction: SourceTransaction<'a>,
     ) -> BoxFuture<'a, Option<(i16, i64, i16)>> {
         Box::pin(async move {
-            for worker in self.workers() {
+            for worker in self.following().into_iter().filter(|worker| !worker.is_standby()) {
                 let ended = within(QUERY_LIMIT, end_transaction(&worker, transaction)).await;
                 match ended.unwrap_or((Code::CoordinatorNotAvailable.code(), -1, -1)) {
                     (code, ..) if code == Code::InvalidProducerIdMapping.code() => {}

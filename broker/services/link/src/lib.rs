@@ -12,6 +12,7 @@
 //!     catalog     topics, partitions and configs            <────── Metadata, DescribeConfigs
 //!     access      ACLs, quotas and group configs            <────── DescribeAcls, DescribeClientQuotas
 //!     transitions promotions and reverts                    ──────> CreateAcls, ListOffsets
+//!     failover    the fence of a source that was lost       ──────> CreateAcls
 //! ```
 //!
 //! All durable state is in the metadata image and in the two logs, so every task continues on any broker after a crash. The [`tools`]
@@ -25,6 +26,7 @@ mod copy;
 mod delay;
 mod ends;
 mod error;
+mod failover;
 mod fence;
 mod forward;
 mod gateway;
@@ -43,6 +45,7 @@ mod worker;
 mod writers;
 
 pub use error::{ErrorKind, LinkError};
+pub use failover::{DoubtfulTransaction, FailoverReport, MAX_OFFSET_GAP, PartitionLoss, PositionAhead};
 pub use links::{LinkConfig, LinkMetrics, LinkParts, Links};
 pub use operations::{Operation, Reply, ScramUser};
 pub use source::{ConfigDirectory, SourceConfigs};

@@ -16,7 +16,7 @@ use aquifer_stream::Streams;
 use aquifer_types::{BrokerEpoch, NodeId};
 use parking_lot::Mutex;
 
-use crate::source::SourceConfigs;
+use crate::source::{QUERY_LIMIT, SourceConfigs};
 use crate::worker::Worker;
 use crate::{ErrorKind, Result, other};
 
@@ -67,6 +67,12 @@ impl Broker {
         self.parts.metadata.image()
     }
 
+    /// An image with all entries that were committed before the call.
+    pub(crate) async fn current_image(&self) -> Result<Arc<Image>> {
+        self.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(other)?;
+        Ok(self.image())
+    }
+
     pub(crate) fn now_ms(&self) -> i64 {
         self.parts.clock.wall_ms()
     }
@@ -104,6 +110,12 @@ pub struct LinkMetrics {
     pub link: String,
     /// Offsets that the source has and this broker's partitions lack.
     pub copy_lag: u64,
+    /// The time since these partitions last had all records of the source.
+    pub copy_lag_seconds: u64,
+    /// Whether the link is a standby, and that time is too long.
+    pub is_standby_behind: bool,
+    /// Whether the link has failed over, and cannot fence a source that responds.
+    pub is_source_unfenced: bool,
     /// Offsets of this broker's partitions that the source lacks, while it is kept current.
     pub return_lag: u64,
     /// For how long the source has lacked the oldest committed record among them.
@@ -143,6 +155,7 @@ impl Links {
         let links = Self { broker: Arc::new(broker), workers: Arc::default() };
         if let Some((_, listener)) = port {
             links.serve_progress(listener);
+            links.serve_surveys(listener);
         }
         let (following, stopping) = (links.clone(), tasks.stopping().clone());
         tasks.spawn("links", OnEnd::Continue, async move {
@@ -174,9 +187,18 @@ impl Links {
             exists
         });
         for link in image.links() {
-            workers.entry(link.name.clone()).or_insert_with(|| Worker::start(self.broker.clone(), link));
+            let worker =
+                workers.entry(link.name.clone()).or_insert_with(|| Worker::start(self.broker.clone(), link));
+            if link.failover.is_some() {
+                worker.following.cancel();
+            }
         }
         workers.values().cloned().collect()
+    }
+
+    /// The workers of the links that have not failed over.
+    pub(crate) fn following(&self) -> Vec<Arc<Worker>> {
+        self.workers().into_iter().filter(|worker| !worker.following.is_cancelled()).collect()
     }
 
     pub(crate) fn worker(&self, name: &str) -> Result<Arc<Worker>> {

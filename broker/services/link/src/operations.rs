@@ -12,6 +12,7 @@ use aquifer_runtime::boxed;
 use kafka_protocol::messages::InitProducerIdRequest;
 use serde::{Deserialize, Serialize};
 
+use crate::failover::{FailoverReport, check_level};
 use crate::links::Links;
 use crate::source::{QUERY_LIMIT, View, connect};
 use crate::status::LinkStatus;
@@ -53,6 +54,15 @@ pub enum Operation {
     CancelRevert(Vec<String>),
     /// Continues stopped partitions.
     Resume(Vec<String>),
+    /// Makes all topics writable without the source, and fences the source when it responds again.
+    Failover {
+        /// The number of offsets that each partition skips beyond the known ones.
+        offset_gap: i64,
+        /// Also if the source responds.
+        force: bool,
+        /// Only report the effects.
+        dry_run: bool,
+    },
     /// Turns linked topics into ordinary ones.
     Detach {
         /// The topics.
@@ -74,6 +84,9 @@ pub struct Reply {
     pub topics: Vec<String>,
     /// What the operator should know.
     pub warnings: Vec<String>,
+    /// The effects of making topics writable without the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<FailoverReport>,
 }
 
 /// One SCRAM credential of a user of the source.
@@ -121,8 +134,23 @@ impl Links {
         let ids = |topics: &[Linked<'_>]| topics.iter().map(|(topic, _)| topic.id).collect();
         let advance =
             |topics: &[Linked<'_>], to| LinkChange::Advance(topics.iter().map(|it| step(*it, to)).collect());
+        let link = worker.link(&image)?;
         let (topics, change) = match operation {
             Operation::Create(_) => unreachable!("handled above"),
+            Operation::Promote { .. } | Operation::Revert(_) if link.failover.is_some() => {
+                return Err(other(format!(
+                    "link '{name}' has failed over; to return, copy the topics with a new link on its source"
+                )));
+            }
+            Operation::Promote { .. } if link.settings.standby => {
+                return Err(other(format!(
+                    "link '{name}' is a standby. For a planned switch, first run `aquifer link alter {name} --no-standby`; if the \
+                     source is lost, run `aquifer link failover {name}`"
+                )));
+            }
+            Operation::Failover { offset_gap, force, dry_run } => {
+                return worker.fail_over(offset_gap, force, dry_run).await;
+            }
             Operation::Promote { topics, keeps_current, quiet_ms } => {
                 let mut selected = select(&topics, |it| {
                     it.state != LinkState::Returning && it.state != LinkState::Reverting
@@ -140,7 +168,7 @@ impl Links {
                     .revert(&select(&patterns, |it| it.state != LinkState::Following || it.fenced)?)
                     .await;
             }
-            Operation::Alter(settings) => (Vec::new(), LinkChange::Configure(checked(settings)?)),
+            Operation::Alter(settings) => (Vec::new(), LinkChange::Configure(checked(&image, settings)?)),
             Operation::Delete { force } => {
                 (image.linked_topics(name).collect(), LinkChange::Delete { force })
             }
@@ -166,8 +194,13 @@ impl Links {
                 (topics, change)
             }
         };
-        worker.change(change).await?;
-        Ok(reply(&topics, Vec::new()))
+        let reply = match change {
+            LinkChange::Delete { force: true } | LinkChange::Detach { force: true, .. } => {
+                worker.repair(&topics).await?
+            }
+            _ => reply(&topics, Vec::new()),
+        };
+        worker.change(change).await.map(|()| reply)
     }
 
     /// Stores the SCRAM credentials of the source's users. Returns the users who have other credentials here, which are kept unless
@@ -208,7 +241,7 @@ impl Links {
         // The name becomes part of a path.
         check_topic_name(name)
             .map_err(|_| other("the name of a link may contain only letters, digits, '.', '_' and '-'"))?;
-        let (settings, broker) = (checked(settings)?, &self.broker);
+        let (settings, broker) = (checked(&self.broker.image(), settings)?, &self.broker);
         let client = Arc::new(connect(broker.source_config(name)?.0)?);
         let view = within(QUERY_LIMIT, View::read(client))
             .await
@@ -221,8 +254,12 @@ impl Links {
         }
         // Another cluster may have forwarded batches to the source, for example in a rehearsal. Its ids are unknown, so ours are random.
         let distance = broker.parts.random.below(ID_RANGES).cast_signed() * LINK_PRODUCER_IDS;
-        let source_producer = within(QUERY_LIMIT, newest_producer(&view)).await?.saturating_add(distance);
-        let mut warnings = Vec::new();
+        // A standby does not even take a producer id from its source.
+        let newest = if settings.standby { 0 } else { within(QUERY_LIMIT, newest_producer(&view)).await? };
+        let (source_producer, mut warnings) = (newest.saturating_add(distance), Vec::new());
+        if settings.standby && fence::check_rights(&view.client.cluster_rights().await?, false).is_err() {
+            warnings.push("the link's user lacks the Alter permission on the source cluster, so a failover cannot fence it".to_owned());
+        }
         if !broker.config.enforces_acls && fence::applied(&view).await.map_or(true, |fences| fences.is_some())
         {
             warnings.push(
@@ -232,7 +269,7 @@ impl Links {
             );
         }
         broker.change(name, LinkChange::Create { source: view.cluster, source_producer, settings }).await?;
-        Ok(Reply { topics: Vec::new(), warnings })
+        Ok(reply(&[], warnings))
     }
 }
 
@@ -251,7 +288,10 @@ async fn newest_producer(view: &View) -> Result<i64> {
     Err(other("the source assigns no producer ids at the moment; try again"))
 }
 
-fn checked(settings: LinkSettings) -> Result<LinkSettings> {
+fn checked(image: &Image, settings: LinkSettings) -> Result<LinkSettings> {
+    if settings.standby {
+        check_level(image)?;
+    }
     if settings.bytes_per_second == 0 { Err(other("the rate must be positive")) } else { Ok(settings) }
 }
 
@@ -282,7 +322,11 @@ pub(crate) fn step((topic, link): Linked<'_>, to: LinkState) -> TopicStep {
 }
 
 pub(crate) fn reply(topics: &[Linked<'_>], warnings: Vec<String>) -> Reply {
-    Reply { topics: topics.iter().map(|(topic, _)| topic.name.to_string()).collect(), warnings }
+    Reply {
+        topics: topics.iter().map(|(topic, _)| topic.name.to_string()).collect(),
+        warnings,
+        failover: None,
+    }
 }
 
 pub(crate) fn shortened(mut reasons: Vec<String>) -> Vec<String> {

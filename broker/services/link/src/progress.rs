@@ -1,6 +1,7 @@
 //! What each broker knows about a link, and how one broker collects it from all.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -13,8 +14,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::assignment::Tracked;
+use crate::failover::{self, old_primary};
 use crate::links::{LinkMetrics, Links};
-use crate::status::{GroupState, GroupStatus};
+use crate::source::CONNECTION;
+use crate::status::{GroupState, GroupStatus, STANDBY_BEHIND_SECONDS};
 use crate::worker::Worker;
 use crate::writers::Writer;
 use crate::{ErrorKind, Key, LinkError, Result, other};
@@ -24,6 +27,8 @@ const PROGRESS: Rpc<PackedMap<Query>, PackedMap<BrokerProgress>> = Rpc::on(&chan
 const QUERY_LIMIT: Duration = Duration::from_secs(5);
 /// A copy that reached the source's end this recently is current, although it may lack the newest records.
 const CURRENT_MS: i64 = 2_000;
+/// After this time, a new leader that has not caught up relies on the time in the image.
+const CATCH_UP_TIME: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Query {
@@ -58,6 +63,11 @@ pub(crate) struct PartitionProgress {
     pub(crate) is_durable: bool,
     pub(crate) source_start: i64,
     pub(crate) source_end: Option<i64>,
+    #[serde(default)]
+    pub(crate) announced_end: Option<i64>,
+    /// The copy has all records that the source had at this time. `None` while a new leader is finding that out.
+    #[serde(default)]
+    pub(crate) complete_ms: Option<i64>,
     pub(crate) is_current: bool,
     /// The producer of an open transaction.
     pub(crate) open_producer: Option<i64>,
@@ -74,6 +84,11 @@ pub(crate) struct PartitionProgress {
 }
 
 impl PartitionProgress {
+    /// The age of the oldest record that the copy may lack.
+    pub(crate) fn lag_seconds(&self, now_ms: i64) -> Option<u64> {
+        self.complete_ms.map(|at_ms| (now_ms - at_ms).max(0).unsigned_abs() / 1000)
+    }
+
     /// The offsets that one cluster has and the other one lacks.
     pub(crate) fn lag(&self) -> Option<u64> {
         let lag = match self.state? {
@@ -111,16 +126,22 @@ impl Progress {
 impl Links {
     pub(crate) fn serve_progress(&self, listener: &Listener) {
         PROGRESS.serve(listener, self.clone(), |links, _, query: Query| async move {
-            let mut images = links.broker.parts.metadata.changes();
-            let applied = timeout(QUERY_LIMIT, images.wait_for(|image| image.applied() >= query.after)).await;
-            if !applied.is_ok_and(|applied| applied.is_ok()) {
-                return Err(Declined("the broker's metadata is behind".to_owned()));
-            }
-            Ok(links
-                .worker(&query.link)
-                .map_err(|error| Declined(error.message))?
-                .progress(query.topics.as_ref()))
+            Ok(links.worker_after(&query.link, query.after).await?.progress(query.topics.as_ref()))
         });
+    }
+
+    /// The worker for a request of another broker, which has applied the entry `after`.
+    pub(crate) async fn worker_after(
+        &self,
+        link: &str,
+        after: LogIndex,
+    ) -> std::result::Result<Arc<Worker>, Declined> {
+        let mut images = self.broker.parts.metadata.changes();
+        let applied = timeout(QUERY_LIMIT, images.wait_for(|image| image.applied() >= after)).await;
+        if !applied.is_ok_and(|applied| applied.is_ok()) {
+            return Err(Declined("the broker's metadata is behind".to_owned()));
+        }
+        self.worker(link).map_err(|error| Declined(error.message))
     }
 }
 
@@ -162,7 +183,7 @@ impl Worker {
 
     fn progress(&self, topics: Option<&BTreeSet<TopicId>>) -> BrokerProgress {
         let forwarding = self.forwarding.lock().keys().copied().collect();
-        let is_wanted = |it: &&std::sync::Arc<Tracked>| {
+        let is_wanted = |it: &&Arc<Tracked>| {
             topics.is_none_or(|ids| ids.contains(&it.key.0)) && !it.partition.is_closed()
         };
         let tracked: Vec<_> = self.tracked.lock().values().filter(is_wanted).cloned().collect();
@@ -170,25 +191,34 @@ impl Worker {
         let describe = |(task, error): (&&str, &LinkError)| {
             (((*task).to_owned(), error.to_string()), ((*task).to_owned(), error.kind))
         };
-        let (failures, failure_kinds) = self.failures.lock().iter().map(describe).unzip();
+        let (mut failures, follows) = (self.failures.lock().clone(), !self.following.is_cancelled());
+        if !follows {
+            // After a failover, a source that is down is no problem. One that rejects the login cannot be fenced.
+            let connection = failures.remove(CONNECTION);
+            failures.extend(connection.clone().map(|error| (old_primary::TASK, error)));
+            let is_down = connection.is_some_and(|error| error.kind == ErrorKind::Unreachable);
+            failures.retain(|task, _| *task == failover::TASK || (*task == old_primary::TASK && !is_down));
+        }
+        let (failures, failure_kinds) = failures.iter().map(describe).unzip();
         BrokerProgress {
             partitions: tracked.iter().map(|tracked| (tracked.key, tracked.progress(now_ms))).collect(),
             forwarding,
-            groups: if topics.is_none() { self.groups.status() } else { Vec::new() },
-            notices: self.notices.lock().clone(),
+            groups: if follows && topics.is_none() { self.groups.status() } else { Vec::new() },
+            notices: if follows { self.notices.lock().clone() } else { Vec::new() },
             failures,
             failure_kinds,
         }
     }
 
     pub(crate) fn metrics(&self) -> LinkMetrics {
-        let (image, progress) = (self.broker.image(), self.progress(None));
+        let (image, progress, now_ms) = (self.broker.image(), self.progress(None), self.broker.now_ms());
         let mut metrics = LinkMetrics {
             link: self.name.to_string(),
             groups_on_both: progress.groups.iter().filter(|it| it.state == GroupState::OnBoth).count() as u64,
             copied_bytes: self.copied_bytes.load(Ordering::Relaxed),
             forwarded_bytes: self.forwarded_bytes.load(Ordering::Relaxed),
             returned_bytes: self.returned_bytes.load(Ordering::Relaxed),
+            is_source_unfenced: progress.failure_kinds.contains_key(old_primary::TASK),
             ..LinkMetrics::default()
         };
         if crate::status::needs_source(&image, &self.name) {
@@ -201,12 +231,15 @@ impl Worker {
             let is_stopped = link.stopped.contains_key(&key.1);
             metrics.return_lag_seconds =
                 metrics.return_lag_seconds.max(partition.return_lag_ms.unsigned_abs() / 1000);
+            let lag_seconds = partition.lag_seconds(now_ms).filter(|_| !is_stopped).unwrap_or(0);
+            metrics.copy_lag_seconds = metrics.copy_lag_seconds.max(lag_seconds);
             metrics.stopped_partitions += u64::from(is_stopped);
             metrics.failures +=
                 u64::from(partition.failure.is_some() && !is_stopped && link.state != LinkState::Promoted);
             *(if link.state.follows() { &mut metrics.copy_lag } else { &mut metrics.return_lag }) +=
                 partition.lag().unwrap_or(0);
         }
+        metrics.is_standby_behind = self.is_standby() && metrics.copy_lag_seconds >= STANDBY_BEHIND_SECONDS;
         metrics
     }
 }
@@ -223,6 +256,7 @@ impl Tracked {
         let stable = self.partition.last_stable_offset();
         let returned = source_end
             .filter(|_| track.link.state.returns() && !track.link.stopped.contains_key(&self.key.1));
+        let recorded_ms = (track.opened.elapsed() > CATCH_UP_TIME).then_some(track.link.synced_ms);
         PartitionProgress {
             state: log.state,
             start: self.partition.log_start_offset(),
@@ -230,6 +264,8 @@ impl Tracked {
             is_durable: self.partition.high_watermark() >= log.end,
             source_start: track.source_start,
             source_end,
+            announced_end: track.announced_end,
+            complete_ms: track.complete.at_ms.or(recorded_ms).filter(|_| track.link.state.follows()),
             is_current: is_current && track.failure.is_none() && !track.is_stopped,
             open_producer: log.open_producer,
             open_ms: track.stable_delay.measure(

@@ -20,10 +20,10 @@ use crate::forward::Setbacks;
 use crate::groups::GroupTable;
 use crate::links::Broker;
 use crate::producer_ids::ProducerIds;
-use crate::source::{QUERY_LIMIT, Source};
+use crate::source::Source;
 use crate::{
-    ErrorKind, Key, LinkError, Result, access, assignment, catalog, copy, ends, groups, other, status,
-    transitions,
+    ErrorKind, Key, LinkError, Result, access, assignment, catalog, copy, ends, failover, groups, other,
+    status, transitions,
 };
 
 /// The shortest pause between two rounds of a task that reads the source's metadata.
@@ -71,10 +71,13 @@ pub(crate) struct Worker {
     stops: Mutex<Vec<(Stop, i32)>>,
     has_stops: Notify,
     stopping: CancellationToken,
+    /// Also cancelled when the link fails over.
+    pub(crate) following: CancellationToken,
 }
 
 impl Worker {
     pub(crate) fn start(broker: Arc<Broker>, link: &Link) -> Arc<Self> {
+        let stopping = broker.tasks.stopping().child_token();
         let worker = Arc::new(Self {
             name: link.name.clone(),
             ids: ProducerIds::of(link),
@@ -96,7 +99,8 @@ impl Worker {
             notices: Mutex::default(),
             stops: Mutex::default(),
             has_stops: Notify::new(),
-            stopping: broker.tasks.stopping().child_token(),
+            following: stopping.child_token(),
+            stopping,
             broker,
         });
         worker.spawn("link source", worker.clone().watch_source(link.source.clone()));
@@ -104,11 +108,13 @@ impl Worker {
         worker.spawn("link log starts", copy::follow_log_starts(worker.clone()));
         worker.spawn("link ends", ends::watch_failures(worker.clone()));
         worker.spawn("link stops", worker.clone().record_stops());
-        worker.spawn("link groups", groups::run(worker.clone()));
-        worker.spawn("link topics", catalog::run(worker.clone()));
         worker.spawn("link copied fences", access::remove_fences(worker.clone()));
-        worker.spawn("link access", access::run(worker.clone()));
-        worker.spawn("link transitions", transitions::run(worker.clone()));
+        worker.spawn("link failover", failover::run(worker.clone()));
+        worker.spawn("link old primary", failover::old_primary::run(worker.clone()));
+        worker.spawn_until(&worker.following, "link groups", groups::run(worker.clone()));
+        worker.spawn_until(&worker.following, "link topics", catalog::run(worker.clone()));
+        worker.spawn_until(&worker.following, "link access", access::run(worker.clone()));
+        worker.spawn_until(&worker.following, "link transitions", transitions::run(worker.clone()));
         worker
     }
 
@@ -118,7 +124,16 @@ impl Worker {
 
     /// Runs a task until the link is deleted or the broker stops.
     pub(crate) fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let (stopping, task) = (self.stopping.clone(), Box::pin(task));
+        self.spawn_until(&self.stopping, name, task);
+    }
+
+    fn spawn_until(
+        &self,
+        stopping: &CancellationToken,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let (stopping, task) = (stopping.clone(), Box::pin(task));
         self.broker.tasks.spawn(name, OnEnd::Continue, async move {
             stopping.run_until_cancelled(task).await;
             Result::Ok(())
@@ -128,6 +143,24 @@ impl Worker {
     /// The link in an image.
     pub(crate) fn link<'a>(&self, image: &'a Image) -> Result<&'a Link> {
         image.link(&self.name).ok_or_else(|| other(format!("link '{}' was deleted", self.name)))
+    }
+
+    /// Whether the link must not write to its source.
+    pub(crate) fn is_standby(&self) -> bool {
+        self.link(&self.broker.image()).ok().is_none_or(|link| link.settings.standby)
+    }
+
+    /// Whether a batch on the source came from this cluster. A source that has had links itself may assign higher ids.
+    pub(crate) fn is_own(&self, producer_id: i64) -> bool {
+        self.ids.is_own(producer_id)
+            && self.ids.original(producer_id) < self.broker.image().next_producer().get()
+    }
+
+    /// Records that a client has learned of the source's offsets before `end`, so that a failover does not assign them again.
+    pub(crate) fn note_announced(&self, key: Key, end: i64) {
+        let Some(tracked) = self.tracked.lock().get(&key).cloned() else { return };
+        let announced = &mut tracked.state.lock().announced_end;
+        *announced = Some(end).max(*announced);
     }
 
     pub(crate) async fn change(&self, change: LinkChange) -> Result<()> {
@@ -163,8 +196,7 @@ impl Worker {
             let count = stops.len();
             let record = async {
                 // A leader that was replaced without noticing takes its successor's writes for those of another client.
-                self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(other)?;
-                let image = self.broker.image();
+                let image = self.broker.current_image().await?;
                 let confirmed = stops.into_iter().filter(|(((topic, _), index, _), epoch)| {
                     image.partition(*topic, *index).is_some_and(|it| it.leader_epoch.get() == *epoch)
                 });

@@ -101,7 +101,9 @@ fn key(asked: &DeleteTopicState) -> (Option<TopicName>, Uuid) {
 fn check_not_copied(image: &Image, id: TopicId) -> Result<(), ApiError> {
     let copied_by = image.topic(id).and_then(|topic| {
         let linked = topic.link.as_ref().filter(|it| it.state.follows() && it.stopped.is_empty())?;
-        image.link(&linked.link).filter(|link| link.settings.topics.contains(&topic.name))
+        image
+            .link(&linked.link)
+            .filter(|link| link.failover.is_none() && link.settings.topics.contains(&topic.name))
     });
     let Some(Link { name, .. }) = copied_by else { return Ok(()) };
     let message = format!(

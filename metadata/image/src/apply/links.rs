@@ -8,10 +8,10 @@ use imbl::OrdMap;
 use super::{check_count, quotas, registry, security, topics};
 use crate::limits::{MAX_CONFIGS_PER_RESOURCE, MAX_LINKS, MAX_MOVED_GROUPS};
 use crate::{
-    AccessChanges, AlterAcls, AlterConfigs, AlterQuotas, ChangeLink, ConfigResource, Configs,
-    CreatePartitions, CreateTopic, FollowedTopic, Image, LINK_PRODUCER_IDS, Link, LinkChange, LinkSettings,
-    LinkState, Outcome, QuotaChange, Rejection, SeenTopic, Topic, TopicLink, TopicStep, check_topic_name,
-    is_internal,
+    AccessChanges, AlterAcls, AlterConfigs, AlterQuotas, AlterScram, ChangeLink, ConfigResource, Configs,
+    CreatePartitions, CreateTopic, Failover, FollowedTopic, Image, LINK_PRODUCER_IDS, Link, LinkChange,
+    LinkSettings, LinkState, Outcome, QuotaChange, Rejection, ScramChange, SeenTopic, Topic, TopicLink,
+    TopicStep, check_topic_name, is_internal,
 };
 
 type Applied = Result<(), Rejection>;
@@ -37,7 +37,11 @@ pub(super) fn check_not_following(topic: &Topic) -> Applied {
 
 /// Rejects the deletion of a topic whose fence the link may still have to lift. It would otherwise copy the fence as an ACL of the source.
 pub(super) fn check_not_fenced(topic: &Topic) -> Applied {
-    match topic.link.as_ref().filter(|link| link.state.follows() && link.fenced) {
+    match topic
+        .link
+        .as_ref()
+        .filter(|link| link.state.follows() && link.state != LinkState::FailingOver && link.fenced)
+    {
         Some(link) => refuse(format!(
             "topic '{}' is being promoted; cancel that first with `aquifer link promote {} --cancel`",
             topic.name, link.link
@@ -60,9 +64,7 @@ impl Editor<'_> {
         if let LinkChange::Create { source, source_producer, settings } = change {
             return self.create(source, *source_producer, settings);
         }
-        if self.image.link(self.name).is_none() {
-            return refuse(format!("link '{}' does not exist", self.name));
-        }
+        self.check(change)?;
         match change {
             LinkChange::Create { .. } => unreachable!("handled above"),
             LinkChange::Configure(settings) => self.link().settings = settings.clone(),
@@ -104,8 +106,54 @@ impl Editor<'_> {
                 check_count("moved groups of a link", groups.len(), 0, MAX_MOVED_GROUPS)?;
             }
             LinkChange::Access(changes) => self.copy_access(changes)?,
+            LinkChange::Users(changes) => self.copy_users(changes)?,
+            LinkChange::BeginFailover(failover) => self.begin_failover(*failover),
+            LinkChange::CompleteFailover(topics) => {
+                topics.iter().try_for_each(|(id, offsets)| self.complete_failover(*id, offsets))?;
+            }
+            LinkChange::SourceFenced => {
+                self.link().failover.iter_mut().for_each(|it| it.is_source_fenced = true);
+            }
         }
         Ok(())
+    }
+
+    /// Rejects the changes that the state of the whole link excludes. Their proposer may not have seen that state yet.
+    fn check(&self, change: &LinkChange) -> Applied {
+        let name = self.name;
+        let Some(link) = self.image.link(name) else {
+            return refuse(format!("link '{name}' does not exist"));
+        };
+        let has = |is_such: fn(&TopicLink) -> bool| self.image.linked_topics(name).any(|it| is_such(it.1));
+        let copies = match change {
+            LinkChange::Configure(_) | LinkChange::Follow { .. } | LinkChange::Users(_) => true,
+            LinkChange::Access(changes) => !changes.added.is_empty(),
+            _ => false,
+        };
+        match change {
+            _ if copies && link.failover.is_some() => {
+                refuse(format!("link '{name}' has failed over, and copies nothing"))
+            }
+            LinkChange::Configure(settings)
+                if settings.standby
+                    && !link.settings.standby
+                    && has(|it| it.fenced || it.state != LinkState::Following) =>
+            {
+                refuse(format!(
+                    "link '{name}' can become a standby only while all its topics follow the source"
+                ))
+            }
+            LinkChange::Advance(steps)
+                if link.settings.standby && steps.iter().any(|it| it.to == LinkState::Fencing) =>
+            {
+                refuse(format!("link '{name}' is a standby"))
+            }
+            // A new member could read a position that the failover is about to limit.
+            LinkChange::Groups { .. } if has(|it| it.state == LinkState::FailingOver) => {
+                refuse(format!("link '{name}' is failing over"))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn create(&mut self, source: &str, source_producer: i64, settings: &LinkSettings) -> Applied {
@@ -138,6 +186,8 @@ impl Editor<'_> {
             acls: Default::default(),
             quotas: OrdMap::new(),
             group_configs: OrdMap::new(),
+            users: Default::default(),
+            failover: None,
         };
         image.links.insert(link.name.clone(), Arc::new(link));
         image.changed.topics = image.applied;
@@ -267,6 +317,50 @@ impl Editor<'_> {
             self.link().skipped.insert(name);
         } else if reverts {
             self.link().skipped.remove(&name);
+        }
+        Ok(())
+    }
+
+    fn begin_failover(&mut self, failover: Failover) {
+        if self.link().failover.is_some() {
+            return;
+        }
+        self.link().failover = Some(failover);
+        let applied = self.image.applied;
+        for id in self.image.linked_topics(self.name).map(|(topic, _)| topic.id).collect::<Vec<_>>() {
+            self.edit(id, |link| {
+                link.state = if link.state.follows() { LinkState::FailingOver } else { LinkState::Promoted };
+                link.since = applied;
+            });
+        }
+    }
+
+    fn complete_failover(&mut self, id: TopicId, offsets: &[(i64, i64)]) -> Applied {
+        let Some((topic, link)) = self.topic(id) else { return Err(Rejection::UnknownTopicId { id }) };
+        let (name, applied) = (topic.name.to_string(), self.image.applied);
+        if link.state != LinkState::FailingOver || usize::try_from(topic.partition_count) != Ok(offsets.len())
+        {
+            return refuse(format!("topic '{name}' has changed meanwhile"));
+        }
+        let (ends, next): (Vec<_>, _) = offsets.iter().copied().unzip();
+        self.edit(id, |link| {
+            if link.reverts == 0 {
+                link.identical_ends.clone_from(&ends);
+            }
+            (link.state, link.since, link.promoted_ends) = (LinkState::Promoted, applied, ends);
+            link.stopped.clear();
+        });
+        self.topic_mut(id).failover_offsets = next;
+        self.link().skipped.insert(name);
+        Ok(())
+    }
+
+    fn copy_users(&mut self, changes: &[ScramChange]) -> Applied {
+        for change in changes {
+            // In one command, a credential that was already deleted here would prevent the other changes of its user.
+            security::alter_scram(self.image, &AlterScram { changes: vec![change.clone()] })?;
+            let (users, key) = (&mut self.link().users, (change.user.clone(), change.mechanism));
+            _ = if change.keys.is_some() { users.insert(key) } else { users.remove(&key) };
         }
         Ok(())
     }

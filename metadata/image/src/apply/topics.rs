@@ -45,6 +45,7 @@ pub(super) fn create(image: &mut Image, command: &CreateTopic) -> Result<Outcome
         replication_factor: command.replication_factor,
         configs: command.configs.iter().cloned().collect(),
         link: None,
+        failover_offsets: Vec::new(),
     };
     list(image, topic);
     add_partitions(image, id, &command.leaders);

@@ -3,7 +3,7 @@
 use aquifer_types::{LeaderEpoch, LogIndex, NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Acl, Configs, LinkSettings, LinkState, LinkStop, QuotaEntity};
+use crate::{Acl, Configs, Failover, Level, LinkSettings, LinkState, LinkStop, QuotaEntity, ScramChange};
 
 /// See [`Command::ChangeLink`](crate::Command::ChangeLink). The command is atomic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +69,27 @@ pub enum LinkChange {
     },
     /// Applies changes of the source's ACLs, quotas and group configs.
     Access(AccessChanges),
+    /// Applies changes of the source's SCRAM credentials.
+    Users(Vec<ScramChange>),
+    /// Ends the copy of all topics, and their way back. It has no effect on a link that has failed over.
+    BeginFailover(Failover),
+    /// Makes topics writable that are [failing over](LinkState::FailingOver). Each partition has the end of its copy, and the offset at
+    /// which it continues.
+    CompleteFailover(Vec<(TopicId, Vec<(i64, i64)>)>),
+    /// Records that the source of a link that has failed over rejects writes.
+    SourceFenced,
+}
+
+impl LinkChange {
+    pub(crate) fn level(&self) -> Level {
+        let is_of_failover = match self {
+            Self::Create { settings, .. } | Self::Configure(settings) => settings.standby,
+            Self::Advance(steps) => steps.iter().any(|step| step.to == LinkState::FailingOver),
+            Self::Users(_) | Self::BeginFailover(_) | Self::CompleteFailover(_) | Self::SourceFenced => true,
+            _ => false,
+        };
+        if is_of_failover { Level::FAILOVER } else { Level::LINKS }
+    }
 }
 
 /// One topic of [`LinkChange::Follow`].

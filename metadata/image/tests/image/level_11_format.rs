@@ -15,8 +15,13 @@ fn link_commands() -> [Command; 12] {
     use LinkState::{Draining, Fencing, Following, Promoted, Returning, Reverting};
     use LinkStop::{Deleted, Diverged, Outrun, Overdue, Recreated, Truncated, Undecided, Unreadable};
     let some = Selection { include: vec!["*".to_owned()], exclude: vec!["x".to_owned()] };
-    let settings =
-        LinkSettings { topics: some.clone(), groups: some, copies_access: true, bytes_per_second: 1 };
+    let settings = LinkSettings {
+        topics: some.clone(),
+        groups: some,
+        copies_access: true,
+        bytes_per_second: 1,
+        standby: false,
+    };
     let topic = FollowedTopic {
         name: "events".to_owned(),
         id: ID,

@@ -29,8 +29,13 @@ fn follow(name: &str) -> ChangeLink {
 fn linked() -> Cluster {
     let (mut cluster, all) =
         (Cluster::new(), Selection { include: vec!["*".to_owned()], exclude: Vec::new() });
-    let settings =
-        LinkSettings { topics: all.clone(), groups: all, copies_access: true, bytes_per_second: 1 };
+    let settings = LinkSettings {
+        topics: all.clone(),
+        groups: all,
+        copies_access: true,
+        bytes_per_second: 1,
+        standby: false,
+    };
     cluster.ok(change(LinkChange::Create { source: "kafka".to_owned(), source_producer: 7, settings }));
     cluster.ok(follow("events"));
     cluster

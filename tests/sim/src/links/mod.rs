@@ -165,8 +165,13 @@ impl Operator<'_> {
             machine.link_source.iter().for_each(|link| link.lead_to(self.source));
         }
         let all = Selection { include: vec!["*".to_owned()], exclude: Vec::new() };
-        let settings =
-            LinkSettings { topics: all.clone(), groups: all, copies_access: true, bytes_per_second: RATE };
+        let settings = LinkSettings {
+            topics: all.clone(),
+            groups: all,
+            copies_access: true,
+            bytes_per_second: RATE,
+            standby: false,
+        };
         self.operate(Operation::Create(settings)).await?;
         self.reach(LinkState::Following, STEP_LIMIT)
             .await

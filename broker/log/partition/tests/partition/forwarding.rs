@@ -21,8 +21,13 @@ async fn change(node: &Node, change: LinkChange) {
 
 async fn following(machine: &Machine, node: &Node) -> Arc<Partition> {
     let all = Selection { include: vec!["*".to_owned()], exclude: Vec::new() };
-    let settings =
-        LinkSettings { topics: all.clone(), groups: all, copies_access: false, bytes_per_second: 1 };
+    let settings = LinkSettings {
+        topics: all.clone(),
+        groups: all,
+        copies_access: false,
+        bytes_per_second: 1,
+        standby: false,
+    };
     change(node, LinkChange::Create { source: "kafka".to_owned(), source_producer: 0, settings }).await;
     let id = TopicId(machine.random.uuid());
     let topic = FollowedTopic {

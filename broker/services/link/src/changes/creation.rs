@@ -150,6 +150,9 @@ impl Survey<'_> {
             topics.iter().partition(|it| view.topics.contains_key(&it.name));
         let mut results = match mode {
             _ if new.is_empty() => SourceCreations::new(),
+            _ if worker.is_standby() => {
+                new.iter().map(|it| (it.name.clone(), Err(standby_refusal(worker)))).collect()
+            }
             CreationMode::Automatic => create_automatically(worker, view, &new).await?,
             _ => create_explicitly(worker, view, &new, mode == CreationMode::ValidateOnly).await?,
         };
@@ -172,6 +175,14 @@ impl Survey<'_> {
         }
         Ok(results)
     }
+}
+
+fn standby_refusal(worker: &Worker) -> SourceRefusal {
+    let message = format!(
+        "The standby link '{0}' selects the topic. Create it on the source, or exclude it with `aquifer link alter {0} --exclude-topics`.",
+        worker.name
+    );
+    SourceRefusal { code: Code::PolicyViolation.code(), message }
 }
 
 /// Kafka reports an unknown topic both while it creates the topic and if it never will. The client's next request finds the topic.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use aquifer_coordinator::SourceRefusal;
+use aquifer_image::LinkState;
 use aquifer_kafka_client::TopicPartition;
 use aquifer_partition::{DeleteError, Partition};
 use kafka_protocol::ResponseError as Code;
@@ -28,7 +29,7 @@ pub(crate) async fn delete(links: &Links, partition: &Partition, offset: i64) ->
     let Some((link, worker)) = link.and_then(|link| Some((link, links.worker(&link.link).ok()?))) else {
         return refuse(Code::NotLeaderOrFollower, "The topic no longer follows the source of a link.");
     };
-    if !is_repartition(&id.topic) {
+    if !is_repartition(&id.topic) || worker.is_standby() || link.state == LinkState::FailingOver {
         return refuse(Code::PolicyViolation, &DeleteError::Linked.to_string());
     }
     let is_replaced = worker

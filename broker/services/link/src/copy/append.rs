@@ -210,7 +210,7 @@ impl Copy<'_> {
         }
         partition.append_copy(header, batch, self.buffer_bytes).map_err(|error| rejected(&error, next))?;
         state.last_epoch = Some(epoch).filter(|epoch| *epoch >= 0);
-        if !ids.is_own(producer_id) && !header.is_control() && header.records_count > 0 {
+        if !self.worker.is_own(producer_id) && !header.is_control() && header.records_count > 0 {
             // The producer's timestamp is only the best guess for a batch that is older than this lane.
             let is_new = known_end.is_some_and(|end| header.base_offset >= end);
             let last_write_ms = if is_new { now_ms } else { header.max_timestamp.min(now_ms) };

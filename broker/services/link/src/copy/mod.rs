@@ -81,6 +81,7 @@ impl Lane {
             sleep(IDLE_PAUSE).await;
             return Ok(());
         };
+        let asked_ms = worker.broker.now_ms();
         let response = view.client.to_in_versions(&self.address, &request, versions).await?;
         if [Code::FetchSessionIdNotFound, Code::InvalidFetchSessionEpoch]
             .map(|code| code.code())
@@ -90,6 +91,8 @@ impl Lane {
             return Ok(());
         }
         accepted(&*self.address, response.error_code, None)?;
+        // A source that enforces a quota omits all partitions.
+        let is_throttled = response.throttle_time_ms > 0 && response.responses.is_empty();
         let mut fetched = self.session.accept(response);
         // The new lane of an idle partition would never clear a failure that its former lane records.
         fetched.retain(|it| it.data.error_code == 0 || it.tracked.state.lock().priority == self.priority);
@@ -97,6 +100,9 @@ impl Lane {
             fetched.iter().filter_map(|it| it.data.records.as_ref()).map(bytes::Bytes::len).sum();
         append::all(&worker, &view, fetched, bytes).await;
         drop(memory);
+        if !is_throttled {
+            self.session.note_completeness(asked_ms);
+        }
         worker.copied_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         let next = if bytes > max_bytes / 2 { 2 * max_bytes } else { max_bytes / 2 };
         self.wanted_bytes = next.clamp(SMALL_FETCH_BYTES, LARGE_FETCH_BYTES);

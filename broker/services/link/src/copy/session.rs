@@ -21,6 +21,8 @@ use crate::{Key, LinkError, other};
 const EPOCH_VERSION: i16 = 12;
 /// A partition that has not been current for this time is copying history.
 const HISTORY_MS: i64 = 60_000;
+/// A busy lane visits its idle partitions only this often.
+const NOTE_INTERVAL_MS: u64 = 250;
 
 #[derive(Default)]
 pub(super) struct Session {
@@ -35,6 +37,8 @@ pub(super) struct Session {
     by_name: BTreeMap<String, TopicId>,
     /// Rotates the partitions of full fetches, because the first ones fill the response.
     turn: usize,
+    /// When [`Session::note_completeness`] last visited the members.
+    noted_ms: i64,
 }
 
 struct Member {
@@ -91,6 +95,20 @@ impl Session {
             let mut state = member.tracked.state.lock();
             if state.priority == priority {
                 state.failure = Some(reason.clone());
+            }
+        }
+    }
+
+    /// Records how complete the copies are after a fetch that began at `asked_ms`. A response omits the partitions whose ends are the same.
+    pub(super) fn note_completeness(&mut self, asked_ms: i64) {
+        if asked_ms.abs_diff(self.noted_ms) < NOTE_INTERVAL_MS {
+            return;
+        }
+        self.noted_ms = asked_ms;
+        for Member { tracked, .. } in self.members.values() {
+            let mut state = tracked.state.lock();
+            if let Some(end) = state.source_end.filter(|_| state.failure.is_none() && !state.is_stopped) {
+                state.complete.note(tracked.partition.log_end_offset(), end, asked_ms);
             }
         }
     }

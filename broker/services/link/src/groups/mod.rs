@@ -2,8 +2,9 @@
 //!
 //! A group follows the source until it is *admitted* here, which requires that it has no members on the source. From then on, its
 //! positions are merged, until it is used there and has no members here. A group that reads a finally promoted topic never follows
-//! again. Each broker handles the groups that it coordinates.
+//! again. A standby admits only the groups that do not use its source. Each broker handles the groups that it coordinates.
 
+mod limits;
 mod ownership;
 mod positions;
 
@@ -48,6 +49,8 @@ pub(crate) struct GroupTable {
     listed: Mutex<Option<Arc<BTreeMap<String, ListedGroup>>>>,
     /// Orders the copies of a group's positions with its admission.
     locks: Vec<tokio::sync::Mutex<()>>,
+    /// Shared by the commits of copied positions, so that a failover can wait for them.
+    copies: tokio::sync::RwLock<()>,
 }
 
 #[derive(Default)]
@@ -64,7 +67,12 @@ struct Known {
 impl Default for GroupTable {
     fn default() -> Self {
         let locks = (0..LOCKS).map(|_| tokio::sync::Mutex::default()).collect();
-        Self { known: Mutex::default(), listed: Mutex::default(), locks }
+        Self {
+            known: Mutex::default(),
+            listed: Mutex::default(),
+            locks,
+            copies: tokio::sync::RwLock::default(),
+        }
     }
 }
 
@@ -148,7 +156,9 @@ impl Worker {
     }
 
     async fn move_group(&self, id: &str) -> Result<()> {
-        if !self.is_already_here(id, self.local_groups().await?.get(id)).await {
+        if !self.following.is_cancelled()
+            && !self.is_already_here(id, self.local_groups().await?.get(id)).await
+        {
             match within(QUERY_LIMIT / 2, self.describe(id)).await {
                 Ok(Some(found)) if !found.members.is_empty() => {
                     return Err(other(format!(
@@ -159,6 +169,12 @@ impl Worker {
                 }
                 Ok(Some(found)) => {
                     let group = Group { worker: self, id, is_share: found.kind == GroupKind::Share };
+                    if self.is_standby() && within(QUERY_LIMIT / 2, group.reads_source()).await? {
+                        return Err(other(format!(
+                            "the group belongs to the source until the standby link '{}' fails over",
+                            self.name
+                        )));
+                    }
                     within(QUERY_LIMIT / 2, group.follow(true)).await?;
                 }
                 Ok(None) => {}
@@ -417,6 +433,16 @@ impl Round<'_> {
             Members { here: true, .. } => GroupState::Moved,
             Members { .. } => GroupState::MovedIdle,
         };
+        if worker.is_standby() {
+            return match members {
+                Members { here: true, .. } => Ok(Some(state)),
+                Members { on_source: true, .. } => self.release(GroupState::OnSource).await,
+                _ if lists && source.is_some() && group.reads_source().await? => {
+                    self.release(GroupState::Idle).await
+                }
+                _ => Ok(Some(GroupState::Idle)),
+            };
+        }
         // The first members may not have read their positions yet.
         if members.here {
             worker.take_resets(group).await;

@@ -16,6 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use tracing::warn;
 
 use super::ownership::{Comparison, Members, Merge, Stage};
+use crate::failover::lost_source;
 use crate::source::by_topic;
 use crate::status::listed;
 use crate::worker::Worker;
@@ -53,13 +54,19 @@ impl Group<'_> {
         if let Some(place) = theirs.keys().find(|place| last && stage(place) == Stage::Coming) {
             return Err(other(format!("the link has not created the partition {place} yet")));
         }
-        self.commit_here(Comparison { ours: &ours, theirs: &theirs, stage: &stage }.follow(), None).await?;
+        self.copy_here(Comparison { ours: &ours, theirs: &theirs, stage: &stage }.follow(), None).await?;
         if last {
             let mut agreed = theirs.clone();
             agreed.retain(|place, _| stage(place).is_shared());
             self.worker.groups.update(self.id, |known| (known.agreed, known.theirs) = (agreed, Some(theirs)));
         }
         Ok(())
+    }
+
+    /// Whether the group has a position on the source in one of the link's topics.
+    pub(super) async fn reads_source(&self) -> Result<bool> {
+        let (theirs, stage) = (self.on_source(false).await?, self.stages());
+        Ok(theirs.keys().any(|place| matches!(stage(place), Stage::Coming | Stage::Following)))
     }
 
     /// See [`Comparison::has_moved_before`]. The source is queried only if its positions matter.
@@ -108,7 +115,7 @@ impl Group<'_> {
     pub(super) async fn take(&self, mut theirs: Positions, ours: &Positions, members: Members) -> Result<()> {
         // The state of a share group can be replaced only while it has no members.
         theirs.retain(|place, _| !(self.is_share && members.here && ours.contains_key(place)));
-        self.commit_here(theirs.clone(), (members.here || !self.is_share).then_some(ours)).await?;
+        self.copy_here(theirs.clone(), (members.here || !self.is_share).then_some(ours)).await?;
         self.worker.groups.update(self.id, |known| known.agreed.extend(theirs));
         Ok(())
     }
@@ -194,8 +201,15 @@ impl Group<'_> {
         Ok(positions)
     }
 
+    /// Commits positions of the source, except in topics whose offsets no longer correspond to the source's.
+    async fn copy_here(&self, mut positions: Positions, expected: Option<&Positions>) -> Result<()> {
+        let (_copying, image) = (self.worker.groups.copies.read().await, self.worker.broker.image());
+        positions.retain(|place, _| !image.topic_by_name(&place.topic).is_some_and(lost_source));
+        self.commit_here(positions, expected).await
+    }
+
     /// Without the `expected` positions, the group must have no members.
-    async fn commit_here(&self, positions: Positions, expected: Option<&Positions>) -> Result<()> {
+    pub(super) async fn commit_here(&self, positions: Positions, expected: Option<&Positions>) -> Result<()> {
         if positions.is_empty() {
             return Ok(());
         }

@@ -132,6 +132,7 @@ impl Worker {
                 LinkState::Fencing | LinkState::Draining => {
                     Some(format!("topic '{name}' is being promoted; cancel the promotion instead"))
                 }
+                LinkState::FailingOver => Some(format!("topic '{name}' is failing over")),
                 LinkState::Following | LinkState::Reverting => None,
                 _ if topic.stopped > 0 => Some(format!(
                     "topic '{name}' has stopped partitions; see `aquifer link status {}`",

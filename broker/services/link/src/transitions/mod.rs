@@ -37,6 +37,7 @@ pub(crate) async fn run(worker: Arc<Worker>) {
         let image = images.borrow_and_update().clone();
         let is_changing = |(_, link): &Linked<'_>| match link.state {
             LinkState::Following => link.fenced,
+            LinkState::FailingOver => false,
             state => !state.is_writable(),
         };
         let topics: Vec<_> = image.linked_topics(&worker.name).filter(is_changing).collect();

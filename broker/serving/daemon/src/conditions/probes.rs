@@ -140,14 +140,23 @@ fn overdue_restore_point(broker: &BrokerLayers, image: &Image) -> Option<Finding
 
 fn links(node: i32, broker: &BrokerLayers) -> impl Iterator<Item = Finding> {
     broker.links.metrics().into_iter().flat_map(move |link| {
-        let message =
-            |what| format!("link '{0}' {what}; run `aquifer link status {0}` for the remedy", link.link);
-        let stopped = (link.stopped_partitions > 0)
-            .then(|| Condition::LINK_STOPPED.found_on(node, message("has stopped partitions")));
-        let behind = link.is_source_behind().then(|| {
-            Condition::LINK_SOURCE_BEHIND.found_on(node, message("does not keep its source current"))
-        });
-        stopped.into_iter().chain(behind)
+        let conditions = [
+            (link.stopped_partitions > 0, Condition::LINK_STOPPED, "has stopped partitions"),
+            (link.is_source_behind(), Condition::LINK_SOURCE_BEHIND, "does not keep its source current"),
+            (link.is_standby_behind, Condition::STANDBY_BEHIND, "is behind its source, or cannot reach it"),
+            (
+                link.is_source_unfenced,
+                Condition::SOURCE_NOT_FENCED,
+                "has failed over, and cannot fence its source",
+            ),
+        ];
+        conditions.into_iter().filter(|(holds, ..)| *holds).map(move |(_, condition, what)| {
+            let name = &link.link;
+            condition.found_on(
+                node,
+                format!("link '{name}' {what}; run `aquifer link status {name}` for the remedy"),
+            )
+        })
     })
 }
 

@@ -212,6 +212,8 @@ catalog! {
 
     "Links", "Brokers export these metrics for each link. They describe the broker's own partitions and groups." {
         LINK_COPY_LAG: Gauge "aquifer_link_copy_lag_offsets" [link] "Offsets that the source has, and that are not copied yet.";
+        LINK_COPY_DELAY: Gauge "aquifer_link_copy_lag_seconds" [link]
+            "Time since the copies on this broker last had all records of the source. It also grows while the source is unreachable.";
         LINK_RETURN_LAG: Gauge "aquifer_link_return_lag_offsets" [link]
             "Offsets of promoted topics that the source lacks, while the link keeps it current.";
         LINK_RETURN_DELAY: Gauge "aquifer_link_return_lag_seconds" [link]

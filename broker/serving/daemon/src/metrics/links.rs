@@ -9,8 +9,9 @@ use super::encoder::{Encoder, Metric};
 
 type Figure = fn(&LinkMetrics) -> u64;
 
-const FIGURES: [(Metric, Figure); 9] = [
+const FIGURES: [(Metric, Figure); 10] = [
     (catalog::LINK_COPY_LAG, |link| link.copy_lag),
+    (catalog::LINK_COPY_DELAY, |link| link.copy_lag_seconds),
     (catalog::LINK_RETURN_LAG, |link| link.return_lag),
     (catalog::LINK_RETURN_DELAY, |link| link.return_lag_seconds),
     (catalog::LINK_STOPPED, |link| link.stopped_partitions),

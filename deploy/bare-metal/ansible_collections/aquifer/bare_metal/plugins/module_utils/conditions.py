@@ -28,6 +28,7 @@ SLOW = OF_OUTAGE | {
     "broker-degraded",
     "link-source-behind",
     "spool-copies-reduced",
+    "standby-behind",
     "uploads-behind",
     "wal-copies-reduced",
 }

@@ -1,11 +1,13 @@
 //! The status of a link: its topics, groups and problems, and the operator's next step.
 
+mod next_step;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use aquifer_image::{Image, Link, LinkSettings, LinkState, LinkStop, Topic, TopicLink};
+use aquifer_image::{Failover, Image, Link, LinkSettings, LinkState, LinkStop, Topic, TopicLink};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{check_clashes, clashes, pending};
+use crate::catalog::{check_clashes, clashes, is_first_copy, pending};
 use crate::progress::Progress;
 use crate::worker::Worker;
 use crate::writers::Writer;
@@ -21,6 +23,8 @@ pub(crate) const LASTING_MS: i64 = 2_000;
 const HANGING_MS: i64 = 16 * 60_000;
 /// A source that is kept current has a problem if it has lacked a record for this time.
 pub(crate) const BEHIND_SECONDS: u64 = 10;
+/// A standby has a problem if it may lack older records than this. The failure of one broker on either side takes less time.
+pub(crate) const STANDBY_BEHIND_SECONDS: u64 = 30;
 pub(crate) const END_TRANSACTIONS: &str = "wait until they time out, or end them on the source with `aquifer transaction terminate`; \
     `aquifer transaction find-hanging` finds those that never time out";
 /// The names that one sentence lists.
@@ -35,6 +39,9 @@ pub struct LinkStatus {
     pub source: String,
     /// What it copies.
     pub settings: LinkSettings,
+    /// Its failover, if it has had one.
+    #[serde(default)]
+    pub failover: Option<Failover>,
     /// Its topics, by name.
     pub topics: Vec<TopicStatus>,
     /// The number of selected topics that the link has not created yet. `None` while the source's topics are unknown.
@@ -71,6 +78,12 @@ pub struct TopicStatus {
     pub offsets: u64,
     /// The offsets that the other cluster lacks. `None` while a partition has not reported.
     pub lag: Option<u64>,
+    /// The time since the copy last had all records of the source. `None` if it is unknown, or the topic is promoted.
+    #[serde(default)]
+    pub lag_seconds: Option<u64>,
+    /// Whether it was promoted without the source.
+    #[serde(default)]
+    pub failed_over: bool,
     /// Whether the copy of every partition has reached the source's end within the last seconds.
     pub is_current: bool,
     /// The number of partitions that the link has stopped working on.
@@ -218,10 +231,12 @@ pub(crate) fn explain(link: &str, topic: &str, stop: LinkStop) -> (String, Strin
     }
 }
 
-/// Whether a failure to reach the source matters. It may be switched off once all topics are promoted.
+/// Whether the failures of the link's tasks matter. The source may be switched off once all topics are promoted.
 pub(crate) fn needs_source(image: &Image, link: &str) -> bool {
     let mut topics = image.linked_topics(link).peekable();
-    topics.peek().is_none() || topics.any(|(_, link)| link.state != LinkState::Promoted)
+    image.link(link).is_some_and(|it| it.failover.is_some())
+        || topics.peek().is_none()
+        || topics.any(|(_, link)| link.state != LinkState::Promoted)
 }
 
 /// Joins the first few names.
@@ -254,10 +269,10 @@ impl Worker {
         for (topic, linked) in image.linked_topics(&self.name) {
             topics.push(topic_status(topic, linked, &progress, self.broker.now_ms()));
             problems.extend(stop_problems(link, topic, linked));
-            for (index, report) in progress
-                .of(topic)
-                .filter(|it| linked.state != LinkState::Promoted && !linked.stopped.contains_key(&it.0))
-            {
+            for (index, report) in progress.of(topic).filter(|it| {
+                !matches!(linked.state, LinkState::Promoted | LinkState::FailingOver)
+                    && !linked.stopped.contains_key(&it.0)
+            }) {
                 if let Some(reason) = report.and_then(|it| Some(it.failure_kind.error(it.failure.as_ref()?)))
                 {
                     failures.entry(reason).or_default().push(format!("{}-{index}", topic.name));
@@ -266,6 +281,7 @@ impl Worker {
         }
         problems.extend(failures.into_iter().map(|(error, places)| Problem::of(listed(places), &error)));
         problems.extend(delay_problems(&topics));
+        problems.extend(standby_problem(link, &image, &topics));
         progress.groups.sort_by(|one, other| one.group.cmp(&other.group));
         progress.groups.dedup_by(|one, other| one.group == other.group);
         problems.extend(group_problems(&progress.groups, needs_source(&image, &self.name)));
@@ -276,6 +292,7 @@ impl Worker {
             name: link.name.to_string(),
             source: link.source.clone(),
             settings: link.settings.clone(),
+            failover: link.failover,
             topics,
             pending_topics,
             clashing_topics,
@@ -323,6 +340,26 @@ remedy: "commit transactions less often, because each one costs a partition up t
             quota of the link's user; or give up the way back with `aquifer link detach`".to_owned(),
 });
     hanging.chain(behind).collect()
+}
+
+/// A first copy is expected to be behind.
+fn standby_problem(link: &Link, image: &Image, topics: &[TopicStatus]) -> Option<Problem> {
+    let was_current = |name| {
+        image.topic_by_name(name).and_then(|it| it.link.as_deref()).is_some_and(|it| !is_first_copy(it))
+    };
+    let behind = topics.iter().filter(|it| {
+        it.lag_seconds >= Some(STANDBY_BEHIND_SECONDS) && it.stopped == 0 && was_current(&it.topic)
+    });
+    let seconds = behind
+        .clone()
+        .filter_map(|it| it.lag_seconds)
+        .max()
+        .filter(|_| link.settings.standby && link.failover.is_none())?;
+    Some(Problem {
+subject: listed(behind.map(|it| &it.topic)),
+cause: format!("a failover could lose the records of the last {seconds} s"),
+remedy: "resolve any other problem; then check the link's --rate, the network, and the quotas of the link's user".to_owned(),
+})
 }
 
 /// One problem for each kind of stop in the topic.
@@ -399,6 +436,10 @@ fn topic_status(topic: &Topic, link: &TopicLink, progress: &Progress, now_ms: i6
         partitions: topic.partition_count,
         offsets: offsets.map(|offsets| offsets.max(0).unsigned_abs()).sum(),
         lag: progress.of(topic).map(|(_, report)| report?.lag()).sum(),
+        lag_seconds: progress
+            .of(topic)
+            .try_fold(0, |most, (_, report)| Some(report?.lag_seconds(now_ms)?.max(most))),
+        failed_over: !topic.failover_offsets.is_empty(),
         is_current: progress.of(topic).all(|(_, report)| report.is_some_and(|it| it.is_current)),
         stopped: link.stopped.len(),
         failure: reports().find_map(|it| it.failure.clone()),
@@ -420,6 +461,8 @@ impl TopicStatus {
             LinkState::Following if self.is_current => "following",
             LinkState::Following => "copying",
             LinkState::Fencing | LinkState::Draining => "promoting",
+            LinkState::FailingOver => "failing over",
+            LinkState::Promoted if self.failed_over => "failed over",
             LinkState::Promoted => "promoted",
             LinkState::Returning => "promoted, source kept current",
             LinkState::Reverting => "reverting",
@@ -458,6 +501,7 @@ impl TopicStatus {
         Some(match self.state {
             LinkState::Following if self.fenced => "the source to accept writes again".to_owned(),
             LinkState::Following | LinkState::Promoted | LinkState::Returning => return None,
+            LinkState::FailingOver => "its failover".to_owned(),
             _ if self.stopped > 0 => "its stopped partitions".to_owned(),
             _ if !self.open_transactions.is_empty() => {
                 format!("the open transactions of producer id {}", listed(&self.open_transactions))
@@ -496,78 +540,5 @@ impl LinkStatus {
             .chain(check_clashes(&self.clashing_topics).err().map(String::from))
             .chain(self.notices.clone())
             .collect()
-    }
-
-    fn next_step(&self) -> String {
-        let name = &self.name;
-        let topics = |filter: &dyn Fn(&TopicStatus) -> bool| {
-            Some(listed(self.topics.iter().filter(|it| filter(it)).map(|it| &it.topic)))
-                .filter(|names| !names.is_empty())
-        };
-        let follows = |topic: &TopicStatus| topic.state == LinkState::Following;
-        let consuming: Vec<_> =
-            self.groups.iter().filter(|it| it.state == GroupState::OnSource).map(|it| &it.group).collect();
-        let change = match self
-            .groups
-            .iter()
-            .any(|it| !matches!(it.state, GroupState::OnSource | GroupState::Idle))
-        {
-            true => "Change bootstrap.servers to this cluster",
-            false => {
-                "Import any SCRAM users with `aquifer link import-users`. Then change bootstrap.servers to this cluster"
-            }
-        };
-        if let Some((topic, awaited)) = self.topics.iter().find_map(|topic| Some((topic, topic.waits_for()?)))
-        {
-            let command = if topic.state == LinkState::Reverting { "revert" } else { "promote" };
-            let cancel = if follows(topic) {
-                String::new()
-            } else {
-                format!(" `aquifer link {command} {name} --cancel` cancels the change.")
-            };
-            format!("Wait: topic '{}' is waiting for {awaited}.{cancel}", topic.topic)
-        } else if !self.problems.is_empty() {
-            "Resolve the problems above.".to_owned()
-        } else if (self.pending_topics != Some(0) && self.topics.is_empty())
-            || self.pending_topics > Some(0)
-            || topics(&|topic| follows(topic) && !topic.is_current).is_some()
-        {
-            format!("Wait for the copy. `aquifer link status {name} --wait` shows its progress.")
-        } else if self.topics.is_empty() {
-            format!(
-                "No topic of the source is selected. Change the selection with `aquifer link alter {name} --topics PATTERN`."
-            )
-        } else if topics(&|topic| follows(topic) && topic.identical_ends.is_empty()).is_none()
-            && let Some(topics) = topics(&follows)
-        {
-            format!("Move the clients of {topics} back to the source, or promote the topics again.")
-        } else if let Some(topics) =
-            topics(&|topic| follows(topic) && self.active_writers(topic).next().is_some())
-        {
-            let groups = if consuming.is_empty() {
-                String::new()
-            } else {
-                format!(", and the consumers of {}", listed(consuming))
-            };
-            format!("{change} for the producers of {topics}{groups}.")
-        } else if !consuming.is_empty() && self.topics.iter().all(follows) {
-            format!("{change} for the consumers of {}. Then promote the topics.", listed(consuming))
-        } else if let Some(topic) =
-            self.topics.iter().find(|it| follows(it) && !it.open_transactions.is_empty())
-        {
-            format!("The {}; {END_TRANSACTIONS}.", topic.describe_transactions())
-        } else if topics(&follows).is_some() {
-            format!(
-                "Run `aquifer link verify {name} --source-config FILE --command-config FILE`, and then `aquifer link promote {name} --keep-source-current`."
-            )
-        } else if !consuming.is_empty() {
-            format!("Change bootstrap.servers to this cluster for the consumers of {}.", listed(consuming))
-        } else if topics(&|topic| topic.state == LinkState::Returning).is_some() {
-            format!(
-                "Finish with `aquifer link delete {name}`, or return to the source with `aquifer link revert {name}`."
-            )
-        } else {
-            format!("Finish with `aquifer link delete {name}`.")
-        }
     }
 }

@@ -1,0 +1,116 @@
+//! `aquifer link failover`, and the text of its report.
+
+use std::process::ExitCode;
+use std::time::{Duration, UNIX_EPOCH};
+
+use aquifer_cli::{Table, cell, confirm, note};
+use aquifer_link::{FailoverReport, Operation, PartitionLoss, Reply};
+
+use super::arguments::FailoverArgs;
+use super::{Result, Session};
+
+/// The rows of each table, and the partitions in one cell. JSON has all of them.
+const MAX_ROWS: usize = 50;
+const MAX_PLACES: usize = 4;
+
+pub(super) async fn run(arguments: &FailoverArgs) -> Result<ExitCode> {
+    let FailoverArgs { ref link, dry_run, offset_gap, force, yes } = *arguments;
+    let (session, operation) =
+        (Session::of(link)?, |dry_run| Operation::Failover { offset_gap, force, dry_run });
+    if !yes && !dry_run {
+        text(&session.operate(&operation(true)).await?).lines().for_each(note);
+        confirm(
+            false,
+            "a failover is final: it loses the records that were not copied, and stops the source's producers",
+        )?;
+    }
+    let reply = session.operate(&operation(dry_run)).await?;
+    let (count, name) = (reply.topics.len(), &link.name);
+    let outcome = match dry_run {
+        true => format!("Dry run: {count} topic(s) would fail over. No change was made."),
+        false => format!(
+            "{count} topic(s) have failed over, and all topics of link '{name}' are writable.\nNext step: Change bootstrap.servers to \
+             this cluster for all clients. Keep the link until `aquifer link status {name}` reports that the source is fenced."
+        ),
+    };
+    link.admin.print(&reply, &(text(&reply) + &outcome));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The report in a reply, if it has one.
+pub(super) fn text(reply: &Reply) -> String {
+    let Some(FailoverReport { complete_ms, partitions, groups, transactions }) = &reply.failover else {
+        return String::new();
+    };
+    let lag = |it: &PartitionLoss| it.source_end.map(|end| (end - it.copied_end).max(0));
+    let unknown = match partitions.iter().filter(|it| it.source_end.is_none()).count() {
+        0 => String::new(),
+        count => format!(", and that of {count} partition(s) is unknown"),
+    };
+    let summary = format!(
+        "The copy has all records that the source had at {}. The last known lag is {} offset(s){unknown}.\n",
+        humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(complete_ms.unsigned_abs())),
+        partitions.iter().filter_map(lag).sum::<i64>(),
+    );
+    let partitions = partitions.iter().filter(|it| it.next_offset > it.copied_end).map(|it| {
+        [
+            format!("{}-{}", it.topic, it.partition),
+            it.copied_end.to_string(),
+            cell(lag(it)),
+            it.next_offset.to_string(),
+        ]
+    });
+    let groups = groups.iter().map(|it| {
+        [
+            it.group.clone(),
+            format!("{}-{}", it.topic, it.partition),
+            it.position.to_string(),
+            it.next_position.to_string(),
+        ]
+    });
+    let transactions = transactions.iter().map(|it| {
+        let aborted = it.aborted.iter().map(|(place, offset)| format!("{place} from {offset}"));
+        [it.producer_id.to_string(), places(aborted), places(it.ended.iter().cloned())]
+    });
+    [
+        summary,
+        section(
+            "Partitions that skip offsets",
+            ["PARTITION", "END-OF-COPY", "LAG", "NEXT-OFFSET"],
+            partitions,
+        ),
+        section(
+            "Groups that have consumed records which the copy lacks",
+            ["GROUP", "PARTITION", "POSITION", "NEW-POSITION"],
+            groups,
+        ),
+        section(
+            "Transactions that may be torn",
+            ["PRODUCER-ID", "ABORTED-IN", "RECENTLY-ENDED-IN"],
+            transactions,
+        ),
+        String::new(),
+    ]
+    .join("\n")
+}
+
+fn places(all: impl ExactSizeIterator<Item = String>) -> String {
+    let more = (all.len() > MAX_PLACES).then(|| format!("and {} more", all.len() - MAX_PLACES));
+    cell(Some(Vec::from_iter(all.take(MAX_PLACES).chain(more)).join(", ")).filter(|text| !text.is_empty()))
+}
+
+fn section<const N: usize>(
+    title: &str,
+    columns: [&'static str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> String {
+    let (mut table, mut rows) = (Table::new(columns), rows.peekable());
+    if rows.peek().is_none() {
+        return format!("{title}: none\n");
+    }
+    rows.by_ref().take(MAX_ROWS).for_each(|row| table.row(row));
+    match rows.count() {
+        0 => format!("{title}:\n{table}"),
+        more => format!("{title}:\n{table}and {more} more, which --format json lists\n"),
+    }
+}

@@ -1,0 +1,242 @@
+//! Makes copies writable without their source.
+//!
+//! 1. The topics enter [`LinkState::FailingOver`], in which their logs do not change.
+//! 2. One broker collects the ends of the logs, the positions and the transactions, and decides where each log continues. A dry run
+//!    performs only this step.
+//! 3. The coordinators limit the positions.
+//! 4. The image records the offsets. Each leader then skips to its offset and aborts the open transactions, as after a restore.
+//!
+//! Any broker can repeat the steps until the last one is committed.
+
+pub(crate) mod old_primary;
+mod report;
+mod survey;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::{Failover, Image, Level, LinkChange, LinkState, LinkStop, Topic};
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+pub use self::report::{DoubtfulTransaction, FailoverReport, MAX_OFFSET_GAP, PartitionLoss, PositionAhead};
+pub(crate) use self::survey::Position;
+use self::survey::Query;
+use crate::catalog::uncopied;
+use crate::operations::{Linked, Reply, reply, step};
+use crate::source::View;
+use crate::status::listed;
+use crate::worker::{Worker, within};
+use crate::{Key, Result, other};
+
+pub(crate) const TASK: &str = "failover";
+/// How long a command waits for the brokers. Its client waits for 30 s.
+const COMMAND_LIMIT: Duration = Duration::from_secs(20);
+const PROBE_LIMIT: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The first broker leaves a failover to its command for this time, because only the command can print the report.
+const TAKEOVER_PAUSE: Duration = Duration::from_secs(5);
+/// The tolerated difference between the clocks of two brokers.
+const CLOCK_ERROR_MS: i64 = 1_000;
+
+const LEVEL_ADVICE: &str =
+    "need aquifer.version 12; upgrade all nodes, and run `aquifer feature upgrade --all`";
+
+pub(crate) fn check_level(image: &Image) -> Result<()> {
+    if image.level() >= Level::FAILOVER {
+        Ok(())
+    } else {
+        Err(other(format!("standby links and failovers {LEVEL_ADVICE}")))
+    }
+}
+
+/// Whether a topic is failing over, or has done so.
+pub(crate) fn lost_source(topic: &Topic) -> bool {
+    topic.link_state() == Some(LinkState::FailingOver) || !topic.failover_offsets.is_empty()
+}
+
+fn failing<'a>(image: &'a Image, link: &'a str) -> Vec<Linked<'a>> {
+    image.linked_topics(link).filter(|(_, it)| it.state == LinkState::FailingOver).collect()
+}
+
+/// Completes the failovers whose commands were interrupted.
+pub(crate) async fn run(worker: Arc<Worker>) {
+    let mut was_due = false;
+    loop {
+        sleep(TAKEOVER_PAUSE).await;
+        let image = worker.broker.image();
+        let is_due = worker.broker.supervises(&image) && !failing(&image, &worker.name).is_empty();
+        drop(image);
+        worker.report(
+            TASK,
+            if was_due && is_due { worker.complete_failover().await.map(drop) } else { Ok(()) },
+        );
+        was_due = is_due;
+    }
+}
+
+/// Repeats a step that fails while partitions move or load.
+async fn patiently<T, F: Future<Output = Result<T>>>(step: impl Fn() -> F) -> Result<T> {
+    let mut failure = other("the brokers do not respond");
+    let attempts = async {
+        loop {
+            match Box::pin(step()).await {
+                Ok(done) => return done,
+                Err(error) => failure = error,
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    };
+    let done = timeout(COMMAND_LIMIT, attempts).await;
+    done.map_err(|_| other(format!("{failure}; see `aquifer cluster status`")))
+}
+
+impl Worker {
+    /// Replaces the source for the whole link.
+    pub(crate) async fn fail_over(&self, offset_gap: i64, force: bool, dry_run: bool) -> Result<Reply> {
+        let image = self.broker.image();
+        check_level(&image)?;
+        if !(0..=MAX_OFFSET_GAP).contains(&offset_gap) {
+            return Err(other(format!("the offset gap must be between 0 and {MAX_OFFSET_GAP}")));
+        }
+        let (link, mut warnings) = (self.link(&image)?, Vec::new());
+        let offset_gap = match link.failover.map(|it| it.offset_gap) {
+            Some(chosen) if ![0, chosen].contains(&offset_gap) => {
+                return Err(other(format!(
+                    "the link has already failed over with an offset gap of {chosen}"
+                )));
+            }
+            chosen => chosen.unwrap_or(offset_gap),
+        };
+        if link.failover.is_none() && !force && self.source_responds(&link.source).await {
+            let reason = "the source still responds, and a failover would stop its producers. For a planned switch that loses no \
+                records, use `aquifer link promote`; to fail over nevertheless, add --force";
+            if !dry_run {
+                return Err(other(reason));
+            }
+            warnings.push(reason.to_owned());
+        }
+        let missing = self.view().map(|view| listed(uncopied(&image, link, &view))).unwrap_or_default();
+        warnings.extend(
+            (!missing.is_empty())
+                .then(|| format!("these selected topics of the source have no copy: {missing}")),
+        );
+        let topics: Vec<_> =
+            image.linked_topics(&self.name).filter(|(_, it)| it.state != LinkState::Promoted).collect();
+        let failover = if dry_run {
+            patiently(|| self.preview(offset_gap)).await?
+        } else {
+            let at_ms = self.broker.now_ms();
+            self.change(LinkChange::BeginFailover(Failover { at_ms, offset_gap, is_source_fenced: false }))
+                .await?;
+            self.await_failover().await?
+        };
+        Ok(Reply { failover, ..reply(&topics, warnings) })
+    }
+
+    /// Repairs those of the topics that are about to be detached without a promotion. The source is not fenced.
+    pub(crate) async fn repair(&self, topics: &[Linked<'_>]) -> Result<Reply> {
+        let following = || topics.iter().filter(|(_, it)| it.state.follows());
+        if following().next().is_none() {
+            return Ok(reply(topics, Vec::new()));
+        }
+        if self.broker.image().level() < Level::FAILOVER {
+            let warning = format!(
+                "abort the open transactions with `aquifer transaction abort`, reset the groups that are beyond the copy, and restart \
+                 the producers. Automatic repairs {LEVEL_ADVICE}"
+            );
+            return Ok(reply(topics, vec![warning]));
+        }
+        let steps = following()
+            .filter(|(_, it)| it.state != LinkState::FailingOver)
+            .map(|it| step(*it, LinkState::FailingOver));
+        self.change(LinkChange::Advance(steps.collect())).await?;
+        Ok(Reply { failover: self.await_failover().await?, ..reply(topics, Vec::new()) })
+    }
+
+    async fn source_responds(&self, cluster: &str) -> bool {
+        let read = async {
+            self.connected().await;
+            View::read(self.view()?.client.clone()).await
+        };
+        within(PROBE_LIMIT, read).await.is_ok_and(|view| view.cluster == cluster)
+    }
+
+    async fn preview(&self, offset_gap: i64) -> Result<Option<FailoverReport>> {
+        let image = self.broker.image();
+        let topics: Vec<_> = image.linked_topics(&self.name).filter(|(_, it)| it.state.follows()).collect();
+        Ok(if topics.is_empty() { None } else { Some(self.plan(&image, &topics, offset_gap).await?.0) })
+    }
+
+    async fn await_failover(&self) -> Result<Option<FailoverReport>> {
+        let completed = patiently(|| self.complete_failover()).await;
+        completed.map_err(|error| {
+            error.about(
+                "the topics are not writable yet; the brokers keep trying, and you can repeat the command",
+            )
+        })
+    }
+
+    /// `None` if no topic is failing over.
+    async fn complete_failover(&self) -> Result<Option<FailoverReport>> {
+        let image = self.broker.image();
+        let topics = failing(&image, &self.name);
+        if topics.is_empty() {
+            return Ok(None);
+        }
+        let offset_gap = self.link(&image)?.failover.map_or(0, |it| it.offset_gap);
+        let (report, partitions) = self.plan(&image, &topics, offset_gap).await?;
+        if report.groups.iter().any(|it| it.next_position < it.position) {
+            let ends = partitions.iter().map(|(key, it)| (*key, it.next_offset)).collect();
+            self.survey(Query { ends, limits: true, since_ms: i64::MAX }).await?;
+        }
+        let mut offsets = BTreeMap::<_, Vec<_>>::new();
+        for ((topic, _), it) in partitions {
+            offsets.entry(topic).or_default().push((it.copied_end, it.next_offset));
+        }
+        self.change(LinkChange::CompleteFailover(Vec::from_iter(offsets))).await?;
+        let producers = listed(report.transactions.iter().map(|it| it.producer_id));
+        let (topics, positions_ahead) = (topics.len(), report.groups.len());
+        warn!(
+            link = &*self.name,
+            topics, report.complete_ms, positions_ahead, producers, "linked topics have failed over"
+        );
+        Ok(Some(report))
+    }
+
+    async fn plan(
+        &self,
+        image: &Image,
+        topics: &[Linked<'_>],
+        offset_gap: i64,
+    ) -> Result<(FailoverReport, BTreeMap<Key, PartitionLoss>)> {
+        let progress = self.gather(Some(topics.iter().map(|(topic, _)| topic.id).collect()), image).await;
+        let (mut partitions, mut complete_ms) = (BTreeMap::new(), self.broker.now_ms());
+        for (topic, link) in topics {
+            for (partition, found) in progress.of(topic) {
+                let is_final = link.state == LinkState::FailingOver;
+                let found = found.filter(|it| !is_final || (it.state == Some(link.state) && it.is_durable));
+                let found = found.ok_or_else(|| {
+                    other(format!("no leader reports the end of {}-{partition}", topic.name))
+                })?;
+                if link.stopped.get(&partition) != Some(&LinkStop::Deleted) {
+                    complete_ms = complete_ms.min(found.complete_ms.unwrap_or(link.synced_ms));
+                }
+                let (copied_end, source_end) = (found.end, found.source_end.max(found.announced_end));
+                let loss = PartitionLoss {
+                    topic: topic.name.to_string(),
+                    partition,
+                    copied_end,
+                    source_end,
+                    next_offset: copied_end,
+                };
+                partitions.insert((topic.id, partition), loss);
+            }
+        }
+        let ends = partitions.iter().map(|(key, it)| (*key, it.copied_end)).collect();
+        let survey =
+            self.survey(Query { ends, limits: false, since_ms: complete_ms - CLOCK_ERROR_MS }).await?;
+        Ok((report::decide(&mut partitions, &survey, complete_ms, offset_gap), partitions))
+    }
+}

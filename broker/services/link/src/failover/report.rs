@@ -1,0 +1,139 @@
+//! Decides where the logs continue after a failover, and reports what it loses. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::survey::Survey;
+use crate::Key;
+
+/// The most offsets that a log skips for an operator, and for the position of a group.
+pub const MAX_OFFSET_GAP: i64 = 1_000_000_000_000;
+
+/// What a failover loses and repairs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailoverReport {
+    /// The copy has all records that the source had at this time.
+    pub complete_ms: i64,
+    /// All partitions that become writable.
+    pub partitions: Vec<PartitionLoss>,
+    /// The positions that are beyond the copy.
+    pub groups: Vec<PositionAhead>,
+    /// The transactions that may be torn.
+    pub transactions: Vec<DoubtfulTransaction>,
+}
+
+/// One partition in a failover.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionLoss {
+    /// Its topic.
+    pub topic: String,
+    /// Its index.
+    pub partition: i32,
+    /// The end of the copy.
+    pub copied_end: i64,
+    /// The last known end on the source. `None` if the leader has not reached the source since it opened the partition.
+    pub source_end: Option<i64>,
+    /// The offset at which the log continues.
+    pub next_offset: i64,
+}
+
+/// A group that has consumed records which the copy lacks.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PositionAhead {
+    /// The group's id.
+    pub group: String,
+    /// The topic.
+    pub topic: String,
+    /// The index of the partition.
+    pub partition: i32,
+    /// The position before the failover.
+    pub position: i64,
+    /// The position afterwards.
+    pub next_position: i64,
+}
+
+/// The last transactions of a producer. The source may have committed one of them in partitions whose copies lack it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DoubtfulTransaction {
+    /// The producer's id.
+    pub producer_id: i64,
+    /// The first offset of its open transaction in each partition. The failover aborts these records.
+    pub aborted: BTreeMap<String, i64>,
+    /// The other partitions in which it has ended a transaction since the copy was last complete.
+    pub ended: BTreeSet<String>,
+}
+
+/// Chooses each partition's next offset. No record gets an offset that a running consumer may already have passed.
+pub(super) fn decide(
+    partitions: &mut BTreeMap<Key, PartitionLoss>,
+    survey: &Survey,
+    complete_ms: i64,
+    offset_gap: i64,
+) -> FailoverReport {
+    for it in partitions.values_mut() {
+        it.next_offset = it.copied_end.max(it.source_end.unwrap_or(0));
+    }
+    for position in survey.positions.iter().filter(|it| it.consumes_here) {
+        let partition = partitions.get_mut(&position.key);
+        if let Some(it) = partition.filter(|it| position.offset - it.copied_end <= MAX_OFFSET_GAP) {
+            it.next_offset = it.next_offset.max(position.offset);
+        }
+    }
+    partitions.values_mut().for_each(|it| it.next_offset += offset_gap);
+    let groups = survey.positions.iter().filter_map(|it| {
+        let PartitionLoss { topic, partition, next_offset, .. } = partitions.get(&it.key)?.clone();
+        let (group, position) = (it.group.clone(), it.offset);
+        Some(PositionAhead { group, topic, partition, position, next_position: position.min(next_offset) })
+    });
+    let mut transactions = BTreeMap::new();
+    for &(key, producer_id, first_offset) in &survey.transactions {
+        let Some(place) = partitions.get(&key).map(|it| format!("{}-{}", it.topic, it.partition)) else {
+            continue;
+        };
+        let known = transactions
+            .entry(producer_id)
+            .or_insert(DoubtfulTransaction { producer_id, ..Default::default() });
+        match first_offset {
+            Some(offset) => _ = known.aborted.insert(place, offset),
+            None => _ = known.ended.insert(place),
+        }
+    }
+    let mut report = FailoverReport {
+        complete_ms,
+        partitions: partitions.values().cloned().collect(),
+        groups: groups.collect(),
+        transactions: transactions.into_values().collect(),
+    };
+    report.partitions.sort_by(|one, other| one.topic.cmp(&other.topic));
+    report.groups.sort();
+    report
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_types::TopicId;
+
+    use super::*;
+    use crate::failover::survey::Position;
+
+    /// The next offset and the next position, for a copy that ends at 100.
+    fn decided(source_end: Option<i64>, offset: i64, consumes_here: bool, gap: i64) -> (i64, i64) {
+        let (key, loss) =
+            ((TopicId::ZERO, 0), PartitionLoss { copied_end: 100, source_end, ..Default::default() });
+        let positions = vec![Position { group: "g".to_owned(), key, offset, consumes_here }];
+        let report =
+            decide(&mut [(key, loss)].into(), &Survey { positions, transactions: Vec::new() }, 0, gap);
+        (report.partitions[0].next_offset, report.groups[0].next_position)
+    }
+
+    #[test]
+    fn no_position_is_beyond_the_next_offset() {
+        assert_eq!(decided(None, 150, false, 0), (100, 100));
+        assert_eq!(decided(Some(90), 150, false, 0), (100, 100));
+        assert_eq!(decided(Some(120), 150, false, 0), (120, 120));
+        assert_eq!(decided(Some(120), 150, false, 1_000), (1_120, 150));
+        assert_eq!(decided(Some(120), 150, true, 0), (150, 150));
+        assert_eq!(decided(Some(120), i64::MAX, true, 0), (120, 120));
+    }
+}

@@ -1,0 +1,66 @@
+//! Finds the positions that are beyond the copy in a failover, and limits them.
+
+use std::collections::BTreeMap;
+
+use aquifer_groups::{GroupKind, ListedGroup};
+use aquifer_image::{LinkState, Topic};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::has_members;
+use super::positions::{Group, Positions};
+use crate::failover::Position;
+use crate::worker::Worker;
+use crate::{Key, Result};
+
+/// The commits of these groups share their writes.
+const CONCURRENT_GROUPS: usize = 256;
+
+impl Worker {
+    /// The positions of this broker's groups that are beyond `ends`. If it `limits` them, they are set to these ends.
+    pub(crate) async fn positions_beyond(
+        &self,
+        ends: &BTreeMap<Key, i64>,
+        limits: bool,
+    ) -> Result<Vec<Position>> {
+        drop(self.groups.copies.write().await);
+        let groups = self.local_groups().await?;
+        let steps: Vec<_> =
+            groups.values().map(|group| Box::pin(self.group_beyond(group, ends, limits))).collect();
+        stream::iter(steps).buffered(CONCURRENT_GROUPS).try_concat().await
+    }
+
+    async fn group_beyond(
+        &self,
+        local: &ListedGroup,
+        ends: &BTreeMap<Key, i64>,
+        limits: bool,
+    ) -> Result<Vec<Position>> {
+        let group = Group { worker: self, id: &local.group_id, is_share: local.kind == GroupKind::Share };
+        let (ours, image) = (group.here().await?, self.broker.image());
+        let consumes_here = has_members(local) || !self.group_follows(group.id);
+        let (mut found, mut limited) = (Vec::new(), Positions::new());
+        for (place, (offset, metadata)) in &ours {
+            let key = image.topic_by_name(&place.topic).map(|topic| (topic.id, place.partition));
+            if let Some((key, end)) = key.and_then(|key| ends.get_key_value(&key)).filter(|it| offset > it.1)
+            {
+                found.push(Position {
+                    group: group.id.to_owned(),
+                    key: *key,
+                    offset: *offset,
+                    consumes_here,
+                });
+                limited.insert(place.clone(), (*end, metadata.clone()));
+            }
+        }
+        // The state of a share group can be replaced only while it has no members.
+        if limits && !limited.is_empty() && !(group.is_share && has_members(local)) {
+            // A late request must not take back the progress that a group has made since the failover.
+            let image = self.broker.current_image().await?;
+            let state = |topic| image.topic_by_name(topic).and_then(Topic::link_state);
+            if limited.keys().all(|place| state(&place.topic) == Some(LinkState::FailingOver)) {
+                group.commit_here(limited, (!group.is_share).then_some(&ours)).await?;
+            }
+        }
+        Ok(found)
+    }
+}
