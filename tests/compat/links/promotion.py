@@ -91,7 +91,7 @@ def a_source_that_falls_behind_is_reported() -> None:
 
 def a_lost_source_has_a_remedy() -> None:
     source.kill(0)
-    until(lambda: "link delete" in local.link("status", expect=None), "the remedy", 40)
+    until(lambda: "link failover" in local.link("status", expect=None), "the remedy", 40)
     time.sleep(12)
     causes = [it["cause"] for it in local.status()["problems"]]
     check(len(causes) == len(set(causes)), "a cause is repeated:", causes)

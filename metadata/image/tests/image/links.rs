@@ -96,3 +96,39 @@ fn a_fenced_topic_is_deleted_only_after_its_promotion_and_is_not_copied_again() 
     assert!(cluster.image.link("old").unwrap().skipped.contains("events"));
     cluster.refused(follow("events"));
 }
+
+#[test]
+fn a_failover_excludes_late_changes_and_its_offsets_outlast_the_link() {
+    let mut cluster = linked();
+    advance(&mut cluster, &[LinkState::Fencing, LinkState::Draining]);
+    let late = step(&cluster, LinkState::Promoted);
+    let begin =
+        change(LinkChange::BeginFailover(Failover { at_ms: 1, offset_gap: 0, is_source_fenced: false }));
+    let admit = change(LinkChange::Groups { moved: vec!["g".to_owned()], returned: Vec::new() });
+    let complete = |next| change(LinkChange::CompleteFailover(vec![(ID, vec![(10, next)])]));
+    cluster.ok(begin.clone());
+    for command in [late, admit.clone(), follow("events"), step(&cluster, LinkState::Following)] {
+        cluster.refused(command);
+    }
+    for command in [complete(15), admit, begin] {
+        cluster.ok(command);
+    }
+    cluster.refused(complete(20));
+    assert_eq!(decode_snapshot(&encode_snapshot(&cluster.image)).unwrap(), cluster.image);
+    cluster.ok(change(LinkChange::Delete { force: false }));
+    assert_eq!(cluster.image.topic(ID).unwrap().failover_offsets, [15]);
+}
+
+#[test]
+fn a_standby_needs_its_level_and_never_has_a_promoted_topic() {
+    let mut cluster = linked();
+    let settings = cluster.image.link("old").unwrap().settings.clone();
+    let configure = |standby| change(LinkChange::Configure(LinkSettings { standby, ..settings.clone() }));
+    let levels = [configure(false), configure(true), step(&cluster, LinkState::FailingOver)];
+    assert_eq!(levels.map(|it| Command::from(it).level()), [Level::LINKS, Level::FAILOVER, Level::FAILOVER]);
+    cluster.ok(configure(true));
+    cluster.refused(step(&cluster, LinkState::Fencing));
+    cluster.ok(configure(false));
+    advance(&mut cluster, &[LinkState::Fencing]);
+    cluster.refused(configure(true));
+}

@@ -15,11 +15,11 @@ use crate::machine::{Machine, NODE, Node, PATIENCE, START_MS};
 
 const PRODUCER: i64 = 7;
 
-async fn change(node: &Node, change: LinkChange) {
+pub(crate) async fn change(node: &Node, change: LinkChange) {
     node.metadata.propose(ChangeLink { name: "old".to_owned(), change }).await.unwrap();
 }
 
-async fn following(machine: &Machine, node: &Node) -> Arc<Partition> {
+pub(crate) async fn following(machine: &Machine, node: &Node) -> Arc<Partition> {
     let all = Selection { include: vec!["*".to_owned()], exclude: Vec::new() };
     let settings = LinkSettings {
         topics: all.clone(),
@@ -45,7 +45,7 @@ async fn following(machine: &Machine, node: &Node) -> Arc<Partition> {
     node.get("t")
 }
 
-async fn advance(node: &Node, partition: &Partition, states: &[LinkState]) {
+pub(crate) async fn advance(node: &Node, partition: &Partition, states: &[LinkState]) {
     for &state in states {
         let id = partition.id().topic_id;
         let since = node.metadata.image().topic(id).unwrap().link.as_ref().unwrap().since;

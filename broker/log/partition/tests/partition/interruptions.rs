@@ -14,7 +14,7 @@ use crate::batches::{
 use crate::gaps::end;
 use crate::machine::{Machine, Node, PATIENCE, START_MS};
 
-async fn is_out_of_order(partition: &Partition, id: i64, sequence: i32) -> bool {
+pub(crate) async fn is_out_of_order(partition: &Partition, id: i64, sequence: i32) -> bool {
     let appended = produce(partition, numbered(id, 0, sequence, &["refused"])).await;
     matches!(appended, Err(AppendError::OutOfOrderSequence { .. }))
 }
@@ -49,7 +49,7 @@ async fn delete_and_undelete(node: &Node, id: TopicId, name: &str, concurrently:
     timeout(PATIENCE, reopened).await.unwrap()
 }
 
-async fn wait_until_stable(partition: &Partition) {
+pub(crate) async fn wait_until_stable(partition: &Partition) {
     let stable = async {
         while partition.last_stable_offset() < partition.log_end_offset() {
             sleep(Duration::from_millis(5)).await;

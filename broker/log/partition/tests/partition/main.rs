@@ -14,6 +14,7 @@ mod deadlines;
 mod deaths;
 mod durable_in_store;
 mod excerpts;
+mod failover;
 mod forwarding;
 mod gaps;
 mod histories;
