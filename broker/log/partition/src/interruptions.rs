@@ -120,8 +120,8 @@ impl Partition {
             let batch = PlacedBatch { place, header, marker: Some((marker, self.next_moment())), bytes };
             self.append_placed(state, batch, &AppendRequest::coordinator(), now_ms)?;
             info!(
-                            topic = %self.id().topic, partition = self.id().index, producer = marker.producer_id, first_offset,
-                            "aborted a transaction that was open when the topic was deleted or failed over"
+                topic = %self.id().topic, partition = self.id().index, producer = marker.producer_id, first_offset,
+                "aborted a transaction that was open when the topic was deleted or failed over"
             );
         }
     }

@@ -39,7 +39,9 @@ pub(super) async fn run(arguments: &FailoverArgs) -> Result<ExitCode> {
 
 /// The report in a reply, if it has one.
 pub(super) fn text(reply: &Reply) -> String {
-    let Some(FailoverReport { complete_ms, partitions, groups, transactions }) = &reply.failover else {
+    let Some(FailoverReport { complete_ms, incomplete_topics, partitions, groups, transactions }) =
+        &reply.failover
+    else {
         return String::new();
     };
     let lag = |it: &PartitionLoss| it.source_end.map(|end| (end - it.copied_end).max(0));
@@ -47,8 +49,15 @@ pub(super) fn text(reply: &Reply) -> String {
         0 => String::new(),
         count => format!(", and that of {count} partition(s) is unknown"),
     };
+    let except = match incomplete_topics.is_empty() {
+        true => String::new(),
+        false => format!(
+            ", except in the unfinished or stopped topics {}",
+            places(incomplete_topics.iter().cloned())
+        ),
+    };
     let summary = format!(
-        "The copy has all records that the source had at {}. The last known lag is {} offset(s){unknown}.\n",
+        "The copy has all records that the source had at {}{except}. The last known lag is {} offset(s){unknown}.\n",
         humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(complete_ms.unsigned_abs())),
         partitions.iter().filter_map(lag).sum::<i64>(),
     );

@@ -15,6 +15,7 @@ use aquifer_types::{LeaderEpoch, TopicId};
 use kafka_protocol::ResponseError as Code;
 use tokio::time::Instant;
 
+use crate::failover::old_primary::SIZE_LIMIT;
 use crate::progress::PartitionProgress;
 use crate::source::{SourceTopic, View};
 use crate::status::listed;
@@ -218,6 +219,12 @@ fn plan(
     let (id, leaders) = match image.topic_by_name(name) {
         Some(local) => {
             let added = source.leaders.len().saturating_sub(local.partition_count.unsigned_abs() as usize);
+            // The fence of another standby would keep this one from replacing the source.
+            if worker.is_standby() && configs.iter().any(|(name, value)| (&**name, &**value) == SIZE_LIMIT) {
+                return Err(other(
+                    "max.message.bytes is 1 on the source, so another standby has probably replaced it",
+                ));
+            }
             if added == 0 && local.configs.iter().eq(configs.iter().map(|(name, value)| (name, value))) {
                 return Ok(None);
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_image::{Image, LinkState, Topic};
+use aquifer_image::{Image, LinkState, LinkStop, Topic};
 use aquifer_peer::codec::PackedMap;
 use aquifer_peer::{Declined, Listener, Rpc, channels};
 use aquifer_types::{LogIndex, NodeId, TopicId};
@@ -231,7 +231,8 @@ impl Worker {
             let is_stopped = link.stopped.contains_key(&key.1);
             metrics.return_lag_seconds =
                 metrics.return_lag_seconds.max(partition.return_lag_ms.unsigned_abs() / 1000);
-            let lag_seconds = partition.lag_seconds(now_ms).filter(|_| !is_stopped).unwrap_or(0);
+            let is_deleted = link.stopped.get(&key.1) == Some(&LinkStop::Deleted);
+            let lag_seconds = partition.lag_seconds(now_ms).filter(|_| !is_deleted).unwrap_or(0);
             metrics.copy_lag_seconds = metrics.copy_lag_seconds.max(lag_seconds);
             metrics.stopped_partitions += u64::from(is_stopped);
             metrics.failures +=
@@ -256,7 +257,8 @@ impl Tracked {
         let stable = self.partition.last_stable_offset();
         let returned = source_end
             .filter(|_| track.link.state.returns() && !track.link.stopped.contains_key(&self.key.1));
-        let recorded_ms = (track.opened.elapsed() > CATCH_UP_TIME).then_some(track.link.synced_ms);
+        let is_stuck = track.failing_since.is_some() || track.opened.elapsed() > CATCH_UP_TIME;
+        let recorded_ms = is_stuck.then_some(track.link.synced_ms);
         PartitionProgress {
             state: log.state,
             start: self.partition.log_start_offset(),

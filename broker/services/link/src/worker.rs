@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use aquifer_image::{Image, Link, LinkChange, LinkStop, SeenTopic};
@@ -73,6 +73,8 @@ pub(crate) struct Worker {
     stopping: CancellationToken,
     /// Also cancelled when the link fails over.
     pub(crate) following: CancellationToken,
+    /// Whether that failover has been seen to be complete.
+    pub(crate) has_failed_over: AtomicBool,
 }
 
 impl Worker {
@@ -99,6 +101,7 @@ impl Worker {
             notices: Mutex::default(),
             stops: Mutex::default(),
             has_stops: Notify::new(),
+            has_failed_over: AtomicBool::new(false),
             following: stopping.child_token(),
             stopping,
             broker,

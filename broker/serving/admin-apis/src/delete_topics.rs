@@ -1,7 +1,7 @@
 //! DeleteTopics, by name or by id.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_image::{Command, DeleteTopic, Image, Level, Link, SoftDeleteTopic, is_internal};
+use aquifer_image::{Command, DeleteTopic, Image, Level, Link, LinkState, SoftDeleteTopic, is_internal};
 use aquifer_server::handler::{
     Answer, ApiError, Call, NONE, Occurrence, Occurrences, invalid, unknown_partition, unknown_topic_id,
 };
@@ -101,9 +101,9 @@ fn key(asked: &DeleteTopicState) -> (Option<TopicName>, Uuid) {
 fn check_not_copied(image: &Image, id: TopicId) -> Result<(), ApiError> {
     let copied_by = image.topic(id).and_then(|topic| {
         let linked = topic.link.as_ref().filter(|it| it.state.follows() && it.stopped.is_empty())?;
-        image
-            .link(&linked.link)
-            .filter(|link| link.failover.is_none() && link.settings.topics.contains(&topic.name))
+        image.link(&linked.link).filter(|link| {
+            linked.state != LinkState::FailingOver && link.settings.topics.contains(&topic.name)
+        })
     });
     let Some(Link { name, .. }) = copied_by else { return Ok(()) };
     let message = format!(

@@ -12,8 +12,9 @@ pub(crate) mod old_primary;
 mod report;
 mod survey;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_image::{Failover, Image, Level, LinkChange, LinkState, LinkStop, Topic};
@@ -23,12 +24,12 @@ use tracing::warn;
 pub use self::report::{DoubtfulTransaction, FailoverReport, MAX_OFFSET_GAP, PartitionLoss, PositionAhead};
 pub(crate) use self::survey::Position;
 use self::survey::Query;
-use crate::catalog::uncopied;
+use crate::catalog::{is_first_copy, uncopied};
 use crate::operations::{Linked, Reply, reply, step};
-use crate::source::View;
+use crate::source::{CONNECTION, connect};
 use crate::status::listed;
 use crate::worker::{Worker, within};
-use crate::{Key, Result, other};
+use crate::{ErrorKind, Key, Result, other};
 
 pub(crate) const TASK: &str = "failover";
 /// How long a command waits for the brokers. Its client waits for 30 s.
@@ -89,7 +90,9 @@ async fn patiently<T, F: Future<Output = Result<T>>>(step: impl Fn() -> F) -> Re
         }
     };
     let done = timeout(COMMAND_LIMIT, attempts).await;
-    done.map_err(|_| other(format!("{failure}; see `aquifer cluster status`")))
+    done.map_err(|_| {
+        other(format!("{failure}; see `aquifer cluster status`, and delete a topic that cannot be recovered"))
+    })
 }
 
 impl Worker {
@@ -109,13 +112,18 @@ impl Worker {
             }
             chosen => chosen.unwrap_or(offset_gap),
         };
-        if link.failover.is_none() && !force && self.source_responds(&link.source).await {
-            let reason = "the source still responds, and a failover would stop its producers. For a planned switch that loses no \
-                records, use `aquifer link promote`; to fail over nevertheless, add --force";
+        if link.failover.is_none()
+            && !force
+            && let Some(sign) = self.sign_of_life().await
+        {
+            let reason = format!(
+                "{sign}. A failover would stop its producers; for a planned switch that loses no records, use `aquifer link promote`. \
+                 To fail over nevertheless, add --force"
+            );
             if !dry_run {
                 return Err(other(reason));
             }
-            warnings.push(reason.to_owned());
+            warnings.push(reason);
         }
         let missing = self.view().map(|view| listed(uncopied(&image, link, &view))).unwrap_or_default();
         warnings.extend(
@@ -155,12 +163,27 @@ impl Worker {
         Ok(Reply { failover: self.await_failover().await?, ..reply(topics, Vec::new()) })
     }
 
-    async fn source_responds(&self, cluster: &str) -> bool {
-        let read = async {
-            self.connected().await;
-            View::read(self.view()?.client.clone()).await
-        };
-        within(PROBE_LIMIT, read).await.is_ok_and(|view| view.cluster == cluster)
+    /// Why the source may still be running. A rejected login, for example, does not show that it is lost.
+    async fn sign_of_life(&self) -> Option<String> {
+        let probe =
+            async { Ok(connect(self.broker.source_config(&self.name)?.0)?.metadata(Some(&[])).await?) };
+        let error = within(PROBE_LIMIT, Box::pin(probe)).await.err();
+        let known = self.failures.lock().get(CONNECTION).cloned();
+        match error.iter().chain(&known).find(|error| error.kind != ErrorKind::Unreachable) {
+            Some(error) => Some(format!("the source may still be running: {error}")),
+            None => error.is_none().then(|| "the source still responds".to_owned()),
+        }
+    }
+
+    /// Whether a link that has begun to fail over admits groups. It does so when their positions are limited.
+    pub(crate) fn check_failed_over(&self) -> Result<()> {
+        if !self.has_failed_over.load(Ordering::Relaxed)
+            && !failing(&self.broker.image(), &self.name).is_empty()
+        {
+            return Err(other(format!("link '{}' is failing over", self.name)));
+        }
+        self.has_failed_over.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     async fn preview(&self, offset_gap: i64) -> Result<Option<FailoverReport>> {
@@ -187,10 +210,9 @@ impl Worker {
         }
         let offset_gap = self.link(&image)?.failover.map_or(0, |it| it.offset_gap);
         let (report, partitions) = self.plan(&image, &topics, offset_gap).await?;
-        if report.groups.iter().any(|it| it.next_position < it.position) {
-            let ends = partitions.iter().map(|(key, it)| (*key, it.next_offset)).collect();
-            self.survey(Query { ends, limits: true, since_ms: i64::MAX }).await?;
-        }
+        let (starts, ends) =
+            partitions.iter().map(|(key, it)| ((*key, it.start_offset), (*key, it.next_offset))).unzip();
+        self.survey(Query { ends, starts: Some(starts), since_ms: i64::MAX }).await?;
         let mut offsets = BTreeMap::<_, Vec<_>>::new();
         for ((topic, _), it) in partitions {
             offsets.entry(topic).or_default().push((it.copied_end, it.next_offset));
@@ -213,6 +235,7 @@ impl Worker {
     ) -> Result<(FailoverReport, BTreeMap<Key, PartitionLoss>)> {
         let progress = self.gather(Some(topics.iter().map(|(topic, _)| topic.id).collect()), image).await;
         let (mut partitions, mut complete_ms) = (BTreeMap::new(), self.broker.now_ms());
+        let mut incomplete_topics = BTreeSet::new();
         for (topic, link) in topics {
             for (partition, found) in progress.of(topic) {
                 let is_final = link.state == LinkState::FailingOver;
@@ -220,6 +243,11 @@ impl Worker {
                 let found = found.ok_or_else(|| {
                     other(format!("no leader reports the end of {}-{partition}", topic.name))
                 })?;
+                let is_unfinished =
+                    is_first_copy(link) && found.complete_ms.is_none_or(|it| it == link.synced_ms);
+                if is_unfinished || !link.stopped.is_empty() {
+                    incomplete_topics.insert(topic.name.to_string());
+                }
                 if link.stopped.get(&partition) != Some(&LinkStop::Deleted) {
                     complete_ms = complete_ms.min(found.complete_ms.unwrap_or(link.synced_ms));
                 }
@@ -227,6 +255,7 @@ impl Worker {
                 let loss = PartitionLoss {
                     topic: topic.name.to_string(),
                     partition,
+                    start_offset: found.start.max(found.source_start.min(copied_end)),
                     copied_end,
                     source_end,
                     next_offset: copied_end,
@@ -236,7 +265,8 @@ impl Worker {
         }
         let ends = partitions.iter().map(|(key, it)| (*key, it.copied_end)).collect();
         let survey =
-            self.survey(Query { ends, limits: false, since_ms: complete_ms - CLOCK_ERROR_MS }).await?;
-        Ok((report::decide(&mut partitions, &survey, complete_ms, offset_gap), partitions))
+            self.survey(Query { ends, starts: None, since_ms: complete_ms - CLOCK_ERROR_MS }).await?;
+        let report = report::decide(&mut partitions, &survey, offset_gap);
+        Ok((FailoverReport { complete_ms, incomplete_topics, ..report }, partitions))
     }
 }

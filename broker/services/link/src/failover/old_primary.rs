@@ -13,7 +13,7 @@ use crate::{ErrorKind, Result, fence, topic_configs};
 
 pub(crate) const TASK: &str = "fence";
 /// The topic config that fences a source without an authorizer. No batch is that small.
-const SIZE_LIMIT: (&str, &str) = ("max.message.bytes", "1");
+pub(crate) const SIZE_LIMIT: (&str, &str) = ("max.message.bytes", "1");
 const CONCURRENT_TOPICS: usize = 16;
 
 /// Checks the fence after each contact, because the source may return from a backup that lacks it.

@@ -15,6 +15,8 @@ pub const MAX_OFFSET_GAP: i64 = 1_000_000_000_000;
 pub struct FailoverReport {
     /// The copy has all records that the source had at this time.
     pub complete_ms: i64,
+    /// The exceptions: topics whose first copy is unfinished, or that have stopped partitions.
+    pub incomplete_topics: BTreeSet<String>,
     /// All partitions that become writable.
     pub partitions: Vec<PartitionLoss>,
     /// The positions that are beyond the copy.
@@ -30,6 +32,8 @@ pub struct PartitionLoss {
     pub topic: String,
     /// Its index.
     pub partition: i32,
+    /// The start of the log.
+    pub start_offset: i64,
     /// The end of the copy.
     pub copied_end: i64,
     /// The last known end on the source. `None` if the leader has not reached the source since it opened the partition.
@@ -68,7 +72,6 @@ pub struct DoubtfulTransaction {
 pub(super) fn decide(
     partitions: &mut BTreeMap<Key, PartitionLoss>,
     survey: &Survey,
-    complete_ms: i64,
     offset_gap: i64,
 ) -> FailoverReport {
     for it in partitions.values_mut() {
@@ -100,10 +103,10 @@ pub(super) fn decide(
         }
     }
     let mut report = FailoverReport {
-        complete_ms,
         partitions: partitions.values().cloned().collect(),
         groups: groups.collect(),
         transactions: transactions.into_values().collect(),
+        ..FailoverReport::default()
     };
     report.partitions.sort_by(|one, other| one.topic.cmp(&other.topic));
     report.groups.sort();
@@ -122,8 +125,7 @@ mod tests {
         let (key, loss) =
             ((TopicId::ZERO, 0), PartitionLoss { copied_end: 100, source_end, ..Default::default() });
         let positions = vec![Position { group: "g".to_owned(), key, offset, consumes_here }];
-        let report =
-            decide(&mut [(key, loss)].into(), &Survey { positions, transactions: Vec::new() }, 0, gap);
+        let report = decide(&mut [(key, loss)].into(), &Survey { positions, transactions: Vec::new() }, gap);
         (report.partitions[0].next_offset, report.groups[0].next_position)
     }
 

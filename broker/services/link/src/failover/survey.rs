@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aquifer_groups::OFFSETS_TOPIC;
-use aquifer_image::Image;
+use aquifer_image::{Broker, Image};
 use aquifer_peer::codec::PackedMap;
 use aquifer_peer::{Declined, Listener, Rpc, channels};
 use aquifer_types::{LogIndex, NodeId};
@@ -22,8 +22,8 @@ const SURVEY: Rpc<PackedMap<(String, LogIndex, Query)>, PackedMap<Survey>> =
 pub(super) struct Query {
     /// The positions beyond these offsets are reported.
     pub(super) ends: BTreeMap<Key, i64>,
-    /// Whether they are also set to these offsets.
-    pub(super) limits: bool,
+    /// If these starts of the logs are given, the positions are also limited to the offsets between the two.
+    pub(super) starts: Option<BTreeMap<Key, i64>>,
     /// Transactions that ended before this time are whole.
     pub(super) since_ms: i64,
 }
@@ -61,7 +61,7 @@ impl Links {
 fn coordinators(image: &Image) -> Result<Vec<(NodeId, i32)>> {
     let partitions = image.topic_by_name(OFFSETS_TOPIC).into_iter().flat_map(|it| image.partitions_of(it.id));
     let leaders = partitions.map(|(index, it)| {
-        let leader = it.leader.filter(|node| image.broker(*node).is_some_and(|broker| broker.serves()));
+        let leader = it.leader.filter(|node| image.broker(*node).is_some_and(Broker::serves));
         Ok((
             leader.ok_or_else(|| other(format!("{OFFSETS_TOPIC}-{index} has no leader")))?,
             it.leader_epoch.get(),
@@ -92,13 +92,13 @@ impl Worker {
         if is_whole { Ok(all) } else { Err(other("a group coordinator has moved")) }
     }
 
-    async fn survey_here(&self, Query { ends, limits, since_ms }: &Query) -> Result<Survey> {
+    async fn survey_here(&self, Query { ends, starts, since_ms }: &Query) -> Result<Survey> {
         let mut transactions = Vec::new();
         for key in self.broker.image().led_by(self.broker.parts.node).filter(|key| ends.contains_key(key)) {
             let found =
                 self.broker.parts.partitions.get(key.0, key.1).map_err(other)?.transactions_since(*since_ms);
             transactions.extend(found.into_iter().map(|(producer_id, first)| (key, producer_id, first)));
         }
-        Ok(Survey { transactions, positions: Box::pin(self.positions_beyond(ends, *limits)).await? })
+        Ok(Survey { transactions, positions: Box::pin(self.positions_beyond(ends, starts.as_ref())).await? })
     }
 }

@@ -16,16 +16,16 @@ use crate::{Key, Result};
 const CONCURRENT_GROUPS: usize = 256;
 
 impl Worker {
-    /// The positions of this broker's groups that are beyond `ends`. If it `limits` them, they are set to these ends.
+    /// The positions of this broker's groups that are beyond `ends`. With `starts`, all positions are limited to their logs.
     pub(crate) async fn positions_beyond(
         &self,
         ends: &BTreeMap<Key, i64>,
-        limits: bool,
+        starts: Option<&BTreeMap<Key, i64>>,
     ) -> Result<Vec<Position>> {
         drop(self.groups.copies.write().await);
         let groups = self.local_groups().await?;
         let steps: Vec<_> =
-            groups.values().map(|group| Box::pin(self.group_beyond(group, ends, limits))).collect();
+            groups.values().map(|group| Box::pin(self.group_beyond(group, ends, starts))).collect();
         stream::iter(steps).buffered(CONCURRENT_GROUPS).try_concat().await
     }
 
@@ -33,7 +33,7 @@ impl Worker {
         &self,
         local: &ListedGroup,
         ends: &BTreeMap<Key, i64>,
-        limits: bool,
+        starts: Option<&BTreeMap<Key, i64>>,
     ) -> Result<Vec<Position>> {
         let group = Group { worker: self, id: &local.group_id, is_share: local.kind == GroupKind::Share };
         let (ours, image) = (group.here().await?, self.broker.image());
@@ -41,19 +41,17 @@ impl Worker {
         let (mut found, mut limited) = (Vec::new(), Positions::new());
         for (place, (offset, metadata)) in &ours {
             let key = image.topic_by_name(&place.topic).map(|topic| (topic.id, place.partition));
-            if let Some((key, end)) = key.and_then(|key| ends.get_key_value(&key)).filter(|it| offset > it.1)
-            {
-                found.push(Position {
-                    group: group.id.to_owned(),
-                    key: *key,
-                    offset: *offset,
-                    consumes_here,
-                });
-                limited.insert(place.clone(), (*end, metadata.clone()));
+            let Some((&key, &end)) = key.and_then(|key| ends.get_key_value(&key)) else { continue };
+            if *offset > end {
+                found.push(Position { group: group.id.to_owned(), key, offset: *offset, consumes_here });
             }
+            // The deletion of processed records is copied sooner than the position, and a reset could skip the remaining ones.
+            let start = starts.and_then(|starts| starts.get(&key)).filter(|_| !consumes_here).unwrap_or(&0);
+            let next = end.min(*offset.max(start));
+            limited.extend((next != *offset).then(|| (place.clone(), (next, metadata.clone()))));
         }
         // The state of a share group can be replaced only while it has no members.
-        if limits && !limited.is_empty() && !(group.is_share && has_members(local)) {
+        if starts.is_some() && !limited.is_empty() && !(group.is_share && has_members(local)) {
             // A late request must not take back the progress that a group has made since the failover.
             let image = self.broker.current_image().await?;
             let state = |topic| image.topic_by_name(topic).and_then(Topic::link_state);

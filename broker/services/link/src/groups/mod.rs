@@ -127,6 +127,9 @@ impl Worker {
     }
 
     pub(crate) async fn admit_group(&self, group: &str) -> Result<()> {
+        if self.following.is_cancelled() {
+            return self.check_failed_over();
+        }
         // Another broker's group is rejected by the coordinator.
         if !self.coordinates(group) {
             return Ok(());
@@ -156,9 +159,7 @@ impl Worker {
     }
 
     async fn move_group(&self, id: &str) -> Result<()> {
-        if !self.following.is_cancelled()
-            && !self.is_already_here(id, self.local_groups().await?.get(id)).await
-        {
+        if !self.is_already_here(id, self.local_groups().await?.get(id)).await {
             match within(QUERY_LIMIT / 2, self.describe(id)).await {
                 Ok(Some(found)) if !found.members.is_empty() => {
                     return Err(other(format!(

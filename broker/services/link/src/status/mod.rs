@@ -107,6 +107,9 @@ pub struct TopicStatus {
     pub return_lag_seconds: u64,
     /// The end of each partition at the first promotion, if there was one. Later batches differ between the clusters.
     pub identical_ends: Vec<i64>,
+    /// The end of each copy at the last promotion, or at the failover.
+    #[serde(default)]
+    pub promoted_ends: Vec<i64>,
 }
 
 /// On which cluster a group consumes.
@@ -334,11 +337,11 @@ fn delay_problems(topics: &[TopicStatus]) -> Vec<Problem> {
     let behind =
         || topics.iter().filter(|it| it.return_lag_seconds >= BEHIND_SECONDS && it.failure.is_none());
     let behind = behind().map(|it| it.return_lag_seconds).max().map(|seconds| Problem {
-subject: listed(behind().map(|it| &it.topic)),
-cause: format!("the source is {seconds} s behind, and retention and compaction wait for it"),
-remedy: "commit transactions less often, because each one costs a partition up to two round trips to the source; raise the \
+        subject: listed(behind().map(|it| &it.topic)),
+        cause: format!("the source is {seconds} s behind, and retention and compaction wait for it"),
+        remedy: "commit transactions less often, because each one costs a partition up to two round trips to the source; raise the \
             quota of the link's user; or give up the way back with `aquifer link detach`".to_owned(),
-});
+    });
     hanging.chain(behind).collect()
 }
 
@@ -356,10 +359,10 @@ fn standby_problem(link: &Link, image: &Image, topics: &[TopicStatus]) -> Option
         .max()
         .filter(|_| link.settings.standby && link.failover.is_none())?;
     Some(Problem {
-subject: listed(behind.map(|it| &it.topic)),
-cause: format!("a failover could lose the records of the last {seconds} s"),
-remedy: "resolve any other problem; then check the link's --rate, the network, and the quotas of the link's user".to_owned(),
-})
+        subject: listed(behind.map(|it| &it.topic)),
+        cause: format!("a failover could lose the records of the last {seconds} s"),
+        remedy: "resolve any other problem; then check the link's --rate, the network, and the quotas of the link's user".to_owned(),
+    })
 }
 
 /// One problem for each kind of stop in the topic.
@@ -450,6 +453,7 @@ fn topic_status(topic: &Topic, link: &TopicLink, progress: &Progress, now_ms: i6
         open_ms: reports().map(|it| it.open_ms).max().unwrap_or(0),
         return_lag_seconds: reports().map(|it| it.return_lag_ms.unsigned_abs() / 1000).max().unwrap_or(0),
         identical_ends: link.identical_ends.clone(),
+        promoted_ends: link.promoted_ends.clone(),
     }
 }
 
