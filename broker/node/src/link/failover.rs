@@ -47,7 +47,9 @@ pub(super) fn text(reply: &Reply) -> String {
     let lag = |it: &PartitionLoss| it.source_end.map(|end| (end - it.copied_end).max(0));
     let unknown = match partitions.iter().filter(|it| it.source_end.is_none()).count() {
         0 => String::new(),
-        count => format!(", and that of {count} partition(s) is unknown"),
+        count => format!(
+            ", and that of {count} partition(s) is unknown. Without --offset-gap, a consumer that waits beyond their ends can skip new records"
+        ),
     };
     let except = match incomplete_topics.is_empty() {
         true => String::new(),

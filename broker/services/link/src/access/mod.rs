@@ -200,7 +200,7 @@ fn describe_entity(QuotaEntity { user, client_id, ip }: &QuotaEntity) -> String 
     Vec::from_iter(parts.into_iter().flatten()).join(" with ")
 }
 
-fn stored(acl: &client::Acl) -> Acl {
+pub(crate) fn stored(acl: &client::Acl) -> Acl {
     Acl {
         resource_type: acl.resource.code(),
         resource_name: acl.name.clone(),

@@ -125,6 +125,10 @@ impl Worker {
             }
             warnings.push(reason);
         }
+        warnings.extend(
+            old_primary::leftover(&image, link)
+                .map(|it| format!("{}: {}; {}", it.subject, it.cause, it.remedy)),
+        );
         let missing = self.view().map(|view| listed(uncopied(&image, link, &view))).unwrap_or_default();
         warnings.extend(
             (!missing.is_empty())

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use aquifer_image::{LinkChange, is_internal};
+use aquifer_image::{Image, Link, LinkChange, is_internal};
 use aquifer_kafka_client::{Resource, ResourceKind};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tracing::warn;
 
+use crate::access::stored;
 use crate::source::View;
+use crate::status::{Problem, listed};
 use crate::worker::Worker;
 use crate::{ErrorKind, Result, fence, topic_configs};
 
@@ -15,6 +17,19 @@ pub(crate) const TASK: &str = "fence";
 /// The topic config that fences a source without an authorizer. No batch is that small.
 pub(crate) const SIZE_LIMIT: (&str, &str) = ("max.message.bytes", "1");
 const CONCURRENT_TOPICS: usize = 16;
+
+/// The fences that this cluster still has from its own time as an old primary. The link removes only those that it has copied.
+pub(crate) fn leftover(image: &Image, link: &Link) -> Option<Problem> {
+    let following = image.linked_topics(&link.name).filter(|(_, it)| it.state.follows());
+    let fences = following.map(|(topic, _)| stored(&fence::acl(&topic.name)));
+    let own = fences.filter(|acl| image.security().acls.contains(acl) && !link.acls.contains(acl));
+    Some(Problem {
+        subject: Some(listed(own.map(|acl| acl.resource_name))).filter(|names| !names.is_empty())?,
+        cause: "an ACL of this cluster denies all writes, also after a failover".to_owned(),
+        remedy: "run `aquifer acl delete --deny --principal 'User:*' --operation write --topic TOPIC`"
+            .to_owned(),
+    })
+}
 
 /// Checks the fence after each contact, because the source may return from a backup that lacks it.
 pub(crate) async fn run(worker: Arc<Worker>) {

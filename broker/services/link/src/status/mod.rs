@@ -8,6 +8,7 @@ use aquifer_image::{Failover, Image, Link, LinkSettings, LinkState, LinkStop, To
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{check_clashes, clashes, is_first_copy, pending};
+use crate::failover::old_primary;
 use crate::progress::Progress;
 use crate::worker::Worker;
 use crate::writers::Writer;
@@ -285,6 +286,7 @@ impl Worker {
         problems.extend(failures.into_iter().map(|(error, places)| Problem::of(listed(places), &error)));
         problems.extend(delay_problems(&topics));
         problems.extend(standby_problem(link, &image, &topics));
+        problems.extend(old_primary::leftover(&image, link).filter(|_| link.settings.standby));
         progress.groups.sort_by(|one, other| one.group.cmp(&other.group));
         progress.groups.dedup_by(|one, other| one.group == other.group);
         problems.extend(group_problems(&progress.groups, needs_source(&image, &self.name)));
