@@ -70,6 +70,7 @@ pub use groups::{
 pub use health::{Health, HealthReport};
 pub use metadata::{Metadata, Node, Partition, Topic, TopicPartition};
 pub use moves::PartitionResults;
+pub use node_admin::{RemoteRequest, RemoteResponse};
 pub use offsets::At;
 pub use overview::{NodeOverview, Overview};
 pub use producer::{ProducedRecord, Producer, Written};

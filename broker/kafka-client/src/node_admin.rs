@@ -4,9 +4,31 @@ use aquifer_guard::ADMIN_TAG;
 use aquifer_runtime::boxed;
 use bytes::Bytes;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::client::Client;
 use crate::error::ClientError;
+
+/// The JSON content of the tagged field in a request.
+#[derive(Serialize, Deserialize)]
+pub struct RemoteRequest {
+    /// The HTTP method.
+    pub method: String,
+    /// The route.
+    pub path: String,
+    /// The route's input.
+    pub body: String,
+}
+
+/// The JSON content of the tagged field in a response.
+#[derive(Serialize, Deserialize)]
+pub struct RemoteResponse {
+    /// The HTTP status.
+    pub status: u16,
+    /// The route's output, or an object with the field `error`.
+    pub body: Value,
+}
 
 impl Client {
     /// The id of the first broker that responds, or `None` if that broker has no admin API on its listeners.

@@ -115,16 +115,7 @@ pub(super) fn check(report: &CheckReport) -> String {
         report.groups.iter().map(|(kind, count)| format!("the positions of {count} {kind} group(s)")),
     );
     copied.push(format!("{} ACL(s) and {} quota(s)", report.acls, report.quotas));
-    let mut not_copied = report.not_copied.clone();
-    if !report.users.is_empty() {
-        not_copied.insert(
-            0,
-            format!(
-                "{} SCRAM user(s); `aquifer link import-users` imports those of Kafka",
-                report.users.len()
-            ),
-        );
-    }
+    copied.extend(report.follows_users.then(|| format!("{} SCRAM user(s)", report.users.len())));
     let section = |title: &str, lines: &[String]| match lines {
         [] => format!("{title}: none\n"),
         _ => format!("{title}:\n  {}\n", lines.join("\n  ")),
@@ -154,7 +145,7 @@ pub(super) fn check(report: &CheckReport) -> String {
         format!("Cluster {} with {} broker(s)\n", report.cluster, report.brokers),
         table.to_string(),
         section("Copied", &copied),
-        section("Not copied", &not_copied),
+        section("Not copied", &report.not_copied),
         section("Missing permissions", &report.missing_permissions),
         section("Warnings", &report.warnings),
         time,

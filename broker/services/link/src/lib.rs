@@ -11,6 +11,7 @@
 //!   the first broker
 //!     catalog     topics, partitions and configs            <────── Metadata, DescribeConfigs
 //!     access      ACLs, quotas and group configs            <────── DescribeAcls, DescribeClientQuotas
+//!                 the SCRAM users of a standby              <────── the admin API
 //!     transitions promotions and reverts                    ──────> CreateAcls, ListOffsets
 //!     failover    the fence of a source that was lost       ──────> CreateAcls
 //! ```
@@ -44,6 +45,7 @@ mod transitions;
 mod worker;
 mod writers;
 
+pub use access::export::{EXPORT_USERS, ExportPage, ExportRequest};
 pub use error::{ErrorKind, LinkError};
 pub use failover::{DoubtfulTransaction, FailoverReport, MAX_OFFSET_GAP, PartitionLoss, PositionAhead};
 pub use links::{LinkConfig, LinkMetrics, LinkParts, Links};

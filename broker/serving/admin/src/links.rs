@@ -1,6 +1,6 @@
 //! `aquifer link`: the routes of links to other clusters.
 
-use aquifer_link::{LinkStatus, Operation, Reply as LinkReply, ScramUser};
+use aquifer_link::{EXPORT_USERS, ExportPage, LinkStatus, Operation, Reply as LinkReply, ScramUser};
 use hyper::Method;
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,8 @@ pub struct ImportRequest {
 }
 
 pub(super) fn routes(router: Router, broker: &OpenBroker) -> Router {
-    let (listing, changing, importing) = (broker.clone(), broker.clone(), broker.clone());
+    let (listing, changing, importing, exporting) =
+        (broker.clone(), broker.clone(), broker.clone(), broker.clone());
     router
         .route(Method::GET, "/v1/links/progress", move |_| {
             let broker = listing.clone();
@@ -31,6 +32,10 @@ pub(super) fn routes(router: Router, broker: &OpenBroker) -> Router {
             let broker = importing.clone();
             async move { Reply::from(import(&broker, call).await) }
         })
+        .route(Method::POST, EXPORT_USERS, move |call| {
+            let broker = exporting.clone();
+            async move { Reply::from(export(&broker, call).await) }
+        })
 }
 
 pub(super) async fn status(broker: &OpenBroker) -> Result<Vec<LinkStatus>, String> {
@@ -40,6 +45,15 @@ pub(super) async fn status(broker: &OpenBroker) -> Result<Vec<LinkStatus>, Strin
 async fn change(broker: &OpenBroker, call: Call) -> Result<LinkReply, String> {
     let operation: Operation = call.json()?;
     Ok(broker.get()?.links.operate(call.parameter("link").unwrap_or_default(), operation).await?)
+}
+
+async fn export(broker: &OpenBroker, call: Call) -> Result<ExportPage, String> {
+    Ok(broker.get()?.links.export_users(call.json()?).await?)
+}
+
+/// Whether a standby has polled the users without receiving any key.
+pub(super) fn is_empty_export(path: &str, reply: &Reply) -> bool {
+    path == EXPORT_USERS && reply.body["credentials"][0].is_null()
 }
 
 async fn import(broker: &OpenBroker, call: Call) -> Result<Vec<String>, String> {

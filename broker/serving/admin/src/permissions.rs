@@ -29,14 +29,14 @@ pub(super) fn required<'a>(method: &Method, path: &'a str) -> Option<Required<'a
             | ["store" | "links", "progress"],
         )
         | ("POST", ["acls" | "principals", "explain"]) => (Describe, None),
-        // Logs and the results of jobs name any topic, group or user.
+        // Logs and the results of jobs name any topic, group or user, and exported users include their keys.
         ("GET", ["cluster", "bundle"] | ["nodes", _, "bundle"] | ["store", "jobs", _, "progress"])
         | (
             "POST",
             ["nodes", _, "drain" | "resume" | "decommission" | "accept-loss"]
             | ["balance", "pause" | "resume"]
             | ["links", _, "change"]
-            | ["users", "import"]
+            | ["users", "import" | "export"]
             | ["purged-topics", "erase"]
             | ["store", "jobs", "step" | "verify" | "accept-loss"],
         ) => (Alter, None),
@@ -124,6 +124,13 @@ mod tests {
         ] {
             assert_eq!(required(&method, path), None, "{method} {path}");
         }
+    }
+
+    #[test]
+    fn the_export_of_keys_is_not_a_query() {
+        let alter = Required { on_cluster: Operation::Alter, on_topic: None };
+        assert_eq!(required(&Method::POST, aquifer_link::EXPORT_USERS), Some(alter));
+        assert_eq!(required(&Method::GET, aquifer_link::EXPORT_USERS), None);
     }
 
     #[test]

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use aquifer_access::{Operation, Resource};
 use aquifer_admin_apis::AdminApi;
+use aquifer_kafka_client::{RemoteRequest, RemoteResponse};
 use aquifer_server::RemoteAccess;
 use aquifer_server::handler::Call;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use hyper::{Method, StatusCode};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -25,21 +24,6 @@ const MAX_REQUEST_BYTES: usize = 1 << 20;
 const MAX_RUNNING: usize = 8;
 /// How long a request waits until it can run.
 const QUEUE_LIMIT: Duration = Duration::from_secs(10);
-
-/// The content of the tagged field in a request.
-#[derive(Serialize, Deserialize)]
-pub(super) struct RemoteRequest {
-    pub(super) method: String,
-    pub(super) path: String,
-    pub(super) body: String,
-}
-
-/// The content of the tagged field in a response.
-#[derive(Serialize, Deserialize)]
-pub(super) struct RemoteResponse {
-    pub(super) status: u16,
-    pub(super) body: Value,
-}
 
 /// Serves the admin API to Kafka clients.
 pub struct RemoteAdmin {

@@ -1,12 +1,11 @@
 //! Sends admin requests to a broker's client listener.
 
-use aquifer_kafka_client::{Client, ClientError};
+use aquifer_kafka_client::{Client, ClientError, RemoteRequest, RemoteResponse};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use reqwest::Method;
 
 use super::client::AdminError;
-use super::remote::{RemoteRequest, RemoteResponse};
 
 /// Uses one broker for as long as it responds, because a job exists only on the broker that started it.
 pub(super) struct RemoteClient {

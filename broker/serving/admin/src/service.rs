@@ -10,6 +10,7 @@ use hyper::{Method, StatusCode};
 use tokio::sync::oneshot;
 use tracing::{debug, info};
 
+use super::links::is_empty_export;
 use super::router::{Reply, Router};
 use super::store_change::JOBS;
 
@@ -52,13 +53,14 @@ impl AdminService {
             Err(error) => Reply::error(StatusCode::BAD_REQUEST, format!("cannot read the request: {error}")),
         };
         let (status, user) = (reply.status.as_u16(), &actor.user);
-        // A command may poll for days.
-        match path.ends_with("/progress") {
+        // A command or a standby may poll for days.
+        let is_poll = path.ends_with("/progress") || is_empty_export(&path, &reply);
+        match is_poll {
             true => debug!(%method, path, status, user, "admin request"),
             false => info!(%method, path, status, user, "admin request"),
         }
         let is_query = method == Method::GET || path.ends_with("/preview") || path.ends_with("/explain");
-        let is_change = !is_query && !path.starts_with(JOBS);
+        let is_change = !is_query && !is_poll && !path.starts_with(JOBS);
         if is_change || path.ends_with("/bundle") {
             self.audit.record(|| changed(actor, &path, &body.unwrap_or_default(), &reply));
         }

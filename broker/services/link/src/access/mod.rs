@@ -1,6 +1,8 @@
 //! Follows the source's ACLs, quotas and group configs, except for those of the topics and applications that have moved.
 
+pub(crate) mod export;
 mod plan;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,21 +35,26 @@ const GROUP_CONFIGS_PRODUCE_VERSION: i16 = 12;
 
 pub(crate) async fn run(worker: Arc<Worker>) {
     worker.connected().await;
+    let mut credentials = export::Credentials::new();
     loop {
         let (began, image, mut notices) = (Instant::now(), worker.broker.image(), Vec::new());
         let (link, view) = (worker.link(&image), worker.view());
-        let (mut acls, mut quotas, mut groups) = (Ok(()), Ok(()), Ok(()));
+        let (mut acls, mut quotas, mut groups, mut users) = (Ok(()), Ok(()), Ok(()), Ok(()));
         if let (Ok(link), Ok(view), true) = (link, view, worker.broker.supervises(&image)) {
             if link.settings.copies_access {
                 acls = follow_acls(&worker, &view, &mut notices).await;
                 quotas = follow_quotas(&worker, &view, &mut notices).await;
             }
             groups = follow_group_configs(&worker, link, &view, &mut notices).await;
+            if users::follows_users(link) {
+                users = users::follow(&worker, &view, &mut credentials, &mut notices).await;
+            }
         }
         drop(image);
         worker.report("ACLs", acls);
         worker.report("quotas", quotas);
         worker.report("group configs", groups);
+        worker.report("users", users);
         let earlier = std::mem::replace(&mut *worker.notices.lock(), notices.clone());
         for notice in notices.iter().filter(|notice| !earlier.contains(notice)) {
             warn!(link = &*worker.name, notice, "the link does not apply a change of the source");

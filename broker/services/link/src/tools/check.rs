@@ -15,7 +15,7 @@ use kafka_protocol::messages::{ApiKey, DescribeGroupsRequest, GroupId};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::access::has_group_configs;
+use crate::access::{export, has_group_configs};
 use crate::assignment::COPY_LANES;
 use crate::catalog::is_repartition;
 use crate::source::{Bound, View, newest_version};
@@ -42,8 +42,10 @@ pub struct CheckReport {
     pub acls: usize,
     /// The number of entities whose quotas would be copied.
     pub quotas: usize,
-    /// The SCRAM users, which must be imported separately.
+    /// The SCRAM users.
     pub users: Vec<String>,
+    /// Whether the link would follow them. Otherwise, `not_copied` has the reason.
+    pub follows_users: bool,
     /// What would not be copied.
     pub not_copied: Vec<String>,
     /// The permissions that the user lacks, each with its purpose.
@@ -100,7 +102,9 @@ pub async fn check(client: Client, settings: &LinkSettings) -> Result<CheckRepor
     check.configs(&names).await?;
     check.groups().await?;
     check.access(&names).await?;
-    let open = check.open_transactions(&names).await;
+    check.users().await?;
+    // Open transactions delay only a promotion.
+    let open = if settings.standby { BTreeSet::new() } else { check.open_transactions(&names).await };
     check.sizes(&names).await?;
     check.lasting_transactions(&open).await;
     check.estimate(round_trip).await;
@@ -148,10 +152,15 @@ impl Check<'_> {
     async fn permissions(&mut self, names: &[&str]) -> Result<()> {
         use AclOperation::{Alter, Create, Delete, Describe, DescribeConfigs, Read, Write};
         let on_cluster = self.view.client.cluster_rights().await?;
+        let is_standby = self.settings.standby;
+        let alter = match is_standby {
+            true => "Alter on the cluster, to read SCRAM keys and to fence the source after a failover",
+            false => "Alter on the cluster, to promote topics and to keep the source current",
+        };
         let purposes = [
             (Describe, "Describe on the cluster, to list all groups, ACLs and sizes"),
             (DescribeConfigs, "DescribeConfigs on the cluster, to copy quotas"),
-            (Alter, "Alter on the cluster, to promote topics and to keep the source current"),
+            (Alter, alter),
         ];
         let missing = purposes.iter().filter(|(operation, _)| !on_cluster.contains(operation));
         self.report.missing_permissions.extend(missing.map(|(_, purpose)| (*purpose).to_owned()));
@@ -162,10 +171,13 @@ impl Check<'_> {
         ];
         let denied =
             fence::denied(&self.view.client, names, &purposes.map(|(operation, _)| operation)).await?;
-        for (operation, purpose) in purposes {
+        for (operation, purpose) in purposes.into_iter().filter(|it| !(is_standby && it.0 == Write)) {
             let topics =
                 denied.iter().filter(|(_, denied)| *denied == operation).map(|(topic, _)| topic).collect();
             self.note(|report| &mut report.missing_permissions, purpose, topics);
+        }
+        if is_standby {
+            return Ok(());
         }
         let denied = fence::denied(&self.view.client, names, &[Create, Delete]).await?;
         let lacking = |wanted| denied.iter().filter(move |(_, it)| *it == wanted).map(|(topic, _)| topic);
@@ -203,7 +215,7 @@ impl Check<'_> {
             );
         }
         type Applies = fn(&str) -> bool;
-        let warnings: [(&str, Applies, &str); 4] = [
+        let of_writes: [(&str, Applies, &str); 2] = [
             (
                 "message.format.version",
                 |value| value.starts_with("0.") && !value.starts_with("0.11"),
@@ -214,6 +226,8 @@ impl Check<'_> {
                 |value| value == "LogAppendTime",
                 "records that return to the source get new timestamps in these topics with LogAppendTime",
             ),
+        ];
+        let of_copy: [(&str, Applies, &str); 2] = [
             (
                 "unclean.leader.election.enable",
                 |value| value == "true",
@@ -225,7 +239,8 @@ impl Check<'_> {
                 "tiered records are copied, but are missing from the size of",
             ),
         ];
-        for (name, applies, warning) in warnings {
+        let writes = !self.settings.standby;
+        for (name, applies, warning) in of_writes.into_iter().filter(|_| writes).chain(of_copy) {
             let topics = described
                 .iter()
                 .filter(|(_, configs)| configs.get(name).is_some_and(|(value, _)| applies(value)));
@@ -250,7 +265,8 @@ impl Check<'_> {
                 .entry(group.kind.map_or("unknown", |kind| kind.name()).to_owned())
                 .or_default() += 1;
         }
-        let lacks_read = selected.iter().map(|group| async move {
+        let needed = if self.settings.standby { AclOperation::Describe } else { AclOperation::Read };
+        let queries = selected.iter().map(|group| async move {
             let request =
                 DescribeGroupsRequest::default().with_groups(vec![GroupId(group.id.clone().into())]);
             let coordinator = match client.coordinator(&group.id).await {
@@ -264,12 +280,11 @@ impl Check<'_> {
                 .groups
                 .pop()?;
             let is_known = found.error_code == 0 && found.authorized_operations >= 0;
-            (is_known && found.authorized_operations & (1 << AclOperation::Read.code()) == 0)
-                .then_some(&group.id)
+            (is_known && found.authorized_operations & (1 << needed.code()) == 0).then_some(&group.id)
         });
         let lacking: Vec<_> =
-            stream::iter(lacks_read.collect::<Vec<_>>()).buffered(CONCURRENT_GROUPS).collect().await;
-        let purpose = "Read, to copy the positions of these groups";
+            stream::iter(queries.collect::<Vec<_>>()).buffered(CONCURRENT_GROUPS).collect().await;
+        let purpose = &format!("{needed:?}, to copy the positions of these groups");
         self.note(|report| &mut report.missing_permissions, purpose, lacking.into_iter().flatten().collect());
         if has_group_configs(client).await? {
             let ids: Vec<&str> =
@@ -285,6 +300,10 @@ impl Check<'_> {
     async fn access(&mut self, names: &[&str]) -> Result<()> {
         let client = &self.view.client;
         match client.acls(&AclFilter::default()).await {
+            listed if self.settings.standby => {
+                let acls = permitted(listed)?.filter(|_| self.settings.copies_access);
+                self.report.acls = acls.map_or(0, |acls| acls.len());
+            }
             Err(error) if error.code() == Some(Code::SecurityDisabled) => {
                 let warning =
                     "the source has no authorizer, so a promotion cannot keep producers from writing to it";
@@ -313,14 +332,30 @@ impl Check<'_> {
             true => self.report.quotas = permitted(client.quotas().await)?.map_or(0, |quotas| quotas.len()),
             false => self.report.not_copied.push("ACLs and quotas, because of --no-access".to_owned()),
         }
-        self.report.users =
-            permitted(client.users().await)?.unwrap_or_default().into_iter().map(|user| user.name).collect();
         self.report
             .not_copied
             .push("broker options, delegation tokens and subscriptions to client metrics".to_owned());
         self.report.not_copied.push(
             "topics and groups that this user may not describe, which the source does not list".to_owned(),
         );
+        Ok(())
+    }
+
+    async fn users(&mut self) -> Result<()> {
+        let users = permitted(self.view.client.users().await)?.unwrap_or_default();
+        let obstacle = match (self.settings.standby, self.settings.copies_access) {
+            _ if users.is_empty() => return Ok(()),
+            (true, true) => export::obstacle(self.view).await.map(|reason| format!(", because {reason}")),
+            (true, false) => Some(", because of --no-access".to_owned()),
+            (false, _) => Some("; `aquifer link import-users` imports those of Kafka".to_owned()),
+        };
+        match obstacle {
+            Some(reason) => {
+                self.report.not_copied.insert(0, format!("{} SCRAM user(s){reason}", users.len()))
+            }
+            None => self.report.follows_users = true,
+        }
+        self.report.users = users.into_iter().map(|user| user.name).collect();
         Ok(())
     }
 
@@ -427,7 +462,7 @@ impl Check<'_> {
                 "the source's quota consumer_byte_rate={rate} limits the copy; raise it for this user"
             ));
         }
-        report.warnings.extend(quota("producer_byte_rate").map(|rate| {
+        report.warnings.extend(quota("producer_byte_rate").filter(|_| !self.settings.standby).map(|rate| {
             format!(
                 "all forwarded producers and the way back share this user's quota producer_byte_rate={rate}"
             )

@@ -1,0 +1,172 @@
+//! Makes the SCRAM users of a standby follow those of its source.
+
+use std::collections::BTreeSet;
+
+use aquifer_image::{AlterTokens, Link, LinkChange, ScramChange, ScramKeys, Security, TokenChange};
+use aquifer_kafka_client::ClientError;
+use tracing::info;
+
+use super::export::{CredentialId, Credentials, refresh};
+use super::{CHANGES_PER_COMMAND, NAMES_PER_NOTICE};
+use crate::source::View;
+use crate::status::{list_first, listed};
+use crate::worker::Worker;
+use crate::{Result, other};
+
+pub(super) fn follows_users(link: &Link) -> bool {
+    link.settings.standby && link.settings.copies_access && link.failover.is_none()
+}
+
+/// `theirs` keeps the source's credentials between rounds.
+pub(super) async fn follow(
+    worker: &Worker,
+    view: &View,
+    theirs: &mut Credentials,
+    notices: &mut Vec<String>,
+) -> Result<()> {
+    let image = worker.broker.image();
+    // Whether a source without users would export them does not matter.
+    if theirs.is_empty() && worker.link(&image)?.users.is_empty() && !has_users(view).await? {
+        return Ok(());
+    }
+    let cluster = image.cluster_id().map(|id| id.to_string()).unwrap_or_default();
+    if let Err(reason) = refresh(view, cluster, theirs).await? {
+        notices.push(format!("the SCRAM users do not follow, because {reason}"));
+        return Ok(());
+    }
+    let image = worker.broker.image();
+    let others = image.links().filter(|link| link.name != worker.name && follows_users(link));
+    let foreign = others.flat_map(|link| &link.users).map(|(user, _)| &**user).collect();
+    let plan = plan(theirs, image.security(), &worker.link(&image)?.users.iter().collect(), foreign);
+    notices.extend((!plan.kept.is_empty()).then(|| format!(
+        "these users keep a password that was set on this cluster or by another link; to let one follow the source, delete it \
+         here with `aquifer user delete`: {}",
+        list_first(NAMES_PER_NOTICE, plan.kept.iter())
+    )));
+    // As in any deletion of a user, the tokens go first, so that an interrupted deletion is repeated.
+    let tokens = image.security().tokens.iter();
+    let tokens =
+        tokens.filter(|(_, it)| plan.deleted.contains(&*it.owner) || plan.deleted.contains(&*it.requester));
+    let changes: Vec<_> = tokens.map(|(id, _)| TokenChange::Remove { id: id.clone() }).collect();
+    if !changes.is_empty() {
+        worker.broker.parts.metadata.propose(AlterTokens { changes }).await.map_err(other)?;
+    }
+    for changes in plan.changed.chunks(CHANGES_PER_COMMAND).chain(plan.added.chunks(CHANGES_PER_COMMAND)) {
+        worker.change(LinkChange::Users(changes.to_vec())).await?;
+        let users = listed(changes.iter().map(|it| &it.user).collect::<BTreeSet<_>>());
+        info!(link = &*worker.name, users, "applied the source's changes of SCRAM users");
+    }
+    Ok(())
+}
+
+async fn has_users(view: &View) -> Result<bool> {
+    match view.client.users().await {
+        Err(ClientError::Unsupported { .. }) => Ok(false),
+        users => Ok(!users?.is_empty()),
+    }
+}
+
+#[derive(Default)]
+struct Plan<'a> {
+    changed: Vec<ScramChange>,
+    /// Applied last and separately, so that the cluster's limit of credentials delays no revocation.
+    added: Vec<ScramChange>,
+    /// The users who lose their last credential.
+    deleted: BTreeSet<&'a str>,
+    /// The source's users who have other credentials here.
+    kept: BTreeSet<&'a str>,
+}
+
+/// `governed` are the credentials that follow this link, and `foreign` the users who follow another one.
+fn plan<'a>(
+    theirs: &'a Credentials,
+    ours: &'a Security,
+    governed: &BTreeSet<&'a CredentialId>,
+    mut foreign: BTreeSet<&'a str>,
+) -> Plan<'a> {
+    let change = |(user, mechanism): &CredentialId, keys: Option<&ScramKeys>| ScramChange {
+        user: user.clone(),
+        mechanism: *mechanism,
+        keys: keys.cloned(),
+    };
+    // The whole user is kept, because the source's password would otherwise work with the second mechanism.
+    let local = ours.scram.iter().filter(|(id, keys)| !governed.contains(id) && theirs.get(id) != Some(keys));
+    foreign.extend(local.map(|(id, _)| &*id.0));
+    let mut plan = Plan::default();
+    for id in governed.iter().copied().filter(|id| !theirs.contains_key(id)) {
+        plan.changed.push(change(id, None));
+        plan.deleted.extend(Some(&*id.0).filter(|user| !foreign.contains(user)));
+    }
+    for (id, keys) in theirs {
+        plan.deleted.remove(&*id.0);
+        let (present, is_governed) = (ours.scram.get(id), governed.contains(id));
+        if !is_governed && foreign.contains(&*id.0) {
+            plan.kept.insert(&id.0);
+        } else if present.is_none() {
+            plan.added.push(change(id, Some(keys)));
+        } else if !is_governed || present != Some(keys) {
+            plan.changed.push(change(id, Some(keys)));
+        }
+    }
+    plan
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    pub(crate) fn keys(password: u8) -> Arc<ScramKeys> {
+        Arc::new(ScramKeys {
+            salt: vec![1],
+            stored_key: vec![password],
+            server_key: vec![2],
+            iterations: 4096,
+        })
+    }
+
+    /// Describes the plan for one user, whose credentials are pairs of a mechanism and a password.
+    fn planned(theirs: &[(i8, u8)], ours: &[(i8, u8)], governed: &[i8], foreign: &[&str]) -> String {
+        let id = |mechanism: &i8| ("ann".to_owned(), *mechanism);
+        let entry = |(mechanism, password): &(i8, u8)| (id(mechanism), keys(*password));
+        let theirs = theirs.iter().map(entry).collect();
+        let ours = Security { scram: ours.iter().map(entry).collect(), ..Security::default() };
+        let governed: Vec<_> = governed.iter().map(id).collect();
+        let plan = plan(&theirs, &ours, &governed.iter().collect(), foreign.iter().copied().collect());
+        let changes = plan.changed.iter().chain(&plan.added).map(|it| match &it.keys {
+            Some(keys) => format!("{}={}", it.mechanism, keys.stored_key[0]),
+            None => format!("-{}", it.mechanism),
+        });
+        let states = plan.deleted.iter().map(|_| "deleted").chain(plan.kept.iter().map(|_| "kept"));
+        Vec::from_iter(changes.chain(states.map(str::to_owned))).join(" ")
+    }
+
+    #[test]
+    fn new_changed_and_deleted_credentials_follow() {
+        assert_eq!(planned(&[(1, 7), (2, 7)], &[], &[], &[]), "1=7 2=7");
+        assert_eq!(planned(&[(1, 7)], &[(1, 7)], &[1], &[]), "");
+        assert_eq!(planned(&[(1, 8), (2, 8)], &[(2, 7)], &[2], &[]), "2=8 1=8");
+        assert_eq!(planned(&[(1, 7)], &[(2, 7)], &[2], &[]), "-2 1=7");
+        assert_eq!(planned(&[], &[(1, 7)], &[1, 2], &[]), "-1 -2 deleted");
+    }
+
+    #[test]
+    fn an_equal_credential_is_adopted_unless_another_link_governs_it() {
+        assert_eq!(planned(&[(1, 7)], &[(1, 7)], &[], &[]), "1=7");
+        assert_eq!(planned(&[(1, 7)], &[(1, 7)], &[], &["ann"]), "kept");
+    }
+
+    #[test]
+    fn a_local_user_gets_no_password_of_the_source() {
+        assert_eq!(planned(&[], &[(1, 9)], &[], &[]), "");
+        assert_eq!(planned(&[(1, 7), (2, 7)], &[(1, 9)], &[], &[]), "kept");
+        assert_eq!(planned(&[(2, 7)], &[(1, 9)], &[], &[]), "kept");
+    }
+
+    #[test]
+    fn a_local_credential_does_not_prevent_the_revocation_of_a_copied_one() {
+        assert_eq!(planned(&[(1, 8)], &[(1, 7), (2, 9)], &[1], &[]), "1=8");
+        assert_eq!(planned(&[], &[(1, 7), (2, 9)], &[1], &[]), "-1");
+    }
+}
