@@ -79,7 +79,8 @@ fn ownership<'a>(image: &'a Image, link: &'a Link, view: &'a View) -> Ownership<
     Ownership::new(
         own.collect(),
         following.map(|(topic, _)| &*topic.name).chain(coming.map(|(name, _)| &**name)).collect(),
-        !link.skipped.is_empty() || had_earlier_link(link),
+        // A standby is created again after each rehearsal, and must then follow as much as the first time.
+        !link.skipped.is_empty() || (had_earlier_link(link) && !link.settings.standby),
         image.security().acls.iter().collect(),
     )
 }
