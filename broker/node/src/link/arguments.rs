@@ -212,7 +212,7 @@ pub(crate) struct SettingsArgs {
     /// Limit the copy to this many bytes per second in the whole cluster. Default for a new link: 100MiB.
     #[arg(long, value_name = "BYTES", value_parser = crate::store::rate)]
     rate: Option<u64>,
-    /// Do not copy ACLs and quotas.
+    /// Do not copy ACLs and quotas, or a standby's SCRAM users.
     #[arg(long)]
     no_access: bool,
     /// Keep a read-only copy for a failover: never write to the source, and follow the SCRAM users of an Aquifer source.

@@ -151,7 +151,8 @@ impl Worker {
 
     /// Whether a group consumed here before the link selected it, so that it has nothing to wait for.
     async fn is_already_here(&self, id: &str, local: Option<&LocalGroup>) -> bool {
-        let Some(local) = local else { return false };
+        // On a standby, earlier members were those of a rehearsal, or of its own time as the primary.
+        let Some(local) = local.filter(|it| has_members(it) || !self.is_standby()) else { return false };
         let group = Group { worker: self, id, is_share: local.kind == LocalKind::Share };
         // Copied positions create a share group, or a group without a protocol.
         let had_members = !group.is_share && !local.protocol_type.is_empty();
