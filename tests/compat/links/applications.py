@@ -1,14 +1,16 @@
 """The applications that move between the clusters. Each one keeps what it has sent and received."""
 
+import contextlib
+import itertools
 import subprocess
 import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
 
-from confluent_kafka import Consumer
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message
 
-from clusters import ROOT, Cluster, check, compile_java, java, spawn
+from clusters import ROOT, Cluster, check, compile_java, java, spawn, until
 from logs import producer, records, send
 
 SCRIPTS = Path(__file__).resolve().parents[1] / "scripts"
@@ -78,6 +80,70 @@ class Librdkafka:
             consumer.close()
 
         return stop
+
+
+class Member(Loop):
+    """A consumer that commits. Without a valid position, it starts at the end."""
+
+    def __init__(self, cluster: Cluster, group: str, topic: str = "orders") -> None:
+        options = {"group.id": group, "auto.commit.interval.ms": 100, "log_level": 2}
+        self.consumer = Consumer({"bootstrap.servers": cluster.bootstrap, **options})
+        self.consumer.subscribe([topic])
+        self.received: list[int] = []
+        super().__init__(self.poll)
+
+    def poll(self) -> None:
+        self.received += [int(it.value()) for it in self.consumer.consume(500, 0.1) if not it.error()]
+
+    def finish(self, expected: list[int]) -> None:
+        until(lambda: expected[-1] in self.received, lambda: f"{expected} instead of {self.received}")
+        self.stop()
+        self.consumer.close()
+        check(self.received == expected, "a consumer has received", self.received, "instead of", expected)
+
+
+class Load:
+    """Writes unique keys. A transaction writes its key to all partitions of `payments` and `ledger`."""
+
+    TOPICS, GROUPS = ("orders", "payments", "ledger"), ("orders", "ledger")
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.serial = cluster, itertools.count()
+        # The time of each acknowledgement, and the number of records with its key.
+        self.acknowledged: dict[bytes, tuple[float, int]] = {}
+        self.writer = producer(cluster, enable_idempotence=True)
+        self.loops = [Loop(self.write), *(Loop(self.transact) for _ in range(3))]
+        self.loops += [Member(cluster, topic, topic) for topic in self.GROUPS]
+
+    def write(self) -> None:
+        def record(error: KafkaError | None, message: Message) -> None:
+            if not error:
+                self.acknowledged[message.key()] = time.time(), 1
+
+        for number in itertools.islice(self.serial, 10):
+            self.writer.produce("orders", "0" * 100, str(number), on_delivery=record)
+        self.writer.poll(0)
+
+    def transact(self) -> None:
+        """The producers are short-lived, so that the report must choose among many."""
+        name = f"pay-{next(self.serial)}"
+        writer = producer(self.cluster, transactional_id=name, transaction_timeout_ms=20_000)
+        with contextlib.suppress(KafkaException):
+            writer.list_topics(timeout=5)
+            writer.init_transactions(5)
+            for number in range(10):
+                key = f"{name}:{number}".encode()
+                writer.begin_transaction()
+                for partition in range(3):
+                    writer.produce("payments", "0", key, partition)
+                    writer.produce("ledger", "0" * 1000 * (partition + 1), key, partition)
+                writer.flush(5)
+                time.sleep(0.1)
+                if number % 4 == 3:
+                    writer.abort_transaction(5)
+                else:
+                    writer.commit_transaction(5)
+                    self.acknowledged[key] = time.time(), 6
 
 
 class Java:
