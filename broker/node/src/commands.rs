@@ -85,7 +85,7 @@ pub(crate) enum Command {
     /// --command-config or --profile selects.
     #[command(subcommand)]
     Balance(BalanceCommand),
-    /// Move from Apache Kafka or another Aquifer cluster at the same offsets, and back. See docs/start/migration.md.
+    /// Move from Apache Kafka or another Aquifer cluster at the same offsets, or keep a standby. See docs/start/migration.md.
     ///
     /// All commands except `check` and `verify` use the admin socket of a running broker on this host, or the cluster that
     /// --bootstrap-server, --command-config or --profile selects.

@@ -98,7 +98,7 @@ conditions! {
     LINK_STOPPED "link-stopped": critical, 0, "docs/start/migration.md#problems",
         "A link has stopped copying partitions.";
     STANDBY_BEHIND "standby-behind": warning, 10, "docs/operate/standby.md#monitoring",
-        "A standby link may lack the records of the last 30 s or more, which a failover would lose.";
+        "A standby link may lack the records of the last 30 s or more, or cannot copy some topics, positions, ACLs or users.";
     SOURCE_NOT_FENCED "source-not-fenced": warning, 10, "docs/operate/standby.md#the-old-primary",
         "The source of a link that has failed over responds again, and cannot be fenced.";
     LINK_SOURCE_BEHIND "link-source-behind": warning, 10, "docs/start/migration.md#returning-to-the-source",

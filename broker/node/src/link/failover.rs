@@ -17,8 +17,10 @@ pub(super) async fn run(arguments: &FailoverArgs) -> Result<ExitCode> {
     let FailoverArgs { ref link, dry_run, offset_gap, force, yes } = *arguments;
     let (session, operation) =
         (Session::of(link)?, |dry_run| Operation::Failover { offset_gap, force, dry_run });
+    let mut shown = String::new();
     if !yes && !dry_run {
-        text(&session.operate(&operation(true)).await?).lines().for_each(note);
+        shown = text(&session.operate(&operation(true)).await?);
+        shown.lines().for_each(note);
         confirm(
             false,
             "a failover is final: it loses the records that were not copied, and stops the source's producers",
@@ -33,7 +35,8 @@ pub(super) async fn run(arguments: &FailoverArgs) -> Result<ExitCode> {
              this cluster for all clients. Keep the link until `aquifer link status {name}` reports that the source is fenced."
         ),
     };
-    link.admin.print(&reply, &(text(&reply) + &outcome));
+    let report = Some(text(&reply)).filter(|report| *report != shown).unwrap_or_default();
+    link.admin.print(&reply, &(report + &outcome));
     Ok(ExitCode::SUCCESS)
 }
 

@@ -48,6 +48,11 @@ pub(crate) async fn run(command: &LinkCommand) -> Result<ExitCode> {
             let mut settings = settings.change(session.status().await?.settings);
             settings.standby &= !no_standby;
             session.configure(Operation::Alter, &settings).await?;
+            if *no_standby {
+                note(
+                    "the link's user now needs to write to the source; `aquifer link check` lists any missing permissions",
+                );
+            }
             link.admin.print(&settings, &text::settings(&settings));
             Ok(ExitCode::SUCCESS)
         }

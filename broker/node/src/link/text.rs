@@ -27,9 +27,10 @@ pub(super) fn settings(settings: &LinkSettings) -> String {
 
 pub(super) fn status(status: &LinkStatus) -> String {
     let mut parts = vec![format!(
-        "Link '{}' from cluster {}: {}\n",
+        "Link '{}' from cluster {}{}: {}\n",
         status.name,
         status.source,
+        if status.failover.is_some() { " (failed over)" } else { "" },
         settings(&status.settings)
     )];
     if !status.topics.is_empty() {

@@ -112,7 +112,7 @@ pub struct LinkMetrics {
     pub copy_lag: u64,
     /// The time since these partitions last had all records of the source.
     pub copy_lag_seconds: u64,
-    /// Whether the link is a standby, and that time is too long.
+    /// Whether the link is a standby, and that time is too long or something cannot be copied.
     pub is_standby_behind: bool,
     /// Whether the link has failed over, and cannot fence a source that responds.
     pub is_source_unfenced: bool,

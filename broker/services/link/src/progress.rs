@@ -240,7 +240,13 @@ impl Worker {
             *(if link.state.follows() { &mut metrics.copy_lag } else { &mut metrics.return_lag }) +=
                 partition.lag().unwrap_or(0);
         }
-        metrics.is_standby_behind = self.is_standby() && metrics.copy_lag_seconds >= STANDBY_BEHIND_SECONDS;
+        // Topics, positions or ACLs that are not copied at all add nothing to the lag.
+        let of_groups = progress.groups.iter().filter_map(|it| it.failure_kind);
+        let is_incomplete =
+            progress.failure_kinds.into_values().chain(of_groups).any(|kind| kind != ErrorKind::Unreachable);
+        metrics.is_standby_behind = self.is_standby()
+            && (metrics.copy_lag_seconds >= STANDBY_BEHIND_SECONDS
+                || (is_incomplete && !self.following.is_cancelled()));
         metrics
     }
 }

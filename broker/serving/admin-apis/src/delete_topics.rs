@@ -107,9 +107,9 @@ fn check_not_copied(image: &Image, id: TopicId) -> Result<(), ApiError> {
     });
     let Some(Link { name, .. }) = copied_by else { return Ok(()) };
     let message = format!(
-        "The topic follows the source of link '{name}', which would copy it again. Delete it on the source, and then here when \
-         `aquifer link status {name}` reports that deletion. To delete only the copy, first exclude the topic with \
-         `aquifer link alter {name} --exclude-topics`."
+        "The topic follows the source of link '{name}', which would copy it again. To delete only this copy, first exclude the topic \
+         with `aquifer link alter {name} --exclude-topics`. If the original is deleted, the copy can be deleted as soon as \
+         `aquifer link status {name}` reports that."
     );
     Err(ApiError::new(Code::PolicyViolation, message))
 }

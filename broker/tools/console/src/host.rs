@@ -241,6 +241,8 @@ pub struct LinkedTopic {
     pub offsets: u64,
     /// The offsets that the other cluster lacks, if they are known.
     pub lag: Option<u64>,
+    /// The time since the copy was last complete, if it is known.
+    pub lag_seconds: Option<u64>,
     /// The number of producers that still write to the source directly.
     pub source_producers: usize,
 }

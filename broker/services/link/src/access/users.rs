@@ -40,7 +40,7 @@ pub(super) async fn follow(
     let plan = plan(theirs, image.security(), &worker.link(&image)?.users.iter().collect(), foreign);
     notices.extend((!plan.kept.is_empty()).then(|| format!(
         "these users keep a password that was set on this cluster or by another link; to let one follow the source, delete it \
-         here with `aquifer user delete`: {}",
+         here with `aquifer user delete`, after which only the source's password works: {}",
         list_first(NAMES_PER_NOTICE, plan.kept.iter())
     )));
     // As in any deletion of a user, the tokens go first, so that an interrupted deletion is repeated.

@@ -117,18 +117,15 @@ impl Worker {
             && let Some(sign) = self.sign_of_life().await
         {
             let reason = format!(
-                "{sign}. A failover would stop its producers; for a planned switch that loses no records, use `aquifer link promote`. \
-                 To fail over nevertheless, add --force"
+                "{sign}. A failover would stop its producers; for a planned switch that loses no records, run `aquifer link alter --no-standby` \
+                 and `aquifer link promote`. To fail over nevertheless, add --force"
             );
             if !dry_run {
                 return Err(other(reason));
             }
             warnings.push(reason);
         }
-        warnings.extend(
-            old_primary::leftover(&image, link)
-                .map(|it| format!("{}: {}; {}", it.subject, it.cause, it.remedy)),
-        );
+        warnings.extend(old_primary::leftover(&image, link).map(String::from));
         let missing = self.view().map(|view| listed(uncopied(&image, link, &view))).unwrap_or_default();
         warnings.extend(
             (!missing.is_empty())

@@ -25,7 +25,7 @@ pub(crate) fn leftover(image: &Image, link: &Link) -> Option<Problem> {
     let own = fences.filter(|acl| image.security().acls.contains(acl) && !link.acls.contains(acl));
     Some(Problem {
         subject: Some(listed(own.map(|acl| acl.resource_name))).filter(|names| !names.is_empty())?,
-        cause: "an ACL of this cluster denies all writes, also after a failover".to_owned(),
+        cause: "an ACL of this cluster denies all writes, also after a failover or a promotion".to_owned(),
         remedy: "run `aquifer acl delete --deny --principal 'User:*' --operation write --topic TOPIC`"
             .to_owned(),
     })

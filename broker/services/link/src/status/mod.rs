@@ -179,6 +179,12 @@ impl Problem {
     }
 }
 
+impl From<Problem> for String {
+    fn from(Problem { subject, cause, remedy }: Problem) -> Self {
+        format!("{subject}: {cause}; {remedy}")
+    }
+}
+
 /// The cause and the remedy of a stop.
 pub(crate) fn explain(link: &str, topic: &str, stop: LinkStop) -> (String, String) {
     let again =

@@ -17,10 +17,11 @@ impl LinkStatus {
                 "The source may accept writes. Stop its producers, and resolve the problems above.".to_owned()
             }
             Some(failover) if failover.is_source_fenced => format!(
-                "The source is fenced. Save the records that only it has, and finish with `aquifer link delete {name}`."
+                "The source is fenced. Save the records that only it has, from the offsets in `promoted_ends` of the JSON status, \
+                 and finish with `aquifer link delete {name}`."
             ),
             Some(_) => format!(
-                "The source is not fenced yet. Keep the link, which fences it on first contact. If it is destroyed, finish with \
+                "The source is not fenced yet. Keep the link, which fences it on first contact. If the source is permanently lost, finish with \
                  `aquifer link delete {name}`."
             ),
         }
@@ -66,7 +67,9 @@ impl LinkStatus {
                 "No topic of the source is selected. Change the selection with `aquifer link alter {name} --topics PATTERN`."
             )
         } else if self.settings.standby {
-            format!("None. If the source is lost, begin with `aquifer link failover {name} --dry-run`.")
+            format!(
+                "None; this cluster is a standby. If the source is lost, begin with `aquifer link failover {name} --dry-run`."
+            )
         } else if topics(&|topic| follows(topic) && topic.identical_ends.is_empty()).is_none()
             && let Some(topics) = topics(&follows)
         {

@@ -7,6 +7,7 @@ use aquifer_image::{LinkChange, LinkState, TopicStep};
 use aquifer_kafka_client::{AclFilter, AclOperation, AclPermission, AclResource, TransactionFilter};
 
 use crate::catalog::check_clashes;
+use crate::failover::old_primary;
 use crate::operations::{Linked, NOT_KEPT, Reply, refuse, reply, shortened, step};
 use crate::source::{QUERY_LIMIT, View};
 use crate::status::{END_TRANSACTIONS, LASTING_MS, LinkStatus, TopicStatus, listed};
@@ -65,6 +66,8 @@ impl Worker {
                     .to_owned(),
             );
         }
+        let image = self.broker.image();
+        warnings.extend(old_primary::leftover(&image, self.link(&image)?).map(String::from));
         let steps = topics.iter().map(|it| {
             // The fence of a cancelled promotion may be lifted before this step is applied.
             let fences = it.1.fenced || fences.as_ref().is_some_and(|present| !present.contains(&*it.0.name));

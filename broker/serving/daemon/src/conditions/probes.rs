@@ -143,7 +143,7 @@ fn links(node: i32, broker: &BrokerLayers) -> impl Iterator<Item = Finding> {
         let conditions = [
             (link.stopped_partitions > 0, Condition::LINK_STOPPED, "has stopped partitions"),
             (link.is_source_behind(), Condition::LINK_SOURCE_BEHIND, "does not keep its source current"),
-            (link.is_standby_behind, Condition::STANDBY_BEHIND, "is behind its source, or cannot reach it"),
+            (link.is_standby_behind, Condition::STANDBY_BEHIND, "has no current copy of its source"),
             (
                 link.is_source_unfenced,
                 Condition::SOURCE_NOT_FENCED,

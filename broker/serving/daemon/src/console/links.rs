@@ -10,6 +10,7 @@ pub(super) fn view(status: &LinkStatus) -> LinkView {
         partitions: topic.partitions,
         offsets: topic.offsets,
         lag: topic.lag,
+        lag_seconds: topic.lag_seconds,
         source_producers: status.active_writers(topic).count(),
     });
     let problems = status.problems.iter().map(|it| [it.subject.clone(), it.cause.clone(), it.remedy.clone()]);

@@ -39,6 +39,7 @@ fn section(link: &LinkView, query: &Fields) -> Markup {
         ("Partitions", true),
         ("Progress", false),
         ("Lag", true),
+        ("Lag in seconds", true),
         ("Producers on the source", true),
     ];
     let page = Pagination::requested(query, ROWS_PER_PAGE, link.topics.len().max(link.groups.len()));
@@ -76,7 +77,9 @@ fn row(topic: &LinkedTopic) -> Markup {
                     progress max=(total) value=(total.saturating_sub(lag)) aria-label="Offsets on both clusters" {}
                 }
             }
-            td.number { @match topic.lag { Some(lag) => { (count(lag)) }, None => { "–" } } }
+            @for lag in [topic.lag, topic.lag_seconds] {
+                td.number { @match lag { Some(lag) => { (count(lag)) }, None => { "–" } } }
+            }
             td.number { (topic.source_producers) }
         }
     }
