@@ -162,6 +162,14 @@ EXTENDED = [
         minutes=5,
     ),
     Part(
+        "links-standby",
+        "a standby link, its failover under load, and the return",
+        tests=matching("compat", "^links::standby::"),
+        installs=f"{NEXTEST} kafka",
+        covers=f"{COMPAT}/links.rs tests/compat/links broker/services/link",
+        minutes=4,
+    ),
+    Part(
         "links-waves",
         "a migration of Kafka Streams and Kafka Connect in two waves, with TLS and HDFS",
         tests=matching("compat", "migrate_in_two_waves"),

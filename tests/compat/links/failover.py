@@ -245,6 +245,58 @@ def standby() -> None:
     local.stop()
 
 
+def mishaps() -> None:
+    """A forced failover after a rehearsal, with a rejected login and with topics in every bad state."""
+    primary, local = Aquifer("careless"), Aquifer("neglected")
+    primary.wait()
+    local.wait()
+    primary.prepare_as_source()
+    primary.run("topic", "create", "orders", "rehearsed", "recreated", "fenced")
+    produce(primary, "orders", range(10))
+    local.link("create", "--standby", "--topics=orders")
+    local.link("status", "--wait")
+    local.link("delete", "--force", "--yes")
+    local.run("group", "reset", "readers", "--topic=orders", "--to-earliest", "--execute")
+    Member(local, "readers").finish(list(range(10)))
+    local.run("topic", "create", "rehearsed")
+    local.run("group", "reset", "readers", "--topic=rehearsed", "--to-earliest", "--execute")
+    local.run("topic", "delete", "orders", "--yes")
+    local.run("acl", "create", "--deny", "--principal=User:*", "--operation=write", "--topic=fenced")
+
+    commit_end(primary, "readers")
+    local.link("create", "--standby", expect=None)
+    local.until_condition("standby-behind")
+    local.link("alter", "--exclude-topics=rehearsed")
+    check("denies all writes" in local.link("status", expect=None), "a leftover fence is not reported")
+    produce(primary, "orders", range(10, 30))
+    until(lambda: fetch(local.ports[0], "orders", 0, 29), "the copy")
+    primary.run("topic", "delete-records", "orders", "--before-offset=20", "--execute")
+    primary.run("config", "alter", "topic", "orders", "--set=max.message.bytes=1")
+    primary.run("topic", "delete", "recreated", "--yes")
+    primary.run("topic", "create", "recreated")
+    until(lambda: "another standby" in local.link("status", expect=None), "the size limit's report", 30)
+    local.until_condition("link-stopped")
+    until(lambda: local.metric(LAG) >= 8, "the lag of a stopped topic", 30)
+
+    primary.run("config", "alter", "topic", "orders", "--delete=max.message.bytes")
+    local.link("alter", "--no-standby")
+    check(
+        "denies all writes" in local.link("promote", "--topics=fenced", "--yes"), "a promotion hides a fence"
+    )
+
+    primary.login("link", "wrong", LINK_FILE)
+    local.kill(0)
+    local.start(0)
+    local.wait()
+    check("may still be running" in local.link("failover", "--yes", expect=None), "a login counts as a loss")
+    report = fail_over(local, "--yes", "--force").get("failover", {})
+    equal(report.get("incomplete_topics"), ["recreated"], "the incomplete topics")
+    equal(positions(local, "readers").get(("orders", 0)), 20, "a position before the start of the log")
+    equal(rejection(local), "", "the error of a producer")
+    primary.stop()
+    local.stop()
+
+
 def keys(cluster: Cluster) -> dict[tuple[str, int, int], bytes]:
     return {(topic, *it[:2]): it[3] or b"" for topic in Load.TOPICS for it in records(cluster, topic)}
 
@@ -343,4 +395,4 @@ def under_load() -> None:
     until(lambda: not rejection(primary), "the removal of the fence")
 
 
-run_cases(lost_source, standby, under_load)
+run_cases(lost_source, standby, mishaps, under_load)

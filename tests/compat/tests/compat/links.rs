@@ -44,6 +44,34 @@ async fn streams_and_connect_migrate_in_two_waves() {
     run("waves.py", &[&url], &[Artifact::Kafka, Artifact::Streams, Artifact::Applications]).await;
 }
 
+#[tokio::test]
+#[ignore = "needs librdkafka"]
+async fn moved_clients_continue_when_the_source_is_lost() {
+    run("failover.py", &["lost_source"], &[]).await;
+}
+
+mod standby {
+    use super::{Artifact, run};
+
+    #[tokio::test]
+    #[ignore = "needs librdkafka"]
+    async fn a_standby_only_reads_until_it_replaces_its_primary() {
+        run("failover.py", &["standby", "mishaps"], &[]).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs Apache Kafka and librdkafka"]
+    async fn a_failover_under_load_equals_its_dry_run() {
+        run("failover.py", &["under_load"], &[Artifact::Kafka]).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs librdkafka"]
+    async fn a_standby_follows_the_users_of_its_primary() {
+        run("users.py", &[], &[]).await;
+    }
+}
+
 mod routine {
     use super::{Artifact, run};
 
