@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aquifer_kafka_client::{
-    At, Client, Compression, Consumer, ProducedRecord, Producer, TopicPartition, accepted,
+    At, Client, ClientError, Compression, Consumer, ProducedRecord, Producer, TopicPartition, accepted,
 };
 use aquifer_record::{BatchBuilder, NewRecord};
 use bytes::Bytes;
@@ -24,17 +24,17 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::wiring::client_config;
-use super::{PROGRESS, STEP_LIMIT, Violation};
+use super::{PROGRESS, STEP_LIMIT, Violation, forbid};
 use crate::clients::TOPIC;
 use crate::event;
 use crate::world::{NOON_MS, World};
 
 const SAME_LOG: &str = "both clusters have the same committed records";
-const ACKNOWLEDGED: &str = "an acknowledged record is at its offset";
+pub(super) const ACKNOWLEDGED: &str = "an acknowledged record is at its offset";
 const ONCE: &str = "a record is in the log once";
-const ATOMIC: &str =
+pub(super) const ATOMIC: &str =
     "a transaction is visible completely if it was committed, and not at all if it was aborted";
-const SEQUENCES: &str = "a producer that retries in order gets no sequence error";
+const SEQUENCES: &str = "a producer that retries in order gets no sequence error and no fatal error";
 const POSITIONS: &str = "a group continues at its position on the other cluster";
 
 const GROUP: &str = "billing";
@@ -44,24 +44,58 @@ const MAX_IN_FLIGHT: i32 = 5;
 const REQUEST_TIMEOUT_MS: i32 = 3_000;
 const PAUSE_MS: u64 = 200;
 
-type Fallible<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+pub(super) type Fallible<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 /// The value at each partition and offset.
-type Log = BTreeMap<(i32, i64), u64>;
+pub(super) type Log = BTreeMap<(i32, i64), u64>;
+
+/// An acknowledged record outside a transaction.
+#[derive(Debug)]
+pub(super) struct Acknowledged {
+    pub(super) at: (i32, i64),
+    pub(super) value: u64,
+    pub(super) writer: Writer,
+    pub(super) time_ms: i64,
+}
+
+/// The producers that write one batch at a time are replaced after an error, so each has a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Writer {
+    OnSource(u64),
+    Local(u64),
+    Pipelined,
+}
+
+#[derive(Debug)]
+pub(super) struct Transaction {
+    pub(super) producer_id: i64,
+    pub(super) written: Log,
+    /// Whether it was committed, if that is known.
+    outcome: Option<bool>,
+}
+
+impl Transaction {
+    /// Whether the committed records agree with the outcome. `values` are those of `log`.
+    pub(super) fn is_atomic(&self, log: &Log, values: &BTreeSet<u64>) -> bool {
+        let is_whole = self.written.iter().all(|(at, value)| log.get(at) == Some(value));
+        let is_absent = self.written.values().all(|value| !values.contains(value));
+        self.outcome.map_or(is_whole || is_absent, |committed| if committed { is_whole } else { is_absent })
+    }
+}
 
 pub(super) struct Clients<'a> {
     world: &'a World,
     /// The clients of the source and of the local cluster.
     clients: [Client; 2],
     last_value: AtomicU64,
-    acknowledged: Mutex<Vec<((i32, i64), u64)>>,
-    /// The records of each transaction, and whether it was committed, if that is known.
-    transactions: Mutex<Vec<(Log, Option<bool>)>>,
+    pub(super) acknowledged: Mutex<Vec<Acknowledged>>,
+    pub(super) transactions: Mutex<Vec<Transaction>>,
 }
 
 impl<'a> Clients<'a> {
     pub(super) fn new(worlds: [&'a Arc<World>; 2]) -> Self {
         let clients = worlds.map(|world| {
-            let mut config = client_config(world, Ipv4Addr::LOCALHOST.into());
+            let mut config = client_config(world, Ipv4Addr::LOCALHOST.into(), Arc::default());
             config.options.api_timeout = Duration::from_secs(20);
             Client::new(&config).expect("the configuration is valid")
         });
@@ -78,15 +112,21 @@ impl<'a> Clients<'a> {
     }
 
     pub(super) fn last_acknowledged(&self, partition: i32) -> Option<i64> {
-        self.acknowledged.lock().iter().filter(|(at, _)| at.0 == partition).map(|(at, _)| at.1).max()
+        self.acknowledged.lock().iter().filter(|it| it.at.0 == partition).map(|it| it.at.1).max()
     }
 
     /// Writes through both clusters until `enough`. The producer on the source does not stop for a promotion.
     pub(super) async fn run(&self, enough: &watch::Receiver<bool>) {
         let produce = |cluster: usize| async move {
             while !*enough.borrow() {
-                let result = self.produce(&self.clients[cluster], || !*enough.borrow()).await;
+                let result = self.produce(cluster, || !*enough.borrow()).await;
                 event!(self.world.trace, "a producer of cluster {cluster} ends: {result:?}");
+                if let Some(code) = result.err().and_then(|error| error.code())
+                    && cluster == 1
+                    && !code.is_retriable()
+                {
+                    self.world.trace.violation(SEQUENCES, format_args!("{code:?}"));
+                }
                 self.pause().await;
             }
         };
@@ -109,11 +149,20 @@ impl<'a> Clients<'a> {
 
     /// Writes through the local cluster, which must be possible in every stable state.
     pub(super) async fn write_once(&self) -> Result<(), String> {
-        self.produce(&self.clients[1], || false).await.map_err(|error| error.to_string())
+        self.produce(1, || false).await.map_err(|error| error.to_string())
     }
 
     async fn pause(&self) {
         sleep(Duration::from_millis(self.world.random.below(PAUSE_MS))).await;
+    }
+
+    /// Records that are created later have higher values.
+    pub(super) fn last_value(&self) -> u64 {
+        self.last_value.load(Ordering::Relaxed)
+    }
+
+    fn acknowledge(&self, writer: Writer, at: (i32, i64), value: u64) {
+        self.acknowledged.lock().push(Acknowledged { at, value, writer, time_ms: self.world.now_ms() });
     }
 
     fn next_value(&self) -> u64 {
@@ -124,8 +173,9 @@ impl<'a> Clients<'a> {
         (0..self.world.scenario.partitions).map(|index| TopicPartition::new(TOPIC, index)).collect()
     }
 
-    async fn produce(&self, client: &Client, continues: impl Fn() -> bool) -> Fallible {
-        let mut producer = Producer::new(client, TOPIC, Compression::None).await?;
+    async fn produce(&self, cluster: usize, continues: impl Fn() -> bool) -> Result<(), ClientError> {
+        let mut producer = Producer::new(&self.clients[cluster], TOPIC, Compression::None).await?;
+        let writer = [Writer::OnSource, Writer::Local][cluster](self.last_value());
         loop {
             let values: Vec<u64> = (0..=self.world.random.below(3)).map(|_| self.next_value()).collect();
             let record = |value: &u64| ProducedRecord {
@@ -135,7 +185,9 @@ impl<'a> Clients<'a> {
             };
             let written =
                 producer.send(None, &values.iter().map(record).collect::<Vec<_>>()).await?.remove(0);
-            self.acknowledged.lock().extend((written.offset..).map(|at| (written.partition, at)).zip(values));
+            for (offset, value) in (written.offset..).zip(values) {
+                self.acknowledge(writer, (written.partition, offset), value);
+            }
             if !continues() {
                 return Ok(());
             }
@@ -168,11 +220,11 @@ impl<'a> Clients<'a> {
                 let result = &response.responses[0].partition_responses[0];
                 let Some(code) = Code::try_from_code(result.error_code) else {
                     unacknowledged.remove(&sequence);
-                    return self.acknowledged.lock().push(((place.partition, result.base_offset), value));
+                    return self.acknowledge(Writer::Pipelined, (place.partition, result.base_offset), value);
                 };
                 let text = format!("sequence {sequence} of {place}: {code:?}: {:?}", result.error_message);
                 event!(self.world.trace, "{text}");
-                if code == Code::OutOfOrderSequenceNumber {
+                if !code.is_retriable() {
                     self.world.trace.violation(SEQUENCES, format_args!("{text}"));
                 }
             };
@@ -190,8 +242,11 @@ impl<'a> Clients<'a> {
 
     /// Writes one record to each partition in a transaction, without retries.
     async fn transact(&self, client: &Client) -> Fallible {
-        let id = TransactionalId(StrBytes::from_static_str(TRANSACTIONAL_ID));
-        let (_, coordinator) = client.transaction_coordinator(TRANSACTIONAL_ID).await?;
+        // A failover reports producers, so each transaction needs its own.
+        let loses_source = self.world.scenario.loses_source();
+        let suffix = if loses_source { self.next_value().to_string() } else { String::new() };
+        let id = TransactionalId(format!("{TRANSACTIONAL_ID}{suffix}").into());
+        let (_, coordinator) = client.transaction_coordinator(&id).await?;
         let request = InitProducerIdRequest::default().with_transactional_id(Some(id.clone()));
         let producer =
             client.to(&coordinator, &request.with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS)).await?;
@@ -208,11 +263,15 @@ impl<'a> Clients<'a> {
             commit &= offset.is_ok();
             written.insert((place.partition, offset.unwrap_or(-1)), value);
         }
+        if loses_source {
+            self.pause().await;
+        }
         let request = EndTxnRequest::default().with_transactional_id(id).with_committed(commit);
         let request =
             request.with_producer_id(producer.producer_id).with_producer_epoch(producer.producer_epoch);
         let is_known = client.to(&coordinator, &request).await.is_ok_and(|it| it.error_code == 0);
-        self.transactions.lock().push((written, (is_known || !commit).then_some(commit)));
+        let outcome = (is_known || !commit).then_some(commit);
+        self.transactions.lock().push(Transaction { producer_id: producer.producer_id.0, written, outcome });
         Ok(())
     }
 
@@ -246,24 +305,17 @@ impl<'a> Clients<'a> {
         if let Some(record) = log.iter().chain(&copy).find(|(at, _)| log.get(at) != copy.get(at)) {
             return Err((SAME_LOG, format!("only one has {record:?}")));
         }
-        if let Some(record) = self.acknowledged.lock().iter().find(|(at, value)| log.get(at) != Some(value)) {
+        if let Some(record) = self.acknowledged.lock().iter().find(|it| log.get(&it.at) != Some(&it.value)) {
             return Err((ACKNOWLEDGED, format!("{record:?} is missing")));
         }
-        let mut values = BTreeSet::new();
-        if let Some(record) = log.iter().find(|(_, value)| !values.insert(**value)) {
-            return Err((ONCE, format!("{record:?} is a duplicate")));
-        }
-        for (written, outcome) in self.transactions.lock().iter() {
-            let is_whole = written.iter().all(|(at, value)| log.get(at) == Some(value));
-            let is_absent = written.values().all(|value| !values.contains(value));
-            if !outcome
-                .map_or(is_whole || is_absent, |committed| if committed { is_whole } else { is_absent })
-            {
-                return Err((ATOMIC, format!("{written:?} with the outcome {outcome:?}")));
-            }
-        }
-        Ok(())
+        let values = distinct_values(&log)?;
+        forbid(ATOMIC, self.transactions.lock().iter().find(|it| !it.is_atomic(&log, &values)))
     }
+}
+
+pub(super) fn distinct_values(log: &Log) -> Result<BTreeSet<u64>, Violation> {
+    let mut values = BTreeSet::new();
+    forbid(ONCE, log.iter().find(|(_, value)| !values.insert(**value))).map(|()| values)
 }
 
 /// A request with one record.
@@ -294,10 +346,16 @@ async fn append(
 }
 
 /// The committed records before `ends`.
-async fn read(client: &Client, ends: &BTreeMap<TopicPartition, i64>) -> Fallible<Log> {
+pub(super) async fn read(client: &Client, ends: &Offsets) -> Fallible<Log> {
     let mut consumer =
         Consumer::new(client, ends.keys().map(|place| (place.clone(), 0)).collect()).committed_only();
-    let (mut log, deadline) = (Log::new(), Instant::now() + STEP_LIMIT);
+    let mut log = Log::new();
+    read_on(&mut consumer, ends, &mut log).await.map(|()| log)
+}
+
+/// Adds a consumer's records to `log` until it has reached `ends`.
+pub(super) async fn read_on(consumer: &mut Consumer<'_>, ends: &Offsets, log: &mut Log) -> Fallible {
+    let deadline = Instant::now() + STEP_LIMIT;
     while consumer.positions().iter().any(|(place, position)| *position < ends[place]) {
         if Instant::now() > deadline {
             return Err(format!("it ends at {:?} instead of {ends:?}", consumer.positions()).into());
@@ -307,5 +365,5 @@ async fn read(client: &Client, ends: &BTreeMap<TopicPartition, i64>) -> Fallible
             log.insert((record.partition, record.offset), value);
         }
     }
-    Ok(log)
+    Ok(())
 }

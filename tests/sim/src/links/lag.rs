@@ -18,7 +18,7 @@ const END: &str = "an end offset covers every record that was acknowledged befor
 const CURRENT_FIRST: &str = "the copy of history does not delay current partitions";
 
 /// Less than the clients write.
-const LOW_RATE: u64 = 500;
+pub(super) const LOW_RATE: u64 = 500;
 /// A source that is unavailable for much longer counts as lost, and the ends are then those of the copy.
 const LAG_TIME: Duration = Duration::from_secs(8);
 const HISTORY_TOPIC: &str = "archive";
@@ -74,7 +74,7 @@ impl Operator<'_> {
         Ok(())
     }
 
-    async fn alter(&self, bytes_per_second: u64, excluded: &[&str]) {
+    pub(super) async fn alter(&self, bytes_per_second: u64, excluded: &[&str]) {
         let image = self.local.newest_image_ever().expect("the cluster has formed");
         let mut settings = image.link(LINK).expect("the link exists").settings.clone();
         settings.topics.exclude = excluded.iter().map(ToString::to_string).collect();
@@ -87,7 +87,7 @@ impl Operator<'_> {
 }
 
 /// Whether every process knows the partition's newest leader.
-fn knows_leader(world: &World, index: i32) -> bool {
+pub(super) fn knows_leader(world: &World, index: i32) -> bool {
     let epoch = |image: &Image| Some(image.partition(image.topic_by_name(TOPIC)?.id, index)?.leader_epoch);
     let newest = world.newest_image_ever().and_then(|image| epoch(&image));
     world.processes().all(|process| epoch(&process.metadata.image()) == newest)

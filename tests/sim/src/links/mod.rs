@@ -5,10 +5,13 @@
 //!                    └─ transactions, a group ─┘
 //! ```
 //!
-//! At the end, both clusters must have every acknowledged record once, at the same offset.
+//! At the end, both clusters must have every acknowledged record once, at the same offset. Every third seed [loses the source](failover)
+//! instead.
 
 mod clients;
+mod failover;
 mod lag;
+mod losses;
 mod wiring;
 
 use std::collections::BTreeSet;
@@ -18,12 +21,13 @@ use std::time::Duration;
 use aquifer_image::{LinkSettings, LinkState, Selection};
 use aquifer_kafka_client::{Acl, AclOperation, AclPattern, AclPermission, AclResource, NewTopic};
 use aquifer_lifecycle::WalMode;
-use aquifer_link::{LinkStatus, Operation};
+use aquifer_link::{LinkStatus, Operation, Reply};
 use futures::future::join;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use self::clients::Clients;
+use self::wiring::Network;
 pub(crate) use self::wiring::{LinkSource, LinkedBroker};
 use crate::clients::TOPIC;
 use crate::machine::Order;
@@ -44,6 +48,8 @@ const CHANGES: usize = 4;
 const PATIENCE: Duration = Duration::from_secs(12);
 const STEP_LIMIT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(20);
+/// The report of a failover assumes that the clocks of two brokers differ by less than a second.
+const MAX_SKEW_MS: u64 = 450;
 
 /// The faults that lose no records and need no operator.
 const FAULTS: [Fault; 13] = [
@@ -65,11 +71,16 @@ const FAULTS: [Fault; 13] = [
 /// The name of a broken rule, and the details.
 type Violation = (&'static str, String);
 
+/// Fails if there is a counterexample to a rule.
+fn forbid(rule: &'static str, example: Option<impl std::fmt::Debug>) -> Result<(), Violation> {
+    example.map_or(Ok(()), |example| Err((rule, format!("{example:?}"))))
+}
+
 impl Scenario {
     /// The link scenario of `seed`: three nodes in each cluster, with the latencies and some of the faults of its ordinary run.
     pub fn link(seed: u64, planted: Option<Planted>) -> Self {
         let ordinary = Self::new(seed, None);
-        Self {
+        let mut scenario = Self {
             is_link: true,
             controllers: 3,
             brokers: 0,
@@ -86,14 +97,22 @@ impl Scenario {
             calm: 4 * ordinary.calm,
             planted,
             ..ordinary
+        };
+        if scenario.loses_source() {
+            (scenario.clock_skew_ms, scenario.clock_drift) = (scenario.clock_skew_ms.min(MAX_SKEW_MS), 0);
         }
+        scenario
+    }
+
+    fn loses_source(&self) -> bool {
+        self.seed % 3 == 2 && self.planted.is_none()
     }
 }
 
 pub(crate) async fn run(local: &Arc<World>) {
     let scenario = Scenario { seed: !local.scenario.seed, ..local.scenario.clone() };
     let source = World::start(scenario, local.trace.clone());
-    let operator = Operator { source: &source, local };
+    let operator = Operator { source: &source, local, network: Arc::default() };
     let result = tokio::select! {
         biased;
         stop = operator.first_stop() => Err((NO_STOP, stop)),
@@ -108,6 +127,8 @@ pub(crate) async fn run(local: &Arc<World>) {
 struct Operator<'a> {
     source: &'a Arc<World>,
     local: &'a Arc<World>,
+    /// Between the link and its source.
+    network: Arc<Network>,
 }
 
 impl Operator<'_> {
@@ -117,7 +138,10 @@ impl Operator<'_> {
             return Err((PROGRESS, "no cluster was formed".to_owned()));
         }
         let clients = Clients::new(worlds);
-        self.create_link(&clients).await.map_err(|text| (PROGRESS, text))?;
+        if self.local.scenario.loses_source() {
+            return Box::pin(self.survive_loss(&clients)).await;
+        }
+        self.create_link(&clients, false).await.map_err(|text| (PROGRESS, text))?;
         let (enough, told) = watch::channel(false);
         for world in worlds {
             world.spawn("nemesis", nemesis::run(world.clone(), told.clone()));
@@ -147,7 +171,7 @@ impl Operator<'_> {
         self.check_priority(&clients).await
     }
 
-    async fn create_link(&self, clients: &Clients<'_>) -> Result<(), String> {
+    async fn create_link(&self, clients: &Clients<'_>, standby: bool) -> Result<(), String> {
         let partitions = Some(self.source.scenario.partitions);
         let topic = NewTopic { name: TOPIC.to_owned(), partitions, ..NewTopic::default() };
         let open = Acl {
@@ -162,7 +186,7 @@ impl Operator<'_> {
         clients.source().create_topic(&topic, false).await.map_err(|error| error.to_string())?;
         clients.source().create_acls(&[open]).await.map_err(|error| error.to_string())?;
         for machine in self.local.machines.values() {
-            machine.link_source.iter().for_each(|link| link.lead_to(self.source));
+            machine.link_source.iter().for_each(|link| link.lead_to(self.source, &self.network));
         }
         let all = Selection { include: vec!["*".to_owned()], exclude: Vec::new() };
         let settings = LinkSettings {
@@ -170,7 +194,7 @@ impl Operator<'_> {
             groups: all,
             copies_access: true,
             bytes_per_second: RATE,
-            standby: false,
+            standby,
         };
         self.operate(Operation::Create(settings)).await?;
         self.reach(LinkState::Following, STEP_LIMIT)
@@ -240,12 +264,12 @@ impl Operator<'_> {
         Some(link.state).filter(|state| *state != LinkState::Following || !link.fenced)
     }
 
-    async fn operate(&self, operation: Operation) -> Result<(), String> {
+    async fn operate(&self, operation: Operation) -> Result<Reply, String> {
         let process = self.local.process(self.local.any_node()).ok_or("the node is down")?;
         let links = &process.server.as_ref().and_then(|server| server.links.clone()).expect("it has links");
         let result = process.body.dead.run_until_cancelled(links.operate(LINK, operation.clone())).await;
         event!(self.local.trace, "node {}: {operation:?}: {result:?}", process.node);
-        result.ok_or("the node has died")?.map(drop).map_err(String::from)
+        result.ok_or("the node has died")?.map_err(String::from)
     }
 
     async fn status(&self) -> Option<Vec<LinkStatus>> {

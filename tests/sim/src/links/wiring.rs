@@ -18,7 +18,9 @@ use aquifer_partition::Partition;
 use aquifer_server::ServerConfig;
 use futures::future::{BoxFuture, try_join};
 use kafka_protocol::messages::ApiKey;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::planted::Planted;
@@ -30,9 +32,40 @@ const SOCKET_BYTES: usize = 64 << 10;
 /// Until the faults end, a connection breaks at one in this many requests and responses.
 const BREAK_ONE_IN: u64 = 300;
 
+/// The requests that change nothing.
+const READS: [ApiKey; 16] = [
+    ApiKey::ApiVersions,
+    ApiKey::Metadata,
+    ApiKey::Fetch,
+    ApiKey::ListOffsets,
+    ApiKey::FindCoordinator,
+    ApiKey::OffsetFetch,
+    ApiKey::ListGroups,
+    ApiKey::DescribeGroups,
+    ApiKey::ConsumerGroupDescribe,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::DescribeAcls,
+    ApiKey::DescribeConfigs,
+    ApiKey::DescribeCluster,
+    ApiKey::DescribeClientQuotas,
+    ApiKey::DescribeUserScramCredentials,
+    ApiKey::ListConfigResources,
+];
+/// Another such request, which [`ApiKey`] lacks.
+const STREAMS_GROUP_DESCRIBE: i16 = 89;
+
+/// The network between a cluster and some of its clients.
+#[derive(Default)]
+pub(super) struct Network {
+    /// While it is set, messages are lost without an error.
+    pub(super) is_silent: watch::Sender<bool>,
+    /// The API key of a link's first request that is not among the [`READS`].
+    pub(super) first_write: Mutex<Option<i16>>,
+}
+
 /// The configuration of a client that connects to `world` from `host`.
-pub(super) fn client_config(world: &Arc<World>, host: IpAddr) -> ClientConfig {
-    let dialer: Arc<dyn Dialer> = Arc::new(Route { world: world.clone(), host });
+pub(super) fn client_config(world: &Arc<World>, host: IpAddr, network: Arc<Network>) -> ClientConfig {
+    let dialer: Arc<dyn Dialer> = Arc::new(Route { world: world.clone(), host, network });
     let mut config = ClientConfig { dialer: Some(dialer), ..ClientConfig::default() };
     config.options.bootstrap_servers =
         world.machines.values().map(|it| format!("{}:9092", it.host())).collect();
@@ -43,6 +76,7 @@ pub(super) fn client_config(world: &Arc<World>, host: IpAddr) -> ClientConfig {
 struct Route {
     world: Arc<World>,
     host: IpAddr,
+    network: Arc<Network>,
 }
 
 impl std::fmt::Debug for Route {
@@ -73,6 +107,10 @@ impl Route {
     async fn travel(&self) -> io::Result<()> {
         let (world, most) = (&self.world, self.world.scenario.network_delay.as_micros() as u64);
         sleep(Duration::from_micros(world.random.below(most))).await;
+        if *self.network.is_silent.borrow() {
+            drop(self.network.is_silent.subscribe().wait_for(|is_silent| !is_silent).await);
+            return Err(io::ErrorKind::ConnectionReset.into());
+        }
         let breaks = world.random.below(BREAK_ONE_IN) == 0 && !world.mended.is_cancelled();
         if breaks && world.newest_image().is_some_and(|image| image.topics().count() > 1) {
             return Err(io::ErrorKind::ConnectionReset.into());
@@ -104,7 +142,11 @@ impl Route {
     async fn relay_in_turn(&self, mut client: DuplexStream, mut server: DuplexStream) -> io::Result<()> {
         loop {
             let request = frame(&mut client).await?;
-            let is_markers = request[4..6] == (ApiKey::WriteTxnMarkers as i16).to_be_bytes();
+            let key = i16::from_be_bytes([request[4], request[5]]);
+            if key != STREAMS_GROUP_DESCRIBE && READS.iter().all(|read| *read as i16 != key) {
+                self.network.first_write.lock().get_or_insert(key);
+            }
+            let is_markers = key == ApiKey::WriteTxnMarkers as i16;
             if is_markers && self.world.scenario.planted == Some(Planted::RepeatedMarkers) {
                 server.write_all(&request).await?;
                 frame(&mut server).await?;
@@ -131,8 +173,8 @@ async fn frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
 pub(crate) struct LinkSource(OnceLock<ClientConfig>);
 
 impl LinkSource {
-    pub(super) fn lead_to(&self, source: &Arc<World>) {
-        self.0.get_or_init(|| client_config(source, LINK_HOST));
+    pub(super) fn lead_to(&self, source: &Arc<World>, network: &Arc<Network>) {
+        self.0.get_or_init(|| client_config(source, LINK_HOST, network.clone()));
     }
 }
 
