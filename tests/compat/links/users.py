@@ -5,7 +5,7 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
 
-from clusters import ROOT, Aquifer, aquifer, check, finish, say, until
+from clusters import ROOT, Aquifer, aquifer, check, finish, say, until, write_properties
 from logs import produce
 
 MECHANISMS = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
@@ -72,6 +72,9 @@ grant("read,describe-configs", "--topic", "*")
 grant("describe,describe-configs", "--group", "*", "--cluster")
 config = primary.login("link", "first", ROOT / "links/old.properties")
 
+anonymous = write_properties(ROOT / "anonymous", {"bootstrap.servers": standby.bootstrap})
+check("does not permit their export" in (text := check_link(anonymous)), text)
+
 say("without Alter")
 standby.link("create", "--standby", expect=None)
 check("4 SCRAM user(s), because the link's user needs the Alter" in (text := check_link(config, 3)), text)
@@ -82,7 +85,7 @@ say("the first copy")
 grant("alter", "--cluster")
 text = check_link(config)
 check("4 SCRAM user(s)\n\nNot copied" in text and "Warnings: none" in text, text)
-until(lambda: "`aquifer user delete`: local" in str(standby.status()["notices"]), standby.status)
+until(lambda: "password works: local" in str(standby.status()["notices"]), standby.status)
 check(logins("ann", "first") == MECHANISMS, "a copied user cannot log in")
 check(logins("local", "here") and not logins("local", "first"), "the local user has changed")
 until(lambda: "orders" in standby.run("group", "describe", "billing", expect=None), "the position")
@@ -92,7 +95,7 @@ say("after a rehearsal")
 standby.link("delete", "--force", "--yes")
 standby.run("topic", "delete", "orders", "--yes")
 standby.link("create", "--standby")
-until(lambda: "`aquifer user delete`: local" in str(standby.status().get("notices")), standby.status)
+until(lambda: "password works: local" in str(standby.status().get("notices")), standby.status)
 aquifer("token", "create", "--command-config", standby.login("bob", "first"))
 check("bob" in tokens(), "the token is not listed")
 set_password("ann", "second")

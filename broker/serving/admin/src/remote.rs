@@ -47,7 +47,8 @@ impl RemoteAdmin {
         let required = required(&method, &path).ok_or_else(|| {
             Reply::error(StatusCode::NOT_FOUND, "the broker does not accept this request on its listeners")
         })?;
-        self.authorize(call, required).map_err(|reason| Reply::error(StatusCode::FORBIDDEN, reason))?;
+        self.authorize(call, &path, required)
+            .map_err(|reason| Reply::error(StatusCode::FORBIDDEN, reason))?;
         let is_query = required.on_cluster == Operation::Describe;
         let running = if is_query { &self.queries } else { &self.others };
         let unavailable = |reason: &str| Reply::error(StatusCode::SERVICE_UNAVAILABLE, reason);
@@ -69,9 +70,19 @@ impl RemoteAdmin {
     }
 
     /// Records a denial in the audit log. The error is a message for the operator.
-    fn authorize(&self, call: &Call, Required { on_cluster, on_topic }: Required<'_>) -> Result<(), String> {
+    fn authorize(
+        &self,
+        call: &Call,
+        path: &str,
+        Required { on_cluster, on_topic }: Required<'_>,
+    ) -> Result<(), String> {
         let has_authorizer = call.services().authorizer.keeps_acls();
-        if let Some(reason) = exclusion(self.access, on_cluster, has_authorizer, call.is_anonymous()) {
+        // Passwords can be guessed from their keys, so no setting gives the keys to every client.
+        let access = match self.access {
+            RemoteAccess::All if path == aquifer_link::EXPORT_USERS => RemoteAccess::Authorized,
+            access => access,
+        };
+        if let Some(reason) = exclusion(access, on_cluster, has_authorizer, call.is_anonymous()) {
             call.audit_denial(on_cluster, Resource::Cluster);
             return Err(reason.to_owned());
         }
