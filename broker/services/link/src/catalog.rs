@@ -216,15 +216,16 @@ fn plan(
     let broker = &worker.broker;
     let defaults = ConfigSources::new(image, broker.parts.node, &broker.config.options, None);
     let configs = translate(configs, |definition| defaults.value(definition)).configs;
+    // The fence of another standby would keep this one from replacing the source.
+    if worker.is_standby() && configs.iter().any(|(name, value)| (&**name, &**value) == SIZE_LIMIT) {
+        return Err(other(
+            "max.message.bytes is 1 on the source, so another standby has probably replaced it",
+        ));
+    }
     let (id, leaders) = match image.topic_by_name(name) {
         Some(local) => {
             let added = source.leaders.len().saturating_sub(local.partition_count.unsigned_abs() as usize);
-            // The fence of another standby would keep this one from replacing the source.
-            if worker.is_standby() && configs.iter().any(|(name, value)| (&**name, &**value) == SIZE_LIMIT) {
-                return Err(other(
-                    "max.message.bytes is 1 on the source, so another standby has probably replaced it",
-                ));
-            }
+
             if added == 0 && local.configs.iter().eq(configs.iter().map(|(name, value)| (name, value))) {
                 return Ok(None);
             }

@@ -41,6 +41,9 @@ const TAKEOVER_PAUSE: Duration = Duration::from_secs(5);
 /// The tolerated difference between the clocks of two brokers.
 const CLOCK_ERROR_MS: i64 = 1_000;
 
+/// A metadata command takes no further topic when it has this many topics or partitions.
+const ENTRIES_PER_COMMAND: usize = 20_000;
+
 const LEVEL_ADVICE: &str =
     "need aquifer.version 12; upgrade all nodes, and run `aquifer feature upgrade --all`";
 
@@ -59,6 +62,18 @@ pub(crate) fn lost_source(topic: &Topic) -> bool {
 
 fn failing<'a>(image: &'a Image, link: &'a str) -> Vec<Linked<'a>> {
     image.linked_topics(link).filter(|(_, it)| it.state == LinkState::FailingOver).collect()
+}
+
+/// The commands that make these partitions writable.
+fn completions(partitions: &BTreeMap<Key, PartitionLoss>) -> Vec<LinkChange> {
+    let (mut commands, mut command) = (BTreeMap::<_, BTreeMap<_, Vec<_>>>::new(), 0);
+    for (position, (&(topic, index), it)) in partitions.iter().enumerate() {
+        if index == 0 {
+            command = position / ENTRIES_PER_COMMAND;
+        }
+        commands.entry(command).or_default().entry(topic).or_default().push((it.copied_end, it.next_offset));
+    }
+    commands.into_values().map(|topics| LinkChange::CompleteFailover(Vec::from_iter(topics))).collect()
 }
 
 /// Completes the failovers whose commands were interrupted.
@@ -160,7 +175,9 @@ impl Worker {
         let steps = following()
             .filter(|(_, it)| it.state != LinkState::FailingOver)
             .map(|it| step(*it, LinkState::FailingOver));
-        self.change(LinkChange::Advance(steps.collect())).await?;
+        for steps in Vec::from_iter(steps).chunks(ENTRIES_PER_COMMAND) {
+            self.change(LinkChange::Advance(steps.to_vec())).await?;
+        }
         Ok(Reply { failover: self.await_failover().await?, ..reply(topics, Vec::new()) })
     }
 
@@ -214,11 +231,9 @@ impl Worker {
         let (starts, ends) =
             partitions.iter().map(|(key, it)| ((*key, it.start_offset), (*key, it.next_offset))).unzip();
         self.survey(Query { ends, starts: Some(starts), since_ms: i64::MAX }).await?;
-        let mut offsets = BTreeMap::<_, Vec<_>>::new();
-        for ((topic, _), it) in partitions {
-            offsets.entry(topic).or_default().push((it.copied_end, it.next_offset));
+        for change in completions(&partitions) {
+            self.change(change).await?;
         }
-        self.change(LinkChange::CompleteFailover(Vec::from_iter(offsets))).await?;
         let producers = listed(report.transactions.iter().map(|it| it.producer_id));
         let (topics, positions_ahead) = (topics.len(), report.groups.len());
         warn!(
@@ -269,5 +284,33 @@ impl Worker {
             self.survey(Query { ends, starts: None, since_ms: complete_ms - CLOCK_ERROR_MS }).await?;
         let report = report::decide(&mut partitions, &survey, offset_gap);
         Ok((FailoverReport { complete_ms, incomplete_topics, ..report }, partitions))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aquifer_image::{ChangeLink, MAX_COMMAND_BYTES, encode_command};
+    use aquifer_runtime::Random;
+    use aquifer_types::TopicId;
+
+    use super::*;
+
+    #[test]
+    fn the_largest_topics_fail_over_in_commands_that_the_quorum_accepts() {
+        let (random, loss) = (
+            Random::seeded(1),
+            PartitionLoss { copied_end: 1 << 40, next_offset: 1 << 41, ..Default::default() },
+        );
+        let keys = (0..3)
+            .map(|_| TopicId(random.uuid()))
+            .flat_map(|topic| (0..100_000).map(move |index| (topic, index)));
+        let changes = completions(&keys.map(|key| (key, loss.clone())).collect());
+        assert_eq!(changes.len(), 3);
+        for change in changes {
+            assert!(
+                encode_command(&ChangeLink { name: "main".to_owned(), change }.into()).len()
+                    < MAX_COMMAND_BYTES
+            );
+        }
     }
 }

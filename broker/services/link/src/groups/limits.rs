@@ -54,10 +54,9 @@ impl Worker {
         if starts.is_some() && !limited.is_empty() && !(group.is_share && has_members(local)) {
             // A late request must not take back the progress that a group has made since the failover.
             let image = self.broker.current_image().await?;
-            let state = |topic| image.topic_by_name(topic).and_then(Topic::link_state);
-            if limited.keys().all(|place| state(&place.topic) == Some(LinkState::FailingOver)) {
-                group.commit_here(limited, (!group.is_share).then_some(&ours)).await?;
-            }
+            let state = |topic: &str| image.topic_by_name(topic).and_then(Topic::link_state);
+            limited.retain(|place, _| state(&place.topic) == Some(LinkState::FailingOver));
+            group.commit_here(limited, (!group.is_share).then_some(&ours)).await?;
         }
         Ok(found)
     }

@@ -128,7 +128,7 @@ impl Worker {
 
     pub(crate) async fn admit_group(&self, group: &str) -> Result<()> {
         if self.following.is_cancelled() {
-            return self.check_failed_over();
+            return if self.group_follows(group) { self.check_failed_over() } else { Ok(()) };
         }
         // Another broker's group is rejected by the coordinator.
         if !self.coordinates(group) {

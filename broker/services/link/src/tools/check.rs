@@ -351,7 +351,7 @@ impl Check<'_> {
         };
         match obstacle {
             Some(reason) => {
-                self.report.not_copied.insert(0, format!("{} SCRAM user(s){reason}", users.len()))
+                self.report.not_copied.insert(0, format!("{} SCRAM user(s){reason}", users.len()));
             }
             None => self.report.follows_users = true,
         }
