@@ -178,6 +178,7 @@ mod tests {
         "69 link-progress Bulk PackedMap PackedMap 67108864 134217728 16",
         "72 health Control Empty Json 1048576 4194304 16",
         "73 erasure Bulk Empty PackedMap 67108864 67108864 16",
+        "74 link-failover Bulk PackedMap PackedMap 67108864 134217728 16",
     ];
 
     #[test]
