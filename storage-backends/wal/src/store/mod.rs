@@ -333,8 +333,10 @@ impl MirrorStore {
         if !is_nearly_full(&usage) {
             return Ok(false);
         }
-        // Most newer entries will be trimmed before they are in the way.
-        let middle = Lsn(usage.trimmed.0.midpoint(usage.appended.0)).min(usage.committed);
+        // Most newer entries will be trimmed before they are in the way, and their copies would take the space of the next frames. The
+        // halves are measured in bytes, because a few large frames can follow thousands of small ones.
+        let newer = self.0.wal.index().first_within(usage.used_bytes / 2);
+        let middle = newer.unwrap_or(usage.committed).min(usage.committed);
         self.rewrite(middle, self.0.rewrite_allowance.load(Ordering::Relaxed).min(REWRITTEN_BYTES)).await
     }
 

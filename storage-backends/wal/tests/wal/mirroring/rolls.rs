@@ -414,6 +414,30 @@ async fn a_mirror_takes_many_times_its_log_while_one_segment_rests() {
     resting.check(&found);
 }
 
+/// A second copy of recent frames would take the space that the next frames need.
+#[tokio::test(start_paused = true)]
+async fn a_mirror_that_rewrites_many_small_frames_leaves_recent_frames_in_place() {
+    let (_resting, mut busy, store) = resting_and_busy(100, 100).await;
+    let mut first_recent = None;
+    for lsn in 0..32 {
+        let usage = store.usage();
+        if first_recent.is_none() {
+            busy.trim(255);
+            first_recent = (usage.used_bytes > usage.capacity_bytes / 2).then_some(usage.appended);
+        }
+        busy.append(60_000);
+        assert!(committed(&busy, lsn).await);
+        sleep(Duration::from_millis(100)).await;
+        if store.usage().trimmed >= Lsn(100) {
+            break;
+        }
+    }
+    let (trimmed, first_recent) = (store.usage().trimmed, first_recent.expect("the log was half full"));
+    assert!(trimmed >= Lsn(100), "the old frames were not rewritten: {:?}", store.usage());
+    // A frame that only announces the owner's last trim may precede the first recent record.
+    assert!(trimmed.0 <= first_recent.0 + 1, "the entries from {first_recent} to {trimmed} were rewritten");
+}
+
 /// Repeated bursts exceed the log's capacity, while it also holds an idle owner's frames.
 #[tokio::test(start_paused = true)]
 async fn a_mirror_that_was_full_takes_frames_again() {
