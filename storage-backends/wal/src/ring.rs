@@ -154,6 +154,11 @@ impl Ring {
         self.live.iter_mut().for_each(|live| live.end = live.end.min(end));
     }
 
+    /// The trim that frees the oldest full file, and the size of that file.
+    pub(crate) fn oldest_file(&self) -> Option<(u64, u64)> {
+        self.live.front().map(|live| (live.end, live.file.length()))
+    }
+
     /// Whether this trim frees a file.
     pub(crate) fn frees(&self, trimmed: u64) -> bool {
         self.live.front().is_some_and(|live| live.end <= trimmed)

@@ -99,6 +99,7 @@ struct Queue<T> {
     room: u64,
     total: u64,
     files_used: u64,
+    oldest_file: Option<(u64, u64)>,
     mirrors_percent: u64,
     window_bytes: Option<u64>,
     /// The frames that are not trimmed: the LSN after the last record of each, and its size.
@@ -117,6 +118,8 @@ pub(crate) struct Framed {
     pub(crate) total: u64,
     /// Size of the files that cannot be reused before something is trimmed.
     pub(crate) files_used: u64,
+    /// The trim that frees the oldest full file, and the size of that file.
+    pub(crate) oldest_file: Option<(u64, u64)>,
     pub(crate) mirrors_percent: u64,
     pub(crate) window_bytes: Option<u64>,
 }
@@ -141,6 +144,7 @@ impl<T> Shared<T> {
                 room: 0,
                 total: 0,
                 files_used: 0,
+                oldest_file: None,
                 mirrors_percent: 0,
                 window_bytes: None,
                 marks: VecDeque::new(),
@@ -334,10 +338,12 @@ impl<T> Shared<T> {
 
     pub(crate) fn usage(&self) -> Usage {
         let queue = self.queue();
+        let trimmed_file = queue.oldest_file.filter(|(end, _)| *end <= self.trimmed_end());
         Usage {
             unoffloaded_bytes: queue.marked_bytes + queue.queued_bytes,
             used_bytes: queue.used(),
             room_bytes: queue.room.saturating_sub(queue.queued_bytes),
+            freeing_bytes: trimmed_file.map_or(0, |(_, bytes)| bytes),
             capacity_bytes: self.capacity_bytes,
             files_percent: queue.files_used * 100 / self.capacity_bytes.max(1),
             mirrors_percent: queue.mirrors_percent,
@@ -427,6 +433,7 @@ impl<T> Shared<T> {
         queue.room = framed.room;
         queue.total = framed.total;
         queue.files_used = framed.files_used;
+        queue.oldest_file = framed.oldest_file;
         queue.mirrors_percent = framed.mirrors_percent;
         queue.window_bytes = framed.window_bytes;
         if framed.bytes > 0 {

@@ -44,6 +44,8 @@ pub struct Usage {
     pub used_bytes: u64,
     /// Bytes that can be written before something is trimmed, padding included.
     pub room_bytes: u64,
+    /// Size of the oldest file if it is trimmed, and becomes free as soon as that trim is durable. Otherwise 0.
+    pub freeing_bytes: u64,
     /// `wal.size` in bytes.
     pub capacity_bytes: u64,
     /// Share of the capacity in files that cannot be reused before something is trimmed, in percent. With many short segments these files

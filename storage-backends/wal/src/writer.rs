@@ -504,6 +504,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             room,
             total,
             files_used: total - self.ring.room(),
+            oldest_file: self.ring.oldest_file(),
             mirrors_percent: self.ensemble.fill_percent(),
             window_bytes: self.ensemble.window_bytes(),
         });

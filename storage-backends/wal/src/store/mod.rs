@@ -293,8 +293,9 @@ impl MirrorStore {
         }
         let (usage, bytes) = (self.0.wal.usage(), frame.bytes.len() as u64);
         let reserved = self.0.reserved_bytes;
-        // Rewritten entries are briefly in the log twice. Half of the reserve is for them.
-        let kept_free = reserved - self.0.rewriting_bytes.load(Ordering::Relaxed).min(reserved / 2);
+        // Rewritten entries are in the log twice until the trim of their old files is durable. Half of the reserve is for them.
+        let returning = self.0.rewriting_bytes.load(Ordering::Relaxed).max(usage.freeing_bytes);
+        let kept_free = reserved - returning.min(reserved / 2);
         // Frames without records are always taken, as they announce a trim, which frees space.
         let full = frame.header.fragments > 0 && usage.room_bytes < bytes + kept_free;
         let more = if full { reserved } else { REWRITTEN_PER_BYTE * bytes };

@@ -6,5 +6,6 @@ mod histories;
 mod link;
 mod read_back;
 mod reservations;
+mod reserve;
 mod rolls;
 mod salvage;
