@@ -338,12 +338,13 @@ impl<T> Shared<T> {
 
     pub(crate) fn usage(&self) -> Usage {
         let queue = self.queue();
-        let trimmed_file = queue.oldest_file.filter(|(end, _)| *end <= self.trimmed_end());
+        let (oldest_end, oldest_bytes) = queue.oldest_file.unwrap_or_default();
         Usage {
             unoffloaded_bytes: queue.marked_bytes + queue.queued_bytes,
             used_bytes: queue.used(),
             room_bytes: queue.room.saturating_sub(queue.queued_bytes),
-            freeing_bytes: trimmed_file.map_or(0, |(_, bytes)| bytes),
+            oldest_file_end: Lsn(oldest_end),
+            freeing_bytes: if oldest_end <= self.trimmed_end() { oldest_bytes } else { 0 },
             capacity_bytes: self.capacity_bytes,
             files_percent: queue.files_used * 100 / self.capacity_bytes.max(1),
             mirrors_percent: queue.mirrors_percent,

@@ -44,7 +44,9 @@ pub struct Usage {
     pub used_bytes: u64,
     /// Bytes that can be written before something is trimmed, padding included.
     pub room_bytes: u64,
-    /// Size of the oldest file if it is trimmed, and becomes free as soon as that trim is durable. Otherwise 0.
+    /// The trim that releases the oldest full file, or 0 if there is no such file.
+    pub oldest_file_end: Lsn,
+    /// Size of that file if it is trimmed, and is released as soon as the trim is durable. Otherwise 0.
     pub freeing_bytes: u64,
     /// `wal.size` in bytes.
     pub capacity_bytes: u64,

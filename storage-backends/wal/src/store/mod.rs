@@ -337,7 +337,8 @@ impl MirrorStore {
         // Most newer entries will be trimmed before they are in the way, and their copies would take the space of the next frames. The
         // halves are measured in bytes, because a few large frames can follow thousands of small ones.
         let newer = self.0.wal.index().first_within(usage.used_bytes / 2);
-        let middle = newer.unwrap_or(usage.committed).min(usage.committed);
+        // The oldest file can exceed a half if `wal.mirror.size` was lowered.
+        let middle = newer.unwrap_or(usage.committed).max(usage.oldest_file_end).min(usage.committed);
         self.rewrite(middle, self.0.rewrite_allowance.load(Ordering::Relaxed).min(REWRITTEN_BYTES)).await
     }
 

@@ -211,6 +211,21 @@ async fn stored_and_recovered_frames_are_read_back_after_they_were_rewritten() {
     }
 }
 
+/// Files keep their size when the log is made smaller, so the end of the oldest file can be in the newer half of the log.
+#[tokio::test(start_paused = true)]
+async fn the_oldest_file_is_vacated_even_if_it_is_most_of_the_log() {
+    let before = Host::new(WalConfig { capacity_bytes: 16 << 20, ..large() }).await;
+    before.disk.kill();
+    let host = Host::on(before.disk.clone(), small()).await;
+    assert!(host.churn(10..17).await);
+    assert!((3 << 20..4 << 20).contains(&host.store.usage().used_bytes), "{:?}", host.store.usage());
+    let idle = frames_of(1, 1, 100).await;
+    host.store(1, &idle).await;
+    assert!(host.churn(20..22).await);
+    assert!(host.store.usage().used_bytes < 4 << 20, "{:?}", host.store.usage());
+    assert_eq!(host.take_over(1).await.expect("readable"), untrimmed(&idle));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_read_whose_file_is_reused_meanwhile_continues_at_the_new_place() {
     let (host, frames) = (Host::new(small()).await, frames_of(1, 30, 5_000).await);
