@@ -2,9 +2,11 @@
 //!
 //! Brokers and `aquifer plan` share these rules. `docs/design/decisions/0043-defaults-follow-the-host.md` has the reasons.
 
+mod cache;
 mod host;
 mod uploads;
 
+pub use cache::{CACHE_HOLD_TIME, cache_hold_bytes, cache_queue_bytes, cache_room_bytes};
 pub use host::{Budgets, LOG_BYTES, LOG_CACHE_AGE, LOG_CACHE_BYTES, UPLOADS_IN_FLIGHT, option_text};
 pub use uploads::{
     CLUSTER_RANGES_PER_SECOND, SINGLE_PUT_BYTES, UPLOAD_GROWTH, UploadLoad, sustainable_bytes_in_flight,
