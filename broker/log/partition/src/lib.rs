@@ -65,7 +65,7 @@ mod watch;
 mod write;
 
 pub use aborted::AbortedTransaction;
-pub use aquifer_stream::JoinedLimits;
+pub use aquifer_stream::{FetchDeadline, JoinedLimits};
 pub use compaction::{
     Backlog, CompactionConfig, CompactionStats, Obstacle, StartCut, Uncompacted, filler, lost_filler,
 };

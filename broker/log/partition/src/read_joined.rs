@@ -1,7 +1,6 @@
 //! Reads the uncached records of many partitions together.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use aquifer_stream::{
     JoinedLimits, Portion, ReadError as StreamReadError, ReadRequest as StreamRead, Stream,
@@ -12,9 +11,6 @@ use tokio::time::{Instant, timeout_at};
 use crate::gaps::remove_fillers;
 use crate::partition::{Partition, kafka_offset, stream_offset};
 use crate::{ReadError, ReadRequest, ReadResult};
-
-/// The additional time for the read that confirms an error. Without it, a slow store would hide a damaged object from its consumers.
-const CONFIRMATION_WAIT: Duration = Duration::from_secs(10);
 
 /// One partition's part of [`Partition::read_joined`].
 #[derive(Debug)]
@@ -33,7 +29,6 @@ impl Partition {
         limits: JoinedLimits,
     ) -> BoxFuture<'_, Vec<JoinedRead>> {
         Box::pin(async move {
-            let wait = limits.until.duration_since(Instant::now());
             let reads = requests.iter().enumerate().map(|(at, (partition, request))| {
                 let end = partition.readable_end(request.read_committed);
                 let offset = partition.stream().skip_empty_ranges(stream_offset(request.offset.max(0)));
@@ -42,16 +37,14 @@ impl Partition {
             });
             let reads: Vec<_> = reads.collect();
             let portions = Stream::read_joined(&reads, limits).await;
-            // Records that have arrived at the last moment still need their aborted transactions.
-            let until = limits.until.max(Instant::now() + wait / 2);
+            let now = Instant::now();
             let results = portions.into_iter().enumerate().map(|(at, portion)| {
                 let ((partition, request), read, is_late) = (&requests[at], &reads[at].1, portion.is_late);
-                let until = match portion.batches {
-                    Err(StreamReadError::Damaged(_) | StreamReadError::Missing { .. }) => {
-                        until + CONFIRMATION_WAIT
-                    }
-                    _ => until,
-                };
+                let is_damaged = matches!(
+                    portion.batches,
+                    Err(StreamReadError::Damaged(_) | StreamReadError::Missing { .. })
+                );
+                let until = limits.deadline.for_completion(now, is_damaged);
                 async move {
                     match timeout_at(until, partition.complete(request, read, portion)).await {
                         Ok(result) => JoinedRead { result: result.transpose(), is_late },

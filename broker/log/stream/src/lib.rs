@@ -72,6 +72,7 @@ mod upload_rate;
 pub use aquifer_format::{Batch, Header};
 pub use aquifer_tier::{Durability, MergePolicy, ReadError, StoreSet, StreamsConfig, object_key};
 
+pub use cold::deadline::FetchDeadline;
 pub use cold::joined::{JoinedLimits, Portion};
 pub use cold::scan::Scan;
 pub use description::{Describe, Description};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_partition::{JoinedLimits, Partition, ReadRequest, filler};
+use aquifer_partition::{FetchDeadline, JoinedLimits, Partition, ReadRequest, filler};
 use aquifer_record::{BatchBuilder, BatchHeader, Compression, EndMarker, NewRecord, Records};
 use bytes::BytesMut;
 use tokio::time::Instant;
@@ -85,7 +85,8 @@ async fn assert_joined_reads_agree(partition: &Arc<Partition>) {
     let offsets = partition.log_start_offset()..partition.last_stable_offset();
     let requests: Vec<_> = offsets.map(|offset| (partition.clone(), request(offset))).collect();
     let (until, reader) = (Instant::now() + Duration::from_secs(600), partition.stream_id());
-    let limits = JoinedLimits { max_bytes: 1 << 30, memory_bytes: 1 << 30, until, reader };
+    let deadline = FetchDeadline::new(Instant::now(), until);
+    let limits = JoinedLimits { max_bytes: 1 << 30, memory_bytes: 1 << 30, deadline, reader };
     let reads = Partition::read_joined(&requests, limits).await;
     assert_eq!(reads.len(), requests.len());
     for ((_, request), joined) in requests.iter().zip(reads) {

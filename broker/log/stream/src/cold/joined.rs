@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::plan::{Deadline, Interruption, Plan, Planner, allot, limit_blocks, limit_large_blocks};
 use crate::shared::Shared;
 use crate::stream::StreamInner;
-use crate::{Batch, ReadError, ReadRequest, Stream};
+use crate::{Batch, FetchDeadline, ReadError, ReadRequest, Stream};
 
 /// The requests to former leaders that one read has in flight.
 const FORMER_LEADER_READS: usize = 8;
@@ -33,8 +33,8 @@ pub struct JoinedLimits {
     pub max_bytes: usize,
     /// The approximate limit on the blocks that the read keeps in memory.
     pub memory_bytes: usize,
-    /// When the read stops waiting for the store. Blocks that arrive later are cached.
-    pub until: Instant,
+    /// When the read stops waiting.
+    pub deadline: FetchDeadline,
     /// Identifies the consumer among those that share the block cache, for example by the lowest of its streams.
     pub reader: StreamId,
 }
@@ -70,19 +70,17 @@ pub(super) async fn read(
     is_strict: bool,
 ) -> Vec<Portion> {
     let Some((Stream(first), _)) = requests.first() else { return Vec::new() };
-    let (shared, deadline) = (&first.shared, Deadline { at: limits.until, is_strict });
-    let began = Instant::now();
+    let (shared, deadline) =
+        (&first.shared, Deadline { at: limits.deadline.for_former_leaders(), is_strict });
     // The image has the range of every evicted batch, as batches are evicted only after their commit was applied here.
     let image = shared.context.metadata.image();
     let allotted = allot(&image, requests, limits.max_bytes, limits.memory_bytes);
     let answers = read_memory(&image, &allotted, deadline).await;
 
     let share = shared.readers.share(limits.reader);
-    // An index that does not arrive must leave time for the blocks of the other streams.
-    let half = limits.until.duration_since(Instant::now()) / 2;
-    let halfway = Deadline { at: limits.until - half, is_strict };
+    let deadline = Deadline { at: limits.deadline.for_planning(Instant::now()), is_strict };
     let cached_bytes = share / requests.len() as u64;
-    let planner = &Planner { cold: &shared.tier.cold, image: &image, deadline: halfway, cached_bytes };
+    let planner = &Planner { cold: &shared.tier.cold, image: &image, deadline, cached_bytes };
     let plans = allotted.iter().zip(&answers).map(|((stream, request), answer)| async move {
         if answer.is_some() { Plan::default() } else { planner.plan(stream.id(), request).await }
     });
@@ -94,11 +92,7 @@ pub(super) async fn read(
     }
     let blocks: Vec<_> = plans.iter().flat_map(|plan| &plan.blocks).collect();
     let mut blocks = request_blocks(&shared.tier.cold, &blocks).into_iter();
-    // On a busy host, planning can use up the time, and the blocks take as long again. A small cache would evict them before
-    // the next read.
-    let wait = limits.until.duration_since(began);
-    let least_wait = began.elapsed().clamp(wait / 2, 4 * wait);
-    let deadline = Deadline { at: limits.until.max(Instant::now() + least_wait), is_strict };
+    let deadline = Deadline { at: limits.deadline.for_blocks(Instant::now()), is_strict };
 
     let mut spare = limits.max_bytes - allotted.iter().map(|(_, request)| request.max_bytes).sum::<usize>();
     let mut portions = Vec::with_capacity(plans.len());

@@ -1,6 +1,7 @@
 //! Reads of a stream from its objects: for consumers that lag behind the log cache, for checkpoints, and for compaction.
 
 mod attachments;
+pub(crate) mod deadline;
 mod gaps;
 mod headers;
 pub(crate) mod joined;

@@ -14,12 +14,10 @@ use tokio::time::Instant;
 
 use super::joined::{self, JoinedLimits};
 use crate::stream::StreamInner;
-use crate::{Batch, ReadError, ReadRequest, Stream};
+use crate::{Batch, FetchDeadline, ReadError, ReadRequest, Stream};
 
 /// How often a read is tried, as the metadata may change while it runs.
 const LOOKS: usize = 3;
-/// After this time, a read that has its first block stops waiting for further blocks.
-const FURTHER_BLOCKS_WAIT: Duration = Duration::from_millis(500);
 /// How long a read waits for the current metadata before it reports a missing object.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
 
@@ -42,10 +40,11 @@ impl StreamInner {
     }
 
     async fn read_once(self: &Arc<Self>, request: ReadRequest) -> Result<Vec<Batch>, ReadError> {
+        let now = Instant::now();
         let limits = JoinedLimits {
             max_bytes: request.max_bytes,
             memory_bytes: WIDEST_WINDOW as usize,
-            until: Instant::now() + FURTHER_BLOCKS_WAIT,
+            deadline: FetchDeadline::new(now, now + FetchDeadline::WAIT),
             reader: self.data,
         };
         joined::read(&[(Stream(Arc::clone(self)), request)], limits, false).await.swap_remove(0).batches

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::outages::{self, SILENT};
 use super::world::{Node, Owner, World, check};
-use crate::{JoinedLimits, ReadRequest, Stream, StreamsConfig};
+use crate::{FetchDeadline, JoinedLimits, ReadRequest, Stream, StreamsConfig};
 
 const PARTITIONS: usize = 200;
 const UPLOADS: u64 = 32;
@@ -69,7 +69,8 @@ async fn consume(streams: Vec<Stream>) {
     let mut queue: VecDeque<_> = streams.into_iter().map(|it| (it, ReadRequest::new(0, 1 << 20))).collect();
     while !queue.is_empty() {
         let until = Instant::now() + Duration::from_millis(500);
-        let limits = JoinedLimits { max_bytes: MAX_BYTES, memory_bytes: 8 << 20, until, reader };
+        let deadline = FetchDeadline::new(Instant::now(), until);
+        let limits = JoinedLimits { max_bytes: MAX_BYTES, memory_bytes: 8 << 20, deadline, reader };
         let mut bytes = 0;
         for portion in Stream::read_joined(queue.make_contiguous(), limits).await {
             let (stream, mut request) = queue.pop_front().expect("each portion has a request");
@@ -131,7 +132,8 @@ async fn a_reader_that_pauses_between_late_reads_progresses_with_a_small_cache()
     let reader = requests[0].0.id();
     for _ in 0..60 {
         let until = Instant::now() + Duration::from_millis(500);
-        let limits = JoinedLimits { max_bytes: 32 << 20, memory_bytes: 32 << 20, until, reader };
+        let deadline = FetchDeadline::new(Instant::now(), until);
+        let limits = JoinedLimits { max_bytes: 32 << 20, memory_bytes: 32 << 20, deadline, reader };
         let portions = Stream::read_joined(&requests, limits).await;
         for (portion, (_, request)) in portions.into_iter().zip(&mut requests) {
             request.offset =

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_access::Operation;
-use aquifer_partition::{JoinedLimits, LongPoll, LookupError, Partition, ReadRequest};
+use aquifer_partition::{FetchDeadline, JoinedLimits, LongPoll, LookupError, Partition, ReadRequest};
 use aquifer_server::handler::{ApiError, Call, FatalRequestError, MemoryClaim};
 use aquifer_shares::{
     AcquireLimits, Delivered, DeliveryRules, Offer, Position, ShareError, SharePartition, Shares,
@@ -25,8 +25,6 @@ use crate::share_delivery::sessions::{Member, SessionPartition};
 const STORE_PARTITIONS: usize = 512;
 /// The store is read in whole blocks, so a pass may need this much memory beyond its records.
 const BLOCK_MEMORY: usize = 1 << 20;
-/// How long a pass waits for the object store. What arrives later is cached for the next pass.
-const STORE_WAIT: Duration = Duration::from_millis(500);
 /// How often a request checks for a partition that is moving to this broker.
 const ARRIVAL_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Passes that follow each other without a pause after reading records that could not be acquired.
@@ -263,7 +261,7 @@ impl Fetch<'_> {
         let reads = if is_stalled { stalled } else { available };
         let Some(&(first, _, request)) = reads.first() else { return };
         let has_turn = pass.offers.first().is_none_or(|(cached, _)| first < *cached && !is_stalled);
-        let until = Instant::now() + if has_turn { STORE_WAIT } else { Duration::ZERO };
+        let until = Instant::now() + if has_turn { FetchDeadline::WAIT } else { Duration::ZERO };
         // Each read is sized for all records that the member may acquire, so twice that size fills the response.
         let wanted = request.max_bytes.saturating_mul(2).min(self.limits.max_bytes);
         let Ok(mut claim) =
@@ -273,8 +271,13 @@ impl Fetch<'_> {
         };
         let shares = slots.iter().filter_map(|slot| slot.share.as_ref());
         let reader = shares.map(|share| share.partition().stream_id()).min().unwrap_or_default();
-        let limits =
-            JoinedLimits { max_bytes: wanted.min(claim.bytes()), memory_bytes: claim.bytes(), until, reader };
+        let deadline = FetchDeadline::new(Instant::now(), until);
+        let limits = JoinedLimits {
+            max_bytes: wanted.min(claim.bytes()),
+            memory_bytes: claim.bytes(),
+            deadline,
+            reader,
+        };
         let requests = reads.iter().map(|(_, share, request)| (share.partition().clone(), *request));
         let requests: Vec<_> = requests.take(STORE_PARTITIONS).collect();
         let cached_bytes = pass.bytes;

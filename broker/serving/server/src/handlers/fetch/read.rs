@@ -1,12 +1,11 @@
 //! One pass over the partitions of a fetch. Cached records are read immediately, and the others from the object store.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use aquifer_access::{Operation, Resource};
 use aquifer_partition::{
-    EpochError, JoinedLimits, LongPoll, LookupError, Partition, ReadError, ReadRequest, ReadResult,
-    Subscription,
+    EpochError, FetchDeadline, JoinedLimits, LongPoll, LookupError, Partition, ReadError, ReadRequest,
+    ReadResult, Subscription,
 };
 use aquifer_types::{NodeId, TopicId};
 use futures::{StreamExt, join, stream};
@@ -29,8 +28,6 @@ const MAX_COLD_PARTITIONS: usize = 4_096;
 const COLD_PARTITION_MEMORY: usize = 1 << 20;
 /// For the same reason, a fetch with a smaller limit may claim this much.
 const COLD_FETCH_MEMORY: usize = 8 << 20;
-/// How long reads from the store may delay the other partitions. It equals the clients' default wait for new records.
-const COLD_WAIT: Duration = Duration::from_millis(500);
 
 /// The limits of a fetch.
 #[derive(Clone, Copy, Debug)]
@@ -305,7 +302,8 @@ impl<'a> Reading<'a> {
         self.call.peer.move_to_readers().await;
         let reader = self.cold.iter().map(|(_, partition, _)| partition.stream_id()).min()?;
         let (positions, requests) = self.take_cold_in_turn();
-        let (until, room) = (Instant::now() + COLD_WAIT, self.limits.max_bytes.saturating_sub(cached_bytes));
+        let (until, room) =
+            (Instant::now() + FetchDeadline::WAIT, self.limits.max_bytes.saturating_sub(cached_bytes));
         let needed =
             requests.iter().map(|(_, request)| request.max_bytes.saturating_add(COLD_PARTITION_MEMORY));
         let needed = needed.fold(0, usize::saturating_add).min(room.max(COLD_FETCH_MEMORY));
@@ -315,8 +313,13 @@ impl<'a> Reading<'a> {
         } else {
             [timeout_at(until, memory.claim_cold(needed)).await.ok()?, Claim::default()]
         };
-        let limits =
-            JoinedLimits { max_bytes: room.min(claim.bytes()), memory_bytes: claim.bytes(), until, reader };
+        let deadline = FetchDeadline::new(Instant::now(), until);
+        let limits = JoinedLimits {
+            max_bytes: room.min(claim.bytes()),
+            memory_bytes: claim.bytes(),
+            deadline,
+            reader,
+        };
         let reads = Partition::read_joined(&requests, limits).await;
         for ((position, (partition, _)), read) in positions.into_iter().zip(&requests).zip(reads) {
             self.sources[position].1 = read.is_late;
