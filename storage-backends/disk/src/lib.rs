@@ -13,6 +13,7 @@
 mod arena;
 mod buffer;
 mod device;
+pub mod direct;
 mod directory;
 mod disk;
 mod engine;
@@ -20,6 +21,7 @@ mod error;
 mod info;
 mod mailbox;
 mod open;
+mod pace;
 mod probe;
 mod sim;
 mod sys;
@@ -32,7 +34,9 @@ pub use disk::{BlockFile, Disk, FileEntry, Pending};
 pub use error::{DeviceFailure, DiskError};
 pub use info::{BlockDevice, DeviceInfo, SyncStrategy};
 pub use open::{DiskOptions, Engine, open};
+pub use pace::{Pace, Pacer};
 pub use sim::{SimulatedDisk, SimulatedFaults, SimulatedFile};
+pub use sys::available;
 
 /// The unit of all positions and lengths, in bytes: no common device has larger sectors, and no page is smaller.
 pub const BLOCK: usize = 4096;

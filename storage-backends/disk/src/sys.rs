@@ -20,7 +20,7 @@ pub(crate) fn fallocate(file: &File, length: u64) -> io::Result<()> {
 }
 
 /// Bytes that the filesystem under `path` has left for this process.
-pub(crate) fn available(path: &Path) -> io::Result<u64> {
+pub fn available(path: &Path) -> io::Result<u64> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     // SAFETY: `statvfs` is plain numbers, for which all zeros is a value.
     let mut answer: libc::statvfs = unsafe { std::mem::zeroed() };

@@ -40,7 +40,7 @@ pub use backend::forward_library_logs;
 pub use download::Download;
 pub use error::{Effect, ErrorKind, OpenError, StoreError};
 pub use metrics::{Operation, OperationSnapshot, StoreSnapshot};
-pub use open::{check_url, open};
+pub use open::{check_url, is_on_file_system_of, open};
 pub use options::{HdfsOptions, RetryLimits, S3Encryption, S3Options, StoreOptions};
 pub use probe::{Check, LARGEST_PUT_BYTES, Measurement, Outcome, ProbeReport, probe, try_out};
 pub use simulated::{SimulatedStore, StoreFaults, StoreLatency, StoreTraffic};

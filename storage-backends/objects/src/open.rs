@@ -1,4 +1,5 @@
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aquifer_options::redact_url;
@@ -45,7 +46,8 @@ pub fn open<'a>(
         let metrics = Arc::<Metrics>::default();
         let backend: Box<dyn Backend> = match parsed.scheme() {
             "memory" => Box::new(MemoryBackend::default()),
-            "file" => in_background(open_file(&parsed, random.clone()).await?).map_err(no_threads)?,
+            "file" => in_background(open_file(&parsed, random.clone(), options.shares_wal_drive).await?)
+                .map_err(no_threads)?,
             "s3" => {
                 let backend = S3Backend::open(&parsed, &options.s3, clock.clone()).map_err(option)?;
                 in_background(backend).map_err(no_threads)?
@@ -79,6 +81,16 @@ fn in_background(backend: impl Backend + 'static) -> std::io::Result<Box<dyn Bac
 /// The URL is invalid.
 pub fn check_url(url: &str) -> Result<(), OpenError> {
     parse(url).map(drop)
+}
+
+/// Whether `url` names a directory on the file system of `path`. Neither has to exist yet.
+pub fn is_on_file_system_of(url: &str, path: &Path) -> bool {
+    let device = |path: &Path| {
+        std::path::absolute(path).ok()?.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()))
+    };
+    let directory =
+        parse(url).ok().filter(|url| url.scheme() == "file").and_then(|url| url.to_file_path().ok());
+    directory.is_some_and(|directory| device(&directory) == device(path))
 }
 
 fn parse(url: &str) -> Result<Url, OpenError> {
@@ -116,11 +128,11 @@ fn url_error(url: &str, reason: String) -> OpenError {
     OpenError::Url { url: redact_url(url), reason }
 }
 
-async fn open_file(url: &Url, random: Random) -> Result<FileBackend, OpenError> {
+async fn open_file(url: &Url, random: Random, is_paced: bool) -> Result<FileBackend, OpenError> {
     let path: PathBuf = url.to_file_path().map_err(|()| {
         url_error(url.as_str(), "a file URL must have three slashes and an absolute path".to_owned())
     })?;
-    let opened = tokio::task::spawn_blocking(move || FileBackend::open(&path, random)).await;
+    let opened = tokio::task::spawn_blocking(move || FileBackend::open(&path, random, is_paced)).await;
     let opened = opened.unwrap_or_else(|error| Err(std::io::Error::other(error)));
     opened.map_err(|error| OpenError::Unusable {
         url: url.to_string(),

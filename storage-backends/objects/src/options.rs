@@ -31,6 +31,8 @@ options! {
         pub retry: RetryLimits = RetryLimits::default(),
         /// Size of one part of a streaming upload. S3 demands at least 5 MiB and at most 10 000 parts.
         pub part_bytes: usize = 8 << 20,
+        /// For `file://`: whether a WAL is on the same drive, so that merges must not delay its syncs.
+        pub shares_wal_drive: bool = false,
         /// For `s3://`.
         pub s3: S3Options = S3Options::default(),
         /// For `hdfs://`.

@@ -1,4 +1,3 @@
-mod direct;
 mod root;
 mod staged;
 
@@ -8,7 +7,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use std::{fs, io, mem};
 
-use aquifer_disk::BufferPool;
+use aquifer_disk::{BufferPool, Pace, Pacer, direct};
 use aquifer_runtime::{Random, boxed};
 use bytes::Bytes;
 use object_store::local::LocalFileSystem;
@@ -18,7 +17,7 @@ use self::root::Root;
 use self::staged::{Sealed, Staged};
 use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan, object, windows};
 use crate::error::{AttemptError, ErrorKind};
-use crate::store::ObjectInfo;
+use crate::store::{ObjectInfo, Priority};
 
 /// Reads of at least this size bypass the page cache.
 const DIRECT_READ_BYTES: u64 = 128 << 10;
@@ -35,15 +34,30 @@ pub(crate) struct FileBackend {
     random: Random,
     /// Memory that was used before costs neither page faults nor zeroing.
     buffers: BufferPool,
+    /// Present if a WAL is on the same drive.
+    pacer: Option<Arc<Pacer>>,
 }
 
 impl FileBackend {
     /// Opens the directory, creating it if it is absent.
-    pub(crate) fn open(root: &Path, random: Random) -> io::Result<Self> {
+    pub(crate) fn open(root: &Path, random: Random, is_paced: bool) -> io::Result<Self> {
         fs::create_dir_all(root)?;
         let root = root.canonicalize()?;
         let files = LocalFileSystem::new_with_prefix(&root).map_err(io::Error::other)?;
-        Ok(Self { files, root: Arc::new(Root::open(root)?), random, buffers: BufferPool::new() })
+        let pacer = is_paced.then(Arc::default);
+        Ok(Self { files, root: Arc::new(Root::open(root)?), random, buffers: BufferPool::new(), pacer })
+    }
+
+    fn background_pace(&self) -> Pace {
+        self.pacer.clone().map_or(Pace::Full, Pace::Background)
+    }
+
+    /// Uploads are never slowed down, because a full WAL would block the producers.
+    fn upload_pace(&self, bytes: u64) -> Pace {
+        if let Some(pacer) = &self.pacer {
+            pacer.note_upload(bytes);
+        }
+        Pace::Full
     }
 
     fn place(&self, key: &str) -> PathBuf {
@@ -75,10 +89,11 @@ impl Backend for FileBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         self.check_root().await?;
         let (staged, name) = (self.staged(key), self.place(key));
+        let pace = self.upload_pace(parts.iter().map(|part| part.len() as u64).sum());
         let (parts, buffers) = (parts.to_vec(), self.buffers.clone());
         blocking(move || {
             let written = || {
-                let mut file = Staged::create(staged.clone(), &buffers)?;
+                let mut file = Staged::create(staged.clone(), &buffers, pace)?;
                 file.write_all(&parts)?;
                 file.seal()?.publish(&name)
             };
@@ -88,11 +103,15 @@ impl Backend for FileBackend {
         .await
     }
 
-    async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
+    async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         self.check_root().await?;
         let (staged, buffers) = (self.staged(key), self.buffers.clone());
         let path = staged.clone();
-        let file = blocking(move || Staged::create(path, &buffers)).await?;
+        let pace = match plan.priority {
+            Priority::Foreground => self.upload_pace(plan.expected_bytes),
+            Priority::Background => self.background_pace(),
+        };
+        let file = blocking(move || Staged::create(path, &buffers, pace)).await?;
         Ok(Arc::new(FileSession { staged, name: self.place(key), state: Mutex::new(State::Open(file)) }))
     }
 
@@ -100,7 +119,7 @@ impl Backend for FileBackend {
         let read = match range {
             Some(range) if range.end - range.start >= DIRECT_READ_BYTES => {
                 let (path, buffers) = (self.place(key), self.buffers.clone());
-                let read = blocking(move || direct::read(&path, range, &buffers)).await;
+                let read = blocking(move || direct::read(&path, range, &buffers, &Pace::Full)).await;
                 read.map(|(bytes, object_size)| Read { bytes, object_size })
             }
             // Small reads are for indexes, and the adjacent bytes are usually read next.
@@ -111,10 +130,10 @@ impl Backend for FileBackend {
 
     async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
         let object_size = self.head(key).await?.size;
-        let (path, buffers) = (self.place(key), self.buffers.clone());
+        let (path, buffers, pace) = (self.place(key), self.buffers.clone(), self.background_pace());
         let chunks = windows(range, WINDOW_BYTES, move |window| {
-            let (path, buffers) = (path.clone(), buffers.clone());
-            blocking(move || direct::read(&path, window, &buffers).map(|(bytes, _)| bytes))
+            let (path, buffers, pace) = (path.clone(), buffers.clone(), pace.clone());
+            blocking(move || direct::read(&path, window, &buffers, &pace).map(|(bytes, _)| bytes))
         });
         Ok(Body { chunks, object_size })
     }

@@ -2,16 +2,12 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use aquifer_disk::{AlignedBuf, BLOCK, BufferPool};
+use aquifer_disk::direct::{self, Appender};
+use aquifer_disk::{BufferPool, Pace};
 use bytes::Bytes;
 
-use super::direct;
-
-/// Bytes of one write.
-const CHUNK: usize = 1 << 20;
 /// A large file is synced in steps of this size. One sync at its end could stall a WAL on the same disk, because the device's cache,
 /// or the page cache where direct I/O is unavailable, would have to be written all at once.
 const SYNC_BYTES: u64 = 64 << 20;
@@ -20,16 +16,13 @@ const SYNC_BYTES: u64 = 64 << 20;
 #[derive(Debug)]
 pub(super) struct Staged {
     path: PathBuf,
-    file: File,
-    /// Bytes that are not in the file yet, less than a chunk.
-    buffer: AlignedBuf,
-    /// Bytes written to the file, a multiple of the alignment until the last write.
-    written: u64,
+    appender: Appender,
+    unsynced_bytes: u64,
 }
 
 impl Staged {
     /// Creates `path`, and its directory if need be.
-    pub(super) fn create(path: PathBuf, buffers: &BufferPool) -> io::Result<Self> {
+    pub(super) fn create(path: PathBuf, buffers: &BufferPool, pace: Pace) -> io::Result<Self> {
         let create = || direct::open(OpenOptions::new().write(true).create_new(true), &path);
         let file = match create() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -38,21 +31,16 @@ impl Staged {
             }
             result => result?,
         };
-        Ok(Staged { path, file, buffer: buffers.take(CHUNK), written: 0 })
+        Ok(Staged { path, appender: Appender::new(file, 0, buffers, pace), unsynced_bytes: 0 })
     }
 
     /// Appends `part`.
-    pub(super) fn write(&mut self, mut part: &[u8]) -> io::Result<()> {
-        while !part.is_empty() {
-            let (now, later) = part.split_at(part.len().min(CHUNK - self.buffer.len()));
-            self.buffer.extend_from_slice(now);
-            part = later;
-            if self.buffer.len() == CHUNK {
-                self.write_buffer()?;
-                if self.written.is_multiple_of(SYNC_BYTES) {
-                    self.file.sync_data()?;
-                }
-            }
+    pub(super) fn write(&mut self, part: &[u8]) -> io::Result<()> {
+        self.appender.write(part)?;
+        self.unsynced_bytes += part.len() as u64;
+        if self.unsynced_bytes >= SYNC_BYTES {
+            self.appender.file().sync_data()?;
+            self.unsynced_bytes = 0;
         }
         Ok(())
     }
@@ -63,23 +51,9 @@ impl Staged {
     }
 
     /// Writes the rest and makes the file durable under its temporary name.
-    pub(super) fn seal(mut self) -> io::Result<Sealed> {
-        let filled = self.buffer.len();
-        if filled > 0 {
-            let bytes = self.written + filled as u64;
-            self.buffer.extend_zeros(filled.next_multiple_of(BLOCK) - filled);
-            self.write_buffer()?;
-            self.file.set_len(bytes)?;
-        }
-        self.file.sync_all()?;
+    pub(super) fn seal(self) -> io::Result<Sealed> {
+        self.appender.finish()?.sync_all()?;
         Ok(Sealed { path: self.path })
-    }
-
-    fn write_buffer(&mut self) -> io::Result<()> {
-        self.file.write_all_at(&self.buffer, self.written)?;
-        self.written += self.buffer.len() as u64;
-        self.buffer.set_len(0);
-        Ok(())
     }
 }
 
@@ -151,6 +125,8 @@ pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
+    const CHUNK: usize = 1 << 20;
+
     /// Uses lengths around the chunk size and the alignment, and zero.
     #[test]
     fn what_was_written_is_in_the_file_whatever_its_length() {
@@ -161,7 +137,8 @@ mod tests {
         {
             let bytes: Vec<u8> = (0..length).map(|i| (i * 31 + n) as u8).collect();
             let staged = directory.path().join(format!("deep/er/{n}#x"));
-            let mut file = Staged::create(staged.clone(), &buffers).unwrap();
+            let mut file =
+                Staged::create(staged.clone(), &buffers, Pace::Background(Default::default())).unwrap();
             for part in bytes.chunks(70_001) {
                 file.write(part).unwrap();
             }
@@ -178,7 +155,7 @@ mod tests {
         let buffers = BufferPool::new();
         let name = directory.path().join("a");
         for (round, expected) in [None, Some(io::ErrorKind::AlreadyExists)].into_iter().enumerate() {
-            let mut file = Staged::create(directory.path().join("a#1"), &buffers).unwrap();
+            let mut file = Staged::create(directory.path().join("a#1"), &buffers, Pace::Full).unwrap();
             file.write(&[round as u8]).unwrap();
             let published = file.seal().unwrap().publish(&name);
             assert_eq!(published.err().map(|error| error.kind()), expected);
