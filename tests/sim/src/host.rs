@@ -59,6 +59,10 @@ impl Host for SimulatedHost<'_> {
         })
     }
 
+    fn cache_files(&self) -> Arc<dyn aquifer_spool::CacheFiles> {
+        Arc::new(aquifer_spool::SimulatedCache::default())
+    }
+
     fn disk_id(&self, directory: Directory) -> Result<DiskId> {
         match directory {
             Directory::Wal => Ok(self.machine.wal_disk().1),

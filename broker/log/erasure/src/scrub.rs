@@ -1,4 +1,4 @@
-//! Removes old records from this broker's WAL, mirror log and spool.
+//! Removes old records from this broker's WAL, mirror log, spool and disk cache.
 
 use std::fs;
 use std::sync::Arc;
@@ -38,6 +38,10 @@ pub(crate) async fn scrub(eraser: &Eraser, image: Arc<Image>) -> Result {
     }
     let began = image.applied();
     drop(image);
+    if let Some(cache) = eraser.tier().cold.disk_cache() {
+        let scrubbed = cache.scrub(&eraser.context().metadata).await;
+        scrubbed.map_err(|error| format!("cannot erase the disk cache: {error}; delete its directory"))?;
+    }
     for path in eraser.set_aside.clone() {
         let removal = move || match path.exists() {
             true => fs::remove_dir_all(&path)

@@ -2,6 +2,8 @@ use aquifer_options::{Kind, options, ours};
 use aquifer_runtime::DamageReport;
 use serde::{Deserialize, Serialize};
 
+use crate::DiskCache;
+
 /// The upper limit of a spool's default size.
 const LARGEST_DEFAULT_BYTES: u64 = 256 << 30;
 /// Number of full WALs that the reserve holds: a rolling restart of three brokers, which all use the same spools, and one more failure.
@@ -28,7 +30,14 @@ options! {
         /// contains, and each range uses about 100 bytes of memory on every node. At this limit, the spool is treated as full.
         /// Default: for each broker in the cluster, 500 000 plus 250 000 per TB of `wal.spool.size`, and at least 1 000 000 in total.
         pub max_ranges: Option<u64> = ours("wal.spool.max.ranges", Kind::Int { min: 1_000, max: i64::MAX }),
+        /// The maximum size of the disk cache in `wal.dir`, which keeps the objects that this broker has written, so that replays and
+        /// merges need not read the object store. The cache shrinks when the spool needs its space. It also leaves at least 2 GiB, and a
+        /// fifth of the space that it could use, free. 0 disables it and deletes its files. Requires `aquifer.version` 12.
+        /// Default: `wal.spool.size`, but 0 with `wal.mode=object`, or with a `file://` store on the file system of `wal.dir`.
+        pub cache_bytes: Option<u64> = ours("cache.disk.bytes", Kind::Bytes { min: 0, max: i64::MAX }),
     } and {
+        /// The disk cache, whose space counts as free.
+        pub cache: Option<DiskCache> = None,
         /// The space that objects must leave free, because the metadata may be on the same file system.
         pub free_bytes: u64 = 1 << 30,
         /// Objects with [`Quota::Reserve`] may exceed the size by this much.
@@ -53,6 +62,10 @@ impl SpoolConfig {
     #[must_use]
     pub fn with_reserve_for(self, unoffloaded_max_bytes: u64) -> Self {
         Self { reserve_bytes: unoffloaded_max_bytes.saturating_mul(RESERVED_TAKEOVERS), ..self }
+    }
+
+    pub(crate) fn cached_bytes(&self) -> u64 {
+        self.cache.as_ref().map_or(0, |cache| cache.status().bytes)
     }
 
     /// The size of a spool for which the file system has `room_bytes`, its present files included.

@@ -150,7 +150,9 @@ impl SpoolFiles {
                     disk.remove(&name).await?;
                 }
             }
-            let limit_bytes = config.limit_bytes(disk.available().await?.saturating_add(state.used_bytes));
+            let limit_bytes = config.limit_bytes(
+                disk.available().await?.saturating_add(state.used_bytes + config.cached_bytes()),
+            );
             info!(path = %disk.path().display(), used_bytes = state.used_bytes, limit_bytes, "opened the spool");
             let (state, opening) = (Mutex::new(state), tokio::sync::Semaphore::new(1));
             Ok(Self(Arc::new(Inner { disk, cluster, limit_bytes, config: config.clone(), state, opening })))
@@ -173,7 +175,8 @@ impl SpoolFiles {
 
     /// The free space for objects. Returns 0 if the space is too small for the object that is waiting.
     pub(crate) async fn room_bytes(&self) -> Result<u64, DiskError> {
-        let on_disk = self.0.disk.available().await?.saturating_sub(self.0.config.free_bytes);
+        let available = self.0.disk.available().await?.saturating_add(self.0.config.cached_bytes());
+        let on_disk = available.saturating_sub(self.0.config.free_bytes);
         let state = self.state();
         let room = on_disk.min(self.0.limit_bytes.saturating_sub(state.used_bytes));
         Ok(if room < state.refused_bytes { 0 } else { room })

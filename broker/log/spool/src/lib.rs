@@ -10,11 +10,12 @@
 //! The spool holds two kinds of data. A *spooled* object (*parked* in the metadata's commands) is stored completely, the metadata
 //! lists its replicas, and its records exist nowhere else. An *excerpt* contains only the parts of an object that are needed to
 //! open partitions. Excerpts are always kept, because the object store can fail at any time. They are a cache: the metadata does
-//! not track them, and a lost excerpt is rebuilt.
+//! not track them, and a lost excerpt is rebuilt. The [`DiskCache`] uses the space that both leave free.
 //!
 //! This crate treats objects as opaque and does not access the object store. Entry points: [`SpoolFiles::open`], then [`serve`]
 //! and [`Spool::start`].
 
+mod cache;
 mod config;
 mod content;
 mod files;
@@ -27,6 +28,10 @@ mod spool;
 mod status;
 mod upkeep;
 
+pub use cache::{
+    CacheDirectory, CacheFiles, CacheLimits, CacheStatus, DiskCache, Filling, ObjectKind, SimulatedCache,
+    SimulatedCacheState,
+};
 pub use config::{Quota, SpoolConfig};
 pub use content::Excerpt;
 pub use files::SpoolFiles;

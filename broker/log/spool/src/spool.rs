@@ -25,7 +25,7 @@ use tracing::debug;
 use crate::content::{Content, Key, head_of_whole};
 use crate::placement::{self, COPIES};
 use crate::remote::{self, PIECE_BYTES, Put};
-use crate::{Excerpt, Quota, SpoolFiles, SpoolStatus, upkeep};
+use crate::{DiskCache, Excerpt, Quota, SpoolFiles, SpoolStatus, upkeep};
 
 /// Once enough copies are durable, the write waits for the others for the same time again, and at least this
 /// long. The upkeep task makes any copies that are still missing.
@@ -42,6 +42,8 @@ const PIECES_IN_FLIGHT: usize = 2;
 pub struct SpoolParts {
     /// This broker's directory. `None` on a broker without a durable disk, which only reads from others.
     pub files: Option<SpoolFiles>,
+    /// This broker's disk cache.
+    pub cache: Option<DiskCache>,
     /// The internal port to the other brokers, if this is a cluster.
     pub peers: Option<Peers>,
     /// The metadata, with this broker registered.
@@ -124,6 +126,9 @@ impl Spool {
                 // Metadata that was restored from a backup will assign these ids again.
                 files.retain_excerpts(|object| object < image.next_object()).await;
             }
+            if let Some(cache) = &parts.cache {
+                cache.start(&parts);
+            }
             let (tell, status) = watch::channel(SpoolStatus::default());
             let spool = Self { parts: Arc::new(parts), status };
             upkeep::start(&spool, tell);
@@ -140,6 +145,11 @@ impl Spool {
     /// Whether the cluster's feature level guarantees that all brokers support the spool.
     pub fn is_known(&self) -> bool {
         self.image().level() >= Level::SPOOL
+    }
+
+    /// This broker's disk cache.
+    pub fn cache(&self) -> Option<&DiskCache> {
+        self.parts.cache.as_ref()
     }
 
     /// The spool's status, which is at most a second old.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use aquifer_image::Image;
 use aquifer_objects::{ErrorKind, StoreError};
 use aquifer_runtime::Backoff;
-use aquifer_spool::{Spool, SpoolStatus};
+use aquifer_spool::{Filling, ObjectKind, Spool, SpoolStatus};
 use aquifer_tier::cold::ColdReader;
 use aquifer_tier::fence::{self, WriteGuard};
 use aquifer_tier::{Context, StoreAccess, object_key, outage, replace, state};
@@ -255,10 +255,14 @@ async fn put(
 ) -> Result<(), CatchUpError> {
     fence::ensure_ours(&uploader.access).await.map_err(CatchUpError::Store)?;
     let (key, guard) = (object_key(object), WriteGuard::new(uploader.access.store()));
-    let written = write(uploader, spool, object, size_bytes).await;
+    let filling = spool.cache().and_then(|cache| cache.begin(object, size_bytes, ObjectKind::Upload));
+    let written = write(uploader, spool, object, size_bytes, filling.as_ref()).await;
     // A key that is taken in the wrong store is no reason to renumber the object.
     if matches!(written, Ok(()) | Err(CatchUpError::Taken)) {
         guard.confirm(&uploader.access, &key).await.map_err(CatchUpError::Store)?;
+    }
+    if let (Ok(()), Some(filling)) = (&written, filling) {
+        filling.finish();
     }
     written
 }
@@ -268,16 +272,20 @@ async fn write(
     spool: &Spool,
     object: ObjectId,
     size_bytes: u64,
+    filling: Option<&Filling>,
 ) -> Result<(), CatchUpError> {
     let key = object_key(object);
     if size_bytes <= SINGLE_PUT_BYTES {
         let parts = spool.load(object, size_bytes).await.map_err(CatchUpError::Object)?;
+        filling.inspect(|filling| filling.push(parts.clone()));
         return Ok(uploader.access.store().put_again(&key, parts).await?);
     }
     let mut upload = uploader.access.store().upload(&key, size_bytes).await?;
     let mut parts = pin!(spool.parts(object, size_bytes));
     while let Some(part) = parts.next().await {
-        upload.write(part.map_err(CatchUpError::Object)?).await?;
+        let part = part.map_err(CatchUpError::Object)?;
+        filling.inspect(|filling| filling.push([part.clone()]));
+        upload.write(part).await?;
     }
     Ok(upload.finish_again().await?)
 }

@@ -13,6 +13,7 @@ use aquifer_client::ProposeError;
 use aquifer_format::{StreamKind, WrittenRange};
 use aquifer_image::{KeptRecords, MarkCompacted, MergeRanges, MergedRange, objects_read};
 use aquifer_objects::StoreError;
+use aquifer_spool::ObjectKind;
 use aquifer_tier::fence::{self, WriteGuard};
 use aquifer_tier::manifest::{self, UnsealError};
 use aquifer_tier::put::{NewObject, STREAMS_PER_OBJECT, Target, prepare_object};
@@ -148,7 +149,9 @@ impl Rewrite {
         fence::ensure_ours(&tier.access).await.map_err(RewriteError::Marker)?;
         let object = prepare_object(&tier.context).await?;
         let (guard, writing) = (WriteGuard::new(tier.access.store()), Writing::new(&tier.context, object));
-        let new = Target::new(&tier.access, object).begin(bytes, SINGLE_PUT_BYTES, [].into()).await?;
+        let new = Target::new(&tier.access, object)
+            .begin(bytes, SINGLE_PUT_BYTES, [].into(), ObjectKind::Upload)
+            .await?;
         Ok(Self { tier: tier.clone(), object, sources: Vec::new(), new, guard, writing })
     }
 

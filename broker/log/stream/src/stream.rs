@@ -485,7 +485,8 @@ impl Stream {
         let shared = &self.0.shared;
         shared.tier.access.outage.is_on() && {
             let image = shared.context.metadata.image();
-            image.range_at(self.0.data, offset).is_some_and(|range| image.parked(range.object).is_none())
+            let is_on_brokers = |object| image.parked(object).is_some() || shared.tier.cold.is_cached(object);
+            image.range_at(self.0.data, offset).is_some_and(|range| !is_on_brokers(range.object))
                 || image.manifest_at(self.0.data, offset).is_some()
         }
     }

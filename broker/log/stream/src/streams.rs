@@ -255,6 +255,11 @@ impl Streams {
         self.0.tier.access.fence.mismatch().map(|(_, reason)| reason)
     }
 
+    /// The state of the disk cache.
+    pub fn cache_status(&self) -> Option<CacheStatus> {
+        self.0.tier.cold.disk_cache().map(DiskCache::status)
+    }
+
     /// The status of the spool, if there is one.
     pub fn spool_status(&self) -> Option<SpoolStatus> {
         let status = self.0.tier.access.spool.as_ref()?.status();

@@ -5,6 +5,7 @@ mod basics;
 mod checkpoints;
 mod damage;
 mod deleted;
+mod disk_cache;
 mod durable_in_store;
 mod faults;
 mod history;

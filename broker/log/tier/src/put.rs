@@ -10,7 +10,7 @@ use aquifer_image::{Image, Level, Outcome, PrepareObjects, StreamRange};
 use aquifer_objects::{ErrorKind, Store, StoreError};
 use aquifer_runtime::Backoff;
 use aquifer_sizing::SINGLE_PUT_BYTES;
-use aquifer_spool::{Excerpt, ParkError, Quota, Spool};
+use aquifer_spool::{Excerpt, Filling, ObjectKind, ParkError, Quota, Spool};
 use aquifer_types::{ObjectId, StreamId};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -31,6 +31,10 @@ pub const STREAMS_PER_OBJECT: usize = 8_000;
 const SINGLE_PUT_SMALL_BATCHES_BYTES: u64 = 8 << 20;
 /// Batches below this average size count as small.
 const SMALL_BATCH_BYTES: u64 = 8 << 10;
+/// Uploads with more streams have small ranges, which are merged as soon as enough uploads have accumulated.
+const SHORT_LIVED_ABOVE_STREAMS: usize = 8;
+/// Smaller uploads were started by their age, and accumulate slowly.
+const SHORT_LIVED_FROM_BYTES: u64 = 16 << 20;
 /// The number of bytes that are encoded at a time.
 const PORTION_BYTES: usize = 1 << 20;
 /// Maximum number of an object's parts in flight while spooled objects await upload. Those uploads need memory too, and they slow the
@@ -113,29 +117,36 @@ impl<'a> Target<'a> {
 
     /// Begins an object of about `bytes` bytes in the store, as a multipart upload if that exceeds `limit`.
     /// Its excerpt lets a leader replay the `replayed` batches.
-    pub async fn begin(&self, bytes: u64, limit: u64, replayed: Replayed) -> Result<NewObject, StoreError> {
+    pub async fn begin(
+        &self,
+        bytes: u64,
+        limit: u64,
+        replayed: Replayed,
+        kind: ObjectKind,
+    ) -> Result<NewObject, StoreError> {
         let key = object_key(self.object());
         let sink = match bytes <= limit {
             true => Sink::Single { store: self.store.clone(), key, parts: Vec::new() },
             false => Sink::Streamed(Box::new(self.store.upload(&key, bytes).await?)),
         };
-        Ok(self.with_sink(sink, replayed))
+        Ok(self.with_sink(sink, replayed, bytes, kind))
     }
 
     /// As [`begin`](Self::begin), for an object of any size that must not delay uploads, and that copies committed batches of these data streams.
     pub async fn begin_in_background(&self, bytes: u64, streams: &[u64]) -> Result<NewObject, StoreError> {
         let replayed = state::uncovered(&self.metadata.image(), streams.iter().copied());
         if bytes <= SINGLE_PUT_SMALL_BATCHES_BYTES {
-            return self.begin(bytes, SINGLE_PUT_SMALL_BATCHES_BYTES, replayed).await;
+            return self.begin(bytes, SINGLE_PUT_SMALL_BATCHES_BYTES, replayed, ObjectKind::Merge).await;
         }
         let upload = self.store.background_upload(&object_key(self.object()), bytes).await?;
-        Ok(self.with_sink(Sink::Streamed(Box::new(upload)), replayed))
+        Ok(self.with_sink(Sink::Streamed(Box::new(upload)), replayed, bytes, ObjectKind::Merge))
     }
 
-    fn with_sink(&self, sink: Sink, replayed: Replayed) -> NewObject {
+    fn with_sink(&self, sink: Sink, replayed: Replayed, bytes: u64, kind: ObjectKind) -> NewObject {
         NewObject {
             writer: self.writer(replayed, true),
             sink,
+            filling: self.spool.and_then(|spool| spool.cache()?.begin(self.object(), bytes, kind)),
             object: self.object(),
             spool: self.spool.cloned(),
             level: self.level,
@@ -179,7 +190,11 @@ impl<'a> Draft<'a> {
         let bytes: u64 = self.batches.iter().map(|(.., batch)| batch.payload.len() as u64).sum();
         let small = bytes / (self.batches.len() as u64).max(1) < SMALL_BATCH_BYTES;
         let limit = if small { SINGLE_PUT_SMALL_BATCHES_BYTES } else { SINGLE_PUT_BYTES };
-        let mut object = self.target.begin(bytes, limit, self.replayed.clone()).await?;
+        let streams = self.batches.chunk_by(|before, next| before.1 == next.1);
+        let is_short_lived = bytes >= SHORT_LIVED_FROM_BYTES
+            && streams.filter(|run| run[0].0 == StreamKind::Data).count() > SHORT_LIVED_ABOVE_STREAMS;
+        let kind = if is_short_lived { ObjectKind::ShortLived } else { ObjectKind::Upload };
+        let mut object = self.target.begin(bytes, limit, self.replayed.clone(), kind).await?;
         for (kind, stream, batch) in &self.batches {
             object.add(*kind, *stream, batch.clone()).await?;
         }
@@ -237,6 +252,7 @@ async fn next_portion(writer: &mut ObjectWriter) -> Option<Vec<SummedBytes>> {
 pub struct NewObject {
     writer: ObjectWriter,
     sink: Sink,
+    filling: Option<Filling>,
     object: ObjectId,
     spool: Option<Spool>,
     level: Level,
@@ -254,6 +270,7 @@ impl NewObject {
     pub async fn add(&mut self, kind: StreamKind, stream: u64, batch: Batch) -> Result<(), StoreError> {
         self.writer.add(kind, stream, batch);
         let Some(portion) = next_portion(&mut self.writer).await else { return Ok(()) };
+        fill(self.filling.as_ref(), &portion);
         self.sink.write(portion).await?;
         if let Sink::Streamed(upload) = &mut self.sink
             && self.spool.as_ref().is_some_and(|spool| spool.status().waiting_objects > 0)
@@ -275,8 +292,9 @@ impl NewObject {
 
     /// Completes the object in the store, and distributes its excerpt concurrently.
     pub async fn finish(self) -> Result<WrittenObject, StoreError> {
-        let Self { writer, mut sink, object, spool, .. } = self;
+        let Self { writer, mut sink, filling, object, spool, .. } = self;
         let Finished { parts, object_bytes, ranges, blocks, index_bytes, excerpt } = writer.finish();
+        fill(filling.as_ref(), &parts);
         let stored = async {
             sink.write(parts).await?;
             sink.finish().await
@@ -287,7 +305,16 @@ impl NewObject {
             }
         };
         futures::future::join(stored, kept).await.0?;
+        if let Some(filling) = filling {
+            filling.finish();
+        }
         Ok(WrittenObject { object_bytes, ranges, blocks, index_bytes })
+    }
+}
+
+fn fill(filling: Option<&Filling>, parts: &[SummedBytes]) {
+    if let Some(filling) = filling {
+        filling.push(parts.iter().cloned().map(Bytes::from));
     }
 }
 

@@ -394,6 +394,7 @@ fn options(plan: &Plan, id: u32, ports: &Ports, controllers: &[String]) -> BTree
         ("wal.dir", dir.join("wal").display().to_string()),
         ("wal.size", "512MiB".to_owned()),
         ("wal.mirror.size", "512MiB".to_owned()),
+        super::cache_option(&plan.store),
         ("store.url", plan.store.clone()),
         ("http.listen", ports.http.to_string()),
         ("broker.rack", format!("rack-{id}")),

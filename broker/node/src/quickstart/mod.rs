@@ -110,6 +110,11 @@ fn secured(arguments: &Quickstart, dir: &Path) -> Result<Option<QuickstartSecuri
     arguments.secure.then(|| QuickstartSecurity::open(dir, host)).transpose()
 }
 
+/// Keeps the disk cache small, and disables it for a store in a directory.
+fn cache_option(store: &str) -> (&'static str, String) {
+    ("cache.disk.bytes", if store.starts_with("file:") { "0" } else { "1GiB" }.to_owned())
+}
+
 fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     let log_levels = log_to(&dir.join(options_file::LOG))?;
     let pages = SmallPages::begin();
@@ -127,6 +132,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
         ("link.config.dir", below("links")),
         ("wal.dir", below("wal")),
         ("wal.size", "512MiB".to_owned()),
+        cache_option(&store),
         ("store.url", store.clone()),
         ("http.listen", "127.0.0.1:0".to_owned()),
         ("offsets.topic.replication.factor", "1".to_owned()),

@@ -6,8 +6,11 @@ use std::sync::{Arc, OnceLock};
 use aquifer_admin::OpenLayers;
 use aquifer_disk::{DeviceInfo, Disk, DiskOptions};
 use aquifer_image::{Endpoint, Image};
-use aquifer_lifecycle::{BrokerConfig, Directory, Host, Opened, Result, SpoolSettings};
+use aquifer_lifecycle::{
+    BrokerConfig, CacheDirectory, CacheFiles, Directory, Host, Opened, Result, SpoolSettings,
+};
 use aquifer_mirror::{PeerCopies, Takeovers};
+use aquifer_objects::{StoreOptions, is_on_file_system_of};
 use aquifer_runtime::{Clock, DamageReport, Random};
 use aquifer_settings::{Settings, StorageSettings};
 use aquifer_shares::SharesConfig;
@@ -36,10 +39,21 @@ pub fn open_stores(
     random: Random,
 ) -> BoxFuture<'_, std::result::Result<StoreSet, aquifer_objects::OpenError>> {
     Box::pin(async move {
-        let first =
-            aquifer_objects::open(&storage.url, &storage.store, clock.clone(), random.clone()).await?;
+        let options = |url, options: &StoreOptions| StoreOptions {
+            shares_wal_drive: is_on_file_system_of(url, &storage.wal_dir),
+            ..options.clone()
+        };
+        let first = aquifer_objects::open(
+            &storage.url,
+            &options(&storage.url, &storage.store),
+            clock.clone(),
+            random.clone(),
+        )
+        .await?;
         let Some(secondary) = &storage.secondary else { return Ok(first.into()) };
-        let opened = aquifer_objects::open(&secondary.url, &secondary.store, clock, random).await;
+        let opened =
+            aquifer_objects::open(&secondary.url, &options(&secondary.url, &secondary.store), clock, random)
+                .await;
         Ok(StoreSet::new(first, Some(opened.map_err(with_secondary_names)?)))
     })
 }
@@ -75,7 +89,11 @@ impl Machine<'_> {
     /// The configuration of a broker whose clients connect to `endpoints`.
     pub(crate) fn config(&self, endpoints: Vec<Endpoint>) -> BrokerConfig {
         let Self { settings, storage, .. } = self;
-        let files = storage.spool.clone().with_reserve_for(storage.streams.unoffloaded_max_bytes);
+        let mut files = storage.spool.clone().with_reserve_for(storage.streams.unoffloaded_max_bytes);
+        if is_on_file_system_of(&storage.url, &storage.wal_dir) {
+            // A second copy on the same drive would be no faster.
+            files.cache_bytes.get_or_insert(0);
+        }
         BrokerConfig {
             node: settings.node,
             rack: settings.rack.clone(),
@@ -178,6 +196,10 @@ impl Host for Machine<'_> {
             }
             Ok(disk)
         })
+    }
+
+    fn cache_files(&self) -> Arc<dyn CacheFiles> {
+        Arc::new(CacheDirectory::new(self.storage.wal_dir.join("cache")))
     }
 
     fn disk_id(&self, directory: Directory) -> Result<DiskId> {

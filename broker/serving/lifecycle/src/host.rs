@@ -8,6 +8,7 @@ use aquifer_disk::Disk;
 use aquifer_image::RegisterBroker;
 use aquifer_mirror::{MirrorServer, PeerCopies, Takeovers};
 use aquifer_runtime::DamageReport;
+use aquifer_spool::CacheFiles;
 use aquifer_stream::{StoreSet, Streams};
 use aquifer_types::{ClusterId, DiskId, NodeId};
 use aquifer_wal::Identity;
@@ -25,6 +26,9 @@ pub trait Host: Sync {
 
     /// Opens `directory`, and creates it if necessary.
     fn open_disk(&self, directory: Directory) -> BoxFuture<'_, Result<Arc<dyn Disk>>>;
+
+    /// The directory of the disk cache.
+    fn cache_files(&self) -> Arc<dyn CacheFiles>;
 
     /// The id of an open directory of WAL files. An empty or replaced directory has a new id.
     fn disk_id(&self, directory: Directory) -> Result<DiskId>;

@@ -1,7 +1,7 @@
-//! Opens the spool's directory.
+//! Opens the directories of the spool and of the disk cache.
 
 use aquifer_image::Image;
-use aquifer_spool::{SpoolConfig, SpoolFiles};
+use aquifer_spool::{CacheLimits, DiskCache, SpoolConfig, SpoolFiles};
 use aquifer_types::ClusterId;
 use tracing::error;
 
@@ -10,6 +10,13 @@ use crate::config::WalMode;
 use crate::host::{Directory, Host};
 use crate::start::BrokerDeps;
 
+/// Opens the disk cache even if it is disabled, so that the files of an earlier process are deleted.
+pub(crate) async fn open_cache(deps: &BrokerDeps, host: &dyn Host) -> Option<DiskCache> {
+    let (size_bytes, streams) = (deps.config.spool.as_ref()?.files.cache_bytes, &deps.config.streams);
+    let limits = CacheLimits::new(size_bytes, streams.tail_cache_bytes, streams.unoffloaded_max_bytes);
+    Some(DiskCache::open(host.cache_files(), limits).await)
+}
+
 /// Opens the directory, and serves it to other brokers. A broker whose disk may be lost accepts no new objects, and has a spool
 /// only if an earlier process created one, in another mode.
 pub(crate) async fn open(
@@ -17,9 +24,10 @@ pub(crate) async fn open(
     host: &dyn Host,
     cluster: ClusterId,
     image: &Image,
+    cache: Option<DiskCache>,
 ) -> Result<Option<SpoolFiles>> {
     let Some(settings) = &deps.config.spool else { return Ok(None) };
-    let mut config = SpoolConfig { damage_report: host.damage_report(), ..settings.files.clone() };
+    let mut config = SpoolConfig { cache, damage_report: host.damage_report(), ..settings.files.clone() };
     if deps.config.mode == WalMode::Object {
         if !host.exists(Directory::Spool) {
             return Ok(None);

@@ -29,7 +29,7 @@ use aquifer_recovery::{Recovery, RecoveryParts};
 use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
 use aquifer_share_state::ShareStates;
 use aquifer_shares::Shares;
-use aquifer_spool::{Spool, SpoolFiles, SpoolParts};
+use aquifer_spool::{DiskCache, Spool, SpoolFiles, SpoolParts};
 use aquifer_stream::{LostSpool, Mirroring, Recoverer, StoreSet, Streams, StreamsParts};
 use aquifer_tier::generation::accept_store_state;
 use aquifer_tier::marker::{until_answered, until_answered_or_missed};
@@ -170,6 +170,7 @@ struct Recovered {
     joined: Joined,
     stores: StoreSet,
     spool: Option<SpoolFiles>,
+    cache: Option<DiskCache>,
     disk: Arc<dyn Disk>,
     /// `None` if acknowledged records do not depend on the WAL. It is then opened once the metadata shows whether it is needed.
     wal: Option<OpenLog<aquifer_wal::Opened>>,
@@ -179,6 +180,7 @@ struct Registered {
     joined: Joined,
     stores: StoreSet,
     spool: Option<SpoolFiles>,
+    cache: Option<DiskCache>,
     epoch: BrokerEpoch,
     heartbeats: Option<TaskGroup>,
     wal: OpenLog<aquifer_wal::Opened>,
@@ -231,7 +233,8 @@ impl Start<'_> {
             WalMode::Object => None,
         };
         // The WAL comes first, because it rejects the directory of another node or cluster.
-        let spool = crate::spool::open(self.deps, self.host, joined.cluster, &image).await?;
+        let cache = crate::spool::open_cache(self.deps, self.host).await;
+        let spool = crate::spool::open(self.deps, self.host, joined.cluster, &image, cache.clone()).await?;
         if wal.as_ref().is_none_or(|wal| wal.log.blank) {
             let (store, limit) = (stores.current(&image), config.streams.store_wait);
             match spool.as_ref().is_some_and(|files| files.limit_bytes() > 0) {
@@ -239,11 +242,11 @@ impl Start<'_> {
                 false => until_answered(store, limit).await?,
             }
         }
-        Ok(Recovered { joined, stores, spool, disk, wal })
+        Ok(Recovered { joined, stores, spool, cache, disk, wal })
     }
 
     async fn register(&self, recovered: Recovered) -> Result<Registered> {
-        let Recovered { joined, stores, spool, disk, wal } = recovered;
+        let Recovered { joined, stores, spool, cache, disk, wal } = recovered;
         let BrokerDeps { config, port, source, tasks, .. } = self.deps;
         let metadata = &joined.metadata;
         // A standalone node has no peer that could send clients here too early.
@@ -273,16 +276,16 @@ impl Start<'_> {
                 self.open_wal(&joined, disk, disposable).await?
             }
         };
-        Ok(Registered { joined, stores, spool, epoch, heartbeats, wal })
+        Ok(Registered { joined, stores, spool, cache, epoch, heartbeats, wal })
     }
 
     async fn open_streams(&self, registered: Registered) -> Result<Writable> {
-        let Registered { joined, stores, spool, epoch, heartbeats, wal } = registered;
+        let Registered { joined, stores, spool, cache, epoch, heartbeats, wal } = registered;
         let OpenLog { log: wal, disk, disk_id, damage } = wal;
         let BrokerDeps { config, clock, port, tasks, .. } = self.deps;
         let (node, metadata) = (config.node, &joined.metadata);
         accept_store_state(&config.streams, &stores, metadata, (node, epoch)).await;
-        let spool = self.start_spool(spool, metadata, epoch).await?;
+        let spool = self.start_spool(spool, cache, metadata, epoch).await?;
         let (mut takeovers, digests) = (None, watch::Sender::default());
         if let Some(port) = port {
             self.offer_mirror(&joined, epoch).await?;
@@ -483,6 +486,7 @@ impl Start<'_> {
     async fn start_spool(
         &self,
         files: Option<SpoolFiles>,
+        cache: Option<DiskCache>,
         metadata: &MetadataClient,
         broker_epoch: BrokerEpoch,
     ) -> Result<Option<Spool>> {
@@ -490,6 +494,7 @@ impl Start<'_> {
         let Some(settings) = &config.spool else { return Ok(None) };
         let parts = SpoolParts {
             files,
+            cache,
             peers: port.as_ref().map(|port| port.peers.clone()),
             metadata: metadata.clone(),
             node: config.node,

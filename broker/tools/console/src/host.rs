@@ -159,6 +159,22 @@ pub struct NodeDetails {
     pub addresses: Vec<NodeAddress>,
     /// Its data directories, or the reason why they are unknown.
     pub disks: Result<Vec<NodeDisk>, String>,
+    /// Its disk cache, if it is a running broker.
+    #[serde(default)]
+    pub cache: Option<NodeCache>,
+}
+
+/// The disk cache of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCache {
+    /// The size of its files.
+    pub bytes: u64,
+    /// Its current limit, which is 0 if it is disabled.
+    pub limit_bytes: u64,
+    /// The bytes that were read from it since the start.
+    pub hit_bytes: u64,
+    /// The bytes that were read from the store instead.
+    pub miss_bytes: u64,
 }
 
 /// The addresses of one listener, as `host:port`.

@@ -48,7 +48,21 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("oauth", &["sasl", "options", "runtime", "tls"]),
     ("kerberos", &["sasl", "options"]),
     ("audit", &["options", "runtime"]),
-    ("spool", &["checksum", "options", "runtime", "disk", "types", "image", "controller", "peer", "client"]),
+    (
+        "spool",
+        &[
+            "checksum",
+            "options",
+            "runtime",
+            "disk",
+            "types",
+            "image",
+            "controller",
+            "peer",
+            "client",
+            "sizing",
+        ],
+    ),
     ("format", &["checksum"]),
     ("sizing", &[]),
     (

@@ -143,7 +143,11 @@ async fn read(
 
 /// Waits until `bytes` are within the rate. Lets other tasks run even if they already are.
 async fn throttle(tier: &Tier, limiter: &RateLimiter, bytes: u64) {
-    match (tier.merging.backlog_percent() < UNLIMITED_FROM_PERCENT).then(|| limiter.reserve(bytes)) {
+    let is_limited = tier.merging.backlog_percent() < UNLIMITED_FROM_PERCENT;
+    if is_limited && let Some(cache) = tier.cold.disk_cache() {
+        cache.drained().await;
+    }
+    match is_limited.then(|| limiter.reserve(bytes)) {
         Some(due) if due > Instant::now() => sleep_until(due).await,
         _ => tokio::task::yield_now().await,
     }

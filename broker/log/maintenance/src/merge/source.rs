@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 /// Unwanted bytes between two blocks are read and discarded up to this size, because that is cheaper than another request.
 const LARGEST_GAP: u64 = 2 << 20;
-/// The size of a read from the spool, and of a read of bytes that are discarded.
+/// The size of a read from the spool or the disk cache, and of a read of bytes that are discarded.
 const WINDOW_BYTES: u64 = 512 << 10;
 /// Smaller blocks are copied. Otherwise an object that fills slowly would keep many large receive buffers in memory.
 const COPY_BELOW_BYTES: usize = 256 << 10;
@@ -22,6 +22,7 @@ const COPY_BELOW_BYTES: usize = 256 << 10;
 pub(super) struct Source {
     place: RangeLocation,
     is_spooled: bool,
+    is_cached: bool,
     /// The wanted blocks that have not been read yet.
     blocks: VecDeque<IndexEntry>,
     /// The bytes that `reader` has not returned yet.
@@ -31,7 +32,7 @@ pub(super) struct Source {
 
 enum Reader {
     Store(Download),
-    /// Bytes that have been read from the spool.
+    /// Bytes that have been read from the spool or the disk cache.
     Window(Bytes),
 }
 
@@ -53,7 +54,8 @@ impl Source {
             blocks.extend(&index.entries[index.blocks_of(stream.get())]);
         }
         let is_spooled = cold.context.metadata.image().parked(place.object).is_some();
-        Ok(Self { place, is_spooled, blocks, unread: 0..0, reader: Reader::Window(Bytes::new()) })
+        let is_cached = cold.is_cached(place.object);
+        Ok(Self { place, is_spooled, is_cached, blocks, unread: 0..0, reader: Reader::Window(Bytes::new()) })
     }
 
     /// Moves the first blocks, as far as they belong to these streams, to a source with its own requests.
@@ -63,6 +65,7 @@ impl Source {
         Self {
             place,
             is_spooled: self.is_spooled,
+            is_cached: self.is_cached,
             blocks,
             unread: 0..0,
             reader: Reader::Window(Bytes::new()),
@@ -86,6 +89,7 @@ impl Source {
         if let Some(block) = read.and_then(|bytes| decode_block(&bytes, &entry).ok()) {
             return Ok(Some(block));
         }
+        self.is_cached = false;
         // An ordinary read either succeeds or explains the failure.
         let place = RangeLocation { stream, first: entry.first, end: entry.end, ..self.place.clone() };
         read_run(cold, &place, &ObjectIndex::partial(vec![entry]), 0..1).await?.block(0).cloned().map(Some)
@@ -94,19 +98,28 @@ impl Source {
     async fn read(&mut self, cold: &ColdReader, entry: &IndexEntry) -> Option<Bytes> {
         if entry.position + entry.size > self.unread.end {
             self.unread = self.next_request();
-            self.reader = match self.is_spooled {
-                true => Reader::Window(cold.get(&self.place, self.unread.clone()).await.ok()?),
-                false => {
-                    let key = object_key(self.place.object);
-                    Reader::Store(store_with(cold, &key).await?.download(&key, self.unread.clone()))
-                }
-            };
+            self.reader = self.open_reader(cold).await?;
         }
         while self.unread.start < entry.position {
             self.take((entry.position - self.unread.start).min(WINDOW_BYTES)).await?;
         }
         let bytes = self.take(entry.size).await?;
         Some(if bytes.len() < COPY_BELOW_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes })
+    }
+
+    async fn open_reader(&self, cold: &ColdReader) -> Option<Reader> {
+        let (object, range) = (self.place.object, self.unread.clone());
+        if self.is_cached {
+            return cold.read_cached_in_background(object, range).await.map(Reader::Window);
+        }
+        if self.is_spooled {
+            return cold.get(&self.place, range).await.ok().map(Reader::Window);
+        }
+        if let Some(cache) = cold.disk_cache() {
+            cache.note_miss(range.end - range.start);
+        }
+        let key = object_key(object);
+        Some(Reader::Store(store_with(cold, &key).await?.download(&key, range)))
     }
 
     async fn take(&mut self, bytes: u64) -> Option<Bytes> {
@@ -121,7 +134,8 @@ impl Source {
     fn next_request(&self) -> Range<u64> {
         let (start, mut end) = (self.blocks[0].position, self.blocks[0].position + self.blocks[0].size);
         for block in self.blocks.iter().skip(1) {
-            let is_too_far = self.is_spooled && block.position + block.size > start + WINDOW_BYTES;
+            let is_too_far =
+                (self.is_spooled || self.is_cached) && block.position + block.size > start + WINDOW_BYTES;
             if is_too_far || block.position > end + LARGEST_GAP {
                 break;
             }

@@ -177,6 +177,7 @@ impl Machine {
         disk.kill();
         let files = SpoolFiles::open(&SpoolConfig::default(), disk.attach().unwrap(), cluster).await.unwrap();
         let parts = SpoolParts {
+            cache: None,
             files: Some(files),
             peers: None,
             metadata: metadata.clone(),

@@ -12,10 +12,11 @@ use aquifer_image::{
 use aquifer_objects::{Store, StoreOptions};
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Random, SimulatedClock, TaskGroup};
-use aquifer_spool::{Spool, SpoolConfig, SpoolFiles, SpoolParts};
+use aquifer_spool::{CacheLimits, DiskCache, SimulatedCache, Spool, SpoolConfig, SpoolFiles, SpoolParts};
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, TopicId};
 use aquifer_wal::{Identity, WalConfig};
 use bytes::{BufMut, Bytes, BytesMut};
+use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -45,6 +46,8 @@ pub(super) struct World {
     /// `None`: the node has no spool.
     pub(super) spool: Option<SpoolConfig>,
     pub(super) spool_disk: SimulatedDisk,
+    /// The directory of the disk cache, which requires a spool.
+    pub(super) cache: Option<Arc<SimulatedCache>>,
     /// The level of `aquifer.version` at which the cluster is founded.
     pub(super) level: Level,
     disk_id: DiskId,
@@ -87,6 +90,7 @@ impl World {
             mirroring: None,
             spool: None,
             spool_disk: SimulatedDisk::new(seed, SimulatedFaults::default()),
+            cache: None,
             level: Level::NEWEST,
             disk_id: DiskId(random.uuid()),
             random,
@@ -178,9 +182,17 @@ impl World {
     ) -> Option<Spool> {
         let (config, cluster) = (self.spool.as_ref()?, metadata.image().cluster_id()?);
         self.spool_disk.kill();
-        let files = SpoolFiles::open(config, self.spool_disk.attach().expect("free"), cluster).await;
+        let limits = CacheLimits::new(
+            config.cache_bytes,
+            self.config.tail_cache_bytes,
+            self.config.unoffloaded_max_bytes,
+        );
+        let cache = OptionFuture::from(self.cache.clone().map(|files| DiskCache::open(files, limits))).await;
+        let config = SpoolConfig { cache: cache.clone(), ..config.clone() };
+        let files = SpoolFiles::open(&config, self.spool_disk.attach().expect("free"), cluster).await;
         let parts = SpoolParts {
             files: Some(files.expect("the disk works")),
+            cache,
             peers: None,
             metadata: metadata.clone(),
             node: NODE,

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::ColdReader;
-use super::runs::{BlockLocation, is_same_run, join, read_groups, runs};
+use super::runs::{BlockLocation, is_same_run, join, read_cached_groups, read_groups, runs};
 use crate::sized_cache::SizedCache;
 use crate::{RangeLocation, ReadError};
 
@@ -144,15 +144,20 @@ pub fn request_blocks(cold: &Arc<ColdReader>, blocks: &[&BlockLocation]) -> Vec<
 }
 
 async fn run_fetch(cold: Arc<ColdReader>, blocks: Vec<BlockLocation>, answer: oneshot::Sender<Fetched>) {
-    let slots = cold.request_slots(blocks[0].place());
-    let is_queued = slots.available_permits() == 0;
-    let _slot = slots.acquire().await;
-    // Requests accumulate while the store is slow. Most of their blocks would be evicted before their readers return.
-    if is_queued && cold.blocks.0.lock().end_abandoned_fetch(&blocks) {
+    let (place, runs, mut is_abandoned) = (blocks[0].place(), runs(&blocks), false);
+    let stored = async {
+        let slots = cold.request_slots(place);
+        let is_queued = slots.available_permits() == 0;
+        let _slot = slots.acquire().await;
+        // Requests accumulate while the store is slow. Most of their blocks would be evicted before their readers return.
+        is_abandoned = is_queued && cold.blocks.0.lock().end_abandoned_fetch(&blocks);
+        if is_abandoned { Ok(Vec::new()) } else { read_groups(&cold, &runs).await }
+    };
+    let fetched =
+        cold.cache_first(place.object, Box::pin(read_cached_groups(&cold, &runs)), Box::pin(stored)).await;
+    if is_abandoned {
         return;
     }
-    let runs = runs(&blocks);
-    let fetched = read_groups(&cold, &runs).await;
     let fetched: Fetched =
         fetched.map(|blocks| blocks.into_iter().map(|block| block.map(Arc::new)).collect());
     let mut state = cold.blocks.0.lock();

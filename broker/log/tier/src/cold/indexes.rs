@@ -9,9 +9,10 @@ use aquifer_types::ObjectId;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared as SharedFuture};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::ColdReader;
+use super::cached::Medium;
 use crate::sized_cache::SizedCache;
 use crate::{RangeLocation, ReadError};
 
@@ -74,8 +75,7 @@ fn start_fetch(cold: &Arc<ColdReader>, place: &RangeLocation) -> Fetch {
     let (answer, fetch) = oneshot::channel();
     let (tasks, cold, place) = (&cold.context.tasks, Arc::clone(cold), place.clone());
     tasks.spawn("index-fetch", OnEnd::Continue, async move {
-        let _slot = cold.request_slots(&place).acquire().await;
-        let fetched = cold.read_checked_index(&place).await.map(Arc::new);
+        let fetched = cold.read_index_within(cold.request_slots(&place), &place).await.map(Arc::new);
         {
             let mut state = cold.indexes.0.lock();
             state.fetching.remove(&(place.object, place.is_state));
@@ -111,22 +111,33 @@ pub fn check_range(place: &RangeLocation, index: &ObjectIndex) -> Result<(), Rea
 }
 
 impl ColdReader {
-    /// Reads the index of an object without the cache.
+    /// Reads the index of an object without the index cache.
     pub fn read_checked_index<'a>(
         &'a self,
         place: &'a RangeLocation,
     ) -> BoxFuture<'a, Result<ObjectIndex, ReadError>> {
-        Box::pin(async move {
-            let mut fetched = self.read_index(place).await;
-            if matches!(fetched, Err(ReadError::Damaged(_) | ReadError::Missing { .. })) {
-                // The bytes may have been damaged in transit: only damage that a second fetch finds too is reported.
-                fetched = self.read_index(place).await;
-            }
-            fetched.map_err(|error| self.count_damage(error))
-        })
+        self.read_index_within(&self.state_slots, place)
     }
 
-    async fn read_index(&self, place: &RangeLocation) -> Result<ObjectIndex, ReadError> {
+    /// Only a read from the store or the spool takes one of the `slots`.
+    fn read_index_within<'a>(
+        &'a self,
+        slots: &'a Semaphore,
+        place: &'a RangeLocation,
+    ) -> BoxFuture<'a, Result<ObjectIndex, ReadError>> {
+        let stored = Box::pin(async move {
+            let _slot = slots.acquire().await;
+            let mut fetched = self.read_index(Medium::StoreOrSpool, place).await;
+            if matches!(fetched, Err(ReadError::Damaged(_) | ReadError::Missing { .. })) {
+                // The bytes may have been damaged in transit: only damage that a second fetch finds too is reported.
+                fetched = self.read_index(Medium::StoreOrSpool, place).await;
+            }
+            fetched.map_err(|error| self.count_damage(error))
+        });
+        Box::pin(self.cache_first(place.object, Box::pin(self.read_index(Medium::DiskCache, place)), stored))
+    }
+
+    async fn read_index(&self, medium: Medium, place: &RangeLocation) -> Result<ObjectIndex, ReadError> {
         let object_bytes = place.object_bytes;
         if object_bytes < FOOTER_BYTES as u64 {
             return Err(place.damaged(None, format!("{object_bytes} bytes is too small for a valid object")));
@@ -137,7 +148,7 @@ impl ColdReader {
             true => FOOTER_BYTES as u64,
             false => TAIL_BYTES,
         });
-        let get = |range| self.get(place, range);
+        let get = |range| self.get_from(medium, place, range);
         let tail = get(from..object_bytes).await?;
         let wrong = |damage: aquifer_format::IndexDamage| place.damaged(None, damage.to_string());
         let footer = Footer::decode(&tail, object_bytes).map_err(wrong)?;

@@ -8,8 +8,10 @@
 //! ```
 //!
 //! These caches have memory of their own, so that a consumer that reads the whole history does not evict recent batches.
+//! A miss reads the disk cache if that has the object, and otherwise the store or the spool.
 
 mod blocks;
+mod cached;
 mod indexes;
 mod opening;
 mod pages;
@@ -26,6 +28,7 @@ use aquifer_spool::Spool;
 use aquifer_types::ObjectId;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use self::blocks::BlockCache;
 pub use self::blocks::{RequestedBlock, block, request_blocks};
@@ -67,6 +70,7 @@ pub struct ColdReader {
     spool_slots: Semaphore,
     state_slots: Semaphore,
     opening: OpeningCache,
+    slow_cache_until: Mutex<Instant>,
     damaged: Mutex<BTreeSet<ObjectId>>,
     /// Receives the objects that a read finds missing.
     pub(crate) maintenance: Arc<crate::MaintenanceCounters>,
@@ -104,6 +108,7 @@ impl ColdReader {
             spool_slots: Semaphore::new(SPOOL_REQUESTS),
             state_slots: Semaphore::new(Semaphore::MAX_PERMITS),
             opening: OpeningCache::default(),
+            slow_cache_until: Mutex::new(Instant::now()),
             damaged: Mutex::default(),
             maintenance: Arc::default(),
             counters: Counters::default(),
@@ -137,7 +142,7 @@ impl ColdReader {
         (self.blocks.bytes(), self.indexes.bytes() + self.pages.bytes())
     }
 
-    /// Empties the caches, so that the next reads go to the store.
+    /// Empties the caches in memory.
     pub fn clear(&self) {
         self.blocks.clear();
         self.indexes.clear();

@@ -1,4 +1,4 @@
-//! Ranged reads of several blocks of an object, without the cache.
+//! Ranged reads of several blocks of an object, without the block cache.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use aquifer_format::{Block, IndexEntry, ObjectIndex, StreamKind};
 use aquifer_types::{ObjectId, StreamId};
 use bytes::Bytes;
 
+use super::cached::Medium;
 use super::{ColdReader, WIDEST_WINDOW};
 use crate::{RangeLocation, ReadError};
 
@@ -106,7 +107,18 @@ pub async fn read_run(
 ) -> Result<Arc<BlockRun>, ReadError> {
     let first_block = blocks.start;
     let blocks: Vec<_> = blocks.map(|number| BlockLocation::new(place, index, number)).collect();
-    Ok(Arc::new(BlockRun { first_block, blocks: read_groups(cold, &[&blocks]).await? }))
+    let groups = [&blocks[..]];
+    let (cached, stored) = (read_cached_groups(cold, &groups), read_groups(cold, &groups));
+    let blocks = cold.cache_first(place.object, Box::pin(cached), Box::pin(stored)).await?;
+    Ok(Arc::new(BlockRun { first_block, blocks }))
+}
+
+/// As [`read_groups`], from the disk cache. It fails if any block is damaged.
+pub(super) async fn read_cached_groups(
+    cold: &ColdReader,
+    groups: &[&[BlockLocation]],
+) -> Result<Vec<Result<Block, ReadError>>, ReadError> {
+    fetch(cold, Medium::DiskCache, groups).await?.into_iter().map(|block| block.map(Ok)).collect()
 }
 
 /// Fetches groups of adjacent blocks with one request. Each group gets its own buffer, so that it does not keep the other groups in
@@ -115,23 +127,24 @@ pub(super) async fn read_groups(
     cold: &ColdReader,
     groups: &[&[BlockLocation]],
 ) -> Result<Vec<Result<Block, ReadError>>, ReadError> {
-    match fetch(cold, groups).await {
+    match fetch(cold, Medium::StoreOrSpool, groups).await {
         Ok(blocks) if blocks.iter().all(Result::is_ok) => return Ok(blocks),
         // The store has done its own retries.
         Err(error @ ReadError::Store { .. }) => return Err(error),
         _ => {}
     }
-    let blocks = fetch(cold, groups).await.map_err(|error| cold.count_damage(error))?;
+    let blocks = fetch(cold, Medium::StoreOrSpool, groups).await.map_err(|error| cold.count_damage(error))?;
     Ok(blocks.into_iter().map(|block| block.map_err(|error| cold.count_damage(error))).collect())
 }
 
 async fn fetch(
     cold: &ColdReader,
+    medium: Medium,
     groups: &[&[BlockLocation]],
 ) -> Result<Vec<Result<Block, ReadError>>, ReadError> {
     let span = |group: &[BlockLocation]| group[0].entry.position..group[group.len() - 1].end();
     let whole = span(groups[0]).start..span(groups[groups.len() - 1]).end;
-    let bytes = cold.get(&groups[0][0].place, whole.clone()).await?;
+    let bytes = cold.get_from(medium, &groups[0][0].place, whole.clone()).await?;
     let mut blocks = Vec::new();
     for group in groups {
         // The store has returned exactly the requested bytes.

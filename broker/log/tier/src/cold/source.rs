@@ -21,7 +21,7 @@ const HEAD_START: Duration = Duration::from_millis(200);
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 impl ColdReader {
-    /// Reads a range of the object at `place`.
+    /// Reads a range of the object at `place`, without the disk cache.
     pub async fn get(&self, place: &RangeLocation, range: Range<u64>) -> Result<Bytes, ReadError> {
         let bytes = match &self.spool {
             Some(spool) => self.get_with(spool, place, range).await?,
@@ -43,7 +43,12 @@ impl ColdReader {
             .read(&self.context.metadata.image(), |store| store.get_range(&key, range.clone()))
             .await
         {
-            Ok(bytes) => return Ok(bytes),
+            Ok(bytes) => {
+                if let Some(cache) = self.disk_cache() {
+                    cache.note_miss(bytes.len() as u64);
+                }
+                return Ok(bytes);
+            }
             Err(error) => place.store_error(error),
         };
         // An object that the wrong store lacks is not lost, so readers retry.

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_console::{NodeAddress, NodeDetails, NodeDisk};
+use aquifer_console::{NodeAddress, NodeCache, NodeDetails, NodeDisk};
 use aquifer_image::{Broker, Endpoint};
 use aquifer_runtime::blocking;
 use aquifer_settings::Settings;
+use aquifer_stream::Streams;
 use rustix::fs::statvfs;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -48,11 +49,17 @@ impl LocalDetails {
         }
     }
 
-    pub(super) async fn measure(&self) -> NodeDetails {
+    pub(super) async fn measure(&self, streams: Option<&Streams>) -> NodeDetails {
         let disks = timeout(DISK_LIMIT, self.disks()).await;
         let disks =
             disks.unwrap_or_else(|_| Err(format!("a file system did not respond within {DISK_LIMIT:?}")));
-        NodeDetails { is_broker: self.wal_dir.is_some(), addresses: self.addresses.clone(), disks }
+        let cache = streams.and_then(Streams::cache_status).map(|it| NodeCache {
+            bytes: it.bytes,
+            limit_bytes: it.limit_bytes,
+            hit_bytes: it.hit_bytes,
+            miss_bytes: it.miss_bytes,
+        });
+        NodeDetails { is_broker: self.wal_dir.is_some(), addresses: self.addresses.clone(), disks, cache }
     }
 
     async fn disks(&self) -> Result<Vec<NodeDisk>, String> {
@@ -86,7 +93,12 @@ pub(super) fn registered(broker: Option<&Broker>, reason: String) -> NodeDetails
         bound: None,
         advertised: Some(address(&it.host, it.port)),
     });
-    NodeDetails { is_broker: broker.is_some(), addresses: addresses.collect(), disks: Err(reason) }
+    NodeDetails {
+        is_broker: broker.is_some(),
+        addresses: addresses.collect(),
+        disks: Err(reason),
+        cache: None,
+    }
 }
 
 pub(super) fn address(host: &str, port: u16) -> String {

@@ -81,7 +81,9 @@ impl Measurements {
                 json(&current.ok_or("the broker has just started, and has not measured its rates yet")?)
             }
             Query::TopicHistory { topic, since_ms } => json(&self.topics.lock().request(topic, since_ms)),
-            Query::Details => json(&self.details.measure().await),
+            Query::Details => {
+                json(&self.details.measure(broker(&health).ok().map(|broker| &broker.streams)).await)
+            }
             Query::Group(group) => json(&group_activity(&health, &group).await?),
             Query::Reads(query) => json(&self.read_conditions(broker(&health)?, &query).await),
         })

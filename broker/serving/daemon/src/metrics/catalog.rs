@@ -265,6 +265,23 @@ catalog! {
             "Bytes that this broker uploaded from its spool to the object store.";
     }
 
+    "Disk cache", "Brokers export these metrics. The [disk cache](../operate/stores.md#the-disk-cache) keeps the objects that a broker \
+                   has written." {
+        DISK_CACHE_BYTES: Gauge "aquifer_disk_cache_bytes" "Size of the files in the disk cache.";
+        DISK_CACHE_LIMIT: Gauge "aquifer_disk_cache_limit_bytes"
+            "The size that `cache.disk.bytes`, the spool and the free space currently allow. 0 if the cache is disabled.";
+        DISK_CACHE_QUEUED: Gauge "aquifer_disk_cache_queued_bytes" "Bytes in memory that wait for the drive or for their merge.";
+        DISK_CACHE_HITS: Counter "aquifer_disk_cache_hit_bytes_total"
+            "Bytes that consumers, merges and compaction read from the disk cache.";
+        DISK_CACHE_MISSES: Counter "aquifer_disk_cache_miss_bytes_total"
+            "Bytes that consumers, merges and compaction read from the object store.";
+        DISK_CACHE_WRITTEN: Counter "aquifer_disk_cache_written_bytes_total" "Bytes that the disk cache wrote to the drive.";
+        DISK_CACHE_SKIPPED: Counter "aquifer_disk_cache_skipped_objects_total"
+            "Objects that were not cached, because the drive was too slow or a write failed.";
+        DISK_CACHE_DAMAGED: Counter "aquifer_disk_cache_damaged_objects_total"
+            "Cached objects that were dropped, because their file was damaged or unreadable.";
+    }
+
     "Log compaction", "Brokers export these metrics." {
         COMPACTION_PARTITIONS: Counter "aquifer_compaction_partitions_total" "Completed compactions of a partition.";
         COMPACTION_REMOVED: Counter "aquifer_compaction_removed_records_total" "Records removed by compaction.";

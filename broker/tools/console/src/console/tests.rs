@@ -27,7 +27,7 @@ impl Host for Fake {
     }
 
     async fn details(&self, _: u32) -> crate::NodeDetails {
-        crate::NodeDetails { is_broker: true, addresses: Vec::new(), disks: Ok(Vec::new()) }
+        crate::NodeDetails { is_broker: true, addresses: Vec::new(), disks: Ok(Vec::new()), cache: None }
     }
 
     fn ready(&self) -> Result<(), String> {

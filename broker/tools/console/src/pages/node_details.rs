@@ -7,7 +7,7 @@ use super::options::OptionsPage;
 use super::{PageContext, PageError};
 use crate::fields::link;
 use crate::format::bytes;
-use crate::host::{NodeDetails, NodeDisk};
+use crate::host::{NodeCache, NodeDetails, NodeDisk};
 use crate::layout::{Page, Section, table};
 
 pub(super) fn tables(details: &NodeDetails) -> Markup {
@@ -34,6 +34,22 @@ pub(super) fn tables(details: &NodeDetails) -> Markup {
                     Ok(found) => { (disks(found)) },
                     Err(reason) => { p.data { "The node did not report its disks: " (reason) "." } },
                 }
+                @if let Some(found) = details.cache { (cache(found)) }
+            }
+        }
+    }
+}
+
+fn cache(cache: NodeCache) -> Markup {
+    let [used, limit, hits, misses] =
+        [cache.bytes, cache.limit_bytes, cache.hit_bytes, cache.miss_bytes].map(|count| bytes(count as f64));
+    html! {
+        p {
+            @if cache.limit_bytes == 0 {
+                "The disk cache is disabled, or has no space (" code { "cache.disk.bytes" } ")."
+            } @else {
+                "The disk cache uses " (used) " of " (limit) ". Since its start, the broker has read " (hits)
+                " from this cache, and " (misses) " from the object store."
             }
         }
     }

@@ -1,0 +1,186 @@
+//! The files of the cache on a real file system. They bypass the page cache, and their content is never synced.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use aquifer_disk::{BufferPool, FileEntry, Pace, direct};
+use aquifer_runtime::{blocking, boxed};
+use bytes::Bytes;
+use tokio::sync::Semaphore;
+
+/// The concurrent reads at each [`Pace`]. This many large reads reach the rate of an NVMe drive, and more would only delay the WAL.
+const READS_IN_FLIGHT: usize = 4;
+/// Freeing this many bytes takes about as long as writing one, if the file system is mounted with `discard`.
+const FREED_PER_WRITTEN_BYTE: u64 = 8;
+
+/// The directory of a [`DiskCache`](super::DiskCache). Any file, or the whole directory, may be deleted at any time.
+#[boxed]
+pub trait CacheFiles: std::fmt::Debug + Send + Sync {
+    /// All files.
+    async fn list(&self) -> io::Result<Vec<FileEntry>>;
+
+    /// The free space of the file system.
+    async fn available(&self) -> io::Result<u64>;
+
+    /// Appends to a file whose length is `position`, a multiple of the block size. Position 0 creates the file.
+    async fn append(&self, name: &str, position: u64, parts: Vec<Bytes>, pace: Pace) -> io::Result<()>;
+
+    /// Reads a range, or fewer bytes at the end of the file.
+    async fn read(&self, name: &str, range: Range<u64>, pace: Pace) -> io::Result<Bytes>;
+
+    /// Renames a file.
+    async fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+
+    /// Deletes a file.
+    async fn remove(&self, name: &str, pace: Pace) -> io::Result<()>;
+
+    /// Makes all deletions durable.
+    async fn sync(&self) -> io::Result<()>;
+}
+
+/// A directory that is created by the first write.
+#[derive(Debug)]
+pub struct CacheDirectory {
+    path: PathBuf,
+    buffers: BufferPool,
+    reads: [Arc<Semaphore>; 2],
+}
+
+impl CacheDirectory {
+    /// The parent of `path` must exist, and must be locked by this process.
+    pub fn new(path: PathBuf) -> Self {
+        Self {
+            path,
+            buffers: BufferPool::new(),
+            reads: [READS_IN_FLIGHT; 2].map(Semaphore::new).map(Arc::new),
+        }
+    }
+
+    /// Runs `work` on the path of a file, and adds that path to its error.
+    async fn with<T: Send + 'static>(
+        &self,
+        name: &str,
+        work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let path = self.path.join(name);
+        let work = move || {
+            work(&path).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+        };
+        blocking(work).await.map_err(io::Error::other)?
+    }
+}
+
+#[boxed]
+impl CacheFiles for CacheDirectory {
+    async fn list(&self) -> io::Result<Vec<FileEntry>> {
+        let list = |path: &Path| {
+            let mut files = Vec::new();
+            for entry in fs::read_dir(path)? {
+                let entry = entry?;
+                // A file that cannot be examined is listed too, so that it is deleted.
+                let length = entry.metadata().map_or(0, |metadata| metadata.len());
+                files.push(FileEntry { name: entry.file_name().to_string_lossy().into_owned(), length });
+            }
+            Ok(files)
+        };
+        self.with("", list).await
+    }
+
+    async fn available(&self) -> io::Result<u64> {
+        self.with("", |path| aquifer_disk::available(path.ancestors().find(|it| it.exists()).unwrap_or(path)))
+            .await
+    }
+
+    async fn append(&self, name: &str, position: u64, parts: Vec<Bytes>, pace: Pace) -> io::Result<()> {
+        let (directory, buffers) = (self.path.clone(), self.buffers.clone());
+        let append = move |path: &Path| {
+            if position == 0 && !directory.exists() {
+                fs::create_dir(directory)?;
+            }
+            let file = direct::open(
+                OpenOptions::new().write(true).create(position == 0).truncate(position == 0),
+                path,
+            )?;
+            let mut appender = direct::Appender::new(file, position, &buffers, pace);
+            parts.iter().try_for_each(|part| appender.write(part))?;
+            appender.finish().map(drop)
+        };
+        self.with(name, append).await
+    }
+
+    async fn read(&self, name: &str, range: Range<u64>, pace: Pace) -> io::Result<Bytes> {
+        let buffers = self.buffers.clone();
+        let turn = Arc::clone(&self.reads[usize::from(matches!(pace, Pace::Full))]).acquire_owned().await;
+        let read = move |path: &Path| {
+            // A drive that hangs must not take another thread for each abandoned read.
+            let _turn = turn;
+            direct::read(path, range, &buffers, &pace).map(|(bytes, _)| bytes)
+        };
+        self.with(name, read).await
+    }
+
+    async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let to = self.path.join(to);
+        self.with(from, move |from| fs::rename(from, to)).await
+    }
+
+    async fn remove(&self, name: &str, pace: Pace) -> io::Result<()> {
+        let remove = move |path: &Path| {
+            let opened = OpenOptions::new().write(true).open(path);
+            fs::remove_file(path)?;
+            // The open file keeps its space, which is now freed in pieces.
+            let Ok(file) = opened else { return Ok(()) };
+            let metadata = file.metadata()?;
+            let length = if metadata.nlink() == 0 { metadata.len() } else { 0 };
+            pace.divide((length / FREED_PER_WRITTEN_BYTE) as usize, |piece| {
+                file.set_len(length - FREED_PER_WRITTEN_BYTE * piece.end as u64)
+            })
+        };
+        self.with(name, remove).await
+    }
+
+    async fn sync(&self) -> io::Result<()> {
+        self.with("", |path| File::open(path)?.sync_all()).await
+    }
+}
+
+/// Whether an error means that the file or the directory does not exist.
+pub(super) fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+}
+
+/// Treats an absent file or directory as an empty one.
+pub(super) fn or_empty<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    result.or_else(|error| if is_absent(&error) { Ok(T::default()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_deleted_directory_is_created_again_but_a_deleted_file_is_not_continued() {
+        let parent = tempfile::tempdir().unwrap();
+        let (files, pace) =
+            (CacheDirectory::new(parent.path().join("cache")), || Pace::Background(Arc::default()));
+        let content: Bytes = (0..200_001_u32).map(|at| (at % 251) as u8).collect();
+        let append =
+            |range: Range<usize>| files.append("a", range.start as u64, vec![content.slice(range)], pace());
+        assert!(files.available().await.unwrap() > 0);
+        append(0..8_192).await.unwrap();
+        fs::remove_dir_all(&files.path).unwrap();
+        assert!(is_absent(&append(8_192..200_001).await.unwrap_err()));
+
+        append(0..8_192).await.unwrap();
+        append(8_192..200_001).await.unwrap();
+        assert!(files.read("a", 7..300_000, pace()).await.unwrap() == content.slice(7..));
+        fs::hard_link(files.path.join("a"), parent.path().join("saved")).unwrap();
+        files.remove("a", pace()).await.unwrap();
+        assert_eq!(files.list().await.unwrap(), []);
+        assert!(fs::read(parent.path().join("saved")).unwrap() == content);
+    }
+}
