@@ -256,8 +256,8 @@ impl Streams {
     }
 
     /// The state of the disk cache.
-    pub fn cache_status(&self) -> Option<CacheStatus> {
-        self.0.tier.cold.disk_cache().map(DiskCache::status)
+    pub fn cache_status(&self) -> Option<aquifer_spool::CacheStatus> {
+        self.0.tier.cold.disk_cache().map(aquifer_spool::DiskCache::status)
     }
 
     /// The status of the spool, if there is one.

@@ -10,6 +10,7 @@ use aquifer_client::MetadataClient;
 use aquifer_disk::Disk;
 use aquifer_image::Segment;
 use aquifer_mirror::LogDamage;
+use aquifer_spool::DiskCache;
 use aquifer_types::DiskId;
 use aquifer_wal::{CopyOf, Identity, OpenError, SalvagedCopy};
 use futures::future::BoxFuture;
@@ -62,6 +63,7 @@ impl<'a> LogDirectory<'a> {
                 }
                 Err(error) => error,
             };
+            let is_full = matches!(error, OpenError::NoSpace { .. });
             if error.is_damage() && !repaired && self.is_replaceable().await {
                 let finding = error.finding();
                 error!(
@@ -73,8 +75,9 @@ impl<'a> LogDirectory<'a> {
                     report.add(&finding).map_err(|error| format!("cannot write to {path}: {error}"))?;
                 }
                 (disk, repaired) = (host.set_aside(directory, disk)?, true);
-            } else if matches!(error, OpenError::NoSpace { .. }) && !freed && self.free_space(disk_id).await?
-            {
+            } else if is_full && DiskCache::clear(&*host.cache_files()).await {
+                warn!("emptied the disk cache, because a log needs its space");
+            } else if is_full && !freed && self.free_space(disk_id).await? {
                 freed = true;
             } else {
                 return Err(error.into());

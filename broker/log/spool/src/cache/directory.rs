@@ -14,6 +14,10 @@ use tokio::sync::Semaphore;
 
 /// The concurrent reads at each [`Pace`]. This many large reads reach the rate of an NVMe drive, and more would only delay the WAL.
 const READS_IN_FLIGHT: usize = 4;
+/// Smaller reads are copied, because the block cache would otherwise keep a much larger buffer for each.
+const COPY_BELOW_BYTES: usize = 128 << 10;
+/// `ENOMEM`, `ENFILE` and `EMFILE`, which say nothing about a file.
+const SHORTAGES: [i32; 3] = [12, 23, 24];
 /// Freeing this many bytes takes about as long as writing one, if the file system is mounted with `discard`.
 const FREED_PER_WRITTEN_BYTE: u64 = 8;
 
@@ -68,7 +72,11 @@ impl CacheDirectory {
     ) -> io::Result<T> {
         let path = self.path.join(name);
         let work = move || {
-            work(&path).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+            work(&path).map_err(|error| {
+                let is_shortage = error.raw_os_error().is_some_and(|code| SHORTAGES.contains(&code));
+                let kind = if is_shortage { ErrorKind::ResourceBusy } else { error.kind() };
+                io::Error::new(kind, format!("{}: {error}", path.display()))
+            })
         };
         blocking(work).await.map_err(io::Error::other)?
     }
@@ -118,7 +126,8 @@ impl CacheFiles for CacheDirectory {
         let read = move |path: &Path| {
             // A drive that hangs must not take another thread for each abandoned read.
             let _turn = turn;
-            direct::read(path, range, &buffers, &pace).map(|(bytes, _)| bytes)
+            let (bytes, _) = direct::read(path, range, &buffers, &pace)?;
+            Ok(if bytes.len() < COPY_BELOW_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes })
         };
         self.with(name, read).await
     }

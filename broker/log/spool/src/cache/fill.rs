@@ -12,8 +12,8 @@ use super::directory::is_absent;
 use super::entries::Name;
 use super::{DiskCache, State};
 
-/// How long a merge waits for the drive at a time.
-const MERGE_WAIT: Duration = Duration::from_millis(50);
+/// How long a merge waits for the drive before its objects are skipped.
+const MERGE_WAIT: Duration = Duration::from_secs(3);
 
 /// How an object enters the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl DiskCache {
         })
     }
 
-    /// Waits briefly while merges are ahead of the drive, so that their objects are not skipped.
+    /// Waits while merges are ahead of the drive, so that their objects are not skipped.
     pub async fn drained(&self) {
         let drained = async {
             loop {
@@ -91,7 +91,12 @@ impl DiskCache {
                 written.await;
             }
         };
-        _ = timeout(MERGE_WAIT, drained).await;
+        if timeout(MERGE_WAIT, drained).await.is_err() {
+            let State { entries, status, .. } = &mut *self.state();
+            while let Some((&name, _)) = entries.tails.iter().find(|(_, tail)| tail.is_merge) {
+                status.skipped_objects += u64::from(entries.discard(name));
+            }
+        }
     }
 
     /// Names the complete files, and performs one write. Returns whether there may be more work.

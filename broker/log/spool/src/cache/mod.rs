@@ -121,6 +121,16 @@ impl DiskCache {
         cache
     }
 
+    /// Deletes the files of a cache that is not open yet. Returns whether it has deleted any.
+    pub async fn clear(files: &dyn CacheFiles) -> bool {
+        let mut has_deleted = false;
+        for file in files.list().await.unwrap_or_default() {
+            has_deleted |=
+                Name::parse(&file.name).is_some() && files.remove(&file.name, Pace::Full).await.is_ok();
+        }
+        has_deleted
+    }
+
     /// The current state.
     pub fn status(&self) -> CacheStatus {
         let State { entries, status, .. } = &*self.state();
@@ -155,6 +165,7 @@ impl DiskCache {
         if !in_file.is_empty() {
             match self.read_file([name, committed], in_file, is_background).await {
                 Ok(bytes) => parts.insert(0, bytes),
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => return None,
                 Err(error) if is_absent(&error) => _ = self.state().entries.take(name),
                 Err(error) => self.found_damaged(object, &error.to_string()),
             }

@@ -21,7 +21,13 @@ const ROUND: Duration = Duration::from_millis(500);
 /// A round compares this many of the newest files with the metadata, and as many of the others.
 const FILES_PER_ROUND: usize = 1_000;
 /// The interval between two listings, which find the files that were deleted by hand or could not be deleted.
-const ROUNDS_PER_LISTING: u64 = 240;
+const LISTING_INTERVAL: Duration = Duration::from_secs(120);
+/// Writes wait for a listing, so a large cache is listed rarely.
+const LISTING_INTERVAL_PER_FILE: Duration = Duration::from_millis(100);
+/// After this time, the deletions of a round are no longer paced.
+const PACED_DELETIONS: Duration = Duration::from_secs(10);
+/// The same applies if the spool has grown by this much, which excerpts alone do not cause.
+const SPOOL_GROWTH: u64 = 64 << 20;
 /// How long a stopping broker writes the objects that are still in memory.
 const STOP_LIMIT: Duration = Duration::from_secs(2);
 
@@ -75,24 +81,28 @@ impl DiskCache {
 
     async fn keep_up(&self, metadata: &MetadataClient, spool: Option<&SpoolFiles>) {
         let mut from = self.discard_unneeded(metadata, ObjectId(0), usize::MAX);
-        for round in 1_u64.. {
-            let end = Instant::now() + ROUND;
+        let (mut listed, spooled) = (Instant::now(), || spool.map_or(0, SpoolFiles::used_bytes));
+        loop {
+            let (began, spool_used) = (Instant::now(), spooled());
             from = self.discard_unneeded(metadata, from, FILES_PER_ROUND);
-            let spool = spool.map_or((0, 0), |spool| (spool.limit_bytes(), spool.used_bytes()));
-            let is_short_of_space = self.resize(&metadata.image(), spool).await;
-            if round.is_multiple_of(ROUNDS_PER_LISTING) {
+            let is_short_of_space =
+                self.resize(&metadata.image(), spool.map_or(0, SpoolFiles::limit_bytes), spool_used).await;
+            let files = self.state().entries.files.len() as u32;
+            if listed.elapsed() >= LISTING_INTERVAL + files * LISTING_INTERVAL_PER_FILE {
+                listed = began;
                 let unknown = self.compare_with_listing().await.inspect_err(|error| self.warn(error));
                 self.state().entries.garbage.extend(unknown.unwrap_or_default());
             }
             // Files that wait for their deletion would count as used space, and the next round would evict more.
             let garbage = std::mem::take(&mut self.state().entries.garbage);
             for name in garbage {
-                let pace = self.pace(is_short_of_space || Instant::now() > end + 20 * ROUND);
+                let is_late = began.elapsed() > PACED_DELETIONS || spooled() > spool_used + SPOOL_GROWTH;
+                let pace = self.pace(is_short_of_space || is_late);
                 if let Err(error) = or_empty(self.0.files.remove(&name.to_string(), pace).await) {
                     self.warn(&error);
                 }
             }
-            sleep_until(end).await;
+            sleep_until(began + ROUND).await;
         }
     }
 
@@ -112,7 +122,7 @@ impl DiskCache {
     }
 
     /// Applies the limit that the spool and the free space leave. Returns whether the free space is well below its target.
-    async fn resize(&self, image: &Image, (spool_size, spool_used): (u64, u64)) -> bool {
+    async fn resize(&self, image: &Image, spool_size: u64, spool_used: u64) -> bool {
         // An earlier release, to which the cluster can still be rolled back, would neither erase nor evict the files.
         let size = if image.level() >= Level::FULL_ERASURE {
             self.0.limits.size_bytes.unwrap_or(spool_size)

@@ -94,6 +94,24 @@ async fn no_fault_of_the_cache_reaches_a_client() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_slow_cache_still_serves_what_the_store_has_lost_and_does_not_hold_up_merges() {
+    let (mut world, store, cache) = world(64 * MIB).await;
+    world.config.merge_from = 8;
+    let (node, _, owner) = begun(&world).await;
+    sleep(SECOND).await;
+    let lost = world.objects().await.remove(0);
+    let content = store.content(&lost).unwrap();
+    store.remove(&lost);
+    cache.state().latency = 2 * SECOND;
+    replay(&node, &owner).await;
+    world.store.put_new(&lost, vec![content]).await.unwrap();
+    cache.state().latency = 3_600 * SECOND;
+    upload(&node, &[owner], 40, 500).await;
+    assert!(node.streams.stats().ranges_merged >= 16);
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_file_of_another_commit_with_the_same_object_id_is_not_used() {
     let mut outdated = None;
     for ms in [0, 1] {

@@ -15,7 +15,7 @@ use crate::{RangeLocation, ReadError};
 
 /// How long the cache may take before the store is asked too.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// After a read has exceeded its head start, reads get none for this long.
+/// After a read has exceeded its head start, reads get none for this long. If the store fails, they also wait this long for the cache.
 const SLOW_PERIOD: Duration = Duration::from_secs(5);
 
 /// Where one attempt of a read gets its bytes.
@@ -63,7 +63,7 @@ impl ColdReader {
         &self,
         object: ObjectId,
         cached: BoxFuture<'_, Result<T, ReadError>>,
-        stored: BoxFuture<'_, Result<T, ReadError>>,
+        mut stored: BoxFuture<'_, Result<T, ReadError>>,
     ) -> Result<T, ReadError> {
         let Some(cache) = self.disk_cache().filter(|cache| cache.has(object)) else { return stored.await };
         let mut cached = pin!(async {
@@ -82,8 +82,14 @@ impl ColdReader {
         }
         tokio::select! {
             biased;
-            Some(value) = cached => Ok(value),
-            result = stored => result,
+            value = &mut cached => match value {
+                Some(value) => Ok(value),
+                None => stored.await,
+            },
+            result = &mut stored => match result {
+                Err(error) => timeout(SLOW_PERIOD, cached).await.ok().flatten().ok_or(error),
+                found => found,
+            },
         }
     }
 }
