@@ -6,6 +6,7 @@ use aquifer_runtime::{OnEnd, TaskGroup};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, sleep_until};
 
 /// Longest head of a request.
 const MAX_HEAD: usize = 64 << 10;
@@ -65,6 +66,8 @@ impl Often {
 struct Rules {
     rules: Vec<Rule>,
     met: usize,
+    /// The minimum interval between two requests, and the earliest start of the next one.
+    pace: Option<(Duration, Instant)>,
 }
 
 /// An HTTP proxy on loopback that misbehaves on demand. One request per connection. Drop it to stop it.
@@ -122,6 +125,11 @@ impl Proxy {
         locked(&self.rules).rules.push(Rule { method, target, fault, often: Often::OneOf(many.max(1), 0) });
     }
 
+    /// Queues the requests of all connections, so that at most this many start in a second.
+    pub fn limit_rate(&self, per_second: u32) {
+        locked(&self.rules).pace = Some((Duration::from_secs(1) / per_second, Instant::now()));
+    }
+
     /// Removes all faults, and returns the number of counted faults that were never triggered.
     pub fn heal(&self) -> usize {
         let rules = std::mem::take(&mut locked(&self.rules).rules);
@@ -149,6 +157,14 @@ fn locked(rules: &Mutex<Rules>) -> MutexGuard<'_, Rules> {
 }
 
 impl Rules {
+    /// Reserves the start time of a request, if the rate is limited.
+    fn reserve_start(&mut self, now: Instant) -> Option<Instant> {
+        let (interval, next) = self.pace.as_mut()?;
+        let start = now.max(*next);
+        *next = start + *interval;
+        Some(start)
+    }
+
     /// The fault for this request, if any.
     fn meet(&mut self, method: &str, target: &str) -> Option<Fault> {
         let due = self.rules.iter_mut().position(|rule| {
@@ -169,6 +185,10 @@ async fn serve(mut client: TcpStream, upstream: u16, rules: &Mutex<Rules>) -> io
     let (head, mut body) = read_request(&mut client).await?;
     let mut words = head.split(' ');
     let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let start = locked(rules).reserve_start(Instant::now());
+    if let Some(start) = start {
+        sleep_until(start).await;
+    }
     let fault = locked(rules).meet(method, target);
     match fault {
         None => {
@@ -262,10 +282,19 @@ mod tests {
     }
 
     #[test]
+    fn a_rate_limit_queues_requests_and_saves_no_idle_time() {
+        let begun = Instant::now();
+        let at = |ms| begun + Duration::from_millis(ms);
+        let mut rules = Rules { pace: Some((Duration::from_millis(5), begun)), ..Rules::default() };
+        let starts = [0, 0, 1, 100, 100].map(|ms| rules.reserve_start(at(ms)).unwrap());
+        assert_eq!(starts, [0, 5, 10, 100, 105].map(at));
+    }
+
+    #[test]
     fn faults_are_met_by_the_requests_they_are_for_and_as_often_as_asked() {
         let rules =
             vec![rule("PUT", Fault::Hang, Often::Times(1)), rule("", Fault::LoseReply, Often::OneOf(2, 0))];
-        let mut rules = Rules { rules, met: 0 };
+        let mut rules = Rules { rules, ..Rules::default() };
         assert_eq!(rules.meet("GET", "/other"), None);
         assert_eq!(rules.meet("PUT", "/data/1"), Some(Fault::Hang));
         assert_eq!(rules.meet("PUT", "/data/1"), None);
