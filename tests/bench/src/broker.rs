@@ -32,9 +32,6 @@ const HEARTBEAT_BOUNDS: [(&str, &str); 2] = [
     ("group.share.min.heartbeat.interval.ms", MIN_HEARTBEAT_INTERVAL_MS),
 ];
 
-/// With fewer than four cores, a node would have no more than 32 MiB, whatever the memory of its host.
-const SITE_LOG_CACHE: &str = "cache.log.bytes=512MiB";
-
 /// A system under comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -43,7 +40,9 @@ pub enum System {
     Aquifer,
     /// Aquifer with a dedicated MinIO on the same disk.
     AquiferMinio,
-    /// The same behind a proxy that delays each response by 10 ms.
+    /// The same without the disk cache.
+    AquiferMinioNoCache,
+    /// One node on MinIO behind a proxy that delays each response by 10 ms.
     AquiferMinioDelayed,
     /// Apache Kafka that syncs before it acknowledges, as Aquifer does.
     KafkaFsync,
@@ -55,24 +54,35 @@ pub enum System {
     AquiferMirror,
     /// The same without restore points, which shows their cost.
     AquiferMirrorNoJournal,
-    /// Several nodes with a dedicated MinIO, and with the log cache of a host that has four cores and 3.5 GiB.
+    /// Several nodes with a dedicated MinIO.
     AquiferMirrorMinio,
-    /// The same behind a proxy that delays each response by 10 ms.
+    /// The same without the disk cache.
+    AquiferMirrorMinioNoCache,
+    /// Several nodes on MinIO behind a proxy that delays each response by 10 ms.
     AquiferMirrorMinioDelayed,
-    /// The same nodes with a dedicated HDFS of three DataNodes.
+    /// The same with a limit of 200 requests per second, like a store on hard disks.
+    AquiferMirrorHdd,
+    /// The same without the disk cache.
+    AquiferMirrorHddNoCache,
+    /// Several nodes with a dedicated HDFS of three DataNodes.
     AquiferMirrorHdfs,
+    /// The same without the disk cache.
+    AquiferMirrorHdfsNoCache,
     /// An Apache Kafka cluster with three replicas, a minimum of two in sync, and a sync before each
     /// acknowledgement.
     KafkaRf3Fsync,
     /// The same cluster with Kafka's default flush policy, which acknowledges records from three page caches.
     KafkaRf3,
+    /// The same with TLS between the brokers. Clients use plaintext.
+    KafkaRf3Tls,
 }
 
 impl System {
     /// In the order of the reports.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 19] = [
         Self::Aquifer,
         Self::AquiferMinio,
+        Self::AquiferMinioNoCache,
         Self::AquiferMinioDelayed,
         Self::KafkaFsync,
         Self::Kafka,
@@ -80,10 +90,15 @@ impl System {
         Self::AquiferMirror,
         Self::AquiferMirrorNoJournal,
         Self::AquiferMirrorMinio,
+        Self::AquiferMirrorMinioNoCache,
         Self::AquiferMirrorMinioDelayed,
+        Self::AquiferMirrorHdd,
+        Self::AquiferMirrorHddNoCache,
         Self::AquiferMirrorHdfs,
+        Self::AquiferMirrorHdfsNoCache,
         Self::KafkaRf3Fsync,
         Self::KafkaRf3,
+        Self::KafkaRf3Tls,
     ];
 
     /// Its name on the command line and in reports.
@@ -91,6 +106,7 @@ impl System {
         match self {
             Self::Aquifer => "aquifer",
             Self::AquiferMinio => "aquifer-minio",
+            Self::AquiferMinioNoCache => "aquifer-minio-no-cache",
             Self::AquiferMinioDelayed => "aquifer-minio-delayed",
             Self::KafkaFsync => "kafka-fsync",
             Self::Kafka => "kafka",
@@ -98,30 +114,46 @@ impl System {
             Self::AquiferMirror => "aquifer-mirror",
             Self::AquiferMirrorNoJournal => "aquifer-mirror-no-journal",
             Self::AquiferMirrorMinio => "aquifer-mirror-minio",
+            Self::AquiferMirrorMinioNoCache => "aquifer-mirror-minio-no-cache",
             Self::AquiferMirrorMinioDelayed => "aquifer-mirror-minio-delayed",
+            Self::AquiferMirrorHdd => "aquifer-mirror-hdd",
+            Self::AquiferMirrorHddNoCache => "aquifer-mirror-hdd-no-cache",
             Self::AquiferMirrorHdfs => "aquifer-mirror-hdfs",
+            Self::AquiferMirrorHdfsNoCache => "aquifer-mirror-hdfs-no-cache",
             Self::KafkaRf3Fsync => "kafka-rf3-fsync",
             Self::KafkaRf3 => "kafka-rf3",
+            Self::KafkaRf3Tls => "kafka-rf3-tls",
         }
     }
 
     /// True for all kinds of Apache Kafka.
     pub fn is_kafka(self) -> bool {
-        matches!(self, Self::KafkaFsync | Self::Kafka | Self::KafkaRf3Fsync | Self::KafkaRf3)
+        matches!(
+            self,
+            Self::KafkaFsync | Self::Kafka | Self::KafkaRf3Fsync | Self::KafkaRf3 | Self::KafkaRf3Tls
+        )
     }
 
-    /// Whether it can do the work of a scenario.
+    /// Whether it takes part in a scenario. A variant of a cluster takes part only where its difference matters.
     pub(crate) fn can(self, scenario: &Scenario) -> bool {
         let only_produces = matches!(
             scenario.work,
             Work::Produce(Produce { commit_every: None, .. }) | Work::Prebuilt { .. }
         );
+        let is_bulk =
+            matches!(scenario.work, Work::Produce(Produce { rate: None, .. }) | Work::Prebuilt { .. });
+        let is_replay = matches!(scenario.work, Work::Backlog { consumers: 1, .. });
+        let counts_downloads = matches!(scenario.work, Work::Downloads);
         match self {
             Self::Model => only_produces && !scenario.tls,
-            Self::AquiferMirrorMinioDelayed => {
-                matches!(scenario.work, Work::Backlog { is_recent: false, consumers: 1, .. })
+            Self::AquiferMirrorMinioDelayed | Self::AquiferMirrorHdd | Self::AquiferMirrorHddNoCache => {
+                is_replay
             }
-            _ => !self.is_kafka() || !matches!(scenario.work, Work::Stutter { .. }),
+            Self::AquiferMirrorMinioNoCache | Self::AquiferMirrorHdfsNoCache => {
+                is_bulk || is_replay || counts_downloads
+            }
+            Self::KafkaRf3Tls => is_bulk,
+            _ => !self.is_kafka() || !matches!(scenario.work, Work::Stutter { .. } | Work::Downloads),
         }
     }
 
@@ -132,16 +164,28 @@ impl System {
 
     /// Whether the system has several nodes.
     pub fn is_cluster(self) -> bool {
-        self.is_site()
-            || matches!(
-                self,
-                Self::AquiferMirror | Self::AquiferMirrorNoJournal | Self::KafkaRf3Fsync | Self::KafkaRf3
-            )
+        !matches!(
+            self,
+            Self::Aquifer
+                | Self::AquiferMinio
+                | Self::AquiferMinioNoCache
+                | Self::AquiferMinioDelayed
+                | Self::KafkaFsync
+                | Self::Kafka
+                | Self::Model
+        )
     }
 
-    /// Whether the system is a cluster of Aquifer on a real store. Its nodes keep recent records in memory.
-    pub(crate) fn is_site(self) -> bool {
-        matches!(self, Self::AquiferMirrorMinio | Self::AquiferMirrorMinioDelayed | Self::AquiferMirrorHdfs)
+    /// The option in which a variant of Aquifer differs from the defaults.
+    fn option(self) -> Option<&'static str> {
+        match self {
+            Self::AquiferMirrorNoJournal => Some("store.journal.enable=false"),
+            Self::AquiferMinioNoCache
+            | Self::AquiferMirrorMinioNoCache
+            | Self::AquiferMirrorHddNoCache
+            | Self::AquiferMirrorHdfsNoCache => Some("cache.disk.bytes=0"),
+            _ => None,
+        }
     }
 
     /// Copies of each partition.
@@ -150,7 +194,7 @@ impl System {
     }
 
     fn is_synced(self) -> bool {
-        !matches!(self, Self::Kafka | Self::KafkaRf3)
+        !matches!(self, Self::Kafka | Self::KafkaRf3 | Self::KafkaRf3Tls)
     }
 
     /// The system of that name.
@@ -209,7 +253,7 @@ pub struct Broker {
     nodes: Vec<Node>,
     // Declared after the nodes, so that the store is dropped last.
     service: Option<StoreService>,
-    _store: Option<TempDir>,
+    file_store: Option<TempDir>,
 }
 
 impl Broker {
@@ -228,7 +272,7 @@ impl Broker {
         let stores = sizes.stores.as_ref().filter(|_| system.has_file_store());
         let store = stores.map(|stores| TempDir::with_prefix_in(format!("{system}-"), stores)).transpose();
         let store = store.map_err(BenchError::io(format!("create a directory for the store of {system}")))?;
-        if layout == Layout::One {
+        if layout == Layout::One || system == System::KafkaRf3Tls {
             keys::make(directory)?;
         }
         let nodes = if system.is_kafka() {
@@ -239,14 +283,11 @@ impl Broker {
         } else {
             let wal_size = sizes.wal.or(layout.wal_size());
             let mut set: Vec<_> = service.iter().flat_map(StoreService::settings).collect();
-            set.extend(system.is_site().then(|| SITE_LOG_CACHE.to_owned()));
             set.extend(sizes.set.clone());
             if let Some(store) = &store {
                 set.push(format!("store.url=file://{}", store.path().join("store").display()));
             }
-            if system == System::AquiferMirrorNoJournal {
-                set.push("store.journal.enable=false".to_owned());
-            }
+            set.extend(system.option().map(str::to_owned));
             let started = Aquifer::start(layout.roles(), directory, wal_size, &set);
             runtime.block_on(started)?.into_iter().map(Node::Aquifer).collect()
         };
@@ -257,7 +298,7 @@ impl Broker {
             directory: directory.to_owned(),
             nodes,
             service,
-            _store: store,
+            file_store: store,
         })
     }
 
@@ -281,6 +322,14 @@ impl Broker {
     /// Its object store, unless that is a directory.
     pub(crate) fn store(&self) -> Option<&StoreService> {
         self.service.as_ref()
+    }
+
+    /// The directories of its nodes and of its object store.
+    pub(crate) fn directories(&self) -> Vec<PathBuf> {
+        let mut directories = vec![self.directory.clone()];
+        directories.extend(self.file_store.iter().map(|store| store.path().to_owned()));
+        directories.extend(self.service.iter().flat_map(StoreService::directories));
+        directories
     }
 
     /// Removes the mark of a degraded broker of Aquifer.
@@ -390,21 +439,22 @@ impl Broker {
         })
     }
 
-    /// A metric of the first node. `None` unless that is a node of Aquifer that reports it.
+    /// A metric of each broker. `None` unless all of them are nodes of Aquifer that report it.
+    pub(crate) fn metric_by_broker(&self, name: &str) -> Option<Vec<u64>> {
+        let values = self.brokers().map(|node| match node {
+            Node::Aquifer(node) => self.runtime.block_on(node.metric(name)),
+            Node::Kafka(_) | Node::Model(_) => None,
+        });
+        values.collect()
+    }
+
+    /// The sum of a metric over the brokers.
     pub(crate) fn metric(&self, name: &str) -> Option<u64> {
-        let Node::Aquifer(node) = &self.nodes[0] else { return None };
-        self.runtime.block_on(node.metric(name))
+        Some(self.metric_by_broker(name)?.iter().sum())
     }
 
     /// The number of segment rolls so far, or `None` for a system without mirrors.
     pub(crate) fn rolls(&self) -> Option<u64> {
-        self.runtime.block_on(async {
-            let mut rolls = None;
-            for node in self.brokers() {
-                let own = node.rolls().await;
-                rolls = Some(rolls.unwrap_or_default() + own?);
-            }
-            rolls
-        })
+        self.metric("aquifer_wal_rolls_total")
     }
 }

@@ -80,12 +80,8 @@ struct ModelArgs {
 struct RunArgs {
     /// What to measure, scenarios or groups of them; see --list. 'all' for everything. Default: the first five
     scenarios: Vec<String>,
-    /// Of one broker: aquifer, aquifer-minio (its store on a MinIO that is started for it), aquifer-minio-delayed (the same with
-    /// 10 ms added to each request), kafka-fsync, kafka, and model: a
-    /// short way to a durable acknowledgement, for scenarios that only produce. Of several
-    /// nodes: aquifer-mirror (on a directory), aquifer-mirror-no-journal, aquifer-mirror-minio, aquifer-mirror-minio-delayed,
-    /// aquifer-mirror-hdfs, kafka-rf3-fsync, kafka-rf3. Default: one broker without MinIO; three nodes on MinIO and on HDFS, and
-    /// kafka-rf3; aquifer-mirror and kafka-rf3 for five or six nodes
+    /// The systems to compare, which docs/reference/performance.md#running-the-benchmark describes. Default: those that the
+    /// goals refer to, and the clusters on a store like hard disks
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
     /// How often each measurement is taken; reports show medians

@@ -49,6 +49,16 @@ pub enum Metric {
     StoreCpu,
     /// CPU seconds of the load client for 10^9 bytes of payload.
     ClientCpu,
+    /// Bytes that the brokers wrote to their drives for each byte of payload, as the kernel counts them.
+    DriveWrites,
+    /// Megabytes that the brokers wrote to their disk caches.
+    CacheWritten,
+    /// Megabytes that merges wrote.
+    Merged,
+    /// Megabytes that the brokers downloaded from the object store.
+    Downloaded,
+    /// The brokers' downloads, in percent of the fetched payload.
+    FromStore,
     /// The share of the machine's CPU time that was used, in percent.
     Busy,
     /// The most memory the broker had resident while it was measured, in megabytes (10^6). In a cluster, the largest node counts.
@@ -82,6 +92,11 @@ impl Metric {
             Self::QuietP99 => "quiet p99 ms",
             Self::BrokerCores => "broker cores",
             Self::StoreCpu => "store CPU-s/GB",
+            Self::DriveWrites => "drive bytes/byte",
+            Self::CacheWritten => "cache written MB",
+            Self::Merged => "merged MB",
+            Self::Downloaded => "downloaded MB",
+            Self::FromStore => "from store %",
             Self::Busy => "machine busy %",
             Self::Records => "records/s",
             Self::LatencyP50 => "p50 ms",

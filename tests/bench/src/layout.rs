@@ -53,12 +53,18 @@ impl Layout {
     /// The systems that are compared by default. The flush policy makes no difference in failover scenarios.
     pub(crate) fn compared(self) -> &'static [System] {
         match self {
-            Self::One => &[System::Aquifer, System::KafkaFsync, System::Kafka, System::Model],
+            Self::One => {
+                &[System::Aquifer, System::AquiferMinio, System::KafkaFsync, System::Kafka, System::Model]
+            }
             Self::Three => &[
                 System::AquiferMirrorMinio,
-                System::AquiferMirrorMinioDelayed,
+                System::AquiferMirrorMinioNoCache,
+                System::AquiferMirrorHdd,
+                System::AquiferMirrorHddNoCache,
                 System::AquiferMirrorHdfs,
+                System::AquiferMirrorHdfsNoCache,
                 System::KafkaRf3,
+                System::KafkaRf3Tls,
             ],
             Self::Five | Self::Apart => &[System::AquiferMirror, System::KafkaRf3],
         }

@@ -1,6 +1,7 @@
 mod backlog;
 mod burst;
 mod compaction;
+mod downloads;
 mod groups;
 mod interruption;
 mod java;
@@ -21,7 +22,7 @@ use crate::figures::{Figures, Metric};
 use crate::load::{Producers, Progress, Read, Tally, Topic, read};
 use crate::meter::{Meter, idle_seconds};
 use crate::scenario::{Produce, Scenario, Work};
-use crate::station::{Settings, Station, drop_page_cache};
+use crate::station::{Settings, Station};
 
 /// Figures are in units of 10^6 and 10^9 bytes.
 const MEGA: f64 = 1e6;
@@ -32,6 +33,8 @@ const MARKERS_LATE: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// A JVM that was restarted is warmed for a part of the time that it had at first.
 const WARM_AGAIN: u32 = 4;
+const DOWNLOADED: &str = r#"aquifer_store_bytes_total{operation="get"}"#;
+const CACHE_WRITTEN: &str = "aquifer_disk_cache_written_bytes_total";
 
 /// Does the work that must precede a measurement, and that the systems must have finished before it begins.
 pub(crate) fn prepare(
@@ -43,6 +46,7 @@ pub(crate) fn prepare(
     if scenario.work.reads_old_records() {
         station.old(settings)?;
     }
+    station.until_cache_is_written();
     let bytes = if scenario.work.writes_in_bulk() { settings.load_bytes() } else { settings.fill_bytes };
     station.until_store_has_space(bytes, settings)
 }
@@ -85,9 +89,10 @@ fn take(
             let topic = station.old(settings)?;
             fetch(station, &topic, 1)
         }
-        Work::Backlog { shape, consumers, is_recent } => {
-            backlog::measure(station, (shape, consumers, is_recent), settings, notes)
+        Work::Backlog { shape, consumers, is_cold } => {
+            backlog::measure(station, (shape, consumers, is_cold), settings)
         }
+        Work::Downloads => downloads::measure(station, scenario, settings),
         Work::Java { rate } => java::stream(station, scenario.name, rate, settings),
         Work::Commits { rate } => java::commits(station, scenario.name, rate, settings),
         Work::Stutter { pause, gap, is_random } => {
@@ -100,7 +105,7 @@ fn take(
             topic.delete(station.runtime())?;
             Ok(figures)
         }
-        Work::FetchCold { consumers } => fetch_cold(station, consumers, settings, notes),
+        Work::FetchCold { consumers } => fetch_cold(station, consumers, settings),
         Work::Follow(load) => follow(station, scenario.name, &load, settings),
         Work::Pause { record_bytes } => pause::measure(station, scenario.name, record_bytes, settings),
         Work::Replay { produce, consumers } => replay(station, &produce, consumers, settings),
@@ -188,6 +193,8 @@ fn measure_load(
     settings: &Settings,
     beside: &Progress,
 ) -> Result<(Figures, Tally), BenchError> {
+    let cached = station.broker.metric(CACHE_WRITTEN);
+    let written = station.meter().written_bytes()?;
     let window = Window::open(station.meters())?;
     let before = (producers.measure(), beside.bytes.load(Ordering::Relaxed));
     producers.run_up_to(settings.span(), settings.span_bytes())?;
@@ -199,6 +206,12 @@ fn measure_load(
     if fetched > 0.0 {
         used = used.with(Metric::FetchThroughput, fetched / MEGA / seconds);
     }
+    if produce.rate.is_none() {
+        used = used.with(Metric::DriveWrites, (station.meter().written_bytes()? - written) / bytes);
+    }
+    if let Some(cached) = increase(station, CACHE_WRITTEN, cached) {
+        used = used.with(Metric::CacheWritten, cached / MEGA);
+    }
     producers.flush()?;
     let tally = producers.tally().complete()?;
     let at = |quantile| tally.latency_us.value_at_quantile(quantile) as f64 / US_PER_MS;
@@ -209,6 +222,11 @@ fn measure_load(
         .with(Metric::LatencyP99, at(0.99))
         .with(Metric::LatencyP999, at(0.999));
     Ok((figures, tally))
+}
+
+/// The increase of a counter, if the system reports it.
+fn increase(station: &Station, counter: &str, before: Option<u64>) -> Option<f64> {
+    Some(station.broker.metric(counter)?.checked_sub(before?)? as f64)
 }
 
 fn produce(
@@ -284,21 +302,12 @@ fn fetched(used: Figures, reads: &[Read], span: Duration) -> Figures {
         .with(Metric::Counted, records as f64)
 }
 
-fn fetch_cold(
-    station: &mut Station,
-    consumers: usize,
-    settings: &Settings,
-    notes: &mut Vec<String>,
-) -> Result<Figures, BenchError> {
+fn fetch_cold(station: &mut Station, consumers: usize, settings: &Settings) -> Result<Figures, BenchError> {
     let topic = station.old(settings)?;
     station.broker.stop()?;
     station.broker.start_again()?;
     station.warm_up(settings.warm_up / WARM_AGAIN, settings)?;
-    if !drop_page_cache()? {
-        notes.push(
-            "the page cache could not be dropped (it takes root): cold fetches are not cold".to_owned(),
-        );
-    }
+    station.drop_page_cache()?;
     fetch(station, &topic, consumers)
 }
 

@@ -113,16 +113,21 @@ fn table(outcome: &Outcome, group: &str) -> Option<Vec<Vec<String>>> {
     }
     let mut head = vec!["scenario".to_owned(), "system".to_owned()];
     head.extend(metrics.iter().map(|metric| metric.heading().to_owned()));
-    head.push("ratio to Kafka".to_owned());
+    let first_ratio = head.len();
+    head.extend(["ratio to Kafka", "ratio to Kafka with TLS"].map(str::to_owned));
     let mut rows = vec![head];
     for (scenario, system, figures) in &measured {
         let mut row = vec![scenario.name.to_owned(), system.name().to_owned()];
         row.extend(metrics.iter().map(|metric| cell(outcome, scenario, *system, figures, *metric)));
-        row.push(throughput_ratio(outcome, scenario, *system).unwrap_or_default());
+        for kafka in [scenario.layout.kafka(), System::KafkaRf3Tls] {
+            row.push(throughput_ratio(outcome, scenario, *system, kafka).unwrap_or_default());
+        }
         rows.push(row);
     }
-    if rows[1..].iter().all(|row| row.last().is_some_and(String::is_empty)) {
-        rows.iter_mut().for_each(|row| _ = row.pop());
+    for column in (first_ratio..rows[0].len()).rev() {
+        if rows[1..].iter().all(|row| row[column].is_empty()) {
+            rows.iter_mut().for_each(|row| _ = row.remove(column));
+        }
     }
     Some(rows)
 }
@@ -140,9 +145,8 @@ fn cell(outcome: &Outcome, scenario: &Scenario, system: System, medians: &Figure
 }
 
 /// The throughput of `system` divided by Kafka's. Times get no ratio: that of an overloaded system grows with the length of the run.
-fn throughput_ratio(outcome: &Outcome, scenario: &Scenario, system: System) -> Option<String> {
-    let kafka = Some(scenario.layout.kafka()).filter(|kafka| *kafka != system)?;
-    let metric = Some(scenario.about()).filter(|metric| metric.more_is_better())?;
+fn throughput_ratio(outcome: &Outcome, scenario: &Scenario, system: System, kafka: System) -> Option<String> {
+    let metric = Some(scenario.about()).filter(|metric| metric.more_is_better() && system != kafka)?;
     let median = |system| outcome.medians(scenario.name, system)?.get(metric);
     Some(format!("{:.2}", median(system)? / median(kafka)?))
 }
@@ -150,6 +154,17 @@ fn throughput_ratio(outcome: &Outcome, scenario: &Scenario, system: System) -> O
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_measured_kafka_has_a_column_of_ratios() {
+        let outcome = Outcome::of(&[
+            ("cluster-produce-16", System::AquiferMirrorHdfs, Metric::Throughput, 60.0),
+            ("cluster-produce-16", System::KafkaRf3Tls, Metric::Throughput, 40.0),
+        ]);
+        let rows = &tables(&outcome)[0].1;
+        assert_eq!(rows[0][3..], ["ratio to Kafka with TLS"]);
+        assert_eq!(rows[1][3..], ["1.50"]);
+    }
 
     #[test]
     fn only_the_main_figure_shows_its_range() {

@@ -173,12 +173,12 @@ fn take_turns(
     outcome: &mut Outcome,
     say: &dyn Fn(&str),
 ) -> Result<(), BenchError> {
-    let shapes = scenarios.iter().filter_map(|scenario| match scenario.work {
-        Work::Backlog { shape, is_recent: false, .. } => Some(shape),
-        _ => None,
-    });
-    let shapes = shapes.collect();
     for station in &mut stations {
+        let shapes = scenarios.iter().filter_map(|scenario| match scenario.work {
+            Work::Backlog { shape, .. } if station.system.can(scenario) => Some(shape),
+            _ => None,
+        });
+        let shapes = shapes.collect();
         station.write_backlogs(&shapes, settings)?;
     }
     for repeat in 1..=settings.repeats {

@@ -44,15 +44,17 @@ pub enum Work {
     AfterBurst(Produce),
     /// One consumer reads a backlog of at least [`Work::BACKLOG_BYTES`], without a restart of the broker.
     FetchBacklog,
-    /// Consumers read a whole topic, again and again.
+    /// Consumers read a whole topic.
     Backlog {
         /// How the topic was written.
         shape: Shape,
         /// The number of concurrent consumers. Each reads all records.
         consumers: usize,
-        /// Whether the topic was just written. Otherwise it has left the brokers' log caches.
-        is_recent: bool,
+        /// Whether the topic is read once, after the system's files have left the page cache. Otherwise it is read repeatedly.
+        is_cold: bool,
     },
+    /// A new cluster writes and merges a topic, and one consumer reads it once.
+    Downloads,
     /// A Java producer and a Java consumer with their defaults, on 300 partitions.
     Java {
         /// Keyed records per second.
@@ -182,6 +184,7 @@ impl Scenario {
             Work::Java { .. } => Metric::LatencyP99,
             Work::Commits { rate: Some(_) } | Work::Stutter { .. } => Metric::LatencyP50,
             Work::Commits { rate: None } => Metric::Commits,
+            Work::Downloads => Metric::Downloaded,
             Work::AtRest => Metric::Memory,
             Work::Interruption(_) => Metric::GapP99,
             Work::StartEmpty
@@ -319,6 +322,8 @@ pub enum Goal {
     AgainstSystemIn(Metric, f64, System, &'static str),
     /// The same against another of Aquifer's figures in this scenario.
     AgainstMetric(Metric, f64, Metric),
+    /// A goal for another system than the layout's usual one.
+    On(System, &'static Goal),
 }
 
 impl Goal {
@@ -330,12 +335,16 @@ impl Goal {
             | Self::AgainstScenario(metric, ..)
             | Self::AgainstMetric(metric, ..)
             | Self::AgainstSystemIn(metric, ..) => metric,
+            Self::On(_, goal) => goal.metric(),
         }
     }
 
     /// Aquifer's median and its limit; None if what it compares was not measured.
     pub fn figures(self, scenario: &Scenario, outcome: &Outcome) -> Option<(f64, f64)> {
-        let ours = scenario.layout.ours();
+        self.figures_of(scenario.layout.ours(), scenario, outcome)
+    }
+
+    fn figures_of(self, ours: System, scenario: &Scenario, outcome: &Outcome) -> Option<(f64, f64)> {
         let median = |name, system| outcome.medians(name, system)?.get(self.metric());
         let limit = match self {
             Self::AtMost(_, limit) => limit,
@@ -345,6 +354,7 @@ impl Goal {
                 times * outcome.medians(scenario.name, ours)?.get(other)?
             }
             Self::AgainstSystemIn(_, times, system, other) => times * median(other, system)?,
+            Self::On(system, goal) => return goal.figures_of(system, scenario, outcome),
         };
         Some((median(scenario.name, ours)?, limit))
     }
@@ -356,21 +366,24 @@ impl Goal {
     }
 
     fn is_lower_bound(self) -> bool {
-        !matches!(self, Self::AtMost(..)) && self.metric().more_is_better()
+        !matches!(self, Self::AtMost(..) | Self::On(_, Self::AtMost(..))) && self.metric().more_is_better()
     }
 }
 
 impl fmt::Display for Goal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} ", self.metric().heading(), if self.is_lower_bound() { '≥' } else { '≤' })?;
+        let bound = format!("{} {}", self.metric().heading(), if self.is_lower_bound() { '≥' } else { '≤' });
         let rounded = |times: f64| (times * 100.0).round() / 100.0;
         match *self {
-            Self::AtMost(_, limit) => write!(f, "{limit}"),
-            Self::Against(_, times, system) => write!(f, "{} × {system}", rounded(times)),
-            Self::AgainstScenario(_, times, other) => write!(f, "{} × {other}", rounded(times)),
-            Self::AgainstMetric(_, times, other) => write!(f, "{} × {}", rounded(times), other.heading()),
+            Self::On(system, goal) => write!(f, "{system}: {goal}"),
+            Self::AtMost(_, limit) => write!(f, "{bound} {limit}"),
+            Self::Against(_, times, system) => write!(f, "{bound} {} × {system}", rounded(times)),
+            Self::AgainstScenario(_, times, other) => write!(f, "{bound} {} × {other}", rounded(times)),
+            Self::AgainstMetric(_, times, other) => {
+                write!(f, "{bound} {} × {}", rounded(times), other.heading())
+            }
             Self::AgainstSystemIn(_, times, system, other) => {
-                write!(f, "{} × {system} in {other}", rounded(times))
+                write!(f, "{bound} {} × {system} in {other}", rounded(times))
             }
         }
     }

@@ -1,9 +1,9 @@
 mod backlogs;
+mod caches;
 mod store_space;
 pub(crate) mod warm_up;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::rc::Rc;
@@ -29,7 +29,6 @@ const LOADS_PER_STORE: u64 = 3;
 /// Time limit for a cluster's nodes to connect and restore full replication.
 const WHOLE_LIMIT: Duration = Duration::from_secs(180);
 const WHOLE_LOOK: Duration = Duration::from_millis(50);
-const DROP_CACHES: &str = "/proc/sys/vm/drop_caches";
 
 /// How a run is carried out.
 #[derive(Clone, Debug)]
@@ -237,12 +236,6 @@ pub(crate) fn settle(stations: &[Station], limit: Duration) -> Result<bool, Benc
             }
         }
     }
-}
-
-/// Empties the page cache. False if this user may not.
-pub(crate) fn drop_page_cache() -> Result<bool, BenchError> {
-    sync()?;
-    Ok(fs::write(DROP_CACHES, "3").is_ok())
 }
 
 fn sync() -> Result<(), BenchError> {

@@ -7,14 +7,14 @@ mod stutters;
 
 use std::time::Duration;
 
-use crate::broker::System::{Kafka, KafkaFsync, Model};
+use crate::broker::System::{AquiferMinio, Kafka, KafkaFsync, Model};
 use crate::figures::Metric::{
     BrokerCpu, FetchThroughput, IdleCpu, LatencyP50, LatencyP99, Memory, PartitionMemory, PeakMemory,
     Restart, Throughput, Took,
 };
 use crate::layout::Layout;
 use crate::scenario::Curve::{LatencyOverRate, ThroughputOverPartitions};
-use crate::scenario::Goal::{self, Against, AgainstScenario, AtMost};
+use crate::scenario::Goal::{self, Against, AgainstScenario, AtMost, On};
 use crate::scenario::{Produce, Scenario, Work};
 
 const FLAT: Produce = Produce::FLAT_OUT;
@@ -71,7 +71,7 @@ const TWICE_PER_CPU: &[Goal] = &[Against(BrokerCpu, 0.5, Kafka)];
 const CPU_OVER_MODEL: f64 = 1.5;
 const NODE_MEMORY: Goal = AtMost(PeakMemory, 300.0);
 /// Background work must not delay acknowledgements.
-const UNDISTURBED_P99: &[Goal] = &[AgainstScenario(LatencyP99, 2.0, "latency-1000")];
+const UNDISTURBED_P99: Goal = AgainstScenario(LatencyP99, 2.0, "latency-1000");
 
 const fn at_rate(rate: u32) -> Work {
     Work::Produce(Produce { rate: Some(rate), ..FLAT })
@@ -272,7 +272,7 @@ pub const SCENARIOS: &[Scenario] = &[
         group: LATENCY,
         what: "acknowledgement latency at 1 000 records/s directly after a burst at the maximum rate on 100 partitions",
         work: Work::AfterBurst(Produce { rate: Some(1_000), ..FLAT }),
-        goals: UNDISTURBED_P99,
+        goals: &[UNDISTURBED_P99, On(AquiferMinio, &UNDISTURBED_P99)],
         ..PLAIN
     },
     Scenario {
@@ -328,7 +328,7 @@ pub const SCENARIOS: &[Scenario] = &[
         group: MIXED,
         what: "acknowledgement latency at 1 000 records/s while 4 consumers with the lowest CPU priority read from the beginning",
         work: Work::Replay { produce: Produce { rate: Some(1_000), ..FLAT }, consumers: 4 },
-        goals: UNDISTURBED_P99,
+        goals: &[UNDISTURBED_P99],
         ..PLAIN
     },
     Scenario {
@@ -374,7 +374,7 @@ pub const SCENARIOS: &[Scenario] = &[
         group: FEATURES,
         what: "acknowledgement latency at 1 000 records/s during the compaction of a topic that holds 400 MB per second of measurement",
         work: Work::Compaction(Produce { rate: Some(1_000), ..FLAT }),
-        goals: UNDISTURBED_P99,
+        goals: &[UNDISTURBED_P99],
         ..PLAIN
     },
     Scenario {
@@ -451,11 +451,11 @@ pub const SCENARIOS: &[Scenario] = &[
     cluster::PRODUCE_100,
     cluster::LATENCY_1000,
     cluster::FOLLOW,
-    cluster::RECENT_300,
-    cluster::RECENT_12,
     cluster::REPLAY_300,
     cluster::REPLAY_12,
     cluster::REPLAY_12_BY_4,
+    cluster::REPLAY_12_COLD,
+    cluster::DOWNLOADS,
     cluster::JAVA_500,
     cluster::JAVA_10000,
     cluster::COMMITS,

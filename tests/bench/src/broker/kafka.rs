@@ -24,6 +24,8 @@ pub(super) async fn start(
     directory: &Path,
     heap: &str,
 ) -> Result<Vec<Kafka>, BenchError> {
+    let authority = keys::authority(directory).display().to_string();
+    let encrypts_replication = system == System::KafkaRf3Tls;
     let mut own = vec![TIDY, EAGER];
     own.extend(HEARTBEAT_BOUNDS);
     if system.is_synced() {
@@ -32,11 +34,18 @@ pub(super) async fn start(
     if system.is_cluster() {
         own.extend(COPIES);
     }
+    if encrypts_replication {
+        own.extend([
+            ("inter.broker.listener.name", "TLS"),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.truststore.location", &authority),
+        ]);
+    }
     let config = KafkaConfig {
         heap: heap.to_owned(),
         properties: own.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         directory: Some(directory.to_owned()),
-        keystore: (roles.len() == 1).then(|| keys::keystore(directory)),
+        keystore: (roles.len() == 1 || encrypts_replication).then(|| keys::keystore(directory)),
     };
     Ok(Kafka::start_cluster(&config, roles).await?)
 }

@@ -163,12 +163,4 @@ impl Node {
             Self::Model(_) => None,
         }
     }
-
-    /// The number of segment rolls of the node's WAL.
-    pub(super) async fn rolls(&self) -> Option<u64> {
-        match self {
-            Self::Aquifer(aquifer) => aquifer.metric("aquifer_wal_rolls_total").await,
-            Self::Kafka(_) | Self::Model(_) => None,
-        }
-    }
 }

@@ -1,5 +1,6 @@
 //! The object store that is started for a system.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use aquifer_objects::{S3Options, Secret, Store, StoreOptions};
@@ -13,6 +14,8 @@ use crate::BenchError;
 const BUCKET: &str = "aquifer";
 /// The latency of a store on other hosts.
 const STORE_DELAY: Duration = Duration::from_millis(10);
+/// The requests per second of a whole store on hard disks.
+const HDD_RATE: u32 = 200;
 const DATANODES: usize = 3;
 
 #[derive(Debug)]
@@ -28,17 +31,21 @@ pub(crate) enum StoreService {
 impl StoreService {
     /// `None` for a system that needs no service.
     pub(super) fn start(system: System, runtime: &Runtime) -> Result<Option<Self>, BenchError> {
-        let is_delayed = match system {
-            System::AquiferMinio | System::AquiferMirrorMinio => false,
-            System::AquiferMinioDelayed | System::AquiferMirrorMinioDelayed => true,
-            System::AquiferMirrorHdfs => {
+        let (is_delayed, rate) = match system {
+            System::AquiferMinio
+            | System::AquiferMinioNoCache
+            | System::AquiferMirrorMinio
+            | System::AquiferMirrorMinioNoCache => (false, None),
+            System::AquiferMinioDelayed | System::AquiferMirrorMinioDelayed => (true, None),
+            System::AquiferMirrorHdd | System::AquiferMirrorHddNoCache => (true, Some(HDD_RATE)),
+            System::AquiferMirrorHdfs | System::AquiferMirrorHdfsNoCache => {
                 return Ok(Some(Self::Hdfs(runtime.block_on(Hdfs::start_for_benchmark(DATANODES))?)));
             }
             _ => return Ok(None),
         };
         let minio = runtime.block_on(Minio::start())?;
         minio.create_bucket(BUCKET);
-        let proxy = is_delayed.then(|| delaying_proxy(&minio)).transpose()?;
+        let proxy = is_delayed.then(|| delaying_proxy(&minio, rate)).transpose()?;
         Ok(Some(Self::Minio { proxy, minio }))
     }
 
@@ -72,6 +79,14 @@ impl StoreService {
         }
     }
 
+    /// The directories that contain the objects.
+    pub(super) fn directories(&self) -> Vec<PathBuf> {
+        match self {
+            Self::Minio { minio, .. } => vec![minio.drive()],
+            Self::Hdfs(hdfs) => (0..DATANODES).map(|index| hdfs.datanode_dir(index)).collect(),
+        }
+    }
+
     /// The product's own client of this store.
     pub(crate) async fn client(&self) -> Result<Store, BenchError> {
         let s3 = S3Options {
@@ -87,9 +102,12 @@ impl StoreService {
     }
 }
 
-fn delaying_proxy(minio: &Minio) -> Result<(Proxy, Runtime), BenchError> {
+fn delaying_proxy(minio: &Minio, rate: Option<u32>) -> Result<(Proxy, Runtime), BenchError> {
     let runtime = Runtime::new().map_err(BenchError::io("start a runtime"))?;
     let proxy = runtime.block_on(Proxy::start(minio.port()));
     proxy.inject_one_of(1, "", "", Fault::Delay(STORE_DELAY));
+    if let Some(rate) = rate {
+        proxy.limit_rate(rate);
+    }
     Ok((proxy, runtime))
 }

@@ -7,40 +7,45 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
-use super::{MEGA, Window, fetched};
+use super::{DOWNLOADED, MEGA, Window, fetch, fetched, increase};
 use crate::BenchError;
 use crate::broker::StoreService;
 use crate::figures::{Figures, Metric};
 use crate::load::{Progress, Read, Topic, read};
-use crate::scenario::Shape;
+use crate::scenario::{Produce, Shape};
 use crate::station::{Settings, Station};
 
 /// The concurrent requests of a plain download, and their size.
 const DOWNLOADS: usize = 8;
 const DOWNLOAD_BYTES: u64 = 8 << 20;
-const DOWNLOADED: &str = r#"aquifer_store_bytes_total{operation="get"}"#;
 
 pub(super) fn measure(
-    station: &mut Station,
-    (shape, consumers, is_recent): (Shape, usize, bool),
+    station: &Station,
+    (shape, consumers, is_cold): (Shape, usize, bool),
     settings: &Settings,
-    notes: &mut Vec<String>,
 ) -> Result<Figures, BenchError> {
-    if is_recent {
-        let topic = station.shaped(shape, true, settings)?;
-        let figures = replay(station, &topic, consumers, settings)?;
-        topic.delete(station.runtime())?;
+    let topic = &station.backlogs()[&shape];
+    let before = station.broker.metric(DOWNLOADED);
+    let mut figures = if is_cold {
+        station.drop_page_cache()?;
+        fetch(station, topic, consumers)?
+    } else {
+        replay(station, topic, consumers, settings)?
+    };
+    if let Some((downloaded, records)) =
+        increase(station, DOWNLOADED, before).zip(figures.get(Metric::Counted))
+    {
+        let bytes = records * Produce::FLAT_OUT.record_bytes as f64;
+        figures = figures.with(Metric::FromStore, 100.0 * downloaded / bytes);
+    }
+    if is_cold {
+        // Later replays of the other topics must not begin with an empty page cache.
+        for other in station.backlogs().values().filter(|other| other.name != topic.name) {
+            fetch(station, other, 1)?;
+        }
         return Ok(figures);
     }
-    let downloaded = || station.broker.metric(DOWNLOADED).unwrap_or(0) as f64 / MEGA;
-    let before = downloaded();
-    let figures = replay(station, station.backlog(shape), consumers, settings)?;
     let Some(store) = station.broker.store() else { return Ok(figures) };
-    // The first of three nodes serves a third of the records, and the consumers may share its downloads.
-    let expected = figures.get(Metric::Throughput).unwrap_or(0.0) * settings.seconds / (3 * consumers) as f64;
-    if downloaded() - before < expected / 2.0 {
-        notes.push(format!("a replay of old records on {} came mostly from the caches", station.system));
-    }
     let runtime = Runtime::new().map_err(BenchError::io("start a runtime"))?;
     Ok(figures.with(Metric::DownloadThroughput, runtime.block_on(download(store, settings.ramp()))?))
 }

@@ -21,8 +21,18 @@ pub(super) fn table(outcome: &Outcome) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::System::{Aquifer, AquiferMirrorMinio, Model};
+    use crate::broker::System::{Aquifer, AquiferMinio, AquiferMirrorMinio, Model};
     use crate::figures::Metric::{BrokerCpu, LatencyP99};
+
+    #[test]
+    fn a_goal_for_another_system_uses_only_the_figures_of_that_system() {
+        let rows = table(&Outcome::of(&[
+            ("latency-1000", Aquifer, LatencyP99, 9.0),
+            ("latency-1000", AquiferMinio, LatencyP99, 1.0),
+            ("latency-after-burst", AquiferMinio, LatencyP99, 3.0),
+        ]));
+        assert_eq!(rows[1][1..], ["aquifer-minio: p99 ms ≤ 2 × latency-1000", "3.00", "2.00", "MISSED"]);
+    }
 
     #[test]
     fn goals_can_refer_to_the_model_in_another_scenario() {

@@ -1,16 +1,24 @@
 //! Scenarios that spread the single-broker loads over three nodes with three replicas.
 
 use super::{CLUSTER, CLUSTER_JAVA, CLUSTER_REPLAYS, CPU_OVER_MODEL, FLAT, NODE_MEMORY, PLAIN};
-use crate::broker::System::{KafkaRf3, Model};
+use crate::broker::System::{
+    AquiferMirrorHdd, AquiferMirrorHdfs, AquiferMirrorHdfsNoCache, AquiferMirrorMinioNoCache, KafkaRf3,
+    KafkaRf3Tls, Model,
+};
 use crate::figures::Metric::{
-    BrokerCores, BrokerCpu, Commits, DownloadThroughput, FetchThroughput, LatencyP50, LatencyP99, Throughput,
+    BrokerCores, BrokerCpu, Commits, DownloadThroughput, Downloaded, FetchThroughput, LatencyP50, LatencyP99,
+    Throughput,
 };
 use crate::layout::Layout;
-use crate::scenario::Goal::{self, Against, AgainstMetric, AgainstSystemIn};
+use crate::scenario::Goal::{self, Against, AgainstMetric, AgainstSystemIn, AtMost, On};
 use crate::scenario::{Produce, Scenario, Shape, Work};
 
 const THREE: Scenario = Scenario { group: CLUSTER, layout: Layout::Three, ..PLAIN };
 const TWICE_FOR_HALF: &[Goal] = &[Against(Throughput, 2.0, KafkaRf3), Against(BrokerCpu, 0.5, KafkaRf3)];
+const KAFKAS_RATE: Goal = Against(Throughput, 1.0, KafkaRf3);
+const KAFKAS_RATE_ON_HDFS: Goal = On(AquiferMirrorHdfs, &KAFKAS_RATE);
+const KAFKAS_RATE_ON_HDD: Goal = On(AquiferMirrorHdd, &KAFKAS_RATE);
+const STORES_RATE: Goal = On(AquiferMirrorMinioNoCache, &AgainstMetric(Throughput, 0.8, DownloadThroughput));
 
 const fn over(partitions: i32) -> Produce {
     Produce { partitions, ..FLAT }
@@ -30,6 +38,10 @@ pub(super) const PRODUCE_16: Scenario = Scenario {
     work: Work::Produce(over(16)),
     goals: &[
         Against(Throughput, 2.0, KafkaRf3),
+        Against(Throughput, 1.25, KafkaRf3Tls),
+        On(AquiferMirrorHdfs, &Against(Throughput, 1.25, KafkaRf3Tls)),
+        Against(Throughput, 0.95, AquiferMirrorMinioNoCache),
+        On(AquiferMirrorHdfs, &Against(Throughput, 0.95, AquiferMirrorHdfsNoCache)),
         AgainstSystemIn(BrokerCpu, 3.5 * CPU_OVER_MODEL, Model, "produce-1"),
         NODE_MEMORY,
     ],
@@ -60,41 +72,50 @@ pub(super) const FOLLOW: Scenario = Scenario {
     ..THREE
 };
 
-pub(super) const RECENT_300: Scenario = Scenario {
-    name: "cluster-recent-300",
-    group: CLUSTER_REPLAYS,
-    what: "one consumer reads 0.2 GB that were just written to 300 partitions, with one record in each batch",
-    work: Work::Backlog { shape: Shape::SmallBatches, consumers: 1, is_recent: true },
-    goals: &[Against(Throughput, 1.0, KafkaRf3)],
-    ..THREE
-};
-
-pub(super) const RECENT_12: Scenario = Scenario {
-    name: "cluster-recent-12",
-    what: "one consumer reads 1 GB that was just written to 12 partitions in large batches",
-    work: Work::Backlog { shape: Shape::LargeBatches, consumers: 1, is_recent: true },
-    ..RECENT_300
-};
-
 pub(super) const REPLAY_300: Scenario = Scenario {
     name: "cluster-replay-300",
-    what: "0.5 GB of such small batches, read from Aquifer's store and from Kafka's page cache",
-    work: Work::Backlog { shape: Shape::SmallBatches, consumers: 1, is_recent: false },
-    goals: &[AgainstMetric(Throughput, 0.8, DownloadThroughput)],
-    ..RECENT_300
+    group: CLUSTER_REPLAYS,
+    what: "one consumer repeatedly reads 0.5 GB in 300 partitions, with one record in each batch; Kafka reads from its page cache",
+    work: Work::Backlog { shape: Shape::SmallBatches, consumers: 1, is_cold: false },
+    goals: &[KAFKAS_RATE, KAFKAS_RATE_ON_HDFS, KAFKAS_RATE_ON_HDD, STORES_RATE],
+    ..THREE
 };
 
 pub(super) const REPLAY_12: Scenario = Scenario {
     name: "cluster-replay-12",
     what: "the same with 1 GB of large batches in 12 partitions",
-    work: Work::Backlog { shape: Shape::LargeBatches, consumers: 1, is_recent: false },
+    work: Work::Backlog { shape: Shape::LargeBatches, consumers: 1, is_cold: false },
+    goals: &[
+        KAFKAS_RATE,
+        KAFKAS_RATE_ON_HDFS,
+        KAFKAS_RATE_ON_HDD,
+        STORES_RATE,
+        On(AquiferMirrorMinioNoCache, &AtMost(BrokerCpu, 1.47)),
+        On(AquiferMirrorHdfsNoCache, &Against(BrokerCpu, 1.25, AquiferMirrorMinioNoCache)),
+    ],
     ..REPLAY_300
 };
 
 pub(super) const REPLAY_12_BY_4: Scenario = Scenario {
     name: "cluster-replay-12-by-4",
     what: "the same with four consumers, each of which reads all records",
-    work: Work::Backlog { shape: Shape::LargeBatches, consumers: 4, is_recent: false },
+    work: Work::Backlog { shape: Shape::LargeBatches, consumers: 4, is_cold: false },
+    goals: &[KAFKAS_RATE, KAFKAS_RATE_ON_HDFS],
+    ..REPLAY_300
+};
+
+pub(super) const REPLAY_12_COLD: Scenario = Scenario {
+    name: "cluster-replay-12-cold",
+    what: "one consumer reads the large batches once, after the files of the brokers and of the store were dropped from the page cache",
+    work: Work::Backlog { shape: Shape::LargeBatches, consumers: 1, is_cold: true },
+    ..REPLAY_12_BY_4
+};
+
+pub(super) const DOWNLOADS: Scenario = Scenario {
+    name: "cluster-downloads",
+    what: "downloads of a new cluster for 512 MB in 300 partitions that are written, merged and replayed once, with store.merge.min.uploads=4",
+    work: Work::Downloads,
+    goals: &[AtMost(Downloaded, 50.0)],
     ..REPLAY_300
 };
 

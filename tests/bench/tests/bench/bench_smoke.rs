@@ -159,16 +159,18 @@ fn share_groups_and_consumer_groups_are_measured() {
 #[ignore = "needs the aquifer binary, librdkafka, Kafka and MinIO"]
 fn java_clients_and_replays_are_measured_with_the_stores_cpu_time() {
     let directory = tempfile::tempdir().expect("a directory");
-    let scenarios = ["cluster-java-500", "cluster-commits", "cluster-recent-300"];
+    let scenarios = ["cluster-java-500", "cluster-commits", "cluster-replay-300", "cluster-replay-12-cold"];
     let arguments = [&["--quick", "--systems", "aquifer-mirror-minio"][..], &scenarios].concat();
     let (outcome, _) = bench(directory.path(), &arguments);
     let of = |scenario, metric| figure(&medians_of(System::AquiferMirrorMinio, &outcome, scenario), metric);
+    assert_eq!(of("cluster-replay-12-cold", Metric::Counted), f64::from(40_000_000_u32.div_ceil(1024)));
+    assert!(of("cluster-replay-12-cold", Metric::FromStore) >= 0.0);
     assert_eq!(of("cluster-java-500", Metric::Counted), 1_200.0);
     assert!(
         of("cluster-java-500", Metric::BrokerCores) > 0.0 && of("cluster-commits", Metric::Commits) > 0.0
     );
     assert!(
-        of("cluster-recent-300", Metric::StoreCpu) >= 0.0 && of("cluster-recent-300", Metric::Busy) > 0.0
+        of("cluster-replay-300", Metric::StoreCpu) >= 0.0 && of("cluster-replay-300", Metric::Busy) > 0.0
     );
 }
 
@@ -185,6 +187,7 @@ fn a_cluster_is_measured_and_interrupted() {
     for metric in PRODUCED {
         assert!(of("cluster-produce-16", metric) > 0.0, "{metric:?} is zero");
     }
+    assert!(of("cluster-produce-16", Metric::DriveWrites) >= 0.0);
     for (scenario, metrics) in [
         ("kill-leader", &[Metric::GapP50, Metric::GapP99, Metric::OthersGapP99][..]),
         ("move-1", &[Metric::GapP50, Metric::MovedP50]),
