@@ -10,14 +10,13 @@ mod s3;
 mod simulated;
 
 use std::fmt::Debug;
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 use std::sync::Arc;
 
-use aquifer_disk::BufferPool;
 use aquifer_runtime::boxed;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use futures::stream::{self, BoxStream, StreamExt};
 
 pub(crate) use file::FileBackend;
 pub(crate) use hdfs::HdfsBackend;
@@ -165,35 +164,6 @@ pub(crate) struct Body {
     pub(crate) chunks: Chunks,
     /// The size of the whole object.
     pub(crate) object_size: u64,
-}
-
-/// The sizes of the reads that use pooled buffers, because new memory would cost page faults.
-const POOLED_READS: RangeInclusive<u64> = 256 << 10..=4 << 20;
-
-/// Collects exactly `bytes` bytes in one buffer.
-async fn join(
-    mut chunks: BoxStream<'_, Result<Bytes, AttemptError>>,
-    bytes: u64,
-    buffers: &BufferPool,
-) -> Result<Bytes, AttemptError> {
-    let mut pooled = POOLED_READS.contains(&bytes).then(|| buffers.take(bytes as usize));
-    let (mut other, mut received) =
-        (Vec::with_capacity(if pooled.is_some() { 0 } else { bytes as usize }), 0);
-    while let Some(chunk) = chunks.try_next().await? {
-        received += chunk.len() as u64;
-        match &mut pooled {
-            _ if received > bytes => break,
-            Some(buffer) => buffer.extend_from_slice(&chunk),
-            None => other.extend_from_slice(&chunk),
-        }
-    }
-    if received != bytes {
-        return Err(AttemptError::none(
-            ErrorKind::Unavailable,
-            format!("received {received} of {bytes} bytes"),
-        ));
-    }
-    Ok(pooled.map_or_else(|| other.into(), Bytes::from_owner))
 }
 
 /// Reads `range` on demand, in pieces that end at multiples of `window_bytes`.

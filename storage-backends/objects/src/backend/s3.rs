@@ -12,7 +12,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use aquifer_disk::BufferPool;
 use aquifer_runtime::{Clock, boxed};
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
@@ -26,7 +25,7 @@ use reqwest::Method;
 use tracing::info;
 use url::Url;
 
-use super::{Backend, Body, Inspection, Orphan, POOLED_READS, Page, Read, Session, UploadPlan, join, object};
+use super::{Backend, Body, Inspection, Orphan, Page, Read, Session, UploadPlan, object};
 use crate::error::{AttemptError, ErrorKind};
 use crate::options::{S3Encryption, S3Options};
 use crate::probe::{Check, SCRATCH_KEY};
@@ -48,7 +47,6 @@ pub(crate) struct S3Backend {
     /// `object_store` would also send them when it aborts an upload.
     creators: [AmazonS3; 3],
     integrity: Arc<Integrity>,
-    buffers: BufferPool,
     /// Whether the store or a proxy has rejected a request because of its size, and has accepted the object in parts.
     limits_requests: AtomicBool,
     encryption: S3Encryption,
@@ -109,7 +107,6 @@ impl S3Backend {
             bucket: Arc::new(bucket),
             creators: [build(trial.clone())?, build(trial.with_unsigned_payload(true))?, build(plain)?],
             integrity,
-            buffers: BufferPool::new(),
             limits_requests: AtomicBool::new(false),
             encryption: options.encryption,
             prefix,
@@ -320,12 +317,6 @@ impl Backend for S3Backend {
     }
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
-        if let Some(range) = range.clone().filter(|range| POOLED_READS.contains(&(range.end - range.start))) {
-            let Body { chunks, object_size } = self.download(key, range.clone()).await?;
-            let bytes =
-                join(chunks, range.end.min(object_size).saturating_sub(range.start), &self.buffers).await?;
-            return Ok(Read { bytes, object_size });
-        }
         let key = &self.full(key);
         self.or_missing(key, || object::read(&*self.bucket, key, range.clone())).await
     }

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_disk::BufferPool;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
 use hdfs_native::HdfsError;
 use parking_lot::Mutex;
@@ -22,7 +21,7 @@ use super::failure::failure;
 use super::layout::Layout;
 use super::recent_files::Located;
 use super::{Files, corruption};
-use crate::backend::{Body, Chunks, Read, join, windows};
+use crate::backend::{Body, Chunks, Read, windows};
 use crate::error::{AttemptError, ErrorKind};
 use crate::metrics::Metrics;
 
@@ -106,9 +105,26 @@ impl OpenFile {
         AttemptError::none(ErrorKind::Unavailable, detail)
     }
 
-    async fn read(&self, range: Range<u64>, buffers: &BufferPool) -> Result<Bytes, AttemptError> {
-        join(self.stream(&range), range.end - range.start, buffers).await
+    async fn read(&self, range: Range<u64>) -> Result<Bytes, AttemptError> {
+        join(self.stream(&range), range.end - range.start).await
     }
+}
+
+async fn join(
+    mut chunks: stream::BoxStream<'_, Result<Bytes, AttemptError>>,
+    bytes: u64,
+) -> Result<Bytes, AttemptError> {
+    let mut joined = BytesMut::with_capacity(bytes as usize);
+    while let Some(chunk) = chunks.try_next().await? {
+        joined.extend_from_slice(&chunk);
+    }
+    if joined.len() as u64 != bytes {
+        return Err(AttemptError::none(
+            ErrorKind::Unavailable,
+            format!("received {} of {bytes} bytes", joined.len()),
+        ));
+    }
+    Ok(joined.freeze())
 }
 
 #[derive(Debug)]
@@ -124,7 +140,6 @@ pub(super) struct Readers {
     /// The least recently used stripe comes first.
     cache: Mutex<VecDeque<CachedStripe>>,
     transfers: Semaphore,
-    buffers: BufferPool,
     long_reads: Arc<Semaphore>,
     /// `None` once an erasure-coded file has been found. Older or newer files of the same store can be replicated.
     next_layout_query: Mutex<Option<Instant>>,
@@ -134,7 +149,6 @@ impl Readers {
     pub(super) fn new() -> Self {
         Self {
             cache: Mutex::default(),
-            buffers: BufferPool::new(),
             transfers: Semaphore::new(STRIPES_IN_FLIGHT),
             long_reads: Arc::new(Semaphore::new(LONG_READS)),
             next_layout_query: Mutex::new(Some(Instant::now())),
@@ -187,7 +201,7 @@ impl Readers {
         let bytes = match self.layout(file).await {
             Some(layout) if is_partial => self.read_stripes(file, layout, range).await,
             Some(_) => self.transfer(file, range).await,
-            None => file.read(range, &self.buffers).await,
+            None => file.read(range).await,
         };
         Ok(Read { bytes: bytes?, object_size })
     }
@@ -205,7 +219,7 @@ impl Readers {
     /// Reads from an erasure-coded file. The client allocates a whole stripe even for a file of a few bytes.
     async fn transfer(&self, file: &OpenFile, range: Range<u64>) -> Result<Bytes, AttemptError> {
         let _permit = self.transfers.acquire().await;
-        file.read(range, &self.buffers).await
+        file.read(range).await
     }
 
     async fn read_stripes(
@@ -224,7 +238,7 @@ impl Readers {
         };
         let pieces = stream::iter(start / stripe_bytes..end.div_ceil(stripe_bytes)).map(read);
         // The copy keeps the caller from holding whole stripes in memory.
-        join(pieces.buffered(STRIPES_IN_FLIGHT).boxed(), end - start, &self.buffers).await
+        join(pieces.buffered(STRIPES_IN_FLIGHT).boxed(), end - start).await
     }
 
     /// The cache's entry for a stripe. Concurrent reads of the stripe share its transfer.
@@ -258,10 +272,10 @@ impl Readers {
             };
             return Body { chunks: stream::try_unfold(download, StripedDownload::next).boxed(), object_size };
         }
-        let (file, buffers) = (Arc::new(file), self.buffers.clone());
+        let file = Arc::new(file);
         let chunks = windows(range, WINDOW_BYTES, move |window| {
-            let (file, buffers) = (Arc::clone(&file), buffers.clone());
-            async move { file.read(window, &buffers).await }
+            let file = Arc::clone(&file);
+            async move { file.read(window).await }
         });
         Body { chunks, object_size }
     }
