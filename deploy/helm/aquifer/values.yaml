@@ -33,7 +33,8 @@ wal:
   # mirror, mirror-fast, local or object. A single pod needs local or object.
   mode: mirror
 
-# Each pod has one volume for its write-ahead log, spool and metadata. Use local NVMe drives.
+# Each pod has one volume for its write-ahead log, spool, disk cache and metadata. Use local NVMe drives.
+# If the storage class does not enforce the size, set wal.spool.size, which also limits the disk cache.
 # Kubernetes does not allow changes to these values after the installation.
 persistence:
   # Default: the cluster's default storage class.

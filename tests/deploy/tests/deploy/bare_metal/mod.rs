@@ -151,12 +151,14 @@ async fn the_cluster_is_restored_from_the_store(hosts: &mut Hosts, inventory: &P
     assert!(shown.contains("aquifer_confirm_restore=true") && shown.contains("1,2,3"), "{shown}");
     assert_eq!(starts(hosts), began, "a dry run stops no node");
 
+    let _ = hosts.host(1).shell("cd /var/lib/aquifer/wal && install -d -o aquifer cache && touch cache/left");
     played(
         inventory,
         "restore",
         &["-e", "aquifer_confirm_restore=true", "-e", "aquifer_discard_metadata=true"],
     );
     assert_eq!(moved_aside(hosts, "wal"), [1, 1, 1]);
+    let _ = hosts.host(1).shell("test ! -e /var/lib/aquifer/wal.old-*/cache/left");
     assert_eq!(records(hosts).await, before);
     each_host_writes_and_the_next_reads(hosts, "restored").await;
 }

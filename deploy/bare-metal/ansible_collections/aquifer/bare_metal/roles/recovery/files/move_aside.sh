@@ -1,11 +1,12 @@
 #!/bin/sh
-# move_aside.sh DIR KEPT...
+# move_aside.sh DIR WAL_DIR KEPT...
 # Moves the contents of DIR into the new directory DIR.old-TIME, and prints its name. DIR itself stays, because it may be a
-# mount point. Entries that are or contain one of the KEPT directories stay too.
+# mount point. Entries that are or contain one of the KEPT directories stay too. The disk cache in WAL_DIR is emptied.
 set -eu
 
 dir=${1%/}
-shift
+cache=${2%/}/cache
+shift 2
 aside=$dir.old-$(date -u +%Y%m%dT%H%M%SZ)
 
 for entry in "$dir"/* "$dir"/.[!.]*; do
@@ -15,6 +16,10 @@ for entry in "$dir"/* "$dir"/.[!.]*; do
   for kept in "$@"; do
     case $kept/ in "$entry"/*) continue 2 ;; esac
   done
+  # The cache can fill most of a drive. Moving it would keep that space in use, or copy it to a smaller file system.
+  if [ "$entry" = "$cache" ]; then
+    find -H "$cache" -mindepth 1 -maxdepth 1 -type f -delete
+  fi
   if [ ! -d "$aside" ]; then
     mkdir -m 0700 "$aside"
     echo "moved to $aside"

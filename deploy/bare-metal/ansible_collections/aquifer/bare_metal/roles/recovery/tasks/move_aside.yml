@@ -1,8 +1,10 @@
 ---
-# Empties the directories in recovery_emptied without deleting anything.
+# Empties the directories in recovery_emptied. Only the disk cache is deleted.
 - name: Move the old data aside
   ansible.builtin.script:
-    cmd: move_aside.sh {{ ([item] + aquifer_directories + aquifer_local_stores) | map('quote') | join(' ') }}
+    cmd: >-
+      move_aside.sh {{ item | quote }} {{ aquifer_effective_options['wal.dir'] | quote }}
+      {{ (aquifer_directories + aquifer_local_stores) | map('quote') | join(' ') }}
     executable: sh
   loop: "{{ recovery_emptied }}"
   register: recovery_moved
