@@ -1,10 +1,12 @@
 //! The budgets and the uploads of one broker, by the rules that brokers use.
 
-use aquifer_sizing::{Budgets, CLUSTER_RANGES_PER_SECOND, SINGLE_PUT_BYTES, UploadLoad};
+use aquifer_sizing::{Budgets, CLUSTER_RANGES_PER_SECOND, SINGLE_PUT_BYTES, UploadLoad, cache_room_bytes};
 
 use crate::site::{Site, StoreKind};
-use crate::units::MIB;
+use crate::units::{GIB, MIB};
 
+/// The share of the WAL drive that the logs and the spool may use. The rest is for the metadata and the file system.
+const DRIVE_FILL: f64 = 0.8;
 /// The size of the upload whose duration is [`Store::put_seconds`](crate::Store::put_seconds).
 const TIMED_UPLOAD_BYTES: f64 = 32.0 * MIB;
 /// The parts of one object that a broker sends to S3 concurrently.
@@ -54,6 +56,17 @@ impl Broker {
         self.budgets().backlog_bytes().min(self.log_bytes / 8) as f64
     }
 
+    /// The space that remains for the spool, in whole GiB.
+    pub(crate) fn spool_bytes(&self, site: &Site) -> f64 {
+        ((site.host.drive_bytes * DRIVE_FILL - 2.0 * self.log_bytes as f64) / GIB).floor().max(0.0) * GIB
+    }
+
+    /// The capacity of the disk cache while the spool is empty.
+    pub(crate) fn cache_bytes(&self, site: &Site) -> f64 {
+        let most = cache_room_bytes((site.host.drive_bytes as u64).saturating_sub(2 * self.log_bytes));
+        site.tuning.disk_cache_bytes.unwrap_or_else(|| self.spool_bytes(site)).min(most as f64)
+    }
+
     /// Uploads in flight may take half of the backlog.
     pub(crate) fn upload_bytes_per_second(&self, site: &Site) -> f64 {
         self.backlog_bytes() / 2.0 / site.store.put_seconds
@@ -61,7 +74,7 @@ impl Broker {
 
     /// A broker merges in one lane for each step of its scale, and a lane writes one object at a time.
     pub(crate) fn merge_bytes_per_second(&self, site: &Site) -> f64 {
-        self.budgets().scale as f64 * object_bytes_per_second(site).min(MERGE_LANE_BYTES_PER_SECOND)
+        self.budgets().scale as f64 * lane_bytes_per_second(site)
     }
 
     /// Reads from the store have half of `memory.fetch.bytes`, in requests of up to an eighth of a timed upload.
@@ -88,6 +101,11 @@ pub(crate) fn ranges_per_upload(site: &Site, brokers: u32, bytes: f64) -> f64 {
 /// The rate at which the store takes one large object.
 fn object_bytes_per_second(Site { store, .. }: &Site) -> f64 {
     TIMED_UPLOAD_BYTES / store.put_seconds * if store.kind == StoreKind::S3 { S3_PARALLEL_PARTS } else { 1.0 }
+}
+
+/// The rate of one merge.
+pub(crate) fn lane_bytes_per_second(site: &Site) -> f64 {
+    object_bytes_per_second(site).min(MERGE_LANE_BYTES_PER_SECOND)
 }
 
 /// The size at which the uploads settle while the cluster receives `total` bytes per second.

@@ -1,6 +1,6 @@
 //! Follows the records from the WAL through their uploads and merges until they expire.
 
-use aquifer_sizing::SINGLE_PUT_BYTES;
+use aquifer_sizing::{CACHE_HOLD_TIME, SINGLE_PUT_BYTES, cache_hold_bytes};
 use serde::Serialize;
 
 use crate::broker::{self, Broker};
@@ -19,6 +19,12 @@ const INDEX_ENTRY_BYTES: f64 = 64.0;
 const BATCH_HEADER_BYTES: f64 = 40.0;
 /// Above this rate, the batches of a broker share frames.
 const MOST_FRAMES_PER_SECOND: f64 = 5000.0;
+/// After a pause of this length, a log writes an empty frame.
+const IDLE_SECONDS: f64 = 0.005;
+/// After a pause of this length, and otherwise once a second, a log writes its witness.
+const WITNESS_SECONDS: f64 = 0.05;
+/// Smaller uploads do not wait in memory for their merge.
+const SMALLEST_HELD_BYTES: f64 = 16.0 * MIB;
 /// The part size of a multipart upload.
 const PART_BYTES: f64 = 8.0 * MIB;
 /// Batches below this size are copied into parts instead of being uploaded with one request.
@@ -45,10 +51,14 @@ const CHECK_REQUESTS: f64 = 4.0;
 pub struct Flow {
     /// How often merging rewrites a record.
     pub rewrites: f64,
-    /// The bytes on the brokers' drives for each byte of records, without the padding of frames.
+    /// The bytes on the brokers' drives for each byte of records, without the padding of frames and the disk cache.
     pub drive_copies: f64,
-    /// Writes to all WAL drives, including the mirrors' copies and the excerpts.
+    /// Writes to all WAL drives, including the mirrors' copies and the excerpts, but not the disk cache.
     pub wal_bytes_per_second: f64,
+    /// Writes to all disk caches.
+    pub cache_written_bytes_per_second: f64,
+    /// The reads from the object store that merges avoid because of the disk caches.
+    pub cache_saved_bytes_per_second: f64,
     /// Bytes that all brokers send.
     pub sent_bytes_per_second: f64,
     /// Bytes that all brokers receive.
@@ -99,10 +109,14 @@ impl Generation {
         Self { bytes: rate * span, span, age: span / 2.0, interval: span, is_upload: true }
     }
 
+    fn has_small_ranges(&self, site: &Site, partitions: f64) -> bool {
+        self.bytes / partitions < site.tuning.upload_bytes / 8.0
+    }
+
     /// The objects into which these are merged, unless they are large enough or expire first.
     fn merged(&self, site: &Site, rate: f64, partitions: f64) -> Option<Self> {
         let Site { tuning, load, .. } = site;
-        let has_small_ranges = self.bytes / partitions < tuning.upload_bytes / 8.0;
+        let has_small_ranges = self.has_small_ranges(site, partitions);
         if self.bytes >= tuning.merged_bytes / 8.0 && !(self.is_upload && has_small_ranges) {
             return None;
         }
@@ -130,8 +144,8 @@ impl Flow {
         let total = load.write_bytes_per_second;
         let writers = broker::writers(site, brokers);
         let (rate, partitions) = (total / writers, f64::from(load.partitions) / writers);
-        let upload_bytes =
-            broker::upload_bytes(site, brokers, total, Broker::of(site, brokers).backlog_bytes());
+        let broker = Broker::of(site, brokers);
+        let upload_bytes = broker::upload_bytes(site, brokers, total, broker.backlog_bytes());
         let first = Generation::uploads(site, rate, upload_bytes);
         let excerpts = excerpt_share(load.batch_bytes, first.bytes / partitions);
         let generations: Vec<_> =
@@ -141,7 +155,8 @@ impl Flow {
         let mut flow = Self {
             rewrites,
             drive_copies: copies * (1.0 + excerpts),
-            wal_bytes_per_second: copies * (writers * wal_rate(rate, load.batch_bytes) + excerpts * total),
+            wal_bytes_per_second: writers * wal_rate(rate, load.batch_bytes, copies)
+                + copies * excerpts * total,
             sent_bytes_per_second: (copies + rewrites + load.readers) * total,
             received_bytes_per_second: (copies + rewrites + load.late_readers) * total,
             store_written_bytes_per_second: (1.0 + rewrites) * total,
@@ -163,16 +178,37 @@ impl Flow {
         }
         let range_bytes = rate * generations[generations.len() - 1].span / partitions;
         flow.requests_per_second.read += load.late_readers * total / range_bytes.min(READ_BYTES);
-        // A sequential read transfers half a stripe too much at each end, and a merge reads the last stripe for the index too.
+        // A sequential read transfers half a stripe too much at each end.
         let stripe_bytes = site.store.stripe_bytes;
         let per_range = stripe_bytes.min(flow.object_bytes - range_bytes).max(0.0);
         let sources = generations.iter().rev().skip(1);
-        let indexes: f64 = sources.map(|source| (stripe_bytes / 2.0 / source.bytes).min(1.0)).sum();
+        let indexes: f64 = sources.map(|source| index_share(site, source)).sum();
         let excess = (load.late_readers * per_range / range_bytes + indexes) * total;
         flow.store_read_bytes_per_second += excess;
         flow.received_bytes_per_second += excess;
         flow.add_bookkeeping(site, brokers);
+        if broker.cache_bytes(site) > 0.0 {
+            let merged = generations.get(1).filter(|_| first.has_small_ranges(site, partitions));
+            let held = merged.map_or(0.0, |merged| held_share(site, &broker, rate, upload_bytes, merged));
+            flow.cache_written_bytes_per_second = (1.0 - held + rewrites) * total;
+            flow.subtract_cached_reads(site, &generations, broker.cache_bytes(site) / rate);
+        }
         flow
+    }
+
+    /// Subtracts the reads of the merges whose sources are still in a disk cache that holds `cached_seconds` of records.
+    fn subtract_cached_reads(&mut self, site: &Site, generations: &[Generation], cached_seconds: f64) {
+        let total = site.load.write_bytes_per_second;
+        for (source, merged) in generations.iter().zip(&generations[1..]) {
+            // The oldest source must stay until the merged objects are in the cache too.
+            if merged.age + 1.5 * merged.span <= cached_seconds {
+                self.cache_saved_bytes_per_second += (1.0 + index_share(site, source)) * total;
+                self.requests_per_second.read -= 2.0 * total / source.bytes;
+            }
+        }
+        let remaining = self.store_read_bytes_per_second - self.cache_saved_bytes_per_second;
+        self.store_read_bytes_per_second = remaining.round().max(0.0);
+        self.received_bytes_per_second -= self.cache_saved_bytes_per_second;
     }
 
     /// Adds the creation, the life and the deletion of the objects of one generation.
@@ -220,6 +256,25 @@ impl Flow {
     }
 }
 
+/// The share of a source that a merge reads twice, because the index is in the last stripe.
+fn index_share(site: &Site, source: &Generation) -> f64 {
+    (site.store.stripe_bytes / 2.0 / source.bytes).min(1.0)
+}
+
+/// The share of the uploaded bytes that stays in memory until it is merged, and so is never written to the disk cache.
+fn held_share(site: &Site, broker: &Broker, rate: f64, upload_bytes: f64, merged: &Generation) -> f64 {
+    let hold_bytes = cache_hold_bytes(broker.budgets().log_cache_bytes) as f64;
+    // Only full uploads are held, and each restore point ends one upload early.
+    let largest = hold_bytes.min(rate * site.tuning.upload_interval_ms / 1000.0);
+    if !(SMALLEST_HELD_BYTES..=largest).contains(&upload_bytes) {
+        return 0.0;
+    }
+    let full = 1.0 - upload_bytes / 2.0 / (rate * restore_point_seconds(site));
+    let merge_seconds = merged.bytes / broker::lane_bytes_per_second(site);
+    let in_time = (CACHE_HOLD_TIME.as_secs_f64() - merge_seconds) / merged.span;
+    (full * in_time.clamp(0.0, 1.0)).min(hold_bytes / (rate * (merged.span + merge_seconds)))
+}
+
 /// The interval between the uploads of a broker with this write rate.
 pub(crate) fn upload_seconds(site: &Site, rate: f64, upload_bytes: f64) -> f64 {
     let (by_size, by_time) = (rate / upload_bytes, 1000.0 / site.tuning.upload_interval_ms);
@@ -242,8 +297,15 @@ fn deletion_seconds(site: &Site) -> f64 {
     (site.tuning.delete_delay_ms / 1000.0).max(restore_point_seconds(site) / 2.0) + SWEEP_SECONDS / 2.0
 }
 
-/// The rate at which one copy of a broker's WAL is written, with the padding of its frames.
-fn wal_rate(rate: f64, batch_bytes: f64) -> f64 {
-    let frames = (rate / batch_bytes).min(MOST_FRAMES_PER_SECOND);
-    frames * (rate / frames + FRAME_HEADER_BYTES + BLOCK_BYTES / 2.0).max(BLOCK_BYTES)
+/// The rate at which all copies of a broker's WAL are written, if its batches arrive at random times.
+fn wal_rate(rate: f64, batch_bytes: f64, copies: f64) -> f64 {
+    let (frames, mirrors) = ((rate / batch_bytes).min(MOST_FRAMES_PER_SECOND), copies - 1.0);
+    let pauses = |frames: f64, seconds: f64| frames * (-frames * seconds).exp();
+    let witnesses = |frames: f64| pauses(frames, WITNESS_SECONDS).max(frames.min(1.0));
+    let frame_bytes = (rate / frames + FRAME_HEADER_BYTES + BLOCK_BYTES / 2.0).max(BLOCK_BYTES);
+    let segment = frames * frame_bytes + pauses(frames, IDLE_SECONDS) * BLOCK_BYTES;
+    // A mirror log wraps whole blocks in frames of its own, so their headers take another block.
+    let wrappers = (mirrors * frames).min(MOST_FRAMES_PER_SECOND);
+    let blocks = wrappers + pauses(wrappers, IDLE_SECONDS) + witnesses(wrappers) + witnesses(frames);
+    copies * segment + blocks * BLOCK_BYTES
 }

@@ -9,6 +9,7 @@
 //! Sizes are in bytes, rates are per second and times are in seconds. `docs/start/sizing.md` has the formulas and their accuracy.
 
 mod broker;
+mod cache;
 mod comparison;
 mod flow;
 mod limits;
@@ -20,6 +21,7 @@ mod site;
 mod tests;
 pub mod units;
 
+pub use cache::{CacheConflict, DiskCache};
 pub use comparison::{Alternative, System};
 pub use flow::{Flow, Requests};
 pub use limits::{Limit, Resource};

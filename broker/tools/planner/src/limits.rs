@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use crate::broker::{Broker, survivors};
+use crate::cache::DiskCache;
 use crate::flow::{COPIES, Flow};
 use crate::memory::Memory;
 use crate::metadata::Metadata;
@@ -124,7 +125,8 @@ pub(crate) fn limits(site: &Site, brokers: u32, flow: &Flow) -> Vec<Limit> {
         ),
         Limit::new(
             Resource::DriveSpeed,
-            at_peak(flow.wal_bytes_per_second),
+            at_peak(flow.wal_bytes_per_second)
+                + accepted * flow.cache_written_bytes_per_second / load.write_bytes_per_second,
             host.drive_bytes_per_second * USABLE,
         ),
         Limit::new(Resource::DriveEndurance, worn, endurance * USABLE),
@@ -168,6 +170,7 @@ fn sharing(site: &Site, brokers: u32) -> f64 {
 /// The average writes to the busiest WAL drive. With few partitions, not every broker has a log to write.
 pub(crate) fn drive_bytes_per_day(site: &Site, brokers: u32, flow: &Flow) -> f64 {
     flow.wal_bytes_per_second * DAY / f64::from(brokers).min(f64::from(site.load.partitions) * COPIES)
+        + DiskCache::of(site, brokers, flow).drive_bytes_per_day
 }
 
 /// The cores that the average load keeps busy in the whole cluster.

@@ -1,6 +1,6 @@
 //! The memory of one broker.
 
-use aquifer_sizing::{Budgets, LOG_CACHE_AGE};
+use aquifer_sizing::{Budgets, CACHE_HOLD_TIME, LOG_CACHE_AGE, cache_hold_bytes, cache_queue_bytes};
 use serde::Serialize;
 
 use crate::broker::Broker;
@@ -30,6 +30,8 @@ pub struct Memory {
     pub log_cache_bytes: f64,
     /// The time that these records span.
     pub log_cache_seconds: f64,
+    /// The most that objects take while they wait for the disk cache or for their merge.
+    pub disk_cache_bytes: f64,
     /// The metadata of the whole cluster.
     pub metadata_bytes: f64,
 }
@@ -40,22 +42,26 @@ impl Memory {
         let transfers = TRANSFER_BUDGETS * (budgets.transfer_bytes() - small.transfer_bytes()) as f64;
         let blocks = WITH_INDEXES * (budgets.block_cache_bytes - small.block_cache_bytes) as f64;
         let log_cache_bytes = (rate * LOG_CACHE_AGE.as_secs_f64()).min(budgets.log_cache_bytes as f64);
+        let held =
+            (rate * CACHE_HOLD_TIME.as_secs_f64()).min(cache_hold_bytes(budgets.log_cache_bytes) as f64);
+        let queued = cache_queue_bytes(budgets.backlog_bytes()) as f64;
         Self {
             buffer_bytes: BASE_BYTES + transfers + blocks + STRIPES * site.store.stripe_bytes,
             log_cache_bytes,
             log_cache_seconds: log_cache_bytes / rate,
+            disk_cache_bytes: if broker.cache_bytes(site) > 0.0 { held + queued } else { 0.0 },
             metadata_bytes: flow.objects * BYTES_PER_OBJECT
                 + f64::from(site.load.partitions) * BYTES_PER_PARTITION,
         }
     }
 
     pub(crate) fn total_bytes(&self) -> f64 {
-        self.buffer_bytes + self.log_cache_bytes + self.metadata_bytes
+        self.buffer_bytes + self.log_cache_bytes + self.disk_cache_bytes + self.metadata_bytes
     }
 
     /// The factor by which the load can grow within the host's memory. The log cache stops growing at its budget.
     pub(crate) fn growth(&self, site: &Site, broker: &Broker) -> f64 {
-        let free = (site.host.memory_bytes - self.buffer_bytes).max(0.0);
+        let free = (site.host.memory_bytes - self.buffer_bytes - self.disk_cache_bytes).max(0.0);
         let with_full_cache = (free - broker.defaults.log_cache_bytes as f64) / self.metadata_bytes;
         with_full_cache.max(free / (self.log_cache_bytes + self.metadata_bytes))
     }

@@ -4,6 +4,7 @@ use aquifer_sizing::option_text;
 use serde::Serialize;
 
 use crate::broker::Broker;
+use crate::cache::{CacheConflict, DiskCache};
 use crate::comparison::{self, Alternative, System};
 use crate::flow::{COPIES, Flow};
 use crate::limits::{self, Limit};
@@ -16,8 +17,6 @@ use crate::units::{GIB, MIB};
 pub(crate) const FEWEST_BROKERS: u32 = 3;
 /// The search for a size ends here.
 const MOST_BROKERS: u32 = 1000;
-/// The share of the WAL drive that the logs and the spool may use. The rest is for the metadata and the file system.
-const DRIVE_FILL: f64 = 0.8;
 /// The largest HDFS block that a broker asks for.
 const HDFS_BLOCK_BYTES: f64 = 256.0 * MIB;
 
@@ -34,7 +33,9 @@ pub struct Plan {
     pub wal_bytes: f64,
     /// The space that remains for a broker's spool.
     pub spool_bytes: f64,
-    /// The writes to each WAL drive.
+    /// The disk cache, which uses the space of the empty spool.
+    pub disk_cache: DiskCache,
+    /// The writes to each WAL drive, including those of the disk cache.
     pub drive_bytes_per_day: f64,
     /// How long the spools bridge an outage of the store, at the average rate.
     pub outage_seconds: f64,
@@ -77,14 +78,23 @@ pub struct Setting {
 }
 
 impl Plan {
-    /// Sizes the site.
+    /// Sizes the site. Unless the site sets its size, the disk cache is disabled if it would need more hardware.
     pub fn new(site: &Site) -> Self {
+        let tuning = Tuning { disk_cache_bytes: Some(0.0), ..site.tuning };
+        let (with, without) = (Self::as_configured(site), Self::as_configured(&Site { tuning, ..*site }));
+        let conflict = CacheConflict::between(site, &with, &without);
+        let mut plan =
+            if conflict.is_some() && site.tuning.disk_cache_bytes.is_none() { without } else { with };
+        plan.disk_cache.conflict = conflict;
+        plan
+    }
+
+    fn as_configured(site: &Site) -> Self {
         let brokers = site.brokers.unwrap_or_else(|| fewest_brokers(site));
         let flow = Flow::of(site, brokers);
         let broker = Broker::of(site, brokers);
         let (wal_bytes, memory) = (broker.log_bytes as f64, Memory::of(site, &broker, &flow));
-        let spool_bytes =
-            ((site.host.drive_bytes * DRIVE_FILL - 2.0 * wal_bytes) / GIB).floor().max(0.0) * GIB;
+        let spool_bytes = broker.spool_bytes(site);
         let spools = (f64::from(brokers) / COPIES).clamp(1.0, f64::from(site.load.partitions));
         let store_raw_bytes = flow.stored_bytes * site.store.overhead / site.store.fill;
         let comparison = comparison::compare(site, brokers, &flow, store_raw_bytes);
@@ -94,6 +104,7 @@ impl Plan {
             memory,
             wal_bytes,
             spool_bytes,
+            disk_cache: DiskCache::of(site, brokers, &flow),
             drive_bytes_per_day: limits::drive_bytes_per_day(site, brokers, &flow),
             outage_seconds: spool_bytes * spools / site.load.write_bytes_per_second,
             store_raw_bytes,
@@ -149,5 +160,9 @@ fn settings(mut tuning: Tuning, broker: &Broker, spool_bytes: f64) -> Vec<Settin
             .extend(budgets.write_options().map(|(name, value)| Setting { name, value: option_text(value) }));
     }
     settings.push(gib("wal.spool.size", spool_bytes));
+    if let Some(bytes) = tuning.disk_cache_bytes {
+        let value = if bytes > 0.0 { option_text(bytes as u64) } else { "0".to_owned() };
+        settings.push(Setting { name: Tuning::DISK_CACHE, value });
+    }
     settings
 }

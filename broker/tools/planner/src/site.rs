@@ -141,10 +141,15 @@ pub struct Tuning {
     pub merge_interval_ms: f64,
     /// `store.delete.delay.ms`
     pub delete_delay_ms: f64,
+    /// `cache.disk.bytes`, if it is not for the plan to choose.
+    pub disk_cache_bytes: Option<f64>,
 }
 
 impl Tuning {
-    /// Each value with the name of its option.
+    /// The option for the size of the disk cache.
+    pub const DISK_CACHE: &str = "cache.disk.bytes";
+
+    /// Each value that has a fixed default, with the name of its option.
     pub fn options(&mut self) -> [(&'static str, &mut f64); 7] {
         [
             ("store.offload.bytes", &mut self.upload_bytes),
@@ -169,6 +174,7 @@ impl Default for Tuning {
             merge_age_ms: 1_800_000.0,
             merge_interval_ms: 10_000.0,
             delete_delay_ms: 300_000.0,
+            disk_cache_bytes: None,
         }
     }
 }

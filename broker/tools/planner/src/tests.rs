@@ -41,7 +41,7 @@ fn assert_near(value: f64, expected: f64, tolerance: f64) {
 fn a_week_at_100_mb_per_second_agrees_with_a_calculation_by_hand() {
     let plan = Plan::new(&site(1e8, 7.0, 1000));
     assert_eq!((plan.brokers, plan.flow.rewrites), (3, 1.0));
-    assert_near(plan.drive_bytes_per_day, 8.64 * TB * 3.1 / 3.0, 0.04);
+    assert_near(plan.drive_bytes_per_day, 8.64 * TB * (3.1 + 14.0 / 64.0 + 1.0) / 3.0, 0.02);
     assert_near(plan.flow.drive_copies, 3.1, 0.01);
     assert_near(plan.flow.stored_bytes, 60.48 * TB, 0.01);
     assert_near(plan.store_raw_bytes, 60.48 * TB * 1.5 / 0.8, 0.01);
@@ -113,7 +113,7 @@ fn kafka_is_cheaper_for_a_small_site_that_must_buy_a_store() {
 #[test]
 fn a_fast_broker_needs_options_only_on_a_small_host() {
     let mut site = site(1e9, 1.0, 1000);
-    site.brokers = Some(3);
+    (site.brokers, site.host.drive_writes_per_day, site.host.drive_bytes_per_second) = (Some(3), 100.0, 1e10);
     assert_eq!(Plan::new(&site).settings.len(), 1);
     site.host.memory_bytes = 8.0 * GIB;
     let plan = Plan::new(&site);
@@ -133,7 +133,7 @@ fn a_fast_broker_needs_options_only_on_a_small_host() {
 fn erasure_coding_on_hdfs_multiplies_only_the_reads_of_small_partitions() {
     let factor = |partitions| {
         let mut site = site(1e8, 7.0, partitions);
-        (site.load.late_readers, site.brokers) = (1.0, Some(3));
+        (site.load.late_readers, site.brokers, site.tuning.disk_cache_bytes) = (1.0, Some(3), Some(0.0));
         let replicated = Plan::new(&site);
         site.store.stripe_bytes = 6.0 * MIB;
         let striped = Plan::new(&site);
@@ -146,7 +146,7 @@ fn erasure_coding_on_hdfs_multiplies_only_the_reads_of_small_partitions() {
 /// A hundred brokers, each with 100 MB/s in 2 000 partitions.
 fn hundred_brokers() -> Site {
     let mut site = site(1e10, 3.0, 200_000);
-    (site.brokers, site.load.batch_bytes, site.host.drive_bytes) = (Some(100), 16_384.0, 15.36 * TB);
+    (site.brokers, site.load.batch_bytes, site.host.drive_bytes) = (Some(100), 16_384.0, 25.6 * TB);
     site
 }
 
@@ -190,4 +190,57 @@ fn a_slow_pipeline_limits_merging_and_many_late_readers_limit_catching_up() {
     assert_eq!(exceeded(&site), [Resource::MergeRate]);
     (site.load.readers, site.load.late_readers) = (20.0, 20.0);
     assert!(exceeded(&site).contains(&Resource::CatchUpRate));
+}
+
+#[test]
+fn the_wear_agrees_with_the_bytes_that_the_kernel_counted() {
+    for (batch_bytes, batches, counted) in
+        [(250_000.0, 60.0, 3.2), (16_384.0, 600.0, 4.02), (16_384.0, 60.0, 5.61)]
+    {
+        let mut site = site(batch_bytes * batches, 7.0, 60);
+        site.load.batch_bytes = batch_bytes;
+        assert_near(Plan::new(&site).flow.wal_bytes_per_second, counted * batch_bytes * batches, 0.1);
+    }
+}
+
+#[test]
+fn the_disk_cache_holds_hours_and_serves_merges_unless_it_is_tiny() {
+    let mut site = site(1e8, 7.0, 1000);
+    let plan = Plan::new(&site);
+    assert_near(plan.disk_cache.seconds, 42.5 * HOUR, 0.01);
+    assert_near(plan.memory.disk_cache_bytes, 1.75 * GIB, 0.0);
+    assert_eq!((plan.flow.store_read_bytes_per_second, plan.flow.cache_saved_bytes_per_second), (0.0, 1e8));
+    site.tuning.disk_cache_bytes = Some(GIB);
+    assert_near(Plan::new(&site).flow.store_read_bytes_per_second, 1e8, 0.0);
+    assert_near(Plan::new(&self::site(1e6, 1.0, 100)).disk_cache.seconds, DAY, 0.0);
+}
+
+#[test]
+fn uploads_that_cannot_wait_in_memory_for_their_merge_wear_the_drive_too() {
+    for (rate, memory_gib, copies) in [(1e8, 64.0, 1.0), (1e8, 8.0, 1.8), (1e7, 64.0, 1.85), (2e6, 64.0, 2.0)]
+    {
+        let mut site = site(rate, 7.0, 1000);
+        (site.host.memory_bytes, site.host.drive_writes_per_day) = (memory_gib * GIB, 10.0);
+        assert_near(Plan::new(&site).disk_cache.drive_bytes_per_day, copies * rate * DAY / 3.0, 0.03);
+        (site.tuning.upload_bytes, site.tuning.is_upload_size_fixed) = (8.0 * MIB, true);
+        assert_near(Plan::new(&site).flow.cache_written_bytes_per_second, 2.0 * rate, 0.0);
+    }
+}
+
+#[test]
+fn a_disk_cache_that_needs_more_brokers_is_disabled_unless_its_size_is_set() {
+    let mut site = site(1.3e8, 7.0, 1000);
+    for (brokers, bytes, expected) in [
+        (None, None, (3, true, "0", Some(4))),
+        (Some(3), None, (3, true, "0", None)),
+        (None, Some(100.0 * GIB), (4, true, "102400MiB", Some(4))),
+        (Some(3), Some(100.0 * GIB), (3, false, "102400MiB", None)),
+    ] {
+        (site.brokers, site.tuning.disk_cache_bytes) = (brokers, bytes);
+        let plan = Plan::new(&site);
+        let conflict = plan.disk_cache.conflict.expect("the cache exceeds a limit");
+        let setting = plan.settings.iter().find(|it| it.name == "cache.disk.bytes").expect("it is listed");
+        assert_eq!((conflict.brokers, conflict.limit.resource), (3, Resource::DriveEndurance));
+        assert_eq!((plan.brokers, plan.fits(), &*setting.value, conflict.brokers_with_cache), expected);
+    }
 }

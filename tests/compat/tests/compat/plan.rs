@@ -103,8 +103,9 @@ async fn bytes_requests_and_objects_are_within_15_percent_of_a_real_run() {
         operations.iter().map(|it| rate(&format!("aquifer_store_{metric}_total{{operation=\"{it}\"}}"))).sum()
     };
     let written = rate("aquifer_server_produced_bytes_total");
+    // The store is on the file system of the WAL, so the brokers have no disk cache.
     let plan = json(&format!(
-        "plan --write-rate {written:.0}B/s --retention 7d --partitions {PARTITIONS} --brokers 3 --age {}s --set {}",
+        "plan --write-rate {written:.0}B/s --retention 7d --partitions {PARTITIONS} --brokers 3 --age {}s --set cache.disk.bytes=0 --set {}",
         age.as_secs(),
         SCALED.join(" --set ")
     ))
@@ -209,6 +210,9 @@ async fn a_load_that_does_not_fit_and_a_flag_without_effect_are_reported() {
     let load = "plan --write-rate 2GB/s --retention 1d --partitions 500";
     for (flags, code, text) in [
         ("--brokers 3", 3, "Exceeded: WAL drive endurance"),
+        ("--peak 1", 0, "This plan therefore sets cache.disk.bytes=0"),
+        ("--set cache.disk.bytes=100GiB", 0, "To disable the cache, set cache.disk.bytes=0"),
+        ("--set cache.disk.bytes=-1", 1, "expected a positive value"),
         ("--price-host 5000", 2, "--price-store-tb"),
         ("--sample 10s", 1, "--sample requires"),
         ("--set wal.size=4GiB", 1, "depends only on"),

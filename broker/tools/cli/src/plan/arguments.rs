@@ -49,7 +49,7 @@ struct LoadArguments {
     /// How often each record is read, which is usually the number of consumer groups. Default: 1.
     #[arg(long, value_name = "N", value_parser = parse_number)]
     readers: Option<f64>,
-    /// How many of the readers are more than a few seconds behind, and therefore read from the object store.
+    /// How many of the readers are further behind than the caches reach, and therefore read from the object store.
     #[arg(long, value_name = "N", default_value = "0", value_parser = parse_number)]
     late_readers: f64,
     /// Peak rate as a multiple of the average.
@@ -255,14 +255,19 @@ impl PriceArguments {
 
 fn tuning(assignments: &[String]) -> Result<Tuning, String> {
     let mut tuning = Tuning::default();
-    let names = tuning.options().map(|(name, _)| name).join(", ");
+    let names = tuning.options().map(|(name, _)| name).join(", ") + ", " + Tuning::DISK_CACHE;
     for assignment in assignments {
         let (name, text) = assignment.split_once('=').unwrap_or((assignment, ""));
-        let Some((_, value)) = tuning.options().into_iter().find(|(known, _)| *known == name) else {
+        let value = match name {
+            Tuning::DISK_CACHE => Some(tuning.disk_cache_bytes.insert(0.0)),
+            _ => tuning.options().into_iter().find_map(|(known, value)| (known == name).then_some(value)),
+        };
+        let Some(value) = value else {
             return Err(format!("--set {assignment}: a plan depends only on the options {names}"));
         };
+        let may_be_zero = matches!(name, "store.delete.delay.ms" | Tuning::DISK_CACHE);
         *value = match BYTES.parse(text) {
-            Ok(Value::Int(number)) if number > 0 || name == "store.delete.delay.ms" => number as f64,
+            Ok(Value::Int(number)) if number > 0 || may_be_zero => number as f64,
             _ => {
                 return Err(format!(
                     "--set {assignment}: expected a positive value, as in a configuration file"

@@ -1,7 +1,7 @@
 //! A plan as text.
 
 use aquifer_planner::units::{DAY, GIB, MIB, duration, number, rate, size};
-use aquifer_planner::{Alternative, Limit, Plan, Resource, Site, StoreKind, System};
+use aquifer_planner::{Alternative, CacheConflict, Limit, Plan, Resource, Site, StoreKind, System};
 
 use super::Report;
 use super::measure::Measurement;
@@ -18,6 +18,7 @@ pub(super) fn render(Report { site, measured, plan, .. }: &Report) -> String {
         measured.as_ref().map(measurement),
         Some(load(site)),
         Some(brokers(site, plan)),
+        Some(disk_cache(plan)),
         Some(store(site, plan)),
         Some(metadata(site, plan)),
         Some(limits(plan)),
@@ -33,16 +34,44 @@ fn section(title: &str, rows: impl IntoIterator<Item = (&'static str, String)>) 
 }
 
 fn summary(site: &Site, plan: &Plan) -> String {
-    let hosts = if plan.brokers == 1 { "1 host".to_owned() } else { format!("{} hosts", plan.brokers) };
+    let hosts = hosts(plan.brokers);
     let raw = size(plan.store_raw_bytes);
     let mut text = match plan.fits() {
         true => format!("This load fits on {hosts}, with {raw} of raw capacity in the object store.\n"),
         false => format!("This load does not fit on {hosts}; see Limits.\n"),
     };
+    if let Some(conflict) = &plan.disk_cache.conflict {
+        text += &cache_conflict(plan, conflict);
+    }
     if site.brokers.is_some_and(|brokers| brokers < 3) {
         text += "With fewer than 3 hosts, the cluster does not survive the loss of a host.\n";
     }
     text
+}
+
+fn cache_conflict(
+    plan: &Plan,
+    CacheConflict { brokers, limit, brokers_with_cache }: &CacheConflict,
+) -> String {
+    let (name, amount, _) = describe(limit.resource);
+    let (needed, usable) = (amount(limit.needed), amount(limit.usable));
+    let advice = match (plan.disk_cache.bytes > 0.0, brokers_with_cache) {
+        (true, _) => "To disable the cache, set cache.disk.bytes=0.".to_owned(),
+        (false, None) => "This plan therefore sets cache.disk.bytes=0.".to_owned(),
+        (false, Some(more)) => {
+            format!(
+                "This plan therefore sets cache.disk.bytes=0. With the cache, the load needs {more} hosts."
+            )
+        }
+    };
+    format!(
+        "With the disk cache, {} would exceed the {name}: {needed} is needed, and {usable} is usable.\n{advice}\n",
+        hosts(*brokers)
+    )
+}
+
+fn hosts(count: u32) -> String {
+    if count == 1 { "1 host".to_owned() } else { format!("{count} hosts") }
 }
 
 fn measurement(measured: &Measurement) -> String {
@@ -78,12 +107,13 @@ fn load(Site { load, .. }: &Site) -> String {
     section("Load", rows)
 }
 
-fn brokers(Site { host, .. }: &Site, plan: &Plan) -> String {
+fn brokers(Site { host, load, .. }: &Site, plan: &Plan) -> String {
     let each = |total: f64| rate(total / f64::from(plan.brokers));
     let (cache, cached) = (gib(plan.memory.log_cache_bytes), duration(plan.memory.log_cache_seconds));
     let link = number(host.network_bytes_per_second * 8.0 / 1e9);
     let (wal, worn) = (gib(plan.wal_bytes), plan.drive_bytes_per_day);
     let (sent, received) = (each(plan.flow.sent_bytes_per_second), each(plan.flow.received_bytes_per_second));
+    let written = plan.flow.wal_bytes_per_second + plan.flow.cache_written_bytes_per_second;
     let (used, rated) = (number(worn / host.drive_bytes), number(host.drive_writes_per_day));
     let rows = [
         (
@@ -98,8 +128,8 @@ fn brokers(Site { host, .. }: &Site, plan: &Plan) -> String {
         (
             "Copies",
             format!(
-                "each byte is written to the drives of the cluster {} times",
-                number(plan.flow.drive_copies)
+                "each byte is written to the drives of the cluster {} times, including padding",
+                number(written / load.write_bytes_per_second)
             ),
         ),
         (
@@ -109,6 +139,27 @@ fn brokers(Site { host, .. }: &Site, plan: &Plan) -> String {
         ("Network", format!("{sent} sent and {received} received, on average")),
     ];
     section("Each broker", rows)
+}
+
+fn disk_cache(Plan { disk_cache: cache, memory, flow, .. }: &Plan) -> String {
+    if cache.bytes <= 0.0 {
+        return section("Disk cache", [("Size", "0; merges and replays read from the store".to_owned())]);
+    }
+    let saved = rate(flow.cache_saved_bytes_per_second);
+    let rows = [
+        (
+            "Size",
+            format!(
+                "{} while the spool is empty, for the last {}",
+                size(cache.bytes),
+                duration(cache.seconds)
+            ),
+        ),
+        ("Drive wear", format!("{} a day", size(cache.drive_bytes_per_day))),
+        ("Memory", format!("up to {}", gib(memory.disk_cache_bytes))),
+        ("Saves", format!("{saved} of store reads for the cluster's merges, and the replays of that period")),
+    ];
+    section("Disk cache of each broker (included above)", rows)
 }
 
 fn store(Site { store, .. }: &Site, plan: &Plan) -> String {
