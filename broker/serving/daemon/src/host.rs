@@ -7,7 +7,7 @@ use aquifer_admin::OpenLayers;
 use aquifer_disk::{DeviceInfo, Disk, DiskOptions};
 use aquifer_image::{Endpoint, Image};
 use aquifer_lifecycle::{
-    BrokerConfig, CacheDirectory, CacheFiles, Directory, Host, Opened, Result, SpoolSettings,
+    BrokerConfig, CacheDirectory, CacheFiles, Directory, DiskCache, Host, Opened, Result, SpoolSettings,
 };
 use aquifer_mirror::{PeerCopies, Takeovers};
 use aquifer_objects::{StoreOptions, is_on_file_system_of};
@@ -26,6 +26,10 @@ use crate::set_aside::SetAside;
 
 /// The directory of the mirror log below `wal.dir`.
 pub(crate) const MIRROR: &str = "mirror";
+/// The directory of the disk cache below `wal.dir`.
+const CACHE: &str = "cache";
+/// With less free space, a node may fail before its disk cache can shrink.
+const START_BYTES: u64 = 32 << 20;
 /// The directory below `wal.dir` in which earlier releases kept a damaged mirror log.
 const DAMAGED_MIRROR: &str = "mirror.damaged";
 
@@ -71,6 +75,14 @@ fn with_secondary_names(error: aquifer_objects::OpenError) -> aquifer_objects::O
     let reason =
         reason.replace("store.s3.", "store.secondary.s3.").replace("store.hdfs.", "store.secondary.hdfs.");
     Unusable { url, reason }
+}
+
+/// Empties the disk cache if other files have filled its file system while the node was stopped.
+pub(crate) async fn free_space_for_start(storage: &StorageSettings) {
+    let files = CacheDirectory::new(storage.wal_dir.join(CACHE));
+    if files.available().await.is_ok_and(|bytes| bytes < START_BYTES) && DiskCache::clear(&files).await {
+        warn!("emptied the disk cache, because the file system of wal.dir is full");
+    }
 }
 
 pub(crate) struct Machine<'a> {
@@ -199,7 +211,7 @@ impl Host for Machine<'_> {
     }
 
     fn cache_files(&self) -> Arc<dyn CacheFiles> {
-        Arc::new(CacheDirectory::new(self.storage.wal_dir.join("cache")))
+        Arc::new(CacheDirectory::new(self.storage.wal_dir.join(CACHE)))
     }
 
     fn disk_id(&self, directory: Directory) -> Result<DiskId> {

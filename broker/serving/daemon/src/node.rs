@@ -82,6 +82,9 @@ impl Node {
         // The sockets come first, so that a port in use is reported before anything has changed.
         let clients = Bound::to(&settings.listeners).await?;
         let http_socket = bind_http(&settings.http).await?;
+        if let Some(storage) = &settings.storage {
+            crate::host::free_space_for_start(storage).await;
+        }
         let mut certificates = certificates(&clients, http_socket.as_ref().map(|(_, how)| how));
         let identity_providers = clients.identity_providers();
         let (takeovers, takeover_watch) = watch::channel(None);

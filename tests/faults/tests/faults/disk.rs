@@ -200,6 +200,28 @@ async fn a_store_whose_volume_went_is_waited_for() {
     ));
 }
 
+#[tokio::test]
+#[ignore = "needs root and loop devices"]
+async fn a_larger_wal_and_a_start_on_a_full_disk_take_the_space_of_the_disk_cache() {
+    let disk = SmallDisk::mount(200 * MIB).expect("a small disk needs root and loop devices");
+    let (dir, wal) = (temporary(), disk.path().join("wal").display().to_string());
+    let mut node = Node::start(dir.path(), &[("wal.dir", &wal), ("wal.size", "64MiB")]).await;
+    node.stop().await;
+    // The broker caches nothing on a disk of this size, so the test writes the file.
+    let cached = format!("{wal}/cache/{:020}-{:016x}", 1, 1);
+    fs::create_dir(format!("{wal}/cache")).expect("the directory is new");
+    fs::write(&cached, vec![1; 80 << 20]).expect("the disk has space");
+    node.configure(&[("wal.dir", &wal), ("wal.size", "128MiB")]);
+    node.start_again().await;
+    assert!(node.log().contains("emptied the disk cache"), "{}", node.log());
+    assert!(!Path::new(&cached).exists());
+    node.stop().await;
+    fs::write(&cached, vec![1; 80 << 20]).expect_err("the disk fills up");
+    node.start_again().await;
+    assert!(node.log().contains("the file system of wal.dir is full"), "{}", node.log());
+    node.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root and librdkafka"]
 async fn a_full_metadata_disk_holds_changes_and_loses_nothing() {

@@ -74,7 +74,9 @@ impl DiskCache {
         }
         let is_held = kind == ObjectKind::ShortLived && bytes <= self.0.limits.hold_bytes;
         let (held_until, mut state) = (is_held.then(|| Instant::now() + CACHE_HOLD_TIME), self.state());
-        (bytes < state.status.limit_bytes).then(|| Filling {
+        let limit_bytes = state.status.limit_bytes;
+        state.status.skipped_objects += u64::from((1..=bytes).contains(&limit_bytes));
+        (bytes < limit_bytes).then(|| Filling {
             cache: self.clone(),
             name: state.entries.begin(object, kind == ObjectKind::Merge, held_until),
         })

@@ -75,7 +75,7 @@ pub struct CacheStatus {
     pub miss_bytes: u64,
     /// The bytes that were written to the drive.
     pub written_bytes: u64,
-    /// The objects that were not cached, because the drive was too slow or has failed.
+    /// The objects that were not cached, because they were too large, or the drive was too slow or has failed.
     pub skipped_objects: u64,
     /// The files that were dropped, because they were damaged or unreadable.
     pub damaged_objects: u64,

@@ -11,10 +11,11 @@ use aquifer_runtime::OnEnd;
 use aquifer_sizing::cache_room_bytes;
 use aquifer_types::ObjectId;
 use tokio::time::{Instant, sleep_until, timeout};
+use tracing::info;
 
-use super::DiskCache;
 use super::directory::or_empty;
 use super::entries::Name;
+use super::{CacheStatus, DiskCache};
 use crate::{SpoolFiles, SpoolParts};
 
 const ROUND: Duration = Duration::from_millis(500);
@@ -81,12 +82,22 @@ impl DiskCache {
 
     async fn keep_up(&self, metadata: &MetadataClient, spool: Option<&SpoolFiles>) {
         let mut from = self.discard_unneeded(metadata, ObjectId(0), usize::MAX);
+        let mut was_enabled = None;
         let (mut listed, spooled) = (Instant::now(), || spool.map_or(0, SpoolFiles::used_bytes));
         loop {
             let (began, spool_used) = (Instant::now(), spooled());
             from = self.discard_unneeded(metadata, from, FILES_PER_ROUND);
             let is_short_of_space =
                 self.resize(&metadata.image(), spool.map_or(0, SpoolFiles::limit_bytes), spool_used).await;
+            let CacheStatus { bytes, limit_bytes, .. } = self.status();
+            if was_enabled.replace(limit_bytes > 0) != Some(limit_bytes > 0) {
+                match limit_bytes {
+                    0 => info!(
+                        "the disk cache is not in use; it needs cache.disk.bytes above 0, aquifer.version 12 and free space"
+                    ),
+                    _ => info!(bytes, limit_bytes, "the disk cache is in use"),
+                }
+            }
             let files = self.state().entries.files.len() as u32;
             if listed.elapsed() >= LISTING_INTERVAL + files * LISTING_INTERVAL_PER_FILE {
                 listed = began;
@@ -94,8 +105,7 @@ impl DiskCache {
                 self.state().entries.garbage.extend(unknown.unwrap_or_default());
             }
             // Files that wait for their deletion would count as used space, and the next round would evict more.
-            let garbage = std::mem::take(&mut self.state().entries.garbage);
-            for name in garbage {
+            while let Some(name) = self.next_garbage() {
                 let is_late = began.elapsed() > PACED_DELETIONS || spooled() > spool_used + SPOOL_GROWTH;
                 let pace = self.pace(is_short_of_space || is_late);
                 if let Err(error) = or_empty(self.0.files.remove(&name.to_string(), pace).await) {
@@ -104,6 +114,11 @@ impl DiskCache {
             }
             sleep_until(began + ROUND).await;
         }
+    }
+
+    /// The newest file comes first, so that many outdated files cannot delay the evictions.
+    fn next_garbage(&self) -> Option<Name> {
+        self.state().entries.garbage.pop_last()
     }
 
     /// Examines the newest files, and `count` files beginning with `from`. Returns where to continue.

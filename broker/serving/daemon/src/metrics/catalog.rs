@@ -277,7 +277,7 @@ catalog! {
             "Bytes that consumers, merges and compaction read from the object store.";
         DISK_CACHE_WRITTEN: Counter "aquifer_disk_cache_written_bytes_total" "Bytes that the disk cache wrote to the drive.";
         DISK_CACHE_SKIPPED: Counter "aquifer_disk_cache_skipped_objects_total"
-            "Objects that were not cached, because the drive was too slow or a write failed.";
+            "Objects that were not cached, because they exceed the limit, the drive was too slow or a write failed.";
         DISK_CACHE_DAMAGED: Counter "aquifer_disk_cache_damaged_objects_total"
             "Cached objects that were dropped, because their file was damaged or unreadable.";
     }
