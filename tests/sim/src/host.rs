@@ -11,7 +11,7 @@ use aquifer_objects::Store;
 use aquifer_partition::PartitionsConfig;
 use aquifer_recovery::JournalConfig;
 use aquifer_runtime::{DamageReport, Random};
-use aquifer_spool::SpoolConfig;
+use aquifer_spool::{CacheFiles, SpoolConfig};
 use aquifer_stream::{Durability, StoreSet, StreamsConfig};
 use aquifer_transactions::TransactionConfig;
 use aquifer_types::{BrokerEpoch, DiskId};
@@ -59,8 +59,8 @@ impl Host for SimulatedHost<'_> {
         })
     }
 
-    fn cache_files(&self) -> Arc<dyn aquifer_spool::CacheFiles> {
-        Arc::new(aquifer_spool::SimulatedCache::default())
+    fn cache_files(&self) -> Arc<dyn CacheFiles> {
+        self.machine.cache().directory.clone()
     }
 
     fn disk_id(&self, directory: Directory) -> Result<DiskId> {
@@ -123,7 +123,11 @@ impl SimulatedHost<'_> {
         let machine = self.machine;
         let has_spool = !self.first_release && machine.planted != Some(Planted::NoSpool);
         let spool = SpoolSettings {
-            files: SpoolConfig { size_bytes: Some(machine.spool_bytes), ..SpoolConfig::default() },
+            files: SpoolConfig {
+                size_bytes: Some(machine.spool_bytes),
+                cache_bytes: Some(machine.cache_bytes),
+                ..SpoolConfig::default()
+            },
             min_copies: if machine.planted == Some(Planted::SingleCopy) { 1 } else { machine.min_copies },
         };
         BrokerConfig {

@@ -11,6 +11,7 @@
 //!                           ├── SimulatedStore   <──────────────>┘
 //!                           ├── nemesis: kills, cuts, outages, moves …
 //!                           ├── damage: one node's files are damaged or reverted, also while all nodes are down
+//!                           ├── caches: disk caches are damaged, outdated, full or slow, and are scrubbed
 //!                           ├── outage: the store is unavailable for most of a run, and the cluster must keep serving
 //!                           ├── operator: drains, joins, replaces, decommissions; upgrade: a new release, node by node
 //!                           ├── balancing: in runs of their own, the traffic changes and the load must follow
@@ -26,6 +27,7 @@
 //! process (`runner`).
 
 mod balancing;
+mod caches;
 mod checkers;
 mod clients;
 mod damage;

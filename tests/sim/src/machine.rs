@@ -17,6 +17,7 @@ use aquifer_types::{DiskId, NodeId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
+use crate::caches::CacheDisk;
 use crate::lagging::Lag;
 use crate::links::LinkSource;
 use crate::planted::Planted;
@@ -81,6 +82,8 @@ pub(crate) struct Machine {
     pub(crate) set_aside: Mutex<BTreeMap<Directory, SimulatedDisk>>,
     spool_disk: Mutex<SpoolDisk>,
     pub(crate) spool_bytes: u64,
+    cache_disk: Mutex<CacheDisk>,
+    pub(crate) cache_bytes: u64,
     pub(crate) wal_bytes: u64,
     pub(crate) mirror_bytes: u64,
     pub(crate) merged_object_bytes: u64,
@@ -163,6 +166,8 @@ impl Machine {
             set_aside: Mutex::default(),
             spool_disk: Mutex::new(SpoolDisk::new(blank_spool(random, &faults, scenario.planted))),
             spool_bytes: scenario.spool_bytes * u64::from(1 + node.0 % 3),
+            cache_disk: Mutex::new(CacheDisk::new(scenario, node)),
+            cache_bytes: scenario.cache_bytes(node),
             wal_bytes: if scenario.pattern.is_some() || scenario.lag.is_some() { 16 << 20 } else { 4 << 20 },
             mirror_bytes: scenario.mirror_bytes,
             merged_object_bytes: scenario.merged_object_bytes(node),
@@ -239,6 +244,11 @@ impl Machine {
         self.spool_disk.lock()
     }
 
+    /// The directory of the disk cache.
+    pub(crate) fn cache(&self) -> MutexGuard<'_, CacheDisk> {
+        self.cache_disk.lock()
+    }
+
     /// Sets the maximum latency of the WAL and spool disks.
     pub(crate) fn set_disk_latency_ms(&self, latency_ms: u64) {
         self.wal_disk().0.set_latency_ms(latency_ms);
@@ -276,6 +286,7 @@ impl Machine {
         *self.wal_disk.lock() = blank(random, &self.faults);
         self.replace_mirror_disk(random);
         self.set_aside.lock().clear();
+        self.cache().directory.state().files.clear();
         self.spool().replace(blank_spool(random, &self.faults, self.planted));
     }
 

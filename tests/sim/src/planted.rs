@@ -63,6 +63,8 @@ pub enum Planted {
     BoastfulRelease,
     /// The spool disks acknowledge writes that a power cut then loses.
     LyingSpool,
+    /// The directory of the disk cache ignores syncs.
+    LyingCache,
     /// An object is spooled although only one node has space for it.
     SingleCopy,
     /// Nodes are wired without a spool.
@@ -121,7 +123,7 @@ pub enum Planted {
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 53] = [
+    pub const ALL: [Planted; 54] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -148,6 +150,7 @@ impl Planted {
         Planted::ErasedMarkers,
         Planted::BoastfulRelease,
         Planted::LyingSpool,
+        Planted::LyingCache,
         Planted::SingleCopy,
         Planted::NoSpool,
         Planted::ErasedExcerpts,
@@ -260,6 +263,7 @@ impl Planted {
             Self::ErasedMarkers => "erased-markers",
             Self::BoastfulRelease => "boastful-release",
             Self::LyingSpool => "lying-spool",
+            Self::LyingCache => "lying-cache",
             Self::SingleCopy => "single-copy",
             Self::NoSpool => "no-spool",
             Self::ErasedExcerpts => "erased-excerpts",

@@ -203,6 +203,7 @@ impl Supervisor {
         machine.network.kill(&machine.address());
         machine.store.kill(body.store_process);
         machine.storage.crash();
+        machine.cache().detach(end != End::Killed);
         let spool_disk = machine.spool().disk.clone();
         for disk in [machine.wal_disk().0, machine.mirror_disk().0, spool_disk] {
             match end {

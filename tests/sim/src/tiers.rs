@@ -1,7 +1,7 @@
 //! Which stages in the life of a range a run has reached. A checker proves nothing about a stage that no run reaches.
 //!
-//! The stages are derived from successive inventories, not from the product's metrics. A stage that begins and ends between two
-//! inventories is missed, so the counts are lower bounds.
+//! Except for those of the disk cache, the stages are derived from successive inventories, not from the product's metrics.
+//! A stage that begins and ends between two inventories is missed, so the counts are lower bounds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,11 +36,19 @@ pub enum Tier {
     UnsealedByCompaction,
     /// The vacuum moved a range that had been sealed out of a sparse object.
     UnsealedByVacuum,
+    /// A range was read from a disk cache.
+    CacheHit,
+    /// A reader found a damaged file in a disk cache.
+    CacheDamaged,
+    /// A referenced object was evicted from a disk cache.
+    CacheEvicted,
+    /// A scrub erased a released object from a disk cache.
+    CacheScrubbed,
 }
 
 impl Tier {
     /// All tiers.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 15] = [
         Self::Merged,
         Self::MergedAgain,
         Self::MergedInSpool,
@@ -52,6 +60,10 @@ impl Tier {
         Self::UnsealedByDeletion,
         Self::UnsealedByCompaction,
         Self::UnsealedByVacuum,
+        Self::CacheHit,
+        Self::CacheDamaged,
+        Self::CacheEvicted,
+        Self::CacheScrubbed,
     ];
 
     /// A run of at least this many seeds fails if it never reaches the tier.
@@ -63,6 +75,7 @@ impl Tier {
             | Self::ManifestsMerged
             | Self::UnsealedByRetention
             | Self::UnsealedByDeletion => 12,
+            Self::CacheHit | Self::CacheDamaged | Self::CacheEvicted | Self::CacheScrubbed => 50,
             _ => 400,
         }
     }
@@ -149,7 +162,7 @@ impl Tiers {
         history
     }
 
-    fn reach(&mut self, tier: Tier, is_reached: bool) {
+    pub(crate) fn reach(&mut self, tier: Tier, is_reached: bool) {
         self.reached.extend(is_reached.then_some(tier));
     }
 }

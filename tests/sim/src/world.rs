@@ -14,6 +14,7 @@ use aquifer_types::{NodeId, ObjectId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
+use crate::caches;
 use crate::checkers::{Checkers, Observation};
 use crate::groups::{GroupType, Roster};
 use crate::inventory::StoreReader;
@@ -97,7 +98,12 @@ impl World {
         self.store_hand.advance(now_ms - stopped_ms);
         let (store, store_hand) = (self.store.clone(), self.store_hand.clone());
         let site = Site { store, store_hand, network_seed: random.next_u64(), now_ms };
-        Self::build(scenario, self.trace.clone(), &random, site)
+        let world = Self::build(scenario, self.trace.clone(), &random, site);
+        // The new cluster assigns some object ids again, and must not mistake the old files for its objects.
+        for (old, new) in self.machines.values().zip(world.machines.values()) {
+            new.cache().directory.state().files.clone_from(&old.cache().directory.state().files);
+        }
+        world
     }
 
     fn build(scenario: Scenario, trace: Trace, random: &Random, site: Site) -> Arc<Self> {
@@ -141,6 +147,9 @@ impl World {
             mended: CancellationToken::new(),
         });
         for (machine, orders) in inboxes {
+            if machine.cache_bytes > 0 {
+                world.spawn("cache faults", caches::run(world.clone(), machine.clone()));
+            }
             let supervisor = Supervisor {
                 machine,
                 orders,
@@ -256,7 +265,12 @@ impl World {
         }
     }
 
-    /// The tiers that the inventories have shown so far.
+    /// Records a tier that the inventories do not show.
+    pub(crate) fn reach(&self, tier: Tier, is_reached: bool) {
+        self.tiers.lock().reach(tier, is_reached);
+    }
+
+    /// The tiers that the run has reached so far.
     pub(crate) fn tiers(&self) -> BTreeSet<Tier> {
         self.tiers.lock().reached.clone()
     }

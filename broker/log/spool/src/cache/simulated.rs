@@ -21,6 +21,10 @@ pub struct SimulatedCache(Mutex<SimulatedCacheState>);
 pub struct SimulatedCacheState {
     /// The content of each file.
     pub files: BTreeMap<String, Vec<u8>>,
+    /// The files that were deleted since the last sync. A power cut can bring them back.
+    pub unsynced_deletions: BTreeMap<String, Vec<u8>>,
+    /// Whether a sync has no effect.
+    pub ignores_syncs: bool,
     /// The duration of each operation.
     pub latency: Duration,
     /// Whether all operations fail.
@@ -87,11 +91,17 @@ impl CacheFiles for SimulatedCache {
     }
 
     async fn remove(&self, name: &str, _: Pace) -> io::Result<()> {
-        self.after_latency().await?.files.remove(name);
+        let mut state = self.after_latency().await?;
+        let deleted = state.files.remove_entry(name);
+        state.unsynced_deletions.extend(deleted);
         Ok(())
     }
 
     async fn sync(&self) -> io::Result<()> {
-        self.after_latency().await.map(drop)
+        let mut state = self.after_latency().await?;
+        if !state.ignores_syncs {
+            state.unsynced_deletions.clear();
+        }
+        Ok(())
     }
 }
