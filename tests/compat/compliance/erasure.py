@@ -5,6 +5,7 @@ The argument is the store: `file` or `minio`. Meanwhile a partition moves, a bro
 
 import json
 import random
+import shutil
 import signal
 import sys
 import time
@@ -32,6 +33,7 @@ options: dict[str, object] = {
     "log.retention.check.interval.ms": 500,
     "wal.size": "64MiB",
     "wal.mirror.size": "128MiB",
+    "cache.disk.bytes": "1GiB",
     "audit.log": ROOT / "audit.log",
 }
 minio = None
@@ -60,6 +62,10 @@ def holders(marker: bytes) -> list[str]:
             return False
 
     return [str(path.relative_to(ROOT)) for path in ROOT.glob("aquifer-*/**/*") if holds(path)]
+
+
+def is_cached_on_broker_2(marker: bytes) -> bool:
+    return any((ROOT / path).parent == cluster.directory(1) / "wal/cache" for path in holders(marker))
 
 
 def status() -> dict[str, Any]:
@@ -97,6 +103,7 @@ for topic, configs in {
     "keys": [*DEADLINE, *COMPACT],
     "purged": DEADLINE,
     "spooled": DEADLINE,
+    "down": DEADLINE,
     "late": [],
     "other": [],
 }.items():
@@ -112,6 +119,7 @@ cluster.run(
     *(f"--config={it}" for it in ["erase.max.delay.ms=60000", *COMPACT]),
 )
 cluster.run("partition", "move", "held:0", "--to", 1, "--execute")
+cluster.run("partition", "move", "down:0", "--to", 2, "--execute")
 holder = Producer(
     {
         "bootstrap.servers": cluster.bootstrap,
@@ -128,7 +136,7 @@ check(holder.flush(60) == 0, "the record was not delivered")
 source = random.Random(1)
 markers = {
     name: f"{name}-{source.randbytes(6).hex()}".encode()
-    for name in ["early", "cut", "expiring", "people", "keys", "purged", "spooled", "late"]
+    for name in ["early", "cut", "expiring", "people", "keys", "purged", "spooled", "late", "down"]
 }
 kept = []
 for step in range(30):
@@ -148,11 +156,10 @@ write(
 for name in ["cut", "late", "expiring", "people", "keys", "purged"]:
 
     def is_everywhere(marker: bytes = markers[name]) -> bool:
-        return all(
-            any(place in path for path in holders(marker)) for place in ["store/", "wal/ring", "wal/mirror/"]
-        )
+        paths = " ".join(holders(marker))
+        return all(place in paths for place in ["store/", "wal/ring", "wal/mirror/", "wal/cache/"])
 
-    until(is_everywhere, f"'{name}' in the store, a WAL and a mirror log")
+    until(is_everywhere, f"'{name}' in the store, a WAL, a mirror log and a disk cache")
 
 say("the store fails")
 if minio:
@@ -186,13 +193,18 @@ check(metric(cluster, 0, "aquifer_erasures_pending") >= 5, "the metric lacks pen
 check("erase.max.delay.ms" in cluster.run("erase", "status", "other", expect=1), "'other' has no deadline")
 
 cluster.run("partition", "move", "cut:0", "--to", 2, "--execute")
+write(("down", "", markers["down"]))
+until(lambda: is_cached_on_broker_2(markers["down"]), "'down' in the disk cache of broker 2")
 cluster.kill(1)
 until(lambda: any("broker 2 is down" in obstacle for obstacle in status()["obstacles"]), status)
 say(cluster.run("erase", "status", "cut"))
+cluster.run("topic", "delete", "down", "--yes")
+cluster.run("topic", "purge", "down", "--yes")
+check(is_cached_on_broker_2(markers["down"]), "the broker that is down has lost its disk cache")
 cluster.start(1)
 
 until(
-    lambda: (topics := status()["topics"]) and sum(topic["is_erased"] for topic in topics) == 7, status, 180
+    lambda: (topics := status()["topics"]) and sum(topic["is_erased"] for topic in topics) == 8, status, 180
 )
 unerased = [topic["topic"] for topic in status()["topics"] if not topic["is_erased"]]
 check(unerased == ["held"], "these topics are not erased:", unerased)
@@ -200,7 +212,7 @@ check(not any(topic["was_late"] for topic in status()["topics"]), "a deadline wa
 for name, marker in markers.items():
     check(not holders(marker), f"'{name}' remains in", holders(marker))
 audited = {json.loads(line)["resource"] for line in (ROOT / "audit.log").open() if '"action":"Erase"' in line}
-check(len(audited) == 7, "the audit log has erasures of", audited)
+check(len(audited) == 8, "the audit log has erasures of", audited)
 
 until(
     lambda: any("missed an erasure deadline" in log.read_text() for log in ROOT.glob("aquifer*.log")),
@@ -213,6 +225,7 @@ check("open transaction at offset 0" in report and report.count("OVERDUE") == 1,
 say("all nodes restart, so that the remaining records come from the store")
 cluster.stop()
 for index in range(3):
+    shutil.rmtree(cluster.directory(index) / "wal/cache", ignore_errors=True)
     cluster.start(index)
 cluster.wait()
 check(records("other") == list(enumerate([*kept, b"last"])), "'other' has changed")
