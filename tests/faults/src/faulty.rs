@@ -7,7 +7,7 @@ use aquifer_services::{Artifact, Fault, Proxy};
 use tokio::time::{Instant, sleep};
 
 /// Settings for frequent offloads of small objects, after which only the store has the records.
-pub const OFFLOADING: [(&str, &str); 7] = [
+pub const OFFLOADING: [(&str, &str); 8] = [
     ("store.offload.bytes", "2MiB"),
     ("store.offload.interval.ms", "300"),
     ("store.delete.delay.ms", "0"),
@@ -15,6 +15,7 @@ pub const OFFLOADING: [(&str, &str); 7] = [
     ("wal.retain.after.offload.ms", "0"),
     ("cache.log.bytes", "1MiB"),
     ("cache.block.bytes", "8MiB"),
+    ("cache.disk.bytes", "0"),
 ];
 
 /// Disables the spool, so that a store outage fills the WAL and then blocks producers.

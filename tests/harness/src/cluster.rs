@@ -143,12 +143,13 @@ impl Cluster {
         self.start_nodes(&[id]).await;
     }
 
-    /// Restarts the running nodes with empty spools.
+    /// Restarts the running nodes with empty spools and disk caches.
     pub async fn restart_without_spools(&mut self) {
         let running = self.running_ids();
         self.stop_all().await;
         for node in self.nodes() {
             fs::remove_dir_all(node.dir().join("wal/spool")).expect("the spool can be deleted");
+            node.delete_cache();
         }
         self.start_nodes(&running).await;
     }

@@ -1,4 +1,5 @@
 use std::fs;
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -239,6 +240,19 @@ impl Node {
         command.arg(group).args(words).arg("--config").arg(self.properties()).kill_on_drop(true);
         let output = command.output().await.expect("the binary runs");
         String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
+    }
+
+    /// Deletes the disk cache if there is one, so that uploaded records are read from the store.
+    ///
+    /// # Panics
+    /// If the directory cannot be deleted.
+    pub fn delete_cache(&self) {
+        // A running node may add a file meanwhile.
+        while let Err(error) = fs::remove_dir_all(self.dir.join("wal/cache"))
+            && error.kind() != ErrorKind::NotFound
+        {
+            assert_eq!(error.kind(), ErrorKind::DirectoryNotEmpty, "cannot delete the cache: {error}");
+        }
     }
 
     /// Starts a node that was stopped or killed, and waits until it answers.

@@ -123,6 +123,7 @@ async fn the_tools_work_with(target: Target, settings: &[(&str, &str)]) {
     cluster_is_described(&mut tour).await;
 
     tour.node.stop().await;
+    tour.node.delete_cache();
     tour.node.start_again().await;
     tour.kcat_reads(&words).await;
     for codec in ["none", "zstd"] {

@@ -20,6 +20,7 @@ async fn everything_comes_back(target: Target, settings: &[(&str, &str)]) {
     assert_read(&written, &bootstrap, "first", "from the cache").await;
 
     node.stop().await;
+    node.delete_cache();
     node.start_again().await;
     assert_read(&written, &bootstrap, "first", "from the store, after a graceful stop").await;
 

@@ -77,6 +77,7 @@ async fn hdfs_loses_a_datanode_for_good_and_its_namenode_for_a_while() {
         ("store.offload.bytes", "4MiB"),
         ("wal.retain.after.offload.ms", "0"),
         ("cache.log.bytes", "1MiB"),
+        ("cache.disk.bytes", "0"),
     ];
     let mut node = Node::start(dir.path(), &settings).await;
     let options = ["burst=100"];

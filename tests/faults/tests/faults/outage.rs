@@ -248,7 +248,11 @@ impl Site {
         }
         self.goes_on().await;
         match event {
-            Event::Restart => self.cluster.start_nodes(&[id]).await,
+            Event::Restart => {
+                // The other two nodes lose a disk or die, so only the store keeps the records from before the events.
+                self.cluster.node(id).delete_cache();
+                self.cluster.start_nodes(&[id]).await;
+            }
             Event::Drain => self.ask("resume", id, "in service").await,
             Event::NewDisk => {
                 fs::remove_dir_all(self.cluster.node(id).dir().join("wal")).expect("the WAL can be removed");

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aquifer_faults::{Scale, measured, rounds, settled, stored_metadata};
-use aquifer_harness::{Cluster, ClusterBuilder, Script, until_metric};
+use aquifer_harness::{Cluster, ClusterBuilder, Node, Script, until_metric};
 use aquifer_image::{Image, ObjectState};
 use aquifer_services::{Artifact, Hdfs, Minio};
 use aquifer_types::ObjectId;
@@ -229,7 +229,8 @@ async fn records_pass_through_all_tiers(name: &str, store: Store, settings: &[(&
     }
     let (image, objects, sealed) = run.finish().await;
 
-    // The caches are empty after a restart, so all records come from the objects that remain.
+    // Without caches, all records come from the objects that remain.
+    run.cluster.nodes().for_each(Node::delete_cache);
     run.cluster.start_all().await;
     let records = run.command("verify").await;
     if Scale::chosen() == Scale::Full {

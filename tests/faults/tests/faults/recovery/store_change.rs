@@ -27,6 +27,7 @@ fn with_stores(stores: &[Settings]) -> Settings {
         ("store.merge.interval.ms", "1000"),
         ("cache.log.bytes", "1MiB"),
         ("cache.block.bytes", "8MiB"),
+        ("cache.disk.bytes", "0"),
     ]);
     [stores.concat(), own].concat()
 }
