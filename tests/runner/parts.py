@@ -33,7 +33,7 @@ NEXTEST = "nextest python librdkafka glibc"
 HOSTS = "root namespaces loop io_uring"
 COMPAT = "tests/compat/tests/compat"
 DEPLOYED = "tests/deploy tests/services/install* broker/node broker/serving/daemon broker/serving/settings"
-FAULT_TOOLS = f"{NEXTEST} system minio hdfs kafka streams clients kcat kerberos faketime uml"
+FAULT_TOOLS = f"{NEXTEST} system minio mc hdfs kafka streams clients kcat kerberos faketime uml"
 SIMULATED = "tests/sim metadata broker/log broker/coordination broker/serving/lifecycle storage-backends/wal"
 
 

@@ -1,6 +1,7 @@
 //! Real nodes under faults of processes, disks, networks, clocks and stores.
 
 mod balancing;
+mod cache;
 mod clients;
 mod clock;
 mod copies;

@@ -8,6 +8,6 @@ mod majority;
 mod records;
 mod restore;
 mod store_change;
-mod stores;
+pub(crate) mod stores;
 mod undelete;
 mod verify;
