@@ -19,7 +19,7 @@ use tracing::{error, info, warn};
 
 use crate::content::{Extents, HEAD_BYTES, Key};
 use crate::page::{self, PageWriter, Pages};
-use crate::{Quota, SpoolConfig};
+use crate::{DiskCache, Quota, SpoolConfig};
 
 /// The suffix of a temporary file name.
 const PART: &str = ".part";
@@ -167,6 +167,10 @@ impl SpoolFiles {
     /// `wal.spool.max.ranges` in a cluster with this many brokers.
     pub(crate) fn max_ranges(&self, brokers: u64) -> u64 {
         self.0.config.range_limit(brokers, self.0.limit_bytes)
+    }
+
+    pub(crate) fn cache(&self) -> Option<&DiskCache> {
+        self.0.config.cache.as_ref()
     }
 
     pub(crate) fn used_bytes(&self) -> u64 {

@@ -50,6 +50,9 @@ pub(crate) struct Put {
 struct Read {
     object: ObjectId,
     range: Range<u64>,
+    /// Selects the disk cache, and has the hash of the object's commit. Older releases neither send nor read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cached: Option<u64>,
 }
 
 /// Starts to serve other brokers' requests to store and read copies.
@@ -66,9 +69,13 @@ pub fn serve(files: &SpoolFiles, listener: &Listener) {
     EXCERPTS.serve(listener, files.clone(), |files, _, after| async move {
         Ok(files.excerpts(after.unwrap_or(ObjectId(0)), LISTED_AT_ONCE))
     });
-    READ.serve(listener, files.clone(), |files, _, Read { object, range }| async move {
+    READ.serve(listener, files.clone(), |files, _, Read { object, range, cached }| async move {
         if range.end.saturating_sub(range.start) > PIECE_BYTES as u64 {
             return Err(Declined(format!("a read request must not exceed {PIECE_BYTES} bytes")));
+        }
+        if let Some((tag, cache)) = cached.zip(files.cache()).filter(|_| !range.is_empty()) {
+            let bytes = cache.read_tagged(object, tag, range, false).await;
+            return bytes.ok_or_else(|| Declined("the object is not cached".to_owned()));
         }
         read_here(&files, object, &range).await.map_err(|error| Declined(error.to_string()))
     });
@@ -127,8 +134,9 @@ pub(crate) async fn read(
     from: NodeId,
     object: ObjectId,
     range: &Range<u64>,
+    cached: Option<u64>,
 ) -> Result<Bytes, String> {
-    let request = Read { object, range: range.clone() };
+    let request = Read { object, range: range.clone(), cached };
     let bytes = READ.call(peers, from, &request, ANSWER_LIMIT).await.map_err(|error| error.to_string())?;
     match bytes.len() as u64 == range.end - range.start {
         true => Ok(bytes),

@@ -389,7 +389,7 @@ impl Spool {
     async fn read_piece(&self, source: NodeId, object: ObjectId, piece: Range<u64>) -> Result<Bytes, String> {
         match source == self.parts.node {
             true => remote::read_here(self.files()?, object, &piece).await.map_err(|error| error.to_string()),
-            false => remote::read(self.peers()?, source, object, &piece).await,
+            false => remote::read(self.peers()?, source, object, &piece, None).await,
         }
     }
 
@@ -549,7 +549,7 @@ pub(crate) fn may_be_committed(image: &Image, object: ObjectId) -> bool {
 }
 
 /// Splits a range into pieces that each fit into one read.
-fn pieces(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+pub(crate) fn pieces(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let end = range.end;
     range.step_by(PIECE_BYTES).map(move |start| start..end.min(start + PIECE_BYTES as u64))
 }

@@ -78,3 +78,22 @@ async fn cached_records_are_replayed_while_the_store_is_frozen() {
     assert_eq!(later.check(dir, Kept::All).await.failed(), 0, "records have failed");
     assert_eq!(cluster.sum("aquifer_disk_cache_damaged_objects_total").await, 0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO and librdkafka"]
+async fn the_cache_of_a_restarted_broker_serves_the_new_leaders_while_the_store_is_frozen() {
+    let (minio, temporary) = (start_minio().await, tempfile::tempdir().expect("a temporary directory"));
+    let stay = settings(&[("auto.leader.rebalance.enable", "false")]);
+    let (dir, settings) = (temporary.path(), [on_minio("store", &minio, "moved"), settings(&SETTINGS), stay]);
+    let mut cluster = start_cluster(dir, &[1, 2, 3], &settings.concat()).await;
+    let mut load =
+        Load::start(dir, &cluster.bootstrap(), "events", &["size=20000", "bytes_per_s=8000000"]).await;
+    load.run(2_000).await;
+    load.stop().await;
+    minio.freeze().expect("MinIO runs");
+    cluster.stop(2).await;
+    cluster.start_nodes(&[2]).await;
+    timeout(LIMIT, load.check(dir, Kept::All)).await.expect("a replay without the store");
+    until_metric(cluster.node(2), "aquifer_disk_cache_hit_bytes_total", LIMIT, |bytes| bytes > 1_000_000)
+        .await;
+}

@@ -11,6 +11,7 @@
 mod directory;
 mod entries;
 mod fill;
+mod others;
 mod simulated;
 mod upkeep;
 
@@ -33,6 +34,7 @@ pub use self::directory::{CacheDirectory, CacheFiles};
 use self::directory::{is_absent, or_empty};
 use self::entries::{Entries, Name};
 pub use self::fill::{Filling, ObjectKind};
+use self::others::OtherCaches;
 pub use self::simulated::{SimulatedCache, SimulatedCacheState};
 
 /// How often the log reports a failure.
@@ -90,6 +92,7 @@ struct Inner {
     files: Arc<dyn CacheFiles>,
     limits: CacheLimits,
     pacer: Arc<Pacer>,
+    others: OtherCaches,
     state: Mutex<State>,
     /// Held while a file is written or renamed.
     writing: Semaphore,
@@ -107,9 +110,9 @@ struct State {
 impl DiskCache {
     /// Lists the files of earlier processes. The cache accepts objects once its [`Spool`](crate::Spool) has started.
     pub async fn open(files: Arc<dyn CacheFiles>, limits: CacheLimits) -> Self {
-        let (pacer, state, pushed, written) = Default::default();
+        let (pacer, others, state, pushed, written) = Default::default();
         let writing = Semaphore::new(1);
-        let cache = Self(Arc::new(Inner { files, limits, pacer, state, writing, pushed, written }));
+        let cache = Self(Arc::new(Inner { files, limits, pacer, others, state, writing, pushed, written }));
         let listed = or_empty(cache.0.files.list().await).inspect_err(|error| cache.warn(error));
         for file in listed.unwrap_or_default() {
             let entries = &mut cache.state().entries;
@@ -150,7 +153,18 @@ impl DiskCache {
         range: Range<u64>,
         is_background: bool,
     ) -> Option<Bytes> {
-        let committed = Name::of(image, object)?;
+        self.read_tagged(object, Name::of(image, object)?.tag, range, is_background).await
+    }
+
+    /// As [`read`](Self::read), for the commit whose hash is `tag`.
+    pub(crate) async fn read_tagged(
+        &self,
+        object: ObjectId,
+        tag: u64,
+        range: Range<u64>,
+        is_background: bool,
+    ) -> Option<Bytes> {
+        let committed = Name { object, tag, is_final: true };
         let (name, in_file, mut parts) = {
             let entries = &self.state().entries;
             let &(name, length) = entries.files.get(&object)?;

@@ -153,8 +153,8 @@ async fn run_fetch(cold: Arc<ColdReader>, blocks: Vec<BlockLocation>, answer: on
         is_abandoned = is_queued && cold.blocks.0.lock().end_abandoned_fetch(&blocks);
         if is_abandoned { Ok(Vec::new()) } else { read_groups(&cold, &runs).await }
     };
-    let fetched =
-        cold.cache_first(place.object, Box::pin(read_cached_groups(&cold, &runs)), Box::pin(stored)).await;
+    let cached = |medium| read_cached_groups(&cold, medium, &runs).boxed();
+    let fetched = cold.cache_first(place.object, cached, stored.boxed()).await;
     if is_abandoned {
         return;
     }

@@ -1,4 +1,6 @@
-//! Prefers the disk cache to the store. A read from the cache is verified as a whole, and any failure leads to the store.
+//! The order of a read's sources: the own disk cache, the store, and the caches of other brokers.
+//!
+//! A read is verified as a whole. If a source fails or is slow, the next one is asked. Only errors of the store reach the reader.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -8,21 +10,25 @@ use aquifer_spool::{DiskCache, Spool};
 use aquifer_types::ObjectId;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tokio::time::{Instant, timeout};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::ColdReader;
 use crate::{RangeLocation, ReadError};
 
-/// How long the cache may take before the store is asked too.
+/// How long a source may take before the next one is asked too.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// After a read has exceeded its head start, reads get none for this long. If the store fails, they also wait this long for the cache.
+/// A source that was overtaken gets no head start for this long. If the store fails, a read also waits this long for a cache.
 const SLOW_PERIOD: Duration = Duration::from_secs(5);
+
+type Read<'a, T> = BoxFuture<'a, Result<T, ReadError>>;
 
 /// Where one attempt of a read gets its bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Medium {
-    DiskCache,
+    OwnCache,
     StoreOrSpool,
+    OtherCache,
 }
 
 impl ColdReader {
@@ -48,48 +54,93 @@ impl ColdReader {
         place: &RangeLocation,
         range: Range<u64>,
     ) -> Result<Bytes, ReadError> {
-        let (Medium::DiskCache, Some(cache)) = (medium, self.disk_cache()) else {
-            return self.get(place, range).await;
+        let bytes = match (medium, self.spool.as_ref().zip(self.disk_cache())) {
+            (Medium::OwnCache, Some((_, cache))) => {
+                cache.read(&self.context.metadata.image(), place.object, range, false).await
+            }
+            (Medium::OtherCache, Some((spool, _))) => spool.read_other_cache(place.object, range).await,
+            _ => return self.get(place, range).await,
         };
-        let bytes = cache.read(&self.context.metadata.image(), place.object, range, false).await;
         bytes.ok_or_else(|| ReadError::Store {
             stream: place.stream,
             reason: "the object is not cached".to_owned(),
         })
     }
 
-    /// The result of `cached` if it succeeds in time, and otherwise that of `stored`.
-    pub(super) async fn cache_first<T>(
+    /// The result of a read of the own cache if it succeeds in time, and otherwise that of the store or of another broker's cache.
+    pub(super) async fn cache_first<'a, T>(
         &self,
         object: ObjectId,
-        cached: BoxFuture<'_, Result<T, ReadError>>,
-        mut stored: BoxFuture<'_, Result<T, ReadError>>,
+        cached: impl Fn(Medium) -> Read<'a, T>,
+        stored: Read<'_, T>,
     ) -> Result<T, ReadError> {
-        let Some(cache) = self.disk_cache().filter(|cache| cache.has(object)) else { return stored.await };
-        let mut cached = pin!(async {
-            let read = cached.await;
+        let Some(cache) = self.disk_cache() else { return stored.await };
+        let mut stored = pin!(self.store_first(&cached, stored));
+        if !cache.has(object) {
+            return stored.await;
+        }
+        let mut own = pin!(async {
+            let read = cached(Medium::OwnCache).await;
             if let Err(ReadError::Damaged(damage)) = &read {
                 cache.found_damaged(object, &damage.reason);
             }
             read.ok()
         });
-        if *self.slow_cache_until.lock() <= Instant::now() {
-            match timeout(HEAD_START, &mut cached).await {
-                Ok(Some(value)) => return Ok(value),
-                Ok(None) => return stored.await,
-                Err(_) => *self.slow_cache_until.lock() = Instant::now() + SLOW_PERIOD,
-            }
-        }
-        tokio::select! {
+        let found = tokio::select! {
             biased;
-            value = &mut cached => match value {
-                Some(value) => Ok(value),
-                None => stored.await,
+            found = &mut own => found,
+            result = self.own_cache_lead.before(&mut stored) => match result {
+                Ok(value) => Some(value),
+                Err(error) => return timeout(SLOW_PERIOD, own).await.ok().flatten().ok_or(error),
             },
-            result = &mut stored => match result {
-                Err(error) => timeout(SLOW_PERIOD, cached).await.ok().flatten().ok_or(error),
-                found => found,
-            },
+        };
+        match found {
+            Some(value) => Ok(value),
+            None => stored.await,
         }
+    }
+
+    async fn store_first<'a, T>(
+        &self,
+        cached: &impl Fn(Medium) -> Read<'a, T>,
+        stored: Read<'_, T>,
+    ) -> Result<T, ReadError> {
+        let other = async {
+            loop {
+                match cached(Medium::OtherCache).await {
+                    // The broker that has the object may be starting.
+                    Err(ReadError::Store { .. }) => {}
+                    result => return result,
+                }
+                sleep(HEAD_START).await;
+            }
+        };
+        let error = tokio::select! {
+            biased;
+            result = stored => match result {
+                Err(error @ ReadError::Store { .. }) => error,
+                result => return result,
+            },
+            Ok(value) = self.store_lead.before(other) => return Ok(value),
+        };
+        timeout(SLOW_PERIOD, cached(Medium::OtherCache)).await.ok().and_then(Result::ok).ok_or(error)
+    }
+}
+
+/// The head start of a preferred source.
+#[derive(Debug, Default)]
+pub(super) struct HeadStart {
+    /// When the next source has last succeeded in spite of it.
+    overtaken: Mutex<Option<Instant>>,
+}
+
+impl HeadStart {
+    /// Delays the read of the next source.
+    async fn before<T>(&self, read: impl Future<Output = Result<T, ReadError>>) -> Result<T, ReadError> {
+        if self.overtaken.lock().is_some_and(|at| at.elapsed() < SLOW_PERIOD) {
+            return read.await;
+        }
+        sleep(HEAD_START).await;
+        read.await.inspect(|_| *self.overtaken.lock() = Some(Instant::now()))
     }
 }

@@ -134,7 +134,7 @@ impl ColdReader {
             }
             fetched.map_err(|error| self.count_damage(error))
         });
-        Box::pin(self.cache_first(place.object, Box::pin(self.read_index(Medium::DiskCache, place)), stored))
+        Box::pin(self.cache_first(place.object, |medium| self.read_index(medium, place).boxed(), stored))
     }
 
     async fn read_index(&self, medium: Medium, place: &RangeLocation) -> Result<ObjectIndex, ReadError> {

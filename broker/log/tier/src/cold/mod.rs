@@ -28,10 +28,10 @@ use aquifer_spool::Spool;
 use aquifer_types::ObjectId;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
 use self::blocks::BlockCache;
 pub use self::blocks::{RequestedBlock, block, request_blocks};
+use self::cached::HeadStart;
 use self::indexes::IndexCache;
 pub use self::indexes::{check_range, holds, index};
 use self::opening::OpeningCache;
@@ -70,7 +70,8 @@ pub struct ColdReader {
     spool_slots: Semaphore,
     state_slots: Semaphore,
     opening: OpeningCache,
-    slow_cache_until: Mutex<Instant>,
+    own_cache_lead: HeadStart,
+    store_lead: HeadStart,
     damaged: Mutex<BTreeSet<ObjectId>>,
     /// Receives the objects that a read finds missing.
     pub(crate) maintenance: Arc<crate::MaintenanceCounters>,
@@ -108,7 +109,8 @@ impl ColdReader {
             spool_slots: Semaphore::new(SPOOL_REQUESTS),
             state_slots: Semaphore::new(Semaphore::MAX_PERMITS),
             opening: OpeningCache::default(),
-            slow_cache_until: Mutex::new(Instant::now()),
+            own_cache_lead: HeadStart::default(),
+            store_lead: HeadStart::default(),
             damaged: Mutex::default(),
             maintenance: Arc::default(),
             counters: Counters::default(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aquifer_format::{Block, IndexEntry, ObjectIndex, StreamKind};
 use aquifer_types::{ObjectId, StreamId};
 use bytes::Bytes;
+use futures::FutureExt as _;
 
 use super::cached::Medium;
 use super::{ColdReader, WIDEST_WINDOW};
@@ -108,17 +109,18 @@ pub async fn read_run(
     let first_block = blocks.start;
     let blocks: Vec<_> = blocks.map(|number| BlockLocation::new(place, index, number)).collect();
     let groups = [&blocks[..]];
-    let (cached, stored) = (read_cached_groups(cold, &groups), read_groups(cold, &groups));
-    let blocks = cold.cache_first(place.object, Box::pin(cached), Box::pin(stored)).await?;
+    let cached = |medium| read_cached_groups(cold, medium, &groups).boxed();
+    let blocks = cold.cache_first(place.object, cached, read_groups(cold, &groups).boxed()).await?;
     Ok(Arc::new(BlockRun { first_block, blocks }))
 }
 
-/// As [`read_groups`], from the disk cache. It fails if any block is damaged.
+/// As [`read_groups`], from a disk cache. It fails if any block is damaged.
 pub(super) async fn read_cached_groups(
     cold: &ColdReader,
+    medium: Medium,
     groups: &[&[BlockLocation]],
 ) -> Result<Vec<Result<Block, ReadError>>, ReadError> {
-    fetch(cold, Medium::DiskCache, groups).await?.into_iter().map(|block| block.map(Ok)).collect()
+    fetch(cold, medium, groups).await?.into_iter().map(|block| block.map(Ok)).collect()
 }
 
 /// Fetches groups of adjacent blocks with one request. Each group gets its own buffer, so that it does not keep the other groups in
