@@ -9,14 +9,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{FairMutex, Mutex};
 use tokio::time::Instant;
 
 const MIN_PIECE: usize = 64 << 10;
 const MAX_PIECE: usize = 1 << 20;
-/// The bytes per second that a transfer must reach on an idle broker.
+/// The bytes per second that the transfers must reach on an idle broker.
 const MIN_RATE: f64 = (32 << 20) as f64;
-/// A transfer must reach this multiple of the rate of uploads, because each uploaded byte is cached, merged and cached again.
+/// The transfers must reach this multiple of the rate of uploads, because each uploaded byte is cached, merged and cached again.
 const RATE_PER_UPLOAD_RATE: f64 = 4.0;
 /// The number of uploads from which their rate is calculated.
 const UPLOADS: usize = 5;
@@ -43,18 +43,14 @@ impl Pace {
     ) -> io::Result<()> {
         let mut start = 0;
         while start < length {
-            let piece = if let Self::Background(pacer) = self { pacer.0.lock().piece() } else { MAX_PIECE };
-            let (began, end) = (Instant::now(), length.min(start + piece));
-            transfer(start..end)?;
-            if let Self::Background(pacer) = self {
-                let rest = pacer.0.lock().rest_after(began.elapsed(), Instant::now());
-                #[expect(
-                    clippy::disallowed_methods,
-                    reason = "the pauses are shorter than a tick of tokio's timer"
-                )]
-                std::thread::sleep(rest);
+            let mut next = |piece: usize| {
+                let end = length.min(start + piece);
+                transfer(std::mem::replace(&mut start, end)..end)
+            };
+            match self {
+                Self::Full => next(MAX_PIECE)?,
+                Self::Background(pacer) => pacer.run(next)?,
             }
-            start = end;
         }
         Ok(())
     }
@@ -62,14 +58,30 @@ impl Pace {
 
 /// The shared state of the background transfers on a drive.
 #[derive(Debug, Default)]
-pub struct Pacer(Mutex<State>);
+pub struct Pacer {
+    state: Mutex<State>,
+    /// Transfers take turns, because one would otherwise fill the rests of another.
+    turn: FairMutex<()>,
+}
 
 impl Pacer {
     /// Records an upload of new records. Background transfers keep up with their rate. Small objects say nothing about the load.
     pub fn note_upload(&self, bytes: u64) {
         if bytes >= MAX_PIECE as u64 {
-            self.0.lock().note_upload(bytes, Instant::now());
+            self.state.lock().note_upload(bytes, Instant::now());
         }
+    }
+
+    /// Calls `transfer` with the size of a piece, and lets the drive rest.
+    fn run(&self, transfer: impl FnOnce(usize) -> io::Result<()>) -> io::Result<()> {
+        let has_rests = self.state.lock().has_rests();
+        let _turn = has_rests.then(|| self.turn.lock());
+        let (piece, began) = (self.state.lock().piece(), Instant::now());
+        transfer(piece)?;
+        let rest = self.state.lock().rest_after(began.elapsed(), Instant::now());
+        #[expect(clippy::disallowed_methods, reason = "the rests are shorter than a tick of tokio's timer")]
+        std::thread::sleep(rest);
+        Ok(())
     }
 }
 
@@ -83,6 +95,10 @@ struct State {
 impl State {
     fn piece(&self) -> usize {
         (self.wanted_piece as usize).clamp(MIN_PIECE, MAX_PIECE).next_power_of_two()
+    }
+
+    fn has_rests(&self) -> bool {
+        self.wanted_piece <= MAX_PIECE as f64
     }
 
     fn note_upload(&mut self, bytes: u64, now: Instant) {
@@ -108,7 +124,7 @@ impl State {
         // The limit keeps a single slow request from enlarging the pieces.
         let wanted = (2.0 * took.as_secs_f64() * rate).min(2.0 * self.piece() as f64);
         self.wanted_piece += (wanted - self.wanted_piece) / 4.0;
-        if self.wanted_piece > MAX_PIECE as f64 { Duration::ZERO } else { took.min(MAX_REST) }
+        if self.has_rests() { took.min(MAX_REST) } else { Duration::ZERO }
     }
 }
 
