@@ -173,17 +173,22 @@ impl fmt::Debug for AlignedBuf {
 /// Reusable buffers, grouped by size. A newly allocated megabyte costs 256 page faults.
 ///
 /// Cheap to clone. Taking a buffer never waits or fails. The pool limits only its idle memory
-/// ([`BufferPool::KEPT_BYTES`]); callers must limit the memory in use.
+/// ([`BufferPool::KEPT_BYTES`] by default); callers must limit the memory in use.
 #[derive(Clone, Debug)]
 pub struct BufferPool(Arc<Shelves>);
 
 impl BufferPool {
-    /// The maximum idle memory of one pool.
+    /// The maximum idle memory of an ordinary pool.
     pub const KEPT_BYTES: usize = 16 << 20;
 
     /// An empty pool.
     pub fn new() -> Self {
-        Self(Arc::new(Shelves::default()))
+        Self::keeping(Self::KEPT_BYTES)
+    }
+
+    /// An empty pool with this much idle memory at most.
+    pub fn keeping(limit: usize) -> Self {
+        Self(Arc::new(Shelves(Mutex::new(PooledBuffers { limit, ..PooledBuffers::default() }))))
     }
 
     /// An empty buffer (length 0) for at least `bytes`.
@@ -225,11 +230,11 @@ unsafe impl Send for Memory {}
 // SAFETY: a shared reference only reads plain bytes; writing needs `&mut AlignedBuf`.
 unsafe impl Sync for Memory {}
 
-#[derive(Default)]
 struct Shelves(Mutex<PooledBuffers>);
 
 #[derive(Default)]
 struct PooledBuffers {
+    limit: usize,
     /// The size of the shelved buffers that are not a part of the arena.
     allocated_bytes: usize,
     /// Shelf `n` holds buffers of `BLOCK << n` bytes. Those of the arena are at its back, and are taken first.
@@ -253,7 +258,7 @@ impl PooledBuffers {
     }
 
     fn take_from_arena(&mut self, capacity: usize) -> Option<Memory> {
-        if !ARENA_CAPACITIES.contains(&capacity) || self.bytes() + capacity > BufferPool::KEPT_BYTES {
+        if !ARENA_CAPACITIES.contains(&capacity) || self.bytes() + capacity > self.limit {
             return None;
         }
         self.arena = self.arena.take().or_else(Arena::map);
@@ -278,7 +283,7 @@ impl Shelves {
 
     fn put_back(&self, memory: Memory, capacity: usize) -> bool {
         let mut kept = self.0.lock();
-        if !memory.in_arena && kept.bytes() + capacity > BufferPool::KEPT_BYTES {
+        if !memory.in_arena && kept.bytes() + capacity > kept.limit {
             return false;
         }
         let shelf = shelf(capacity);

@@ -26,8 +26,6 @@ use crate::set_aside::SetAside;
 
 /// The directory of the mirror log below `wal.dir`.
 pub(crate) const MIRROR: &str = "mirror";
-/// The directory of the disk cache below `wal.dir`.
-const CACHE: &str = "cache";
 /// With less free space, a node may fail before its disk cache can shrink.
 const START_BYTES: u64 = 32 << 20;
 /// The directory below `wal.dir` in which earlier releases kept a damaged mirror log.
@@ -77,9 +75,13 @@ fn with_secondary_names(error: aquifer_objects::OpenError) -> aquifer_objects::O
     Unusable { url, reason }
 }
 
+fn cache_directory(storage: &StorageSettings) -> CacheDirectory {
+    CacheDirectory::new(storage.wal_dir.join("cache"), storage.streams.block_cache_bytes)
+}
+
 /// Empties the disk cache if other files have filled its file system while the node was stopped.
 pub(crate) async fn free_space_for_start(storage: &StorageSettings) {
-    let files = CacheDirectory::new(storage.wal_dir.join(CACHE));
+    let files = cache_directory(storage);
     if files.available().await.is_ok_and(|bytes| bytes < START_BYTES) && DiskCache::clear(&files).await {
         warn!("emptied the disk cache, because the file system of wal.dir is full");
     }
@@ -211,7 +213,7 @@ impl Host for Machine<'_> {
     }
 
     fn cache_files(&self) -> Arc<dyn CacheFiles> {
-        Arc::new(CacheDirectory::new(self.storage.wal_dir.join(CACHE)))
+        Arc::new(cache_directory(self.storage))
     }
 
     fn disk_id(&self, directory: Directory) -> Result<DiskId> {

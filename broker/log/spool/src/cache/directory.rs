@@ -14,6 +14,8 @@ use tokio::sync::Semaphore;
 
 /// The concurrent reads at each [`Pace`]. This many large reads reach the rate of an NVMe drive, and more would only delay the WAL.
 const READS_IN_FLIGHT: usize = 4;
+/// Read-ahead takes many buffers at once. New ones cost an eighth of the CPU time of a replay, for page faults.
+const MAX_IDLE_BUFFER_BYTES: u64 = 64 << 20;
 /// Smaller reads are copied, because the block cache would otherwise keep a much larger buffer for each.
 const COPY_BELOW_BYTES: usize = 128 << 10;
 /// `ENOMEM`, `ENFILE` and `EMFILE`, which say nothing about a file.
@@ -55,11 +57,11 @@ pub struct CacheDirectory {
 }
 
 impl CacheDirectory {
-    /// The parent of `path` must exist, and must be locked by this process.
-    pub fn new(path: PathBuf) -> Self {
+    /// The parent of `path` must exist. The idle buffers take no more memory than the block cache.
+    pub fn new(path: PathBuf, block_cache_bytes: u64) -> Self {
         Self {
             path,
-            buffers: BufferPool::new(),
+            buffers: BufferPool::keeping(block_cache_bytes.min(MAX_IDLE_BUFFER_BYTES) as usize),
             reads: [READS_IN_FLIGHT; 2].map(Semaphore::new).map(Arc::new),
         }
     }
@@ -175,7 +177,7 @@ mod tests {
     async fn a_deleted_directory_is_created_again_but_a_deleted_file_is_not_continued() {
         let parent = tempfile::tempdir().unwrap();
         let (files, pace) =
-            (CacheDirectory::new(parent.path().join("cache")), || Pace::Background(Arc::default()));
+            (CacheDirectory::new(parent.path().join("cache"), 1 << 20), || Pace::Background(Arc::default()));
         let content: Bytes = (0..200_001_u32).map(|at| (at % 251) as u8).collect();
         let append =
             |range: Range<usize>| files.append("a", range.start as u64, vec![content.slice(range)], pace());
