@@ -74,8 +74,9 @@ pub fn serve(files: &SpoolFiles, listener: &Listener) {
             return Err(Declined(format!("a read request must not exceed {PIECE_BYTES} bytes")));
         }
         if let Some((tag, cache)) = cached.zip(files.cache()).filter(|_| !range.is_empty()) {
-            let bytes = cache.read_tagged(object, tag, range, false).await;
-            return bytes.ok_or_else(|| Declined("the object is not cached".to_owned()));
+            let bytes = cache.serve(object, tag, range).await;
+            return bytes
+                .ok_or_else(|| Declined("the object is not cached, or the cache is busy".to_owned()));
         }
         read_here(&files, object, &range).await.map_err(|error| Declined(error.to_string()))
     });

@@ -24,7 +24,7 @@ impl Station {
                 Shape::LargeBatches => Producers::open(&topic, &Produce::FLAT_OUT)?.fill(bytes)?,
                 // Small batches take longer to write.
                 Shape::SmallBatches => {
-                    _ = JavaLoad::start(&topic, "fill", &[(bytes / 2 / 1024) as f64])?.finish()?
+                    _ = JavaLoad::start(&topic, "fill", &[(bytes / 2 / 1024) as f64])?.finish()?;
                 }
             }
             self.backlogs.insert(shape, topic);

@@ -157,7 +157,7 @@ impl DiskCache {
     }
 
     /// As [`read`](Self::read), for the commit whose hash is `tag`.
-    pub(crate) async fn read_tagged(
+    async fn read_tagged(
         &self,
         object: ObjectId,
         tag: u64,

@@ -16,10 +16,12 @@ use tokio::time::Instant;
 
 use super::entries::Name;
 use crate::spool::pieces;
-use crate::{Spool, remote};
+use crate::{DiskCache, Spool, remote};
 
 /// The channel on the internal port also serves the opening of partitions.
 const READS_IN_FLIGHT: usize = 4;
+/// Further requests are declined, so that a slow drive cannot use up the calls that the channel allows.
+const SERVED_AT_ONCE: usize = 8;
 /// The metadata does not name the writer of an object, so all brokers are asked. Their answers are kept for this long.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -29,6 +31,8 @@ type Search = Arc<OnceCell<Option<NodeId>>>;
 #[derive(Debug)]
 pub(super) struct OtherCaches {
     reads: Semaphore,
+    searching: Semaphore,
+    serving: Semaphore,
     searches: Mutex<(Instant, BTreeMap<ObjectId, Search>)>,
 }
 
@@ -36,6 +40,8 @@ impl Default for OtherCaches {
     fn default() -> Self {
         Self {
             reads: Semaphore::new(READS_IN_FLIGHT),
+            searching: Semaphore::new(READS_IN_FLIGHT),
+            serving: Semaphore::new(SERVED_AT_ONCE),
             searches: Mutex::new((Instant::now(), BTreeMap::new())),
         }
     }
@@ -51,17 +57,25 @@ impl OtherCaches {
     }
 }
 
+impl DiskCache {
+    /// Answers [`Spool::read_other_cache`].
+    pub(crate) async fn serve(&self, object: ObjectId, tag: u64, range: Range<u64>) -> Option<Bytes> {
+        let _turn = self.0.others.serving.try_acquire().ok()?;
+        self.read_tagged(object, tag, range, false).await
+    }
+}
+
 impl Spool {
     /// Reads a range of a stored object from the disk cache of another broker. The caller must verify the bytes.
     #[boxed]
     pub async fn read_other_cache(&self, object: ObjectId, range: Range<u64>) -> Option<Bytes> {
         let cache = self.cache().filter(|cache| cache.state().status.limit_bytes > 0)?;
-        let (peers, _turn) = (self.parts.peers.as_ref()?, cache.0.others.reads.acquire().await);
-        let image = self.image();
+        let (peers, others, image) = (self.parts.peers.as_ref()?, &cache.0.others, self.image());
         let tag = Name::of(&image, object).filter(|_| image.is_stored(object))?.tag;
         let read =
             |node, range| async move { remote::read(peers, node, object, &range, Some(tag)).await.ok() };
         let search = || async {
+            let _turn = others.searching.acquire().await;
             let mut answers = FuturesUnordered::new();
             for node in image.brokers().map(|broker| broker.node) {
                 if node != self.parts.node && image.is_live(node) {
@@ -74,8 +88,8 @@ impl Spool {
                 }
             }
         };
-        let node = (*cache.0.others.search(object).get_or_init(search).await)?;
-        let mut parts = Vec::new();
+        let node = (*others.search(object).get_or_init(search).await)?;
+        let (mut parts, _turn) = (Vec::new(), others.reads.acquire().await);
         for piece in pieces(range) {
             parts.push(read(node, piece).await?);
         }

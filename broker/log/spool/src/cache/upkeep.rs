@@ -50,7 +50,7 @@ impl DiskCache {
                         true => {}
                         false if is_stopping => return,
                         false => {
-                            _ = stopping.run_until_cancelled(timeout(ROUND, cache.0.pushed.notified())).await
+                            _ = stopping.run_until_cancelled(timeout(ROUND, cache.0.pushed.notified())).await;
                         }
                     }
                 }
