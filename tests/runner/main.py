@@ -10,13 +10,14 @@ import time
 import traceback
 from pathlib import Path
 
-from . import prerequisites, rotation, simulation
-from .parts import DEPLOY, EXTENDED, NEXTEST, STANDARD, Part
+from . import pieces, prerequisites, rotation, simulation
+from .git import clean_commit
+from .parts import DEPLOY, EXTENDED, FAULTS, FULL, LONG_FAULTS, NEXTEST, STANDARD, Part
 from .schedule import Schedule, components
 from .step import Run
 from .summary import summarize
 
-USAGE = """tests/run [--full | --due] [PART ...]
+USAGE = """tests/run [--full [--since COMMIT] | --due] [PART ...]
        tests/run [--full] PART FILTER    only the part's tests whose names contain FILTER
        tests/run sim A..B                only these seeds"""
 
@@ -29,6 +30,8 @@ The tier 'standard', which is the default:
 The tier 'extended':
 {}
 The text before a hyphen, such as 'upgrade', selects all parts that begin with it.
+With --full, 'faults' runs in these pieces:
+  {}
 'deploy' selects ansible, packages and containers.
 'tools' only installs nextest and the other build tools, 'install' only installs what the standard tier needs,
 and 'build' only builds the binaries and the tests.
@@ -40,6 +43,7 @@ BUILD = Part("build", "", installs=NEXTEST)
 # These words run no part, and install what the listed parts need. `binaries` is another name of `build`.
 PREPARATIONS = {"tools": [BUILD], "install": STANDARD, "build": [BUILD], "binaries": [BUILD]}
 GROUPS = {"standard": STANDARD, "extended": EXTENDED, "deploy": DEPLOY}
+GROUPS |= {part.name: [part] for part in LONG_FAULTS}
 
 
 def selected(word: str) -> list[Part]:
@@ -50,10 +54,17 @@ def is_known(word: str) -> bool:
     return word in PREPARATIONS or bool(selected(word))
 
 
+def chosen(arguments: argparse.Namespace) -> list[Part]:
+    words = arguments.parts or (["standard", "extended"] if arguments.full else ["standard"])
+    named = [part for word in words for part in selected(word)]
+    if arguments.full and not arguments.selection:
+        return [part for part in FULL if part in named or (part in LONG_FAULTS and FAULTS in named)]
+    return [part for part in PARTS + LONG_FAULTS if part in named]
+
+
 def main() -> int:
     arguments = parse_arguments()
-    words = arguments.parts or (["standard", "extended"] if arguments.full else ["standard"])
-    parts = [part for part in PARTS if any(part in selected(word) for word in words)]
+    words, parts = arguments.parts, chosen(arguments)
     installed = parts + [part for word in words for part in PREPARATIONS.get(word, [])]
     # A shell that was started with `su` lacks the directory of root's programs.
     os.environ["PATH"] += f"{os.pathsep}/usr/sbin"
@@ -66,6 +77,11 @@ def main() -> int:
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     schedule = Schedule(run)
+    since = arguments.since or schedule.commit
+    if run.full and not since:
+        print("tests/run: the working tree has uncommitted changes, so this run cannot be resumed")
+    if run.full and since and (arguments.since or not words):
+        parts = [part for part in parts if not pieces.passed(run, part, since)]
     build = arguments.due or "build" in words or "binaries" in words or any(p.needs_build for p in parts)
     waiting = [part for part in rotation.queue(run) if part not in parts] if arguments.due else []
     # The part that has waited longest runs regardless of the time, so that no part can starve.
@@ -81,19 +97,26 @@ def main() -> int:
     except Exception:
         traceback.print_exc()
         run.interrupt()
+    if run.full and since:
+        pieces.report(run, since)
     return 0 if summarize(run) else 1
 
 
 def parse_arguments() -> argparse.Namespace:
     tiers = ("".join(f"  {p.name:<17} {p.description}\n" for p in tier) for tier in (STANDARD, EXTENDED))
+    description = DESCRIPTION.format(*tiers, " ".join(part.name for part in LONG_FAULTS))
     parser = argparse.ArgumentParser(
-        "tests/run", USAGE, DESCRIPTION.format(*tiers), formatter_class=argparse.RawDescriptionHelpFormatter
+        "tests/run", USAGE, description, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("parts", nargs="*", help=argparse.SUPPRESS)
     parser.add_argument(
         "--full",
         action="store_true",
-        help="both tiers against the packaged build, with long fault tests and 20 000 seeds; it takes hours",
+        help="both tiers against the packaged build, with long fault tests and more seeds; without PART, "
+        "it omits the parts that have passed at this commit",
+    )
+    parser.add_argument(
+        "--since", metavar="COMMIT", help="with --full, omit the parts that have passed at COMMIT or later"
     )
     parser.add_argument(
         "--due",
@@ -114,6 +137,10 @@ def parse_arguments() -> argparse.Namespace:
             parser.error(f"unknown part '{word}'; tests/run --help lists the parts")
     if arguments.due and (arguments.full or arguments.selection):
         parser.error("--due cannot be combined with --full, a filter or seeds")
+    if arguments.since and (not arguments.full or arguments.selection):
+        parser.error("--since requires --full, and cannot be combined with a filter or seeds")
+    if arguments.since and not (clean_commit() and pieces.precedes(arguments.since, "HEAD")):
+        parser.error("--since requires HEAD or one of its ancestors, and no uncommitted changes")
     return arguments
 
 

@@ -57,7 +57,7 @@ def fresh_seeds(step: Step) -> None:
     names += ["faults_at_random", "random_moments", "power_cuts", "^recovery::(bank|majority|undelete)::"]
     seeds = [f"{name}={fresh_seed()}" for name in ["PROPTEST_RNG_SEED", "AQUIFER_FAULTS_SEED"]]
     step.notes.append(" ".join(seeds))
-    run_tests(f"test(/{'|'.join(names)}/)", step, "env", *seeds)
+    run_tests(f"test(/{'|'.join(names)}/)", step, "env", "AQUIFER_FAULTS=short", *seeds)
 
 
 def run_tests(tests: str, step: Step, *prefix: str, run_ignored: str = "all") -> None:

@@ -293,6 +293,15 @@ def remaining(part: Part) -> Part:
 
 
 UNIT = Part("unit", "cargo test", function=cargo.test)
+FAULTS = remaining(
+    Part(
+        "faults",
+        "kills, network partitions, failing stores and disks, clock jumps and power cuts",
+        tests="package(aquifer-faults)",
+        installs=FAULT_TOOLS,
+        needs=HOSTS,
+    )
+)
 
 # `sim` comes before `lint`, because clippy locks the build directory, which `cargo test` needs at its start.
 STANDARD = [
@@ -314,15 +323,7 @@ STANDARD = [
             needs="root loop",
         )
     ),
-    remaining(
-        Part(
-            "faults",
-            "kills, network partitions, failing stores and disks, clock jumps and power cuts",
-            tests="package(aquifer-faults)",
-            installs=FAULT_TOOLS,
-            needs=HOSTS,
-        )
-    ),
+    FAULTS,
     *SEPARATE,
     Part(
         "sim",
@@ -348,3 +349,28 @@ STANDARD = [
         needs_build=False,
     ),
 ]
+
+
+def divided(part: Part, patterns: dict[str, str]) -> list[Part]:
+    """One part for the tests that match each pattern, and one for all other tests."""
+    filters = {name: f"test(/{pattern}/)" for name, pattern in patterns.items()}
+    filters["other"] = f"not ({' or '.join(filters.values())})"
+    return [
+        replace(part, name=f"{part.name}-{name}", tests=f"({part.tests}) and {tests}")
+        for name, tests in filters.items()
+    ]
+
+
+# The full form of the fault tests takes too long to be repeated as a whole after one failure.
+LONG_FAULTS = divided(
+    FAULTS,
+    {
+        "hosts": "^(hosts|kills|powercut)::",
+        "stores": "^(hdfs|store|tiers)::",
+        "recovery": "^recovery::",
+        "damage": "^damage::",
+        "soak": "^soak::",
+        "outage": "^outage::a_silent_store",
+    },
+)
+FULL = [part for part in STANDARD if part != FAULTS] + LONG_FAULTS + EXTENDED

@@ -3,10 +3,11 @@
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 
-from . import cargo, nextest, rotation
+from . import cargo, nextest, pieces, rotation
 from .git import clean_commit
 from .parts import EXTENDED, NEXTEST, STANDARD, UNIT, Part
 from .step import IS_ROOT, Run, Step
+from .summary import unlisted_skips
 
 
 class Schedule:
@@ -39,13 +40,10 @@ class Schedule:
         parts = [part for part in parts if self.built or not part.needs_build]
         suites = [part for part in parts if not part.idle]
         # Tests have time limits, and they mostly wait. The other parts use the CPU time that they leave.
-        # The long fault tests leave none.
-        idle = bool(suites) and not self.run.full
+        idle = bool(suites)
         others = [self.background.submit(self.run_parts, [part], idle) for part in parts if part.idle]
-        if others and not idle:
-            others[-1].result()
         # Client and fault tests share one run of nextest, so that its slots stay occupied.
-        shared = [part for part in suites if part in STANDARD and part.tests]
+        shared = [part for part in suites if part in STANDARD and part.tests and not self.run.full]
         for part in suites:
             if part != UNIT:
                 self.installation.result()
@@ -59,8 +57,14 @@ class Schedule:
         tests = " or ".join(f"({part.tests})" for part in parts)
         action = parts[0].function or partial(nextest.run_tests, tests)
         passed = self.run.step("+".join(part.name for part in parts), action, quiet=idle, idle=idle)
-        if passed and parts[0] in EXTENDED and self.commit and not self.run.selection:
+        if not self.commit or self.run.selection:
+            return
+        if passed and parts[0] in EXTENDED:
             rotation.record(self.run, parts[0]).write_text(self.commit)
+        if self.run.full and passed and not unlisted_skips(self.run):
+            pieces.save(self.run, parts[0], self.commit)
+        elif self.run.full:
+            pieces.record(self.run, parts[0]).unlink(missing_ok=True)
 
 
 def components(parts: list[Part]) -> list[str]:

@@ -63,6 +63,9 @@ class Run:
         with self.skips.open("a") as skips:
             skips.write(f"SKIPPED: {reason}\n")
 
+    def skipped(self) -> list[str]:
+        return sorted({line.removeprefix("SKIPPED: ") for line in self.skips.read_text().splitlines()})
+
     def interrupt(self) -> None:
         self.interrupted.set()
         for process in list(self.processes):

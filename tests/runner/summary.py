@@ -53,11 +53,14 @@ def summarize(run: Run) -> bool:
     return not failures
 
 
+def unlisted_skips(run: Run) -> list[str]:
+    patterns = [line for line in ALLOWED_SKIPS.read_text().splitlines() if line and not line.startswith("#")]
+    return [skip for skip in run.skipped() if not any(fnmatchcase(skip, pattern) for pattern in patterns)]
+
+
 def report_skips(run: Run) -> int:
     """Prints the skips, and returns the number of those that are not allowed."""
-    patterns = [line for line in ALLOWED_SKIPS.read_text().splitlines() if line and not line.startswith("#")]
-    skips = sorted({line.removeprefix("SKIPPED: ") for line in run.skips.read_text().splitlines()})
-    unlisted = [skip for skip in skips if not any(fnmatchcase(skip, pattern) for pattern in patterns)]
+    skips, unlisted = run.skipped(), unlisted_skips(run)
     print(f"  {len(skips)} skipped")
     for skip in skips:
         print(f"      {'NOT ALLOWED' if skip in unlisted else 'allowed'}: {skip}")

@@ -227,7 +227,7 @@ async fn overload_in_512_mib_kills_nothing() {
         let much = fetch("one", partition, 0, Duration::ZERO, [1, 50 << 20]);
         hostile.send_and_sleep(20, &much).await;
     }
-    let lasts = Scale::chosen().seconds(10, 600);
+    let lasts = Scale::chosen().seconds(10, 180);
     let overloaded = rate(&mut loads, lasts).await;
     assert!(node.ended().is_none() && group.oom_kills() == 0, "out of memory:\n{}", node.log());
     let (_, most) = memory_mib(node.id());

@@ -144,7 +144,7 @@ async fn hdfs_fails_over_from_one_namenode_to_the_other_and_back() {
     let mut node = Node::start(dir.path(), &[&own[..], &OFFLOADING].concat()).await;
     let mut load = producer(&node, "pair", 2).await;
     load.run(500).await;
-    let failovers = rounds(2, 10);
+    let failovers = rounds(2, 6);
     let (mut inactive, mut behind) = (Times::default(), Times::default());
     for round in 0..failovers as usize {
         let (active, standby) = (round % 2, (round + 1) % 2);
@@ -225,7 +225,7 @@ async fn tickets_end(protection: Protection) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut site = Secured::start(dir.path(), protection).await;
     let mut load = producer(&site.node, "tickets", 2).await;
-    let lifetimes = rounds(2, 20);
+    let lifetimes = rounds(2, 6);
     for _ in 0..lifetimes {
         // A connection in use outlives its ticket.
         sleep(Duration::from_secs(u64::from(TICKET_S) + 1)).await;

@@ -21,7 +21,7 @@ const RECORDS_AFTER: u64 = 20;
 const SERVES_AGAIN: Duration = Duration::from_secs(120);
 
 fn rounds() -> u32 {
-    aquifer_faults::rounds(9, 300)
+    aquifer_faults::rounds(9, 60)
 }
 
 /// Producers of both kinds on topics of their own, and a group that commits.

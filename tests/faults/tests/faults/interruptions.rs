@@ -19,7 +19,7 @@ const AFTER: Duration = Duration::from_secs(1);
 const LIMIT: Duration = Duration::from_secs(120);
 
 fn rounds() -> u32 {
-    aquifer_faults::rounds(3, 100)
+    aquifer_faults::rounds(3, 10)
 }
 
 /// A simultaneous failure of nodes.

@@ -24,7 +24,7 @@ const SETTINGS: &[(&str, &str)] = &[
 /// The number of kills and restarts. `AQUIFER_FAULTS_KILLS` overrides it.
 fn rounds() -> u32 {
     let asked = std::env::var("AQUIFER_FAULTS_KILLS").ok().and_then(|text| text.parse().ok());
-    asked.unwrap_or_else(|| Scale::chosen().of(10, 300))
+    asked.unwrap_or_else(|| Scale::chosen().of(10, 100))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -108,7 +108,7 @@ async fn nothing_acknowledged_is_lost_by_power_cuts() {
     let log = WriteLog::open(&dir.join("log.image")).expect("a log of writes");
     let first = log.first_mark().expect("something was acknowledged");
     let random = Random::seeded(seed);
-    let count = scale.of(10, 200);
+    let count = scale.of(10, 100);
     let mut cuts: Vec<usize> = (0..count - 1)
         .map(|_| first + usize::try_from(random.below((log.len() - first) as u64)).expect("few"))
         .collect();

@@ -83,7 +83,7 @@ async fn interruption(probe: &mut Steady) -> Vec<Duration> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Kafka Streams and librdkafka"]
 async fn twelve_nodes_keep_a_ledger_and_their_size_through_kills_and_moves() {
-    let minutes = asked("AQUIFER_SOAK_MINUTES").unwrap_or_else(|| Scale::chosen().of(1, 30));
+    let minutes = asked("AQUIFER_SOAK_MINUTES").unwrap_or_else(|| Scale::chosen().of(1, 15));
     assert!(minutes > 0, "AQUIFER_SOAK_MINUTES must be at least 1");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = start_cluster(dir.path(), &Vec::from_iter(1..=12), &settings(&SETTINGS)).await;

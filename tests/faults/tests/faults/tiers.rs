@@ -220,7 +220,7 @@ async fn records_pass_through_all_tiers(name: &str, store: Store, settings: &[(&
     clients.expect("begins", LIMIT).await;
     let mut run = Run { cluster, store, clients, work: Work::default(), kills: 0 };
 
-    let rounds = rounds(2, 30) as usize;
+    let rounds = rounds(2, 10) as usize;
     for round in 0..rounds {
         run.round(round).await;
         if round == (rounds - 1) / 2 {

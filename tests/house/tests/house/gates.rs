@@ -83,6 +83,7 @@ case $line in
     [ -z "$SKIP" ] || echo "SKIPPED: $SKIP" >>"$AQUIFER_SKIP_LOG" ;;
   "id -u") echo "${USER_ID:-0}" ;;
   "git rev-"*) echo "${COMMIT:-1234567}" ;;
+  "git merge-base"*) [[ ! $3 > $4 ]] || exit 1 ;;
   "git log"*) date +%s ;;
   "git diff"*" ${CHANGED:-nothing} "*) echo "$CHANGED" ;;
 esac
@@ -137,7 +138,7 @@ impl Sandbox {
             .output()
             .expect("tests/run starts");
         let text = String::from_utf8_lossy(&output.stdout);
-        let (_, summary) = text.split_once("== summary").unwrap_or_default();
+        let (_, summary) = text.split_once("== pieces").or(text.split_once("== summary")).unwrap_or_default();
         Run {
             code: output.status.code(),
             summary: summary.split_whitespace().collect::<Vec<_>>().join(" "),
@@ -316,12 +317,33 @@ fn arguments_select_parts_tests_and_seeds() {
     let sandbox = Sandbox::new("arguments");
     let faults = sandbox.run(&["faults", "--full", "power_cuts"], &[]).commands;
     assert!(faults.contains("--profile full") && faults.contains("and test(power_cuts)"), "{faults}");
-    assert!(sandbox.run(&["--full"], &[]).commands.contains("--seeds 13500..20000"));
     let sim = sandbox.run(&["sim", "5..9"], &[]).commands;
     assert!(sim.contains("--seeds 5..9") && !sim.contains("nextest run --profile"), "{sim}");
     sandbox.run(&["upgrade"], &[]).assert_ends_with(0, &["upgrade-0.1 passed", "upgrade-0.4 passed"]);
     assert_eq!(sandbox.run(&["sim", "17..17"], &[]).code, Some(2));
     assert_eq!(sandbox.run(&["unknown"], &[]).code, Some(2));
+}
+
+#[test]
+#[ignore = "needs Python, bash and io_uring"]
+fn the_full_run_resumes_with_the_pieces_that_have_not_passed() {
+    let sandbox = Sandbox::new("full");
+    let repeats_seeds = |run: &Run| run.commands.contains("--seeds 3500..5000");
+    let failing = [("COMMIT", "1"), ("FAIL", "and test(/^soak::/)")];
+    for is_first in [true, false] {
+        let run = sandbox.run(&["--full"], &failing);
+        run.assert_ends_with(1, &["not passed yet: faults-soak ==", "FAILED: faults-soak"]);
+        assert_eq!(repeats_seeds(&run), is_first);
+    }
+    let resume = ["--full", "--since", "1"];
+    let skipping = sandbox.run(&resume, &[("COMMIT", "2"), ("SKIP", "first: MinIO is not installed")]);
+    skipping.assert_ends_with(1, &["not passed yet: faults-soak =="]);
+    let fixed = sandbox.run(&resume, &[("COMMIT", "2")]);
+    fixed.assert_ends_with(0, &["faults-damage 1 ", "faults-soak 2 ", "not passed yet: none"]);
+    assert!(!repeats_seeds(&fixed) && repeats_seeds(&sandbox.run(&["--full"], &[("COMMIT", "2")])));
+
+    let again = sandbox.run(&["--full", "lint"], &[("COMMIT", "2"), ("FAIL", "cargo fmt")]);
+    again.assert_ends_with(1, &["not passed yet: lint =="]);
 }
 
 #[test]

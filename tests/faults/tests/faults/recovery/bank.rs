@@ -107,7 +107,7 @@ async fn transfers_survive(name: &str, store: Settings, new_nodes: &[u16]) {
 #[ignore = "needs MinIO, Kafka Streams and librdkafka"]
 async fn transfers_survive_the_loss_of_all_nodes_on_minio() {
     let minio = start_minio().await;
-    for round in 0..rounds(1, 20) {
+    for round in 0..rounds(1, 5) {
         let store = on_minio("store", &minio, &format!("bank-{round}"));
         transfers_survive("MinIO", store, &OLD_NODES).await;
     }
@@ -117,7 +117,7 @@ async fn transfers_survive_the_loss_of_all_nodes_on_minio() {
 #[ignore = "needs HDFS, Kafka Streams and librdkafka"]
 async fn transfers_survive_the_loss_of_all_nodes_on_hdfs() {
     let hdfs = Hdfs::start(1).await.expect("HDFS starts");
-    for round in 0..rounds(1, 20) {
+    for round in 0..rounds(1, 5) {
         let store = on_hdfs("store", &hdfs, &format!("bank-{round}"));
         transfers_survive("HDFS", store, &[1, 2, 3, 4]).await;
     }

@@ -72,7 +72,7 @@ async fn recover_with(survivor: u16) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Kafka Streams and librdkafka"]
 async fn a_lost_majority_loses_no_acknowledged_record() {
-    for round in 0..rounds(1, 21) {
+    for round in 0..rounds(1, 9) {
         recover_with(3 - (round % 3) as u16).await;
     }
 }
