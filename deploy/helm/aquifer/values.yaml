@@ -148,7 +148,7 @@ tolerations: []
 priorityClassName: ""
 
 # A CPU limit would delay heartbeats. A node sizes its caches and buffers by the memory limit, so keep the request equal to it.
-# 2Gi is enough for about 200 MB/s; see docs/reference/performance.md#options-for-high-throughput.
+# 2Gi is enough for about 200 MB/s; see docs/operate/tuning.md#options-for-high-throughput.
 resources:
   requests:
     cpu: "1"

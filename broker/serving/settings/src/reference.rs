@@ -69,7 +69,7 @@ fn configuration_page(text: &mut String) -> std::fmt::Result {
          `AQUIFER_CONFIG_LISTENER_NAME_SASL__SSL_SSL_KEYSTORE_PASSWORD=…`. The command line overrides the environment, and the\n\
          environment overrides the file. Sizes accept the units `KiB`, `MiB`, `GiB` and `TiB`. An unknown option is an error.\n\
          Options marked K have the same name and meaning in Apache Kafka. The defaults are those of a small host; some\n\
-         [grow with the host](performance.md#options-for-high-throughput).\n\n\
+         [grow with the host](../operate/tuning.md#options-for-high-throughput).\n\n\
          As in Kafka, the file is read as ISO 8859-1: write other characters as `\\uXXXX`. A file that begins with a byte order mark is\n\
          read as UTF-8 or UTF-16. Values can come from [other files or the environment](../operate/security.md#secrets-in-other-files).\n",
     );
