@@ -22,23 +22,25 @@ PASSWORD = "secret"
 USERS = ["admin", "consumer", "share", "streams", "observer"]
 
 LOGINS = " ".join(f'user_{user}="{PASSWORD}"' for user in USERS)
-OPTIONS = {
+SINGLE_NODE_OPTIONS = {
     "node.id": 1,
-    "auto.create.topics.enable": "false",
-    "log.retention.ms": -1,
     "group.initial.rebalance.delay.ms": 0,
     "offsets.topic.num.partitions": 1,
     "offsets.topic.replication.factor": 1,
     "transaction.state.log.num.partitions": 1,
     "transaction.state.log.replication.factor": 1,
     "transaction.state.log.min.isr": 1,
-    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "super.users": "User:ANONYMOUS;User:admin",
-    "delegation.token.secret.key": "shared-secret",
     "listener.name.secured.sasl.enabled.mechanisms": "PLAIN",
     "listener.name.secured.plain.sasl.jaas.config": (
         f"org.apache.kafka.common.security.plain.PlainLoginModule required {LOGINS};"
     ),
+}
+OPTIONS = {
+    "auto.create.topics.enable": "false",
+    "log.retention.ms": -1,
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS;User:admin",
+    "delegation.token.secret.key": "shared-secret",
 }
 GROUP_OPTIONS = {
     "group.share.min.record.lock.duration.ms": 1_000,
@@ -80,9 +82,12 @@ def write_options(directory: Path, options: dict[str, object]) -> str:
     return str(file)
 
 
-def listener_options(broker: Broker) -> dict[str, object]:
+def common_options(broker: Broker, release: str, defaults: bool) -> dict[str, object]:
+    changed = {} if defaults else OPTIONS | (GROUP_OPTIONS if release == KAFKA_4 else {})
     listeners = f"PLAINTEXT://127.0.0.1:{broker.port},SECURED://127.0.0.1:{broker.sasl_port}"
     return {
+        **SINGLE_NODE_OPTIONS,
+        **changed,
         "listeners": listeners,
         "advertised.listeners": listeners,
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SECURED:SASL_PLAINTEXT",
@@ -126,7 +131,7 @@ def running(
 
 
 @contextlib.contextmanager
-def kafka(release: str) -> Iterator[Broker]:
+def kafka(release: str, defaults: bool) -> Iterator[Broker]:
     jars = CACHE / JARS[release] / release / "lib"
     if not jars.is_dir():
         sys.exit(f"Apache Kafka {release} is missing: run tests/services/install.sh {JARS[release]}")
@@ -134,7 +139,7 @@ def kafka(release: str) -> Iterator[Broker]:
     broker = Broker(port, sasl_port, settle_seconds=0.7)
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
-        options = OPTIONS | (GROUP_OPTIONS if release == KAFKA_4 else {}) | listener_options(broker)
+        options = common_options(broker, release, defaults)
         protocols = options["listener.security.protocol.map"]
         options |= {
             "process.roles": "broker,controller",
@@ -155,12 +160,12 @@ def kafka(release: str) -> Iterator[Broker]:
 
 
 @contextlib.contextmanager
-def aquifer(binary: Path) -> Iterator[Broker]:
+def aquifer(binary: Path, defaults: bool) -> Iterator[Broker]:
     port, sasl_port, http_port = free_ports(3)
     broker = Broker(port, sasl_port, settle_seconds=0.1)
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
-        options = OPTIONS | GROUP_OPTIONS | listener_options(broker)
+        options = common_options(broker, KAFKA_4, defaults)
         options |= {
             "http.listen": f"127.0.0.1:{http_port}",
             "metadata.dir": directory / "metadata",

@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 LIMIT_SECONDS = 20
 UNKNOWN_ID = b"\x07" * 16
-TOPIC_RESOURCE, GROUP_RESOURCE = 2, 32
+TOPIC_RESOURCE, BROKER_RESOURCE, GROUP_RESOURCE = 2, 4, 32
 # Clients retry these errors, which occur while a coordinator loads or completes a transaction.
 TRANSIENT = {
     "COORDINATOR_LOAD_IN_PROGRESS",

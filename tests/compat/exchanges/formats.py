@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from codec import Reader, uvarint
 
 TIMESTAMP = 1_700_000_000_000
-GZIP, SNAPPY, LZ4 = 1, 2, 3
+GZIP, SNAPPY, LZ4, ZSTD = 1, 2, 3, 4
 CODEC_BITS, LOG_APPEND_TIME, TRANSACTIONAL, CONTROL = 0x07, 0x08, 0x10, 0x20
 
 
@@ -49,25 +49,38 @@ def compress(codec: int, data: bytes, magic: int) -> bytes:
     return gzip.compress(data, mtime=0) if codec == GZIP else data
 
 
+def encode_record(record: Record, offset_delta: int, first_timestamp: int = TIMESTAMP) -> bytes:
+    def sized(data: bytes | None) -> bytes:
+        return varint(-1) if data is None else varint(len(data)) + data
+
+    body = b"\0" + varint(record.timestamp - first_timestamp) + varint(offset_delta)
+    body += sized(record.key) + sized(record.value) + varint(len(record.headers))
+    body += b"".join(sized(name.encode()) + sized(value) for name, value in record.headers.items())
+    return sized(body)
+
+
 def batch(
     records: Sequence[Record], attributes: int = 0, producer: tuple[int, int, int] = (-1, -1, -1)
 ) -> bytes:
     """A batch of format 2. `producer` has the producer id, its epoch and the first sequence number."""
-
-    def sized(data: bytes | None) -> bytes:
-        return varint(-1) if data is None else varint(len(data)) + data
-
     first, latest = records[0].timestamp, max(record.timestamp for record in records)
-    payload = b""
-    for delta, record in enumerate(records):
-        body = (
-            b"\0" + varint(record.timestamp - first) + varint(delta) + sized(record.key) + sized(record.value)
-        )
-        body += varint(len(record.headers))
-        body += b"".join(sized(name.encode()) + sized(value) for name, value in record.headers.items())
-        payload += sized(body)
-    body = struct.pack(">hiqqqhii", attributes, len(records) - 1, first, latest, *producer, len(records))
-    body += compress(attributes & CODEC_BITS, payload, 2)
+    payload = b"".join(encode_record(record, delta, first) for delta, record in enumerate(records))
+    payload = compress(attributes & CODEC_BITS, payload, 2)
+    return raw_batch(payload, len(records), attributes, producer, first, latest)
+
+
+def raw_batch(
+    payload: bytes,
+    count: int,
+    attributes: int = 0,
+    producer: tuple[int, int, int] = (-1, -1, -1),
+    first: int = TIMESTAMP,
+    latest: int = TIMESTAMP,
+    last_delta: int | None = None,
+) -> bytes:
+    """A batch with a valid checksum, whose header need not match its payload."""
+    last_delta = count - 1 if last_delta is None else last_delta
+    body = struct.pack(">hiqqqhii", attributes, last_delta, first, latest, *producer, count) + payload
     return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc32c(body)) + body
 
 

@@ -2,7 +2,8 @@
 """Compares Aquifer's responses with recorded responses of Apache Kafka.
 
 Each module in subjects/ names its reference releases in RELEASES. Each of its functions whose name starts
-with `scenario_` sends requests and writes the normalized responses to a transcript.
+with `scenario_` sends requests and writes the normalized responses to a transcript. The subjects share one
+broker, except that those with DEFAULT_OPTIONS get a second broker with mostly default options.
 """
 
 import argparse
@@ -11,6 +12,8 @@ import sys
 import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
+from functools import partial
 from pathlib import Path
 from types import ModuleType
 
@@ -67,15 +70,24 @@ def run_subjects(broker: brokers.Broker, subjects: list[str]) -> dict[str, Trans
     }
 
 
+def run_on(
+    start: Callable[[bool], AbstractContextManager[brokers.Broker]], subjects: list[str]
+) -> dict[str, Transcript]:
+    results: dict[str, Transcript] = {}
+    for defaults in (False, True):
+        if selected := [
+            name for name in subjects if getattr(load(name), "DEFAULT_OPTIONS", False) == defaults
+        ]:
+            with start(defaults) as broker:
+                results |= run_subjects(broker, selected)
+    return results
+
+
 def record(subjects: list[str]) -> bool:
     complete = True
     for release in brokers.JARS:
         selected = [subject for subject in subjects if release in load(subject).RELEASES]
-        if not selected:
-            continue
-        with brokers.kafka(release) as broker:
-            results = run_subjects(broker, selected)
-        for subject, transcript in results.items():
+        for subject, transcript in run_on(partial(brokers.kafka, release), selected).items():
             transcripts.write_transcript(subject, release, transcript)
             print(f"{subject}: recorded {len(transcript)} responses of Kafka {release}")
             for step in (step for step in transcript if step.endswith(FAILURE)):
@@ -85,10 +97,8 @@ def record(subjects: list[str]) -> bool:
 
 
 def replay(binary: Path, subjects: list[str]) -> bool:
-    with brokers.aquifer(binary) as broker:
-        results = run_subjects(broker, subjects)
     equal = True
-    for subject, actual in results.items():
+    for subject, actual in run_on(partial(brokers.aquifer, binary), subjects).items():
         expected = transcripts.read_expected(subject, load(subject).RELEASES)
         reports = transcripts.compare(expected, transcripts.read_deliberate(subject), actual)
         print(f"== {subject}: {len(reports)} of {len(expected)} responses differ", *reports, sep="\n")

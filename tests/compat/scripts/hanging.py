@@ -19,7 +19,7 @@ PRODUCED = [("topics", [("name", "str"), ("partitions", [
     ("index", "i32"), ("error", "i16"), ("base", "i64"), ("append_time", "i64"), ("start", "i64")])]), ("throttle", "i32")]
 
 create_topics(BOOTSTRAP, 1, TOPIC)
-records = batch([b"left behind"], producer=(4_711, 0, 0), attributes=TRANSACTIONAL)
+records = batch(b"left behind", producer=(4_711, 0, 0), attributes=TRANSACTIONAL)
 request = {"transactional": "gone", "acks": -1, "timeout": 30_000,
            "topics": [{"name": TOPIC, "partitions": [{"index": 0, "records": records}]}]}
 answer = Connection(BOOTSTRAP).call(0, 5, PRODUCE, request, PRODUCED)

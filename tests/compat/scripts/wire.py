@@ -7,7 +7,7 @@ array. Old, inflexible versions only; `tags` and `c…` types serve the few flex
 import socket
 import struct
 
-INTEGERS = {"i8": ">b", "i16": ">h", "i32": ">i", "i64": ">q", "u32": ">I"}
+INTEGERS = {"i8": ">b", "i16": ">h", "i32": ">i", "i64": ">q"}
 
 
 def uvarint(number):
@@ -29,10 +29,6 @@ def encode(fields, values):
 def encode_one(kind, value):
     if isinstance(kind, str) and kind in INTEGERS:
         return struct.pack(INTEGERS[kind], value)
-    if kind == "bool":
-        return bytes([value])
-    if kind == "uuid":
-        return value
     if kind == "tags":
         return b"\0"
     if kind in ("str", "nstr"):
@@ -80,10 +76,6 @@ class Reader:
     def one(self, kind):
         if isinstance(kind, str) and kind in INTEGERS:
             return struct.unpack(INTEGERS[kind], self.take(struct.calcsize(INTEGERS[kind])))[0]
-        if kind == "bool":
-            return self.take(1) != b"\0"
-        if kind == "uuid":
-            return self.take(16)
         if kind == "tags":
             for _ in range(self.uvarint()):
                 self.uvarint()
@@ -92,9 +84,6 @@ class Reader:
         if kind in ("str", "nstr"):
             length = self.one("i16")
             return None if length < 0 else self.take(length).decode()
-        if kind == "bytes":
-            length = self.one("i32")
-            return None if length < 0 else self.take(length)
         if kind == "cbytes":
             length = self.uvarint()
             return None if length == 0 else self.take(length - 1)
@@ -130,7 +119,7 @@ class Connection:
             data += part
         return data
 
-    def call(self, key, version, request, values, response, flexible=False, body_only=False):
+    def call(self, key, version, request, values, response, flexible=False):
         header = struct.pack(">hhih", key, version, 7, 4) + b"wire"
         self.send(header + (b"\0" if flexible else b"") + encode(request, values))
         answer = self.receive()
@@ -138,7 +127,7 @@ class Connection:
             return None
         reader = Reader(answer)
         assert reader.one("i32") == 7, "another request's answer"
-        if flexible and not body_only:
+        if flexible:
             reader.one("tags")
         values = reader.decode(response)
         assert reader.at == len(answer), f"{len(answer) - reader.at} bytes too many in the answer to {key}"
@@ -161,23 +150,8 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
-def record(delta, value, key=None, timestamp_delta=0):
-    def field(data):
-        return varint(-1) if data is None else varint(len(data)) + data
-
-    body = b"\0" + varint(timestamp_delta) + varint(delta) + field(key) + field(value) + varint(0)
-    return varint(len(body)) + body
-
-
-def batch(values, timestamp=1_700_000_000_000, producer=(-1, -1, -1), attributes=0, magic=2, keys=None, last_delta=None,
-          count=None, crc_xor=0, base_offset=0, first_delta=0, payload=None, epoch=-1):
-    """A record batch, right or wrong."""
-    keys = keys or [None] * len(values)
-    records = b"".join(record(first_delta + index, value, key) for index, (value, key) in enumerate(zip(values, keys)))
-    records = records if payload is None else payload
-    last = len(values) - 1 if last_delta is None else last_delta
-    number = len(values) if count is None else count
-    body = struct.pack(">hiqqqhii", attributes, last, timestamp, timestamp, producer[0], producer[1], producer[2],
-                       number) + records
-    crc = crc32c(body) ^ crc_xor
-    return struct.pack(">qiibI", base_offset, len(body) + 9, epoch, magic, crc) + body
+def batch(value, producer, attributes, timestamp=1_700_000_000_000):
+    """A batch of one record without a key."""
+    record = bytes(3) + varint(-1) + varint(len(value)) + value + varint(0)
+    body = struct.pack(">hiqqqhii", attributes, 0, timestamp, timestamp, *producer, 1) + varint(len(record)) + record
+    return struct.pack(">qiibI", 0, len(body) + 9, -1, 2, crc32c(body)) + body

@@ -3,12 +3,11 @@
 from brokers import KAFKA_3, PASSWORD
 from clients import commit, offsets_of
 from codec import Message
-from exchange import TOPIC_RESOURCE, Exchange
+from exchange import BROKER_RESOURCE, TOPIC_RESOURCE, Exchange
 from formats import Record, batch
 
 RELEASES = [KAFKA_3]
 
-BROKER_RESOURCE = 4
 ANY, PREFIXED, READ, ALLOW = 1, 4, 3, 3
 
 

@@ -16,7 +16,6 @@ mod conditions;
 mod console;
 mod console_diagnosis;
 mod console_records;
-mod differential;
 mod doctor;
 mod exchanges;
 mod group_protocols;
