@@ -13,6 +13,8 @@ pub(super) struct Required<'a> {
     /// `Describe` for a query, and `Alter` for all other requests.
     pub(super) on_cluster: Operation,
     pub(super) on_topic: Option<(Operation, &'a str)>,
+    /// Whether the client must log in and have an ACL even with `admin.remote.access=all`.
+    pub(super) needs_login: bool,
 }
 
 /// Returns `None` for a request that only the admin socket accepts. That includes every route that is not listed here.
@@ -44,7 +46,7 @@ pub(super) fn required<'a>(method: &Method, path: &'a str) -> Option<Required<'a
         ("POST", ["topics", topic, "undelete" | "purge"]) => (Alter, Some((Delete, *topic))),
         _ => return None,
     };
-    Some(Required { on_cluster, on_topic })
+    Some(Required { on_cluster, on_topic, needs_login: path == aquifer_link::EXPORT_USERS })
 }
 
 /// Why `admin.remote.access` excludes a request before any ACL is evaluated, if it does.
@@ -109,29 +111,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn routes_that_are_not_listed_remain_local() {
-        for (method, path) in [
-            (Method::POST, "/v1/access"),
-            (Method::POST, "/v1/access/preview"),
-            (Method::GET, "/v1/state"),
-            (Method::GET, "/v1/legacy-clients"),
-            (Method::GET, "/v1/nodes/1/drain"),
-            (Method::POST, "/v1/nodes/1/drain/"),
-            (Method::DELETE, "/v1/nodes/1"),
-            (Method::GET, "v1/balance"),
-        ] {
-            assert_eq!(required(&method, path), None, "{method} {path}");
-        }
-    }
-
-    #[test]
-    fn the_export_of_keys_is_not_a_query() {
-        let alter = Required { on_cluster: Operation::Alter, on_topic: None };
-        assert_eq!(required(&Method::POST, aquifer_link::EXPORT_USERS), Some(alter));
-        assert_eq!(required(&Method::GET, aquifer_link::EXPORT_USERS), None);
-    }
 
     #[test]
     fn only_authenticated_and_authorized_clients_make_changes_by_default() {

@@ -47,8 +47,7 @@ impl RemoteAdmin {
         let required = required(&method, &path).ok_or_else(|| {
             Reply::error(StatusCode::NOT_FOUND, "the broker does not accept this request on its listeners")
         })?;
-        self.authorize(call, &path, required)
-            .map_err(|reason| Reply::error(StatusCode::FORBIDDEN, reason))?;
+        self.authorize(call, required).map_err(|reason| Reply::error(StatusCode::FORBIDDEN, reason))?;
         let is_query = required.on_cluster == Operation::Describe;
         let running = if is_query { &self.queries } else { &self.others };
         let unavailable = |reason: &str| Reply::error(StatusCode::SERVICE_UNAVAILABLE, reason);
@@ -73,13 +72,12 @@ impl RemoteAdmin {
     fn authorize(
         &self,
         call: &Call,
-        path: &str,
-        Required { on_cluster, on_topic }: Required<'_>,
+        Required { on_cluster, on_topic, needs_login }: Required<'_>,
     ) -> Result<(), String> {
         let has_authorizer = call.services().authorizer.keeps_acls();
         // Passwords can be guessed from their keys, so no setting gives the keys to every client.
         let access = match self.access {
-            RemoteAccess::All if path == aquifer_link::EXPORT_USERS => RemoteAccess::Authorized,
+            RemoteAccess::All if needs_login => RemoteAccess::Authorized,
             access => access,
         };
         if let Some(reason) = exclusion(access, on_cluster, has_authorizer, call.is_anonymous()) {

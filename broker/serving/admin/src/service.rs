@@ -8,7 +8,7 @@ use aquifer_runtime::{OnEnd, TaskGroup};
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use tokio::sync::oneshot;
-use tracing::{debug, info};
+use tracing::{Level, debug, info};
 
 use super::links::is_empty_export;
 use super::router::{Reply, Router};
@@ -53,19 +53,32 @@ impl AdminService {
             Err(error) => Reply::error(StatusCode::BAD_REQUEST, format!("cannot read the request: {error}")),
         };
         let (status, user) = (reply.status.as_u16(), &actor.user);
-        // A command or a standby may poll for days.
-        let is_poll = path.ends_with("/progress") || is_empty_export(&path, &reply);
-        match is_poll {
-            true => debug!(%method, path, status, user, "admin request"),
-            false => info!(%method, path, status, user, "admin request"),
+        let (level, event) = recorded(&actor, &method, &path, &body.unwrap_or_default(), &reply);
+        match level {
+            Level::DEBUG => debug!(%method, path, status, user, "admin request"),
+            _ => info!(%method, path, status, user, "admin request"),
         }
-        let is_query = method == Method::GET || path.ends_with("/preview") || path.ends_with("/explain");
-        let is_change = !is_query && !is_poll && !path.starts_with(JOBS);
-        if is_change || path.ends_with("/bundle") {
-            self.audit.record(|| changed(actor, &path, &body.unwrap_or_default(), &reply));
+        if let Some(event) = event {
+            self.audit.record(|| event);
         }
         reply
     }
+}
+
+/// The log level and the audit event of a request.
+fn recorded(
+    actor: &Actor,
+    method: &Method,
+    path: &str,
+    body: &[u8],
+    reply: &Reply,
+) -> (Level, Option<Event>) {
+    // A command or a standby may poll for days.
+    let is_poll = path.ends_with("/progress") || is_empty_export(path, reply);
+    let is_query = method == Method::GET || path.ends_with("/preview") || path.ends_with("/explain");
+    let is_change = !is_query && !is_poll && !path.starts_with(JOBS);
+    let event = (is_change || path.ends_with("/bundle")).then(|| changed(actor.clone(), path, body, reply));
+    (if is_poll { Level::DEBUG } else { Level::INFO }, event)
 }
 
 /// The audit event of an operator's request, with a path such as `/v1/nodes/7/drain`.
@@ -89,15 +102,4 @@ fn changed(actor: Actor, path: &str, request: &[u8], reply: &Reply) -> Event {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_requests_without_secrets_appear_in_audit_events() {
-        let reply = Reply::from(Ok::<_, String>(()));
-        let event = |path| changed(Actor::default(), path, b"body", &reply);
-        let Event { action, resource, details, .. } = event("/v1/topics/orders/purge");
-        assert_eq!([action, resource, details], ["purge", "topic:orders", "body"]);
-        assert_eq!(event("/v1/access").details, "");
-    }
-}
+mod tests;
