@@ -6,10 +6,9 @@ use std::io::{self, Read as _, stdin};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use aquifer_admin::{AccessSpec, AdminClient, Changes, MAX_BODY_BYTES};
+use aquifer_admin::{AccessSpec, AdminClient, Changes, MAX_BODY_BYTES, routes};
 use aquifer_cli::{OutputFormat, show, warn, without_bom};
 use aquifer_daemon::runtime;
-use hyper::Method;
 
 use crate::arguments::{AccessCommand, Apply};
 use crate::commands::block_on;
@@ -32,9 +31,9 @@ pub(crate) fn run(command: &AccessCommand) -> Result<ExitCode, Box<dyn Error>> {
     let bytes = read(file)?;
     // Validate the file locally, so that an error can name it.
     AccessSpec::read(&bytes).map_err(|reason| FileError::Wrong { path: file.clone(), reason })?;
-    let path = if *dry_run { "/v1/access/preview" } else { "/v1/access" };
+    let route = if *dry_run { routes::PREVIEW_ACCESS } else { routes::APPLY_ACCESS };
     let client = AdminClient::new(socket(admin)?);
-    let changes: Changes = block_on(&runtime()?, client.send(Method::POST, path, bytes))?;
+    let changes: Changes = block_on(&runtime()?, client.send(route, bytes))?;
     if matches!(format, OutputFormat::Text) {
         changes.warnings.iter().for_each(|warning| warn(warning));
     }

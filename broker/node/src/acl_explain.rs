@@ -3,13 +3,12 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use aquifer_admin::{AdminClient, ExplainRequest, ExplainedResource, Explanation, MAX_PRINCIPALS};
+use aquifer_admin::{AdminClient, ExplainRequest, ExplainedResource, Explanation, MAX_PRINCIPALS, routes};
 use aquifer_cli::acl::AclArguments;
 use aquifer_cli::{Outcome, Table};
 use aquifer_kafka_client::Client;
 use clap::{Args, Subcommand};
 use futures::future::LocalBoxFuture;
-use hyper::Method;
 use tokio::time::timeout;
 
 use crate::broker_admin::BrokerArgs;
@@ -79,7 +78,7 @@ pub(crate) async fn run(ExplainCommand::Explain(arguments): &ExplainCommand) -> 
         resource,
     };
     let explanation: Explanation =
-        broker.client()?.send(Method::POST, "/v1/acls/explain", serde_json::to_vec(&request)?).await?;
+        broker.client()?.send(routes::EXPLAIN_ACLS, serde_json::to_vec(&request)?).await?;
     broker.print(&explanation, &text(&explanation));
     Ok(())
 }
@@ -128,8 +127,7 @@ pub(crate) fn check_principals(
     Box::pin(async move {
         let (client, mut warnings) = (AdminClient::remote(client), Vec::new());
         for chunk in principals.chunks(MAX_PRINCIPALS) {
-            let request =
-                client.send(Method::POST, "/v1/principals/explain", serde_json::to_vec(chunk).ok()?);
+            let request = client.send(routes::EXPLAIN_PRINCIPALS, serde_json::to_vec(chunk).ok()?);
             let found: Option<Vec<String>> = timeout(LOOKUP_LIMIT, request).await.ok()?.ok()?;
             warnings.extend(found?.iter().map(|warning| printable(warning)));
         }

@@ -1,11 +1,10 @@
 //! `aquifer topic deleted`, `undelete` and `purge`, which use the admin API of a running broker.
 
-use aquifer_admin::{AdminClient, DeletedTopicReport, PurgeRequest, UndeleteRequest};
+use aquifer_admin::{AdminClient, DeletedTopicReport, PurgeRequest, UndeleteRequest, routes};
 use aquifer_cli::topic::TopicArguments;
 use aquifer_cli::{Outcome, Table, confirm};
 use aquifer_types::Counted;
 use clap::{Args, Subcommand};
-use hyper::Method;
 use indicatif::BinaryBytes;
 use serde_json::json;
 
@@ -85,7 +84,7 @@ pub(crate) async fn run(command: &DeletedCommand) -> Outcome {
 }
 
 async fn list(client: &AdminClient) -> Result<Vec<DeletedTopicReport>, Box<dyn std::error::Error>> {
-    Ok(client.ask(Method::GET, "/v1/deleted-topics").await?)
+    Ok(client.ask(routes::DELETED_TOPICS).await?)
 }
 
 async fn undelete(Undelete { selection, new_name, retention_ms, broker }: &Undelete) -> Outcome {
@@ -93,8 +92,8 @@ async fn undelete(Undelete { selection, new_name, retention_ms, broker }: &Undel
     let DeletedTopicReport { topic, id, .. } = selection.find(list(&client).await?)?;
     let name = new_name.as_ref().unwrap_or(&topic);
     let request = UndeleteRequest { id: id.clone(), name: name.clone(), retention_ms: *retention_ms };
-    let (path, body) = (format!("/v1/topics/{topic}/undelete"), serde_json::to_vec(&request)?);
-    let DeletedTopicReport { partitions, bytes, .. } = client.send(Method::POST, &path, body).await?;
+    let body = serde_json::to_vec(&request)?;
+    let DeletedTopicReport { partitions, bytes, .. } = client.send(routes::UNDELETE.of(&topic), body).await?;
     if retention_ms.is_none() {
         note(
             "aquifer: warning: the topic's retention.ms applies again immediately, and removes the records that have \
@@ -122,9 +121,8 @@ async fn purge(Purge { selection, yes, dry_run, broker }: &Purge) -> Outcome {
     let size = BinaryBytes(bytes);
     let deleted = timestamp(deleted_ms);
     confirm(*yes, &format!("purging erases topic '{topic}' ({size}, deleted at {deleted}) permanently"))?;
-    let (path, body) =
-        (format!("/v1/topics/{topic}/purge"), serde_json::to_vec(&PurgeRequest { id, deleted_ms })?);
-    let purged: DeletedTopicReport = client.send(Method::POST, &path, body).await?;
+    let body = serde_json::to_vec(&PurgeRequest { id, deleted_ms })?;
+    let purged: DeletedTopicReport = client.send(routes::PURGE.of(&topic), body).await?;
     let rest = match purged.erase_deadline_ms {
         Some(deadline_ms) => format!(
             "the brokers are erasing its records, with the deadline {}\nnext: follow the erasure with `aquifer erase status {topic}`",

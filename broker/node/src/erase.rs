@@ -5,11 +5,10 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use aquifer_admin::{EraseStatus, PendingCompaction, PendingErasure, StartedErasure, TopicStatus};
+use aquifer_admin::{EraseStatus, PendingCompaction, PendingErasure, StartedErasure, TopicStatus, routes};
 use aquifer_image::PURGED_TOPICS;
 use aquifer_types::Counted;
 use clap::Subcommand;
-use hyper::Method;
 
 use crate::balance::topic_name;
 use crate::broker_admin::{BrokerArgs, timestamp};
@@ -40,8 +39,7 @@ pub(crate) async fn run(command: &EraseCommand) -> Result<ExitCode, Box<dyn Erro
     match command {
         EraseCommand::Status { topic, broker } => status(topic.as_deref(), broker).await,
         EraseCommand::Purged(broker) => {
-            let started: StartedErasure =
-                broker.client()?.ask(Method::POST, "/v1/purged-topics/erase").await?;
+            let started: StartedErasure = broker.client()?.ask(routes::ERASE_PURGED).await?;
             let text = format!(
                 "the brokers are erasing the purged topics, with the deadline {}\nnext: follow the erasure with `aquifer erase status`",
                 timestamp(started.deadline_ms)
@@ -53,7 +51,7 @@ pub(crate) async fn run(command: &EraseCommand) -> Result<ExitCode, Box<dyn Erro
 }
 
 async fn status(topic: Option<&str>, broker: &BrokerArgs) -> Result<ExitCode, Box<dyn Error>> {
-    let mut status: EraseStatus = broker.client()?.ask(Method::GET, "/v1/erasure").await?;
+    let mut status: EraseStatus = broker.client()?.ask(routes::ERASURE).await?;
     if let Some(name) = topic {
         status.topics.retain(|found| found.topic == name);
         if status.topics.is_empty() {

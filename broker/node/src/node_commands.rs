@@ -6,21 +6,21 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use aquifer_admin::routes::{self, Route};
 use aquifer_admin::{
-    AdminClient, Backlog, ConditionsReport, Gap, LossReport, NodeReport, Recovery, ResumeOffset, SOCKET,
-    SpoolReport, State, Verdict,
+    Backlog, ConditionsReport, Gap, LossReport, NodeReport, Recovery, ResumeOffset, SOCKET, SpoolReport,
+    State, Verdict,
 };
 use aquifer_cli::OutputFormat;
 use aquifer_cli::{note, show};
 use aquifer_daemon::runtime;
 use aquifer_settings::metadata_dir;
 use aquifer_types::Counted;
-use hyper::Method;
 use indicatif::{BinaryBytes, HumanDuration};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::arguments::{AdminSocketArgs, NodeCommand, NodeTarget, NodeWait, Recover};
+use crate::arguments::{AdminSocketArgs, NodeCommand, NodeWait, Recover};
 use crate::commands::block_on;
 use crate::configuration::known;
 use crate::installed;
@@ -50,27 +50,28 @@ struct WaitTimeout {
 pub(crate) fn run(command: &NodeCommand) -> Outcome {
     block_on(&runtime()?, async {
         match command {
-            NodeCommand::Drain(wait) => wait_for(wait, "drain", State::Drained).await,
-            NodeCommand::Decommission(wait) => wait_for(wait, "decommission", State::Decommissioned).await,
+            NodeCommand::Drain(wait) => wait_for(wait, routes::DRAIN, State::Drained).await,
+            NodeCommand::Decommission(wait) => {
+                wait_for(wait, routes::DECOMMISSION, State::Decommissioned).await
+            }
             NodeCommand::Resume(target) => {
                 let report: NodeReport =
-                    ask(&target.admin.client()?, target, Method::POST, "/resume").await?;
+                    target.admin.client()?.ask(routes::RESUME_NODE.of(target.id)).await?;
                 target.admin.print(&report, &format!("node {}: {}", target.id, report.state));
                 Ok(ExitCode::SUCCESS)
             }
             NodeCommand::Status(target) => {
-                let report: NodeReport = ask(&target.admin.client()?, target, Method::GET, "").await?;
+                let report: NodeReport = target.admin.client()?.ask(routes::NODE.of(target.id)).await?;
                 target.admin.print(&report, &described(&report));
                 Ok(if report.quorum_lost.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
             }
             NodeCommand::Conditions(admin) => {
-                let report: ConditionsReport = admin.client()?.ask(Method::GET, "/v1/conditions").await?;
+                let report: ConditionsReport = admin.client()?.ask(routes::CONDITIONS).await?;
                 admin.print(&report, &conditions_text(&report));
                 Ok(if report.conditions.0.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
             }
             NodeCommand::SafeToStop(target) => {
-                let verdict: Verdict =
-                    ask(&target.admin.client()?, target, Method::GET, "/safe-to-stop").await?;
+                let verdict: Verdict = target.admin.client()?.ask(routes::SAFE_TO_STOP.of(target.id)).await?;
                 target.admin.print(&verdict, &verdict_text(&verdict));
                 Ok(if verdict.safe { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
             }
@@ -82,14 +83,13 @@ pub(crate) fn run(command: &NodeCommand) -> Outcome {
 pub(crate) fn recover(command: &Recover) -> Outcome {
     let target = &command.target;
     block_on(&runtime()?, async {
-        let described: Result<Recovery, _> =
-            ask(&target.admin.client()?, target, Method::GET, "/recovery").await;
+        let described: Result<Recovery, _> = target.admin.client()?.ask(routes::RECOVERY.of(target.id)).await;
         if let Ok(recovery) = &described {
             warn_of_newer_points(command, recovery)?;
         }
         if command.accept_loss {
             let given_up: LossReport =
-                ask(&target.admin.client()?, target, Method::POST, "/accept-loss").await?;
+                target.admin.client()?.ask(routes::ACCEPT_NODE_LOSS.of(target.id)).await?;
             target.admin.print(&given_up, &loss_text(&given_up));
             return Ok(ExitCode::SUCCESS);
         }
@@ -155,15 +155,6 @@ fn wal_loss_text(given_up: &LossReport) -> String {
     text
 }
 
-async fn ask<T: serde::de::DeserializeOwned>(
-    client: &AdminClient,
-    target: &NodeTarget,
-    method: Method,
-    action: &str,
-) -> Result<T, Box<dyn Error>> {
-    Ok(client.ask(method, &format!("/v1/nodes/{}{action}", target.id)).await?)
-}
-
 /// The path of the admin socket, from the arguments or the configuration.
 pub(crate) fn socket(admin: &AdminSocketArgs) -> Result<PathBuf, Box<dyn Error>> {
     if let Some(socket) = &admin.socket {
@@ -183,11 +174,11 @@ pub(crate) fn socket(admin: &AdminSocketArgs) -> Result<PathBuf, Box<dyn Error>>
 }
 
 /// Requests `action`, and waits until the node is in the state `wanted`.
-async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
+async fn wait_for(wait: &NodeWait, action: Route, wanted: State) -> Outcome {
     let (target, limit) = (&wait.target, Duration::from_secs(wait.timeout));
     let deadline = Instant::now() + limit;
     let client = target.admin.client()?;
-    let mut report: NodeReport = ask(&client, target, Method::POST, &format!("/{action}")).await?;
+    let mut report: NodeReport = client.ask(action.of(target.id)).await?;
     let mut shown = String::new();
     let mut trouble = None;
     while report.state != wanted {
@@ -200,7 +191,7 @@ async fn wait_for(wait: &NodeWait, action: &str, wanted: State) -> Outcome {
             return Err(WaitTimeout { node: target.id, wanted, limit, status: shown }.into());
         }
         sleep(LOOK_AGAIN).await;
-        match ask(&client, target, Method::GET, "").await {
+        match client.ask(routes::NODE.of(target.id)).await {
             Ok(NodeReport { quorum_lost: Some(lost), .. }) => trouble = Some(lost),
             Ok(newer) => report = newer,
             // The queried node may itself be the node that is leaving.

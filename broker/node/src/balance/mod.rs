@@ -5,9 +5,9 @@ mod text;
 use std::error::Error;
 use std::process::ExitCode;
 
+use aquifer_admin::routes::{self, Route};
 use aquifer_admin::{PauseReport, Queried, UnpinReport};
 use aquifer_daemon::runtime;
-use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -21,10 +21,10 @@ type Outcome = Result<ExitCode, Box<dyn Error>>;
 pub(crate) fn run(command: &BalanceCommand) -> Outcome {
     block_on(&runtime()?, async {
         match command {
-            BalanceCommand::Status(arguments) => query(arguments, "/v1/balance", text::status).await,
-            BalanceCommand::Plan(arguments) => query(arguments, "/v1/balance/plan", text::plan).await,
-            BalanceCommand::Pause(arguments) => set_paused(arguments, "/v1/balance/pause").await,
-            BalanceCommand::Resume(arguments) => set_paused(arguments, "/v1/balance/resume").await,
+            BalanceCommand::Status(arguments) => query(arguments, routes::BALANCE, text::status).await,
+            BalanceCommand::Plan(arguments) => query(arguments, routes::BALANCE_PLAN, text::plan).await,
+            BalanceCommand::Pause(arguments) => set_paused(arguments, routes::PAUSE_BALANCE).await,
+            BalanceCommand::Resume(arguments) => set_paused(arguments, routes::RESUME_BALANCE).await,
             BalanceCommand::Unpin(arguments) => unpin(arguments).await,
         }
     })
@@ -32,10 +32,10 @@ pub(crate) fn run(command: &BalanceCommand) -> Outcome {
 
 async fn query<T: Serialize + DeserializeOwned>(
     arguments: &AdminArgs,
-    path: &str,
+    route: Route,
     render: fn(&T) -> String,
 ) -> Outcome {
-    let response: Queried<T> = arguments.client()?.ask(Method::GET, path).await?;
+    let response: Queried<T> = arguments.client()?.ask(route).await?;
     let (text, code) = match &response {
         Queried::Current(current) => (render(current), ExitCode::SUCCESS),
         Queried::Unavailable { quorum_lost } => {
@@ -46,15 +46,15 @@ async fn query<T: Serialize + DeserializeOwned>(
     Ok(code)
 }
 
-async fn set_paused(arguments: &AdminArgs, path: &str) -> Outcome {
-    let report: PauseReport = arguments.client()?.ask(Method::POST, path).await?;
+async fn set_paused(arguments: &AdminArgs, route: Route) -> Outcome {
+    let report: PauseReport = arguments.client()?.ask(route).await?;
     arguments.print(&report, text::pause(report));
     Ok(ExitCode::SUCCESS)
 }
 
 async fn unpin(Unpin { topic, partitions, admin }: &Unpin) -> Outcome {
-    let (path, body) = (format!("/v1/topics/{topic}/unpin"), serde_json::to_vec(partitions)?);
-    let report: UnpinReport = admin.client()?.send(Method::POST, &path, body).await?;
+    let body = serde_json::to_vec(partitions)?;
+    let report: UnpinReport = admin.client()?.send(routes::UNPIN.of(topic), body).await?;
     admin.print(&report, &text::unpin(&report, partitions.is_empty()));
     Ok(ExitCode::SUCCESS)
 }

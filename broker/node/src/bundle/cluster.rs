@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
+use aquifer_admin::routes::{self, Route};
 use aquifer_admin::{AdminClient, AdminError, BundleFiles, ClusterBundle};
 use futures::{StreamExt as _, stream};
-use hyper::Method;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -19,7 +19,7 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(25);
 
 /// The cluster's nodes, status and topics.
 pub(super) async fn describe(client: &AdminClient) -> Result<ClusterBundle, AdminError> {
-    client.ask(Method::GET, "/v1/cluster/bundle").await
+    client.ask(routes::CLUSTER_BUNDLE).await
 }
 
 /// Adds `cluster/` and `nodes/` to the archive.
@@ -30,16 +30,16 @@ pub(super) async fn collect(
     summary: &mut Summary,
 ) -> io::Result<()> {
     let (balance, store, deleted_topics) = tokio::join!(
-        report(client, "/v1/balance"),
-        report(client, "/v1/store"),
-        report(client, "/v1/deleted-topics")
+        report(client, routes::BALANCE),
+        report(client, routes::STORE),
+        report(client, routes::DELETED_TOPICS)
     );
     let reports = [("balance.json", balance), ("store.json", store), ("deleted-topics.json", deleted_topics)];
     files.extend(reports.map(|(name, text)| (name.to_owned(), text)));
     add_files(archive, "cluster", &files)?;
     let queries = stream::iter(nodes).map(|node| async move {
-        let (status, files) = (format!("/v1/nodes/{node}"), format!("/v1/nodes/{node}/bundle"));
-        let (status, files) = tokio::join!(report(client, &status), get::<BundleFiles>(client, &files));
+        let (status, files) = (routes::NODE.of(node), routes::NODE_BUNDLE.of(node));
+        let (status, files) = tokio::join!(report(client, status), get::<BundleFiles>(client, files));
         (node, status, files)
     });
     let mut responses = queries.buffer_unordered(CONCURRENT_NODES);
@@ -61,16 +61,16 @@ pub(super) async fn collect(
     Ok(())
 }
 
-async fn get<T: serde::de::DeserializeOwned>(client: &AdminClient, path: &str) -> Result<T, String> {
-    match timeout(REQUEST_LIMIT, client.ask(Method::GET, path)).await {
+async fn get<T: serde::de::DeserializeOwned>(client: &AdminClient, route: Route) -> Result<T, String> {
+    match timeout(REQUEST_LIMIT, client.ask(route)).await {
         Ok(response) => response.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no response within {REQUEST_LIMIT:?}")),
     }
 }
 
 /// The response to a query, or its error, as JSON.
-async fn report(client: &AdminClient, path: &str) -> String {
-    let response = get::<Value>(client, path).await;
+async fn report(client: &AdminClient, route: Route) -> String {
+    let response = get::<Value>(client, route).await;
     format!("{:#}", response.unwrap_or_else(|error| serde_json::json!({ "error": error })))
 }
 

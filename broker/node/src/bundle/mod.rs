@@ -19,9 +19,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use aquifer_admin::{AdminClient, SOCKET, Secrets};
+use aquifer_admin::{AdminClient, SOCKET, Secrets, routes};
 use aquifer_runtime::Clock;
-use hyper::Method;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -221,20 +220,20 @@ fn configuration(given: &RawConfig) -> String {
 
 /// Adds the running node's reports. Returns the missing parts if the node does not respond.
 async fn of_node(archive: &mut Archive, client: &AdminClient, node: &str) -> io::Result<Option<String>> {
-    let state: Result<Value, _> = client.ask(Method::GET, "/v1/state").await;
+    let state: Result<Value, _> = client.ask(routes::STATE).await;
     let state = match state {
         Ok(state) => state,
         Err(error) => return Ok(Some(format!("the node's state and metrics: {error}"))),
     };
     archive.add("node/metrics.txt", state["metrics"].as_str().unwrap_or_default())?;
     archive.add("node/ready.txt", state["not_ready"].as_str().unwrap_or("ready"))?;
-    for (name, path) in [
-        ("status", format!("/v1/nodes/{node}")),
-        ("safe-to-stop", format!("/v1/nodes/{node}/safe-to-stop")),
-        ("recovery", format!("/v1/nodes/{node}/recovery")),
-        ("balance", "/v1/balance".to_owned()),
+    for (name, route) in [
+        ("status", routes::NODE.of(node)),
+        ("safe-to-stop", routes::SAFE_TO_STOP.of(node)),
+        ("recovery", routes::RECOVERY.of(node)),
+        ("balance", routes::BALANCE),
     ] {
-        let response: Result<Value, _> = client.ask(Method::GET, &path).await;
+        let response: Result<Value, _> = client.ask(route).await;
         let text = response.map_or_else(|error| error.to_string(), |response| format!("{response:#}"));
         archive.add(&format!("node/{name}.json"), &text)?;
     }

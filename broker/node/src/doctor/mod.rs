@@ -25,8 +25,7 @@ use std::error::Error;
 use std::path::Path;
 use std::process::ExitCode;
 
-use aquifer_admin::{AdminClient, NodeReport, SOCKET};
-use hyper::Method;
+use aquifer_admin::{AdminClient, NodeReport, SOCKET, routes};
 use serde::Serialize;
 
 use crate::arguments::{Doctor, Installed, Service};
@@ -232,8 +231,7 @@ fn files(settings: &Settings, missing: fn(&mut Findings, &str, String)) -> Findi
 async fn running(settings: &Settings, findings: &mut Findings) -> Option<u32> {
     let socket = settings.metadata_dir.join(SOCKET);
     let process = process_of(&socket).await?;
-    let report: Result<NodeReport, _> =
-        AdminClient::new(socket).ask(Method::GET, &format!("/v1/nodes/{}", settings.node)).await;
+    let report: Result<NodeReport, _> = AdminClient::new(socket).ask(routes::NODE.of(settings.node)).await;
     if let Some(seconds) = report.as_ref().ok().and_then(|report| report.spool?.store_away_s) {
         let found = format!(
             "the object store is unavailable to the node, which is spooling records (outage: {seconds} s)"

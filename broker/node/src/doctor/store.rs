@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
-use aquifer_admin::{AdminClient, SOCKET};
+use aquifer_admin::{AdminClient, SOCKET, routes};
 use aquifer_daemon::JoinedCluster;
 use aquifer_objects::{Outcome, Store, StoreError, StoreOptions};
 use aquifer_recovery::{DETACHED, RecoveryError, StoreStatus, check_journal_secret};
@@ -13,7 +13,6 @@ use aquifer_settings::{Settings, StorageSettings};
 use aquifer_tier::generation::FOLDER as GENERATIONS;
 use aquifer_tier::marker::{MARKER, Marker};
 use futures::future::join_all;
-use hyper::Method;
 use tokio::time::timeout;
 
 use super::finding::{Findings, State};
@@ -70,7 +69,7 @@ pub(super) async fn look(settings: &Settings, storage: &StorageSettings, finding
     let node = AdminClient::new(settings.metadata_dir.join(SOCKET));
     let status = async {
         storage.secondary.as_ref()?;
-        timeout(STATUS_LIMIT, node.ask::<StoreStatus>(Method::GET, "/v1/store")).await.ok()?.ok()
+        timeout(STATUS_LIMIT, node.ask::<StoreStatus>(routes::STORE)).await.ok()?.ok()
     };
     let (status, tested) =
         tokio::join!(status, join_all(stores.iter().map(|store| store.test(storage, joined))));

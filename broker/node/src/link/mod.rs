@@ -11,13 +11,12 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use aquifer_admin::AdminClient;
+use aquifer_admin::{AdminClient, routes};
 use aquifer_cli::{ConnectionArgs, Progress, confirm, note, warn};
 use aquifer_image::{LinkSettings, LinkState};
 use aquifer_kafka_client::{Client, ClientFile};
 use aquifer_link::{LinkStatus, Operation, Reply, TopicStatus, tools};
 use aquifer_types::matches_pattern;
-use hyper::Method;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::arguments::LinkCommand;
@@ -145,7 +144,7 @@ fn selected<'a>(status: &'a LinkStatus, patterns: &'a [String]) -> impl Iterator
 }
 
 async fn statuses(client: &AdminClient) -> Result<Vec<LinkStatus>> {
-    Ok(client.ask(Method::GET, "/v1/links/progress").await?)
+    Ok(client.ask(routes::LINKS).await?)
 }
 
 /// The requests about one link.
@@ -167,8 +166,8 @@ impl<'a> Session<'a> {
     }
 
     async fn operate(&self, operation: &Operation) -> Result<Reply> {
-        let path = format!("/v1/links/{}/change", self.name);
-        let reply: Reply = self.client.send(Method::POST, &path, serde_json::to_vec(operation)?).await?;
+        let route = routes::CHANGE_LINK.of(self.name);
+        let reply: Reply = self.client.send(route, serde_json::to_vec(operation)?).await?;
         reply.warnings.iter().for_each(|warning| warn(warning));
         Ok(reply)
     }

@@ -5,10 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use aquifer_admin::ImportRequest;
+use aquifer_admin::{ImportRequest, routes};
 use aquifer_cli::without_bom;
 use aquifer_link::tools::ScramExport;
-use hyper::Method;
 use serde_json::json;
 
 use super::{Result, warn};
@@ -33,7 +32,7 @@ pub(super) async fn import(path: &Path, replace: bool, admin: &AdminArgs) -> Res
     let (client, mut kept) = (admin.client()?, BTreeSet::<String>::new());
     for users in users.chunks(CREDENTIALS_PER_REQUEST) {
         let body = serde_json::to_vec(&ImportRequest { users: users.to_vec(), replace })?;
-        kept.extend(client.send::<Vec<String>>(Method::POST, "/v1/users/import", body).await?);
+        kept.extend(client.send::<Vec<String>>(routes::IMPORT_USERS, body).await?);
     }
     for user in &kept {
         warn(&format!(

@@ -6,13 +6,13 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use aquifer_admin::routes::{self, Route};
 use aquifer_admin::{
     AdminClient, ChangeStep, Gap, JobState, StoreReport, VerifyOptions, VerifyProgress, VerifyReport,
 };
 use aquifer_cli::{Progress, confirm};
 use aquifer_options::{Kind, Value};
 use clap::{Args, Subcommand};
-use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
@@ -113,7 +113,7 @@ pub(crate) fn rate(text: &str) -> std::result::Result<u64, String> {
 pub(crate) async fn run(command: &StoreAdminCommand) -> Result<ExitCode> {
     let (broker, report) = match command {
         StoreAdminCommand::Verify(arguments) => return verify(arguments).await,
-        StoreAdminCommand::Status(broker) => (broker, broker.client()?.ask(Method::GET, "/v1/store").await?),
+        StoreAdminCommand::Status(broker) => (broker, broker.client()?.ask(routes::STORE).await?),
         StoreAdminCommand::Add(broker) => (broker, step(&broker.client()?, ChangeStep::Add).await?),
         StoreAdminCommand::Switch { back, broker } => {
             (broker, step(&broker.client()?, ChangeStep::Switch { back: *back }).await?)
@@ -134,25 +134,23 @@ pub(crate) async fn run(command: &StoreAdminCommand) -> Result<ExitCode> {
 }
 
 async fn status(client: &AdminClient) -> Result<StoreReport> {
-    Ok(client.ask(Method::GET, "/v1/store/progress").await?)
+    Ok(client.ask(routes::STORE_PROGRESS).await?)
 }
 
 async fn step(client: &AdminClient, step: ChangeStep) -> Result<StoreReport> {
-    job(client, "step", &step, |_| {}).await
+    job(client, routes::CHANGE_STORE, &step, |_| {}).await
 }
 
 /// Starts a job in the broker, and polls it until it has a result.
 async fn job<T: DeserializeOwned>(
     client: &AdminClient,
-    kind: &str,
+    route: Route,
     request: &impl Serialize,
     on_progress: impl Fn(VerifyProgress),
 ) -> Result<T> {
-    let (path, body) = (format!("/v1/store/jobs/{kind}"), serde_json::to_vec(request)?);
-    let id: String = client.send(Method::POST, &path, body).await?;
-    let path = format!("/v1/store/jobs/{id}/progress");
+    let id: String = client.send(route, serde_json::to_vec(request)?).await?;
     loop {
-        match client.ask(Method::GET, &path).await? {
+        match client.ask(routes::JOB_PROGRESS.of(&id)).await? {
             JobState::Running(progress) => progress.into_iter().for_each(&on_progress),
             JobState::Done(result) => return Ok(serde_json::from_value(result)?),
             JobState::Failed(reason) => return Err(reason.into()),
@@ -165,7 +163,7 @@ async fn verify(Verify { checksums, rate, accept_loss, yes, broker }: &Verify) -
     let client = broker.client()?;
     let options = VerifyOptions { checksums: *checksums, bytes_per_second: *rate };
     let bar = Progress::bytes("verifying", Some(0));
-    let report = job(&client, "verify", &options, |it| bar.set(it.checked_bytes, it.bytes)).await;
+    let report = job(&client, routes::VERIFY_STORE, &options, |it| bar.set(it.checked_bytes, it.bytes)).await;
     bar.end();
     let mut report: VerifyReport = report?;
     if *accept_loss && report.totals.bad_objects > 0 {
@@ -175,11 +173,11 @@ async fn verify(Verify { checksums, rate, accept_loss, yes, broker }: &Verify) -
             "the records of the missing objects will be lost, even if the objects are copied back later",
         )?;
         let keys: Vec<_> = report.bad_objects.iter().map(|bad| &bad.key).collect();
-        let gaps: Vec<Gap> = job(&client, "accept-loss", &keys, |_| {}).await?;
+        let gaps: Vec<Gap> = job(&client, routes::ACCEPT_STORE_LOSS, &keys, |_| {}).await?;
         for Gap { topic, partition, first, last } in gaps {
             note(&format!("discarded {topic}-{partition}: offsets {first} to {last}"));
         }
-        report = job(&client, "verify", &options, |_| {}).await?;
+        report = job(&client, routes::VERIFY_STORE, &options, |_| {}).await?;
     }
     // The report matters even if the broker has stopped since, and the status only selects the advice.
     let status = status(&client).await.ok().map(|report| report.status);
@@ -204,7 +202,7 @@ async fn copy(arguments: &CopyArgs) -> Result<StoreReport> {
     let finished = finished?;
     // Each broker skips the objects that the previous store has lost, so only the new store shows their total.
     let verified: VerifyReport =
-        job(&client, "verify", &VerifyOptions::default(), |_| {}).await.map_err(|error| {
+        job(&client, routes::VERIFY_STORE, &VerifyOptions::default(), |_| {}).await.map_err(|error| {
             format!(
                 "the copy has ended, but its result could not be checked: {error}; run `aquifer store verify`"
             )

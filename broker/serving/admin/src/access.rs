@@ -346,17 +346,18 @@ pub(super) fn described(acl: &Acl) -> String {
 }
 
 /// Applies the file in the request body. With `preview`, only reports the changes.
-pub(super) async fn answer(open: &OpenMetadata, audit: &Audit, call: Call, preview: bool) -> Reply {
-    let spec = match AccessSpec::read(call.body()) {
-        Ok(spec) => spec,
-        Err(reason) => return Reply::error(StatusCode::BAD_REQUEST, reason),
-    };
-    let Some(metadata) = open.0.get() else {
-        return Reply::from(Err::<Changes, _>(
-            "this node is not a broker, or has not joined its cluster yet; run the command on a running broker".to_owned(),
-        ));
-    };
-    Reply::from(apply(metadata, audit, &call.actor, spec, preview).await)
+pub(super) async fn answer(
+    open: OpenMetadata,
+    audit: Audit,
+    call: Call,
+    preview: bool,
+) -> Result<Changes, Reply> {
+    let spec =
+        AccessSpec::read(call.body()).map_err(|reason| Reply::error(StatusCode::BAD_REQUEST, reason))?;
+    let metadata = open.0.get().ok_or_else(|| {
+        "this node is not a broker, or has not joined its cluster yet; run the command on a running broker".to_owned()
+    })?;
+    Ok(apply(metadata, &audit, &call.actor, spec, preview).await?)
 }
 
 async fn apply(

@@ -9,7 +9,7 @@ use aquifer_quorum::Role;
 use aquifer_runtime::boxed;
 use aquifer_types::{BalancePlan, BalanceStatus, NodeId};
 use bytes::Bytes;
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 use super::balance::{BalanceAdmin, BalanceRequest, PauseReport, UnpinReport};
 use super::relay::{ASK_AGAIN, ASK_LIMIT, Relay};
 use super::router::{Call, Reply, Router};
+use super::routes;
 use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
 /// An empty request only tests whether the node knows this channel, and has an empty response.
@@ -157,41 +158,21 @@ fn serve(port: &Port, admin: Arc<BalanceAdmin>) {
 }
 
 /// Adds the routes of `aquifer balance`.
-pub(super) fn routes(router: Router, operations: &BalanceOperations) -> Router {
-    fn with<F>(
-        operations: BalanceOperations,
-        handler: impl Fn(BalanceOperations, Call) -> F,
-    ) -> impl Fn(Call) -> F {
-        move |call| handler(operations.clone(), call)
-    }
-    let status = |operations: BalanceOperations, _: Call| async move {
-        Reply::from(operations.status(MAX_HISTORY_LOADS).await)
-    };
-    let plan = |operations: BalanceOperations, _: Call| async move {
-        Reply::from(operations.query::<BalancePlan>(BalanceRequest::Plan).await)
-    };
-    let set_paused = |paused: bool| {
-        move |operations: BalanceOperations, _: Call| async move {
-            Reply::from(operations.set_paused(paused).await)
-        }
-    };
+pub(super) fn handlers(router: Router, operations: &BalanceOperations) -> Router {
     router
-        .route(Method::GET, "/v1/balance", with(operations.clone(), status))
-        .route(Method::GET, "/v1/balance/plan", with(operations.clone(), plan))
-        .route(Method::POST, "/v1/balance/pause", with(operations.clone(), set_paused(true)))
-        .route(Method::POST, "/v1/balance/resume", with(operations.clone(), set_paused(false)))
-        .route(Method::POST, "/v1/topics/{topic}/unpin", with(operations.clone(), unpin))
+        .route(routes::BALANCE, operations, |it, _| async move { Ok(it.status(MAX_HISTORY_LOADS).await?) })
+        .route(routes::BALANCE_PLAN, operations, |it, _| async move {
+            Ok(it.query::<BalancePlan>(BalanceRequest::Plan).await?)
+        })
+        .route(routes::PAUSE_BALANCE, operations, |it, _| async move { Ok(it.set_paused(true).await?) })
+        .route(routes::RESUME_BALANCE, operations, |it, _| async move { Ok(it.set_paused(false).await?) })
+        .route(routes::UNPIN, operations, unpin)
 }
 
 /// The body is a JSON array of partition indexes. An empty array stands for all partitions.
-async fn unpin(operations: BalanceOperations, call: Call) -> Reply {
-    let topic = call.parameter("topic").unwrap_or_default().to_owned();
-    match serde_json::from_slice(call.body()) {
-        Ok(partitions) => {
-            Reply::from(operations.change::<UnpinReport>(BalanceRequest::Unpin { topic, partitions }).await)
-        }
-        Err(error) => {
-            Reply::error(StatusCode::BAD_REQUEST, format!("expected an array of partition indexes: {error}"))
-        }
-    }
+async fn unpin(operations: BalanceOperations, call: Call) -> Result<UnpinReport, Reply> {
+    let partitions = serde_json::from_slice(call.body()).map_err(|error| {
+        Reply::error(StatusCode::BAD_REQUEST, format!("expected an array of partition indexes: {error}"))
+    })?;
+    Ok(operations.change(BalanceRequest::Unpin { topic: call.parameter, partitions }).await?)
 }

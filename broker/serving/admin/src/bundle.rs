@@ -14,14 +14,13 @@ use aquifer_peer::{Declined, Rpc, RpcError, channels};
 use aquifer_server::HealthCheck as _;
 use aquifer_settings::{Settings, option_of};
 use aquifer_types::NodeId;
-use hyper::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::redact::Secrets;
-use super::{Call, OpenBroker, OpenLayers, OpenMetadata, Reply, Router};
+use super::{OpenBroker, OpenLayers, OpenMetadata, Router, routes};
 use crate::health::RecentLog;
 use crate::self_check::{CHECK_LIMIT, SelfCheck};
 
@@ -97,25 +96,11 @@ impl Collector {
     }
 
     /// Adds the routes of `aquifer bundle`.
-    pub(super) fn routes(self: Arc<Self>, router: Router) -> Router {
-        let collector = self.clone();
-        let cluster = move |_: Call| {
-            let collector = collector.clone();
-            async move { Reply::from(collector.cluster().await) }
-        };
-        let node = move |call: Call| {
-            let collector = self.clone();
-            async move {
-                match call.node() {
-                    Ok(node) => Reply::from(collector.files_of(node).await),
-                    Err(reply) => reply,
-                }
-            }
-        };
-        router.route(Method::GET, "/v1/cluster/bundle", cluster).route(
-            Method::GET,
-            "/v1/nodes/{node}/bundle",
-            node,
+    pub(super) fn handlers(self: Arc<Self>, router: Router) -> Router {
+        router.route(routes::CLUSTER_BUNDLE, &self, |it, _| async move { Ok(it.cluster().await?) }).route(
+            routes::NODE_BUNDLE,
+            &self,
+            |collector, call| async move { Ok(collector.files_of(call.node()?).await?) },
         )
     }
 

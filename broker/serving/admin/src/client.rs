@@ -13,6 +13,7 @@ use serde_json::Value;
 use tokio::net::UnixStream;
 
 use super::remote_client::RemoteClient;
+use super::routes::Route;
 use super::socket::{SocketAddress, SocketError};
 
 /// The request timeout. It is longer than the node's own wait for the active controller.
@@ -83,18 +84,13 @@ impl AdminClient {
     }
 
     /// Sends one request without a body.
-    pub async fn ask<T: DeserializeOwned>(&self, method: Method, path: &str) -> Result<T, AdminError> {
-        self.send(method, path, Vec::new()).await
+    pub async fn ask<T: DeserializeOwned>(&self, route: Route) -> Result<T, AdminError> {
+        self.send(route, Vec::new()).await
     }
 
     /// Sends one request with a body.
-    pub async fn send<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: &str,
-        body: Vec<u8>,
-    ) -> Result<T, AdminError> {
-        let value = self.request(method, path, body).await?;
+    pub async fn send<T: DeserializeOwned>(&self, route: Route, body: Vec<u8>) -> Result<T, AdminError> {
+        let value = self.request(route.method, &route.path, body).await?;
         serde_json::from_value(value).map_err(|error| AdminError::Malformed(error.to_string()))
     }
 

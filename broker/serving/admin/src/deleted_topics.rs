@@ -6,11 +6,10 @@ use std::time::Duration;
 use aquifer_client::ProposeError;
 use aquifer_image::{DeletedTopic, Image, PurgeTopic, Rejection, UndeleteTopic};
 use aquifer_types::TopicId;
-use hyper::Method;
 use serde::{Deserialize, Serialize};
 
 use super::open_broker::{OpenBroker, ServingBroker};
-use super::{Call, Reply, Router};
+use super::{Call, Router, routes};
 
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(10);
 const RETENTION: &str = "retention.ms";
@@ -56,21 +55,13 @@ pub struct PurgeRequest {
 }
 
 /// Adds the routes of deleted topics.
-pub(super) fn routes(router: Router, broker: &OpenBroker) -> Router {
-    let (listing, undeleting, purging) = (broker.clone(), broker.clone(), broker.clone());
+pub(super) fn handlers(router: Router, broker: &OpenBroker) -> Router {
     router
-        .route(Method::GET, "/v1/deleted-topics", move |_| {
-            let broker = listing.clone();
-            async move { Reply::from(list(&broker).await) }
+        .route(routes::DELETED_TOPICS, broker, |broker, _| async move { Ok(list(&broker).await?) })
+        .route(routes::UNDELETE, broker, |broker, call| async move {
+            Ok(Box::pin(undelete(&broker, call)).await?)
         })
-        .route(Method::POST, "/v1/topics/{topic}/undelete", move |call| {
-            let broker = undeleting.clone();
-            async move { Reply::from(Box::pin(undelete(&broker, call)).await) }
-        })
-        .route(Method::POST, "/v1/topics/{topic}/purge", move |call| {
-            let broker = purging.clone();
-            async move { Reply::from(Box::pin(purge(&broker, call)).await) }
-        })
+        .route(routes::PURGE, broker, |broker, call| async move { Ok(Box::pin(purge(&broker, call)).await?) })
 }
 
 /// The deleted topics by name and, within a name, in the order of their deletion.
@@ -123,7 +114,7 @@ async fn purge(broker: &OpenBroker, call: Call) -> Result<DeletedTopicReport, St
 
 /// The topic name in the path must match, because the audit log records it.
 fn find<'a>(image: &'a Image, call: &Call, id: &str) -> Result<&'a DeletedTopic, String> {
-    let name = call.parameter("topic").unwrap_or_default();
+    let name = call.parameter.as_str();
     let deleted = id.parse::<TopicId>().ok().and_then(|id| image.deleted_topic(id));
     deleted.filter(|deleted| *deleted.topic.name == *name).ok_or_else(|| {
         format!(

@@ -9,11 +9,10 @@ use aquifer_peer::codec::{Empty, PackedMap};
 use aquifer_peer::{Declined, Rpc, channels};
 use aquifer_types::NodeId;
 use futures::future::join_all;
-use hyper::Method;
 use serde::{Deserialize, Serialize};
 
 use super::open_broker::OpenBroker;
-use super::{Reply, Router};
+use super::{Router, routes};
 
 const REPORT: Rpc<Empty, PackedMap<BrokerReport>> = Rpc::on(&channels::ERASURE);
 const QUERY_LIMIT: Duration = Duration::from_secs(5);
@@ -32,9 +31,8 @@ struct Erasures {
 }
 
 /// Adds the routes of erasures, and responds to the other brokers for as long as the router exists.
-pub(super) fn routes(router: Router, node: NodeId, broker: &OpenBroker, port: Option<&Port>) -> Router {
-    let (erasures, broker) =
-        (Arc::new(Erasures { node, broker: broker.clone(), port: port.cloned() }), broker.clone());
+pub(super) fn handlers(router: Router, node: NodeId, broker: &OpenBroker, port: Option<&Port>) -> Router {
+    let erasures = Arc::new(Erasures { node, broker: broker.clone(), port: port.cloned() });
     if let Some(port) = port {
         REPORT.serve(&port.listener, Arc::downgrade(&erasures), |erasures, _, ()| async move {
             let broker = erasures.upgrade().and_then(|erasures| erasures.broker.get().ok());
@@ -42,18 +40,14 @@ pub(super) fn routes(router: Router, node: NodeId, broker: &OpenBroker, port: Op
         });
     }
     router
-        .route(Method::GET, "/v1/erasure", move |_| {
-            let erasures = erasures.clone();
-            async move { Reply::from(Box::pin(erasures.status()).await) }
+        .route(
+            routes::ERASURE,
+            &erasures,
+            |it, _| async move { Ok(Box::pin(it.status()).await?) },
+        )
+        .route(routes::ERASE_PURGED, broker, |broker, _| async move {
+            Ok(StartedErasure { deadline_ms: broker.get()?.eraser.erase_purged().await? })
         })
-        .route(Method::POST, "/v1/purged-topics/erase", move |_| {
-            let broker = broker.clone();
-            async move { Reply::from(Box::pin(erase_purged(&broker)).await) }
-        })
-}
-
-async fn erase_purged(broker: &OpenBroker) -> Result<StartedErasure, String> {
-    Ok(StartedErasure { deadline_ms: broker.get()?.eraser.erase_purged().await? })
 }
 
 impl Erasures {

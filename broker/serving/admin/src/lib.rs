@@ -1,5 +1,5 @@
 //! The admin API: HTTP on a Unix socket in `metadata.dir`. Only users who can already read that directory's secrets may connect.
-//! Client listeners accept the requests that `permissions.rs` lists, from Kafka principals with those permissions.
+//! Client listeners accept requests from Kafka principals with the permissions that [`routes`] lists.
 //!
 //! ```text
 //!   aquifer node … ──> admin.sock ──> Router ──> Relay ──ADMIN──> NodeAdmin, on the active controller
@@ -8,8 +8,7 @@
 //! ```
 //!
 //! Operations that change the cluster are served here and not on the HTTP port. Any node accepts requests about any other node, and
-//! forwards them to the active controller. A new operation is an [`Action`] and a line in `routes`. It is local until
-//! `permissions.rs` lists it.
+//! forwards them to the active controller. A new operation is a row in [`routes`] and a handler.
 
 mod access;
 mod access_audit;
@@ -38,6 +37,7 @@ mod remote;
 mod remote_client;
 mod request;
 mod router;
+pub mod routes;
 mod self_check;
 mod service;
 mod socket;
@@ -59,7 +59,6 @@ use aquifer_server::Decommissioner;
 use aquifer_settings::Settings;
 use aquifer_types::NodeId;
 use futures::future::BoxFuture;
-use hyper::Method;
 use serde_json::json;
 
 pub use self::access::{AccessSpec, Changes, OpenMetadata, salt};
@@ -88,7 +87,7 @@ pub use self::redact::Secrets;
 use self::relay::Relay;
 pub use self::remote::RemoteAdmin;
 pub use self::request::{Action, Answer, Backlog, NodeReport, Request, SpoolReport, State, Verdict};
-use self::router::{Call, Reply, Router};
+use self::router::{Call, Router};
 use self::self_check::CHECK_LIMIT;
 pub use self::self_check::SelfCheck;
 use self::service::AdminService;
@@ -222,16 +221,17 @@ pub fn start(
     let audit = open.audit.clone();
     let jobs = Jobs::new(Random::from_os(), tasks.clone());
     let collector = Collector::start(settings, check.clone(), port.cloned(), &open, log);
-    let router = collector.routes(routes(&operations, takeover_watch, open, jobs));
-    let router = erasure::routes(router, settings.node, &operations.broker, port);
+    let router = collector.handlers(handlers(&operations, takeover_watch, open, jobs));
+    let router = erasure::handlers(router, settings.node, &operations.broker, port);
+    assert!(router.is_complete(), "every route has a handler");
     let service = Arc::new(AdminService { router, audit, tasks: tasks.clone() });
     let remote = RemoteAdmin::new(&service, settings.server.remote_access);
     socket::serve(&settings.metadata_dir.join(SOCKET), service)?;
     Ok((operations, remote))
 }
 
-/// The routes of the API, except those of support bundles and erasures.
-fn routes(
+/// The handlers of all routes, except those of support bundles and erasures.
+fn handlers(
     operations: &NodeOperations,
     takeover_watch: TakeoverWatch,
     open: OpenLayers,
@@ -239,86 +239,38 @@ fn routes(
 ) -> Router {
     let OpenLayers { metadata, health, audit, broker, .. } = open;
     let ask = |action: Action| {
-        let operations = operations.clone();
-        move |call: Call| {
-            let operations = operations.clone();
-            async move {
-                match call.node() {
-                    Ok(node) => Reply::from(operations.ask(Request { node, action }).await),
-                    Err(reply) => reply,
-                }
-            }
+        move |operations: NodeOperations, call: Call| async move {
+            Ok(operations.ask(Request { node: call.node()?, action }).await?)
         }
     };
-    let (describing, accepting) =
-        ((operations.clone(), takeover_watch.clone()), (operations.clone(), takeover_watch));
-    let describe = move |call: Call| {
-        let (operations, takeover_watch) = describing.clone();
-        async move {
-            match call.node() {
-                Ok(node) => Reply::from(recovery::describe(&operations, &takeover_watch, node).await),
-                Err(bad) => bad,
-            }
-        }
-    };
-    let accept_loss = move |call: Call| {
-        let (operations, takeover_watch) = accepting.clone();
-        async move {
-            match call.node() {
-                Ok(node) => Reply::from(recovery::accept_loss(&operations, &takeover_watch, node).await),
-                Err(bad) => bad,
-            }
-        }
-    };
-    let state = move |_: Call| {
-        let health = health.clone();
-        async move {
+    let router = store_change::handlers(links::handlers(Router::default(), &broker), &broker, jobs, &audit);
+    let (takeovers, access) = ((operations.clone(), takeover_watch), (metadata, audit));
+    balance_relay::handlers(deleted_topics::handlers(router, &broker), &operations.balance)
+        .route(routes::STATE, &health, |health, _| async move {
             let not_ready = health.as_ref().and_then(|health| health.ready().err());
-            let metrics = health.as_ref().map(|health| health.metrics());
-            Reply::from(Ok::<_, String>(json!({ "not_ready": not_ready, "metrics": metrics })))
-        }
-    };
-    let access = |preview: bool| {
-        let (metadata, audit) = (metadata.clone(), audit.clone());
-        move |call: Call| {
-            let (metadata, audit) = (metadata.clone(), audit.clone());
-            async move { access::answer(&metadata, &audit, call, preview).await }
-        }
-    };
-    let query = operations.legacy_clients.clone();
-    let legacy_clients = move |_: Call| {
-        let query = query.clone();
-        async move { Reply::from(query.run().await) }
-    };
-    let check = operations.check.clone();
-    let conditions = move |_: Call| {
-        let check = check.clone();
-        async move { Reply::from(Ok::<_, String>(Box::pin(check.conditions()).await)) }
-    };
-    let explaining = broker.clone();
-    let explain = move |call: Call| {
-        let broker = explaining.get();
-        async move { Reply::from(async { explain::explain(&*broker?, call.json()?).await }.await) }
-    };
-    let resolving = broker.clone();
-    let principals = move |call: Call| {
-        let broker = resolving.get();
-        async move { Reply::from(async { explain::principals(&*broker?, call.json()?).await }.await) }
-    };
-    let router = store_change::routes(links::routes(Router::default(), &broker), &broker, jobs, &audit);
-    balance_relay::routes(deleted_topics::routes(router, &broker), &operations.balance)
-        .route(Method::GET, "/v1/state", state)
-        .route(Method::GET, "/v1/conditions", conditions)
-        .route(Method::POST, "/v1/acls/explain", explain)
-        .route(Method::POST, "/v1/principals/explain", principals)
-        .route(Method::GET, "/v1/legacy-clients", legacy_clients)
-        .route(Method::POST, "/v1/access", access(false))
-        .route(Method::POST, "/v1/access/preview", access(true))
-        .route(Method::GET, "/v1/nodes/{node}/recovery", describe)
-        .route(Method::POST, "/v1/nodes/{node}/accept-loss", accept_loss)
-        .route(Method::GET, "/v1/nodes/{node}", ask(Action::Describe))
-        .route(Method::GET, "/v1/nodes/{node}/safe-to-stop", ask(Action::SafeToStop))
-        .route(Method::POST, "/v1/nodes/{node}/drain", ask(Action::Drain))
-        .route(Method::POST, "/v1/nodes/{node}/resume", ask(Action::Resume))
-        .route(Method::POST, "/v1/nodes/{node}/decommission", ask(Action::Decommission))
+            Ok(json!({ "not_ready": not_ready, "metrics": health.map(|health| health.metrics()) }))
+        })
+        .route(routes::CONDITIONS, &operations.check, |check, _| async move {
+            Ok(Box::pin(check.conditions()).await)
+        })
+        .route(routes::EXPLAIN_ACLS, &broker, |broker, call| async move {
+            Ok(explain::explain(&*broker.get()?, call.json()?).await?)
+        })
+        .route(routes::EXPLAIN_PRINCIPALS, &broker, |broker, call| async move {
+            Ok(explain::principals(&*broker.get()?, call.json()?).await?)
+        })
+        .route(routes::LEGACY_CLIENTS, &operations.legacy_clients, |it, _| async move { Ok(it.run().await?) })
+        .route(routes::APPLY_ACCESS, &access, |(open, audit), call| access::answer(open, audit, call, false))
+        .route(routes::PREVIEW_ACCESS, &access, |(open, audit), call| access::answer(open, audit, call, true))
+        .route(routes::RECOVERY, &takeovers, |(operations, watch), call| async move {
+            Ok(recovery::describe(&operations, &watch, call.node()?).await?)
+        })
+        .route(routes::ACCEPT_NODE_LOSS, &takeovers, |(operations, watch), call| async move {
+            Ok(recovery::accept_loss(&operations, &watch, call.node()?).await?)
+        })
+        .route(routes::NODE, operations, ask(Action::Describe))
+        .route(routes::SAFE_TO_STOP, operations, ask(Action::SafeToStop))
+        .route(routes::DRAIN, operations, ask(Action::Drain))
+        .route(routes::RESUME_NODE, operations, ask(Action::Resume))
+        .route(routes::DECOMMISSION, operations, ask(Action::Decommission))
 }

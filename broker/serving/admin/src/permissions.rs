@@ -6,6 +6,8 @@ use hyper::Method;
 use serde_json::Value;
 
 use super::redact::HIDDEN;
+use super::router::find;
+use super::routes::Permission;
 
 /// The permissions that a request requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,36 +19,16 @@ pub(super) struct Required<'a> {
     pub(super) needs_login: bool,
 }
 
-/// Returns `None` for a request that only the admin socket accepts. That includes every route that is not listed here.
+/// Returns `None` for a request that client listeners do not accept.
 pub(super) fn required<'a>(method: &Method, path: &'a str) -> Option<Required<'a>> {
-    use Operation::{Alter, Delete, Describe};
-    let segments: Vec<&str> = path.strip_prefix("/v1/")?.split('/').collect();
-    let (on_cluster, on_topic) = match (method.as_str(), segments.as_slice()) {
-        (
-            "GET",
-            ["nodes", _]
-            | ["nodes", _, "safe-to-stop" | "recovery"]
-            | ["balance" | "store" | "deleted-topics" | "erasure" | "conditions"]
-            | ["balance", "plan"]
-            | ["store" | "links", "progress"],
-        )
-        | ("POST", ["acls" | "principals", "explain"]) => (Describe, None),
-        // Logs and the results of jobs name any topic, group or user, and exported users include their keys.
-        ("GET", ["cluster", "bundle"] | ["nodes", _, "bundle"] | ["store", "jobs", _, "progress"])
-        | (
-            "POST",
-            ["nodes", _, "drain" | "resume" | "decommission" | "accept-loss"]
-            | ["balance", "pause" | "resume"]
-            | ["links", _, "change"]
-            | ["users", "import" | "export"]
-            | ["purged-topics", "erase"]
-            | ["store", "jobs", "step" | "verify" | "accept-loss"],
-        ) => (Alter, None),
-        ("POST", ["topics", topic, "unpin"]) => (Alter, Some((Describe, *topic))),
-        ("POST", ["topics", topic, "undelete" | "purge"]) => (Alter, Some((Delete, *topic))),
-        _ => return None,
+    let (route, parameter) = find(method, path).ok()?;
+    let (on_cluster, on_topic) = match route.permission {
+        Permission::Local => return None,
+        Permission::Describe => (Operation::Describe, None),
+        Permission::Alter | Permission::AlterAndLogin => (Operation::Alter, None),
+        Permission::AlterAndTopic(operation) => (Operation::Alter, Some((operation, parameter))),
     };
-    Some(Required { on_cluster, on_topic, needs_login: path == aquifer_link::EXPORT_USERS })
+    Some(Required { on_cluster, on_topic, needs_login: route.permission == Permission::AlterAndLogin })
 }
 
 /// Why `admin.remote.access` excludes a request before any ACL is evaluated, if it does.

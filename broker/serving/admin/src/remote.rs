@@ -75,7 +75,6 @@ impl RemoteAdmin {
         Required { on_cluster, on_topic, needs_login }: Required<'_>,
     ) -> Result<(), String> {
         let has_authorizer = call.services().authorizer.keeps_acls();
-        // Passwords can be guessed from their keys, so no setting gives the keys to every client.
         let access = match self.access {
             RemoteAccess::All if needs_login => RemoteAccess::Authorized,
             access => access,

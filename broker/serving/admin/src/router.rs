@@ -1,18 +1,22 @@
 //! Routes the requests of the admin API by method and path.
 
+use std::collections::HashMap;
+
 use aquifer_audit::Actor;
 use aquifer_types::NodeId;
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use hyper::{Method, StatusCode};
-use matchit::Match;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::routes::{self, Route};
+
 /// A request, as its handler sees it.
 pub(crate) struct Call {
-    parameters: Vec<(String, String)>,
+    /// The parameter in the path; empty if the route has none.
+    pub(crate) parameter: String,
     body: Bytes,
     /// The sender, for the audit log.
     pub(crate) actor: Actor,
@@ -27,18 +31,13 @@ pub(crate) struct Reply {
 
 type Handler = Box<dyn Fn(Call) -> BoxFuture<'static, Reply> + Send + Sync>;
 
-/// The routes of the API. Each path has one method.
+/// The handlers, by the paths of their routes.
 #[derive(Default)]
 pub(crate) struct Router {
-    routes: matchit::Router<(Method, Handler)>,
+    handlers: HashMap<String, Handler>,
 }
 
 impl Call {
-    /// The path parameter `{name}`.
-    pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
-        self.parameters.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
-    }
-
     /// The body, which may contain secrets.
     pub(crate) fn body(&self) -> &[u8] {
         &self.body
@@ -51,7 +50,7 @@ impl Call {
 
     /// The path parameter `{node}`.
     pub(crate) fn node(&self) -> Result<NodeId, Reply> {
-        let text = self.parameter("node").unwrap_or_default();
+        let text = &self.parameter;
         let node = text.parse().ok().map(NodeId).filter(|node| *node <= NodeId::MAX);
         node.ok_or_else(|| Reply::error(StatusCode::BAD_REQUEST, format!("'{text}' is not a valid node id")))
     }
@@ -64,49 +63,64 @@ impl Reply {
     }
 }
 
-impl<T: Serialize> From<Result<T, String>> for Reply {
-    fn from(result: Result<T, String>) -> Self {
+/// The reason why an operation failed.
+impl From<String> for Reply {
+    fn from(reason: String) -> Self {
+        Self::error(StatusCode::CONFLICT, reason)
+    }
+}
+
+impl<T: Serialize, E: Into<Reply>> From<Result<T, E>> for Reply {
+    fn from(result: Result<T, E>) -> Self {
         match result.map(|answer| serde_json::to_value(answer)) {
             Ok(Ok(body)) => Self { status: StatusCode::OK, body },
             Ok(Err(error)) => Self::error(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
-            Err(reason) => Self::error(StatusCode::CONFLICT, reason),
+            Err(error) => error.into(),
         }
     }
 }
 
 impl Router {
-    /// Adds a route. A path parameter such as `{name}` matches any text without a slash.
-    pub(crate) fn route<H, F>(mut self, method: Method, path: &'static str, handler: H) -> Self
+    /// Adds the handler of a route. Each call receives a clone of `state`.
+    pub(crate) fn route<S, H, F, T>(mut self, route: Route, state: &S, handler: H) -> Self
     where
-        H: Fn(Call) -> F + Send + Sync + 'static,
-        F: Future<Output = Reply> + Send + 'static,
+        S: Clone + Send + Sync + 'static,
+        H: Fn(S, Call) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<T, Reply>> + Send + 'static,
+        T: Serialize + 'static,
     {
-        let handler: Handler = Box::new(move |call| Box::pin(handler(call)));
-        let pattern = padded(path).replace(".{", "{");
-        self.routes.insert(pattern, (method, handler)).expect("the routes do not conflict");
+        let state = state.clone();
+        let handler: Handler = Box::new(move |call| Box::pin(handler(state.clone(), call).map(Reply::from)));
+        assert!(self.handlers.insert(route.path.into(), handler).is_none(), "a route has one handler");
         self
     }
 
     /// Passes a request to the handler of its route.
     pub(crate) async fn answer(&self, method: &Method, path: &str, body: Bytes, actor: Actor) -> Reply {
-        let padded = padded(path);
-        let Ok(Match { value: (allowed, handler), params }) = self.routes.at(&padded) else {
-            return Reply::error(StatusCode::NOT_FOUND, format!("unknown path {path}"));
-        };
-        if allowed != method {
-            let reason = format!("{path} does not support the method {method}");
-            return Reply::error(StatusCode::METHOD_NOT_ALLOWED, reason);
+        match find(method, path) {
+            Ok((route, parameter)) => {
+                self.handlers[&*route.path](Call { parameter: parameter.to_owned(), body, actor }).await
+            }
+            Err(reply) => reply,
         }
-        let parameters =
-            params.iter().map(|(name, value)| (name.to_owned(), value[1..].to_owned())).collect();
-        handler(Call { parameters, body, actor }).await
+    }
+
+    /// Whether every route has a handler.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.handlers.len() == routes::ALL.len()
     }
 }
 
-/// Prefixes each segment with a dot, because `matchit` matches no empty parameter. The handler must report an empty name: clients
-/// take 404 to mean that the node's release lacks the command.
-fn padded(path: &str) -> String {
-    path.replace('/', "/.")
+/// The route of a request, and the parameter in its path.
+pub(crate) fn find<'a>(method: &Method, path: &'a str) -> Result<(&'static Route, &'a str), Reply> {
+    match routes::ALL.iter().find_map(|route| Some((route, route.matches(path)?))) {
+        Some((route, parameter)) if route.method == method => Ok((route, parameter)),
+        Some(_) => {
+            let reason = format!("{path} does not support the method {method}");
+            Err(Reply::error(StatusCode::METHOD_NOT_ALLOWED, reason))
+        }
+        None => Err(Reply::error(StatusCode::NOT_FOUND, format!("unknown path {path}"))),
+    }
 }
 
 #[cfg(test)]
@@ -114,11 +128,10 @@ mod tests {
     use super::*;
 
     async fn answer(method: Method, path: &str) -> Reply {
-        let named = |call: Call| async move { Reply::from(call.node().map_err(|_| "no node".to_owned())) };
-        let router = Router::default().route(Method::GET, "/v1/nodes/{node}", named).route(
-            Method::POST,
-            "/v1/nodes/{node}/drain",
-            |_| async { Reply::from(Ok::<_, String>("drained")) },
+        let router = Router::default().route(routes::NODE, &(), |(), call| async move { call.node() }).route(
+            routes::DRAIN,
+            &(),
+            |(), _| async { Ok("drained") },
         );
         router.answer(&method, path, Bytes::new(), Actor::default()).await
     }
@@ -136,7 +149,7 @@ mod tests {
             assert_eq!(answer(Method::GET, path).await.status, StatusCode::NOT_FOUND, "{path}");
         }
         for path in ["/v1/nodes/x", "/v1/nodes/", "/v1/nodes/-1", "/v1/nodes/4294967295"] {
-            assert_eq!(answer(Method::GET, path).await.status, StatusCode::CONFLICT, "{path}");
+            assert_eq!(answer(Method::GET, path).await.status, StatusCode::BAD_REQUEST, "{path}");
         }
     }
 }

@@ -10,9 +10,8 @@ use hyper::{Method, StatusCode};
 use tokio::sync::oneshot;
 use tracing::{Level, debug, info};
 
-use super::links::is_empty_export;
-use super::router::{Reply, Router};
-use super::store_change::JOBS;
+use super::router::{Reply, Router, find};
+use super::routes::Audited;
 
 /// The admin API, independent of its transport.
 pub(super) struct AdminService {
@@ -73,32 +72,31 @@ fn recorded(
     body: &[u8],
     reply: &Reply,
 ) -> (Level, Option<Event>) {
-    // A command or a standby may poll for days.
-    let is_poll = path.ends_with("/progress") || is_empty_export(path, reply);
-    let is_query = method == Method::GET || path.ends_with("/preview") || path.ends_with("/explain");
-    let is_change = !is_query && !is_poll && !path.starts_with(JOBS);
-    let event = (is_change || path.ends_with("/bundle")).then(|| changed(actor.clone(), path, body, reply));
-    (if is_poll { Level::DEBUG } else { Level::INFO }, event)
-}
-
-/// The audit event of an operator's request, with a path such as `/v1/nodes/7/drain`.
-fn changed(actor: Actor, path: &str, request: &[u8], reply: &Reply) -> Event {
-    let (resource, action) = path.trim_start_matches("/v1/").rsplit_once('/').unwrap_or(("cluster", path));
-    let error = reply.body["error"].as_str().filter(|_| !reply.status.is_success());
-    Event {
-        kind: Kind::Change,
-        actor,
-        action: action.to_owned(),
-        resource: resource.replace("nodes/", "node:").replace("topics/", "topic:").replace("links/", "link:"),
-        details: match action {
-            // These requests identify the topics, and contain no secret.
-            "undelete" | "purge" | "change" => String::from_utf8_lossy(request).into_owned(),
-            _ => {
-                reply.body.get("unpinned").map(|indexes| format!("partitions {indexes}")).unwrap_or_default()
+    let (resource, last_segment) =
+        path.trim_start_matches("/v1/").rsplit_once('/').unwrap_or(("cluster", path));
+    let (action, details) = match find(method, path) {
+        Ok((route, _)) => match route.audited {
+            Audited::Never | Audited::ByJob => return (route.level, None),
+            Audited::IfKeys(_) if reply.body["credentials"][0].is_null() => return (route.level, None),
+            Audited::Always(action) | Audited::IfKeys(action) => (action, None),
+            Audited::WithBody(action) => (action, Some(String::from_utf8_lossy(body).into_owned())),
+            Audited::WithUnpinned(action) => {
+                (action, reply.body.get("unpinned").map(|indexes| format!("partitions {indexes}")))
             }
         },
-        error: error.map(str::to_owned),
-    }
+        Err(_) if method == Method::GET => return (Level::INFO, None),
+        // An attempted change is audited even if it has no route.
+        Err(_) => (last_segment, None),
+    };
+    let event = Event {
+        kind: Kind::Change,
+        actor: actor.clone(),
+        action: action.to_owned(),
+        resource: resource.replace("nodes/", "node:").replace("topics/", "topic:").replace("links/", "link:"),
+        details: details.unwrap_or_default(),
+        error: reply.body["error"].as_str().filter(|_| !reply.status.is_success()).map(str::to_owned),
+    };
+    (Level::INFO, Some(event))
 }
 
 #[cfg(test)]

@@ -165,28 +165,24 @@ fn encoded(reply: &Reply) -> Response<Full<Bytes>> {
 mod tests {
     use aquifer_audit::Audit;
     use aquifer_runtime::TaskGroup;
-    use hyper::{Method, StatusCode};
-    use serde_json::json;
 
     use super::*;
+    use crate::routes::{NODE, Route};
     use crate::{AdminClient, Router};
 
     async fn served_at(path: &Path) -> Result<String, String> {
         let tasks = TaskGroup::new();
-        let named = |call: super::super::Call| async move {
-            Reply { status: StatusCode::OK, body: json!(call.parameter("name")) }
-        };
-        let router = Router::default().route(Method::GET, "/hello/{name}", named);
+        let router = Router::default().route(NODE, &(), |(), call| async move { Ok(call.parameter) });
         serve(path, Arc::new(AdminService { router, audit: Audit::default(), tasks: tasks.clone() }))
             .map_err(|error| error.to_string())?;
         assert_eq!(fs::metadata(path).expect("it is there").permissions().mode() & 0o777, 0o600);
         let client = AdminClient::new(path.to_owned());
-        let answer =
-            client.ask::<String>(Method::GET, "/hello/world").await.map_err(|error| error.to_string());
-        let unknown = client.ask::<String>(Method::GET, "/bye").await.expect_err("no such route");
+        let answer = client.ask::<String>(NODE.of("world")).await.map_err(|error| error.to_string());
+        let unknown =
+            client.ask::<String>(Route { path: "/bye".into(), ..NODE }).await.expect_err("no such route");
         assert!(unknown.to_string().contains("unknown path /bye"), "{unknown}");
         tasks.shutdown(Duration::from_secs(5)).await.expect("it stops");
-        let gone = client.ask::<String>(Method::GET, "/hello/world").await.expect_err("nobody serves");
+        let gone = client.ask::<String>(NODE.of("world")).await.expect_err("nobody serves");
         assert!(gone.to_string().contains("cannot reach the admin socket"), "{gone}");
         answer
     }

@@ -4,17 +4,13 @@ use std::sync::Arc;
 
 use aquifer_audit::{Audit, Event, Kind};
 use aquifer_recovery::{StoreStatus, VerifyOptions};
-use hyper::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::watch;
 
 use super::jobs::{Jobs, Work};
 use super::open_broker::{OpenBroker, ServingBroker};
-use super::{Call, Gap, Reply, Router};
-
-/// Requests below this path start jobs. A job that changes the cluster records its own audit event, when its result is known.
-pub(super) const JOBS: &str = "/v1/store/jobs/";
+use super::{Call, Gap, Router, routes};
 
 /// A step of a change of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,31 +74,20 @@ pub struct RestorePointReport {
     pub age_ms: i64,
 }
 
-/// Adds the routes below `/v1/store`.
-pub(super) fn routes(router: Router, broker: &OpenBroker, jobs: Jobs, audit: &Audit) -> Router {
+/// Adds the routes of `aquifer store`.
+pub(super) fn handlers(router: Router, broker: &OpenBroker, jobs: Jobs, audit: &Audit) -> Router {
     let admin = Arc::new(StoreAdmin { broker: broker.clone(), jobs, audit: audit.clone() });
-    let (querying, polling, stepping) = (admin.clone(), admin.clone(), admin.clone());
-    let status = move |_: Call| {
-        let broker = querying.broker.get();
-        async move { Reply::from(broker.map(|broker| report(&broker, broker.recovery.store_status()))) }
-    };
-    let poll = move |call: Call| {
-        std::future::ready(Reply::from(polling.jobs.poll(call.parameter("job").unwrap_or_default())))
-    };
-    let step = move |call: Call| std::future::ready(Reply::from(stepping.start_step(call)));
-    let accepting = admin.clone();
-    let accept_loss = move |call: Call| std::future::ready(Reply::from(accepting.accept_loss(call)));
-    let verify = move |call: Call| {
-        let admin = admin.clone();
-        async move { Reply::from(admin.start_verification(call).await) }
+    let status = |broker: OpenBroker, _| async move {
+        let broker = broker.get()?;
+        Ok(report(&broker, broker.recovery.store_status()))
     };
     router
-        .route(Method::GET, "/v1/store", status.clone())
-        .route(Method::GET, "/v1/store/progress", status)
-        .route(Method::POST, "/v1/store/jobs/step", step)
-        .route(Method::POST, "/v1/store/jobs/verify", verify)
-        .route(Method::POST, "/v1/store/jobs/accept-loss", accept_loss)
-        .route(Method::GET, "/v1/store/jobs/{job}/progress", poll)
+        .route(routes::STORE, broker, status)
+        .route(routes::STORE_PROGRESS, broker, status)
+        .route(routes::CHANGE_STORE, &admin, |it, call| async move { Ok(it.start_step(call)?) })
+        .route(routes::VERIFY_STORE, &admin, |it, call| async move { Ok(it.start_verification(call).await?) })
+        .route(routes::ACCEPT_STORE_LOSS, &admin, |it, call| async move { Ok(it.accept_loss(call)?) })
+        .route(routes::JOB_PROGRESS, &admin, |it, call| async move { Ok(it.jobs.poll(&call.parameter)?) })
 }
 
 struct StoreAdmin {

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::path::Path;
 
-use aquifer_admin::{AdminClient, SOCKET};
+use aquifer_admin::{AdminClient, SOCKET, routes};
 use aquifer_cli::HttpClient;
 use aquifer_kafka_client::Client;
 use aquifer_types::{BalanceStatus, Counted};
 use futures::future::{join_all, join3};
-use hyper::Method;
 use tokio::time::{Duration, Instant, Interval, MissedTickBehavior, interval, timeout};
 
 use super::rounds::Rounds;
@@ -158,7 +157,7 @@ impl<'a> Observer<'a> {
         let (readings, metadata, status) = join3(
             join_all(self.brokers.iter().map(|broker| self.read_counter(broker))),
             timeout(REQUEST_LIMIT, self.client.metadata(Some(&[TOPIC]))),
-            timeout(REQUEST_LIMIT, self.admin.ask::<BalanceStatus>(Method::GET, "/v1/balance")),
+            timeout(REQUEST_LIMIT, self.admin.ask::<BalanceStatus>(routes::BALANCE)),
         )
         .await;
         for (broker, reading) in self.brokers.iter_mut().zip(readings) {

@@ -73,6 +73,7 @@ fn check(row: &str, response: Result<Value, String>) {
 
 #[test]
 fn requests_keep_their_permissions_log_levels_and_audit_events() {
+    assert_eq!(ROUTES.lines().count(), crate::routes::ALL.len(), "every route needs a row");
     for row in ROUTES.lines().chain(UNKNOWN_PATHS_AND_WRONG_METHODS.lines()) {
         let field = if row.contains("/unpin") { "unpinned" } else { "credentials" };
         check(row, Ok(json!({ field: [1, 2] })));
