@@ -214,7 +214,7 @@ pub(crate) enum StoreCommand {
         overrides: ConfigOverrides,
     },
     #[command(flatten)]
-    Admin(crate::store::StoreAdminCommand),
+    Admin(crate::admin::store::StoreAdminCommand),
 }
 
 #[derive(Debug, Subcommand)]
@@ -262,7 +262,7 @@ pub(crate) enum BalanceCommand {
 #[derive(Debug, Args)]
 pub(crate) struct Unpin {
     /// The topic's name.
-    #[arg(value_parser = crate::balance::topic_name)]
+    #[arg(value_parser = crate::admin::balance::topic_name)]
     pub(crate) topic: String,
     /// Partition to unpin. May be repeated, or be a comma-separated list. Default: all partitions of the topic.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]

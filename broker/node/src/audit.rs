@@ -11,7 +11,7 @@ use aquifer_cli::OutputFormat;
 use aquifer_types::Counted;
 use clap::{Args, Subcommand};
 
-use crate::node_commands::say;
+use crate::admin::say;
 
 /// The exit code if the log is not intact.
 const TAMPERED: u8 = 3;

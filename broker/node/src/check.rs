@@ -8,9 +8,9 @@ use aquifer_daemon::{file_modes, fit_defaults, keys};
 use aquifer_settings::{Problems, Settings};
 
 use crate::arguments::{Check, Service};
-use crate::commands::ask;
 use crate::configuration::given;
 use crate::doctor::{self, Finding, State};
+use crate::executor::ask;
 
 pub(crate) fn run(arguments: &Check) -> Result<ExitCode, Box<dyn Error>> {
     let Check { connect, skip, .. } = arguments;

@@ -2,26 +2,23 @@
 
 use std::error::Error;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::process::ExitCode;
 
 use aquifer_cli::{Outcome, acl, cluster, config, consume, group, produce, quota, show, topic, user};
-use aquifer_daemon::runtime;
 use aquifer_settings::Format;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
-use tokio::runtime::Runtime;
 
-use crate::acl_explain::AclCommand;
+use crate::admin::acl_explain::{self, AclCommand};
+use crate::admin::deleted_topics::{self, TopicCommand};
+use crate::admin::{access, balance, bundle, erase, link, node, store};
 use crate::arguments::{
     AccessCommand, BalanceCommand, Bundle, Certs, CertsCommand, Check, DemoCommand, Doctor, NodeCommand,
     Quickstart, Recover, Serve, StoreCommand,
 };
 use crate::certs::{self, HostKeystore};
-use crate::deleted_topics::{self, TopicCommand};
-use crate::{
-    access_commands, balance, bundle, doctor, manual, node_commands, probe, quickstart, serve, store,
-};
+use crate::executor::ask;
+use crate::{doctor, manual, probe, quickstart, serve};
 
 /// Kafka for private datacenters: stateless brokers over the object store you already run.
 #[derive(Debug, Parser)]
@@ -46,7 +43,7 @@ pub(crate) enum Command {
     /// Check the health of a cluster.
     Cluster(cluster::ClusterArguments),
     /// List, describe, create, alter and delete topics.
-    Topic(crate::deleted_topics::TopicCommand),
+    Topic(TopicCommand),
     /// Produce records to a topic, one per input line.
     Produce(produce::Produce),
     /// Consume records from a topic and print them.
@@ -90,13 +87,13 @@ pub(crate) enum Command {
     /// All commands except `check` and `verify` use the admin socket of a running broker on this host, or the cluster that
     /// --bootstrap-server, --command-config or --profile selects.
     #[command(subcommand)]
-    Link(crate::link::LinkCommand),
+    Link(link::LinkCommand),
     /// Follow the erasure of removed records, and erase purged topics. See docs/operate/compliance.md.
     ///
     /// Uses the admin socket of a running broker on this host, or the cluster that --bootstrap-server, --command-config or --profile
     /// selects.
     #[command(subcommand)]
-    Erase(crate::erase::EraseCommand),
+    Erase(erase::EraseCommand),
     /// Verify a node's audit log. See docs/operate/compliance.md.
     #[command(subcommand)]
     Audit(crate::audit::AuditCommand),
@@ -182,13 +179,13 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
             }
             Ok(())
         }
-        Command::Access(command) => return access_commands::run(&command),
-        Command::Node(command) => return node_commands::run(&command),
-        Command::Balance(command) => return balance::run(&command),
-        Command::Link(command) => return ask(crate::link::run(&command)),
-        Command::Erase(command) => return ask(crate::erase::run(&command)),
+        Command::Access(command) => return ask(access::run(&command)),
+        Command::Node(command) => return ask(node::run(&command)),
+        Command::Balance(command) => return ask(balance::run(&command)),
+        Command::Link(command) => return ask(link::run(&command)),
+        Command::Erase(command) => return ask(erase::run(&command)),
         Command::Audit(command) => return crate::audit::run(&command),
-        Command::Recover(recover) => return node_commands::recover(&recover),
+        Command::Recover(recover) => return ask(node::recover(&recover)),
         Command::Restore(arguments) => crate::restore::run(&arguments),
         Command::Quorum(command) => crate::restore::quorum(&command),
         Command::Plan(arguments) => return ask(aquifer_cli::plan::run(&arguments)),
@@ -198,9 +195,9 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Group(arguments) => ask(group::run(&arguments)),
         Command::Config(arguments) => ask(config::run(&arguments)),
         Command::Acl(AclCommand::Kafka(arguments)) => {
-            ask(acl::run(&arguments, crate::acl_explain::check_principals))
+            ask(acl::run(&arguments, acl_explain::check_principals))
         }
-        Command::Acl(AclCommand::Admin(command)) => ask(crate::acl_explain::run(&command)),
+        Command::Acl(AclCommand::Admin(command)) => ask(acl_explain::run(&command)),
         Command::User(arguments) => ask(user::run(&arguments)),
         Command::Profile(arguments) => aquifer_cli::profile::run(&arguments),
         Command::Quota(arguments) => ask(quota::run(&arguments)),
@@ -228,19 +225,4 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         }
     };
     done.map(|()| ExitCode::SUCCESS)
-}
-
-/// Runs a command that connects to a cluster.
-pub(crate) fn ask<T>(work: impl Future<Output = Result<T, Box<dyn Error>>>) -> Result<T, Box<dyn Error>> {
-    let runtime = runtime()?;
-    let outcome = block_on(&runtime, work);
-    // A pending read of standard input must not keep the process from exiting.
-    runtime.shutdown_background();
-    outcome
-}
-
-/// Runs `work` as a trait object, so that the runtime's generic code is not compiled again for each command.
-pub(crate) fn block_on<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
-    let work: Pin<Box<dyn Future<Output = T>>> = Box::pin(work);
-    runtime.block_on(work)
 }

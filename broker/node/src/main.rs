@@ -1,34 +1,25 @@
-//! The `aquifer` binary: its arguments, and the commands that work on this host.
+//! The `aquifer` binary: its arguments, the commands that work on this host, and those that use the admin API.
 //!
 //! The running node is in `aquifer-daemon`, its configuration in `aquifer-settings`, and the commands that use the Kafka protocol
 //! are in `aquifer-cli`.
 
-mod access_commands;
-mod acl_explain;
+mod admin;
 mod arguments;
 mod audit;
-mod balance;
-mod broker_admin;
-mod bundle;
 mod certs;
 mod check;
 mod commands;
 mod configuration;
-mod deleted_topics;
 mod doctor;
-mod erase;
-mod extended;
+mod executor;
 mod installed;
-mod link;
 mod manual;
-mod node_commands;
 mod options_file;
 mod probe;
 mod quickstart;
 mod restore;
 mod revoke;
 mod serve;
-mod store;
 mod version;
 
 use std::process::ExitCode;

@@ -9,8 +9,8 @@ use aquifer_runtime::{Clock, Random};
 use aquifer_settings::store_options;
 
 use crate::arguments::ConfigOverrides;
-use crate::commands::block_on;
 use crate::configuration::given;
+use crate::executor::block_on;
 
 /// Shorter than a node's retry time, because an operator is waiting for the result.
 const PROBE_RETRIES: Duration = Duration::from_secs(20);

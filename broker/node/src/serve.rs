@@ -16,8 +16,8 @@ use tokio::time::timeout;
 use tracing::info;
 
 use crate::arguments::Serve;
-use crate::commands::{ask, block_on};
 use crate::configuration::given;
+use crate::executor::{ask, block_on};
 use crate::version::BUILD;
 
 /// How long the exiting process waits for blocking system calls in progress.

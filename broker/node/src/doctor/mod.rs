@@ -29,7 +29,7 @@ use aquifer_admin::{AdminClient, NodeReport, SOCKET, routes};
 use serde::Serialize;
 
 use crate::arguments::{Doctor, Installed, Service};
-use crate::commands::ask;
+use crate::executor::ask;
 use crate::installed;
 use aquifer_cli::OutputFormat;
 use aquifer_cli::show;

@@ -16,8 +16,8 @@ use self::advice::{advice, bootstrap, called, cluster_advice, cluster_greeting, 
 use self::cluster::{ExistingData, LocalCluster, Plan, found};
 use self::security::{QuickstartSecurity, SecurityError};
 use crate::arguments::{QUICKSTART_DIR, QUICKSTART_LISTEN, Quickstart};
-use crate::commands::block_on;
 use crate::configuration::given;
+use crate::executor::block_on;
 use crate::options_file;
 use crate::version::BUILD;
 use aquifer_cli::{Outcome, show};

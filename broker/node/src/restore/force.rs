@@ -14,7 +14,7 @@ use super::arguments::Force;
 use super::force_report::ForceReport;
 use super::node::{Controller, open_existing};
 use super::{dialog, guards};
-use crate::commands::block_on;
+use crate::executor::block_on;
 
 pub(super) fn run(arguments: &Force) -> Outcome {
     let controller = Controller::load(&arguments.common.installed)?;

@@ -15,7 +15,7 @@ use super::arguments::Restore;
 use super::node::{Controller, open_existing};
 use super::restore_report::RestoreReport;
 use super::{dialog, guards};
-use crate::commands::block_on;
+use crate::executor::block_on;
 
 /// Runs `aquifer restore`.
 pub(crate) fn run(arguments: &Restore) -> Outcome {

@@ -20,7 +20,7 @@ pub(crate) use ranges::Ranges;
 /// Runs a subcommand of `aquifer quorum`.
 pub(crate) fn quorum(command: &QuorumCommand) -> aquifer_cli::Outcome {
     match command {
-        QuorumCommand::Status(arguments) => crate::commands::ask(aquifer_cli::quorum::run(arguments)),
+        QuorumCommand::Status(arguments) => crate::executor::ask(aquifer_cli::quorum::run(arguments)),
         QuorumCommand::Force(arguments) => force::run(arguments),
     }
 }

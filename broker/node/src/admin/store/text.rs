@@ -6,7 +6,7 @@ use aquifer_admin::{AffectedRange, CopyProgress, StoreReport, StoreStatus, Verif
 use aquifer_types::Counted;
 use indicatif::BinaryBytes;
 
-use crate::broker_admin::timestamp;
+use crate::admin::timestamp;
 
 /// The text lists this many objects and as many ranges. The JSON output has more.
 const MAX_LISTED: usize = 50;

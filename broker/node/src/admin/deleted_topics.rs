@@ -8,9 +8,9 @@ use clap::{Args, Subcommand};
 use indicatif::BinaryBytes;
 use serde_json::json;
 
-use crate::balance::topic_name;
-use crate::broker_admin::{BrokerArgs, note, timestamp};
-use crate::extended::Extended;
+use crate::admin::balance::topic_name;
+use crate::admin::extended::Extended;
+use crate::admin::{BrokerArgs, note, timestamp};
 
 /// The subcommands of `aquifer topic`: those of `aquifer-cli`, and those of this module.
 pub(crate) type TopicCommand = Extended<TopicArguments, DeletedCommand>;

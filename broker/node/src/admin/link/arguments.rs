@@ -142,7 +142,7 @@ pub(crate) struct LinkArgs {
 }
 
 fn name(text: &str) -> Result<String, &'static str> {
-    crate::balance::topic_name(text)
+    crate::admin::balance::topic_name(text)
         .map_err(|_| "the name of a link may contain only letters, digits, '.', '_' and '-'")
 }
 
@@ -210,7 +210,7 @@ pub(crate) struct SettingsArgs {
     #[arg(long, value_name = "PATTERN,…", value_delimiter = ',')]
     exclude_groups: Option<Vec<String>>,
     /// Limit the copy to this many bytes per second in the whole cluster. Default for a new link: 100MiB.
-    #[arg(long, value_name = "BYTES", value_parser = crate::store::rate)]
+    #[arg(long, value_name = "BYTES", value_parser = crate::admin::store::rate)]
     rate: Option<u64>,
     /// Do not copy ACLs and quotas, or a standby's SCRAM users.
     #[arg(long)]

@@ -8,11 +8,9 @@ use std::process::ExitCode;
 
 use aquifer_admin::{AccessSpec, AdminClient, Changes, MAX_BODY_BYTES, routes};
 use aquifer_cli::{OutputFormat, show, warn, without_bom};
-use aquifer_daemon::runtime;
 
+use crate::admin::{say, socket};
 use crate::arguments::{AccessCommand, Apply};
-use crate::commands::block_on;
-use crate::node_commands::{say, socket};
 
 /// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -26,14 +24,14 @@ enum FileError {
 }
 
 /// Runs a subcommand of `aquifer access`.
-pub(crate) fn run(command: &AccessCommand) -> Result<ExitCode, Box<dyn Error>> {
+pub(crate) async fn run(command: &AccessCommand) -> Result<ExitCode, Box<dyn Error>> {
     let AccessCommand::Apply(Apply { file, dry_run, format, admin }) = command;
     let bytes = read(file)?;
     // Validate the file locally, so that an error can name it.
     AccessSpec::read(&bytes).map_err(|reason| FileError::Wrong { path: file.clone(), reason })?;
     let route = if *dry_run { routes::PREVIEW_ACCESS } else { routes::APPLY_ACCESS };
     let client = AdminClient::new(socket(admin)?);
-    let changes: Changes = block_on(&runtime()?, client.send(route, bytes))?;
+    let changes: Changes = client.send(route, bytes).await?;
     if matches!(format, OutputFormat::Text) {
         changes.warnings.iter().for_each(|warning| warn(warning));
     }

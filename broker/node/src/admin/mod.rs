@@ -1,17 +1,34 @@
-//! Selects the node that a command of the admin API is sent to, and provides the output helpers that these commands share.
+//! The commands that use the admin API. This module selects the node that receives a request, and prints results.
+
+pub(crate) mod access;
+pub(crate) mod acl_explain;
+pub(crate) mod balance;
+pub(crate) mod bundle;
+pub(crate) mod deleted_topics;
+pub(crate) mod erase;
+mod extended;
+pub(crate) mod link;
+pub(crate) mod node;
+pub(crate) mod store;
 
 use std::error::Error;
+use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
-use aquifer_admin::AdminClient;
+use aquifer_admin::{AdminClient, SOCKET};
 pub(crate) use aquifer_cli::note;
-use aquifer_cli::{ConnectionArgs, OutputFormat};
+use aquifer_cli::{ConnectionArgs, OutputFormat, show};
+use aquifer_settings::metadata_dir;
 use clap::Args;
 use serde::Serialize;
 
 use crate::arguments::{AdminArgs, AdminSocketArgs, ConfigOverrides};
+use crate::configuration::known;
 use crate::installed;
-use crate::node_commands::{say, socket};
+
+/// The exit code of `safe-to-stop` if stopping is unsafe, of `recover` while a takeover is blocked, and of `status` without a
+/// quorum. Errors exit with 1.
+const NOT_NOW: u8 = 3;
 
 impl AdminArgs {
     /// A client of the cluster that the flags select. Without flags, a running node on this host takes precedence over the
@@ -44,6 +61,24 @@ impl AdminSocketArgs {
     fn names_node(&self) -> bool {
         self.config.is_some() || self.socket.is_some() || !self.overrides.assignments.is_empty()
     }
+}
+
+/// The path of the admin socket, from the arguments or the configuration.
+fn socket(admin: &AdminSocketArgs) -> Result<PathBuf, Box<dyn Error>> {
+    if let Some(socket) = &admin.socket {
+        return Ok(socket.clone());
+    }
+    let mut given = known(admin.config.as_deref(), &admin.overrides)?;
+    if admin.config.is_none() && given.get("metadata.dir").is_none() {
+        let usual = installed::usual().ok_or_else(|| {
+            format!(
+                "{}; specify the configuration file of a node on this host with --config",
+                installed::nowhere()
+            )
+        })?;
+        given = known(Some(&usual), &admin.overrides)?;
+    }
+    Ok(metadata_dir(&given)?.join(SOCKET))
 }
 
 /// Whether a command without flags uses the cluster of the environment or of the current profile, because this host has no admin
@@ -100,6 +135,14 @@ impl BrokerArgs {
     /// Prints the result in the requested format.
     pub(crate) fn print(&self, result: &impl Serialize, text: &str) {
         say(if self.json { OutputFormat::Json } else { self.admin.connect.format }, result, text);
+    }
+}
+
+/// Prints the result in the requested format.
+pub(crate) fn say(format: OutputFormat, answer: &impl Serialize, text: &str) {
+    match format {
+        OutputFormat::Text => show(text),
+        OutputFormat::Json => show(&serde_json::to_string(answer).expect("texts and numbers always encode")),
     }
 }
 

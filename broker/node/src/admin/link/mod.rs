@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use self::arguments::LinkCommand;
 use self::arguments::{ChangeArgs, EndingArgs, LinkArgs};
-use crate::node_commands::say;
+use crate::admin::say;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 

@@ -7,27 +7,23 @@ use std::process::ExitCode;
 
 use aquifer_admin::routes::{self, Route};
 use aquifer_admin::{PauseReport, Queried, UnpinReport};
-use aquifer_daemon::runtime;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::admin::NOT_NOW;
 use crate::arguments::{AdminArgs, BalanceCommand, Unpin};
-use crate::commands::block_on;
-use crate::node_commands::NOT_NOW;
 
 type Outcome = Result<ExitCode, Box<dyn Error>>;
 
 /// Runs a subcommand of `aquifer balance`.
-pub(crate) fn run(command: &BalanceCommand) -> Outcome {
-    block_on(&runtime()?, async {
-        match command {
-            BalanceCommand::Status(arguments) => query(arguments, routes::BALANCE, text::status).await,
-            BalanceCommand::Plan(arguments) => query(arguments, routes::BALANCE_PLAN, text::plan).await,
-            BalanceCommand::Pause(arguments) => set_paused(arguments, routes::PAUSE_BALANCE).await,
-            BalanceCommand::Resume(arguments) => set_paused(arguments, routes::RESUME_BALANCE).await,
-            BalanceCommand::Unpin(arguments) => unpin(arguments).await,
-        }
-    })
+pub(crate) async fn run(command: &BalanceCommand) -> Outcome {
+    match command {
+        BalanceCommand::Status(arguments) => query(arguments, routes::BALANCE, text::status).await,
+        BalanceCommand::Plan(arguments) => query(arguments, routes::BALANCE_PLAN, text::plan).await,
+        BalanceCommand::Pause(arguments) => set_paused(arguments, routes::PAUSE_BALANCE).await,
+        BalanceCommand::Resume(arguments) => set_paused(arguments, routes::RESUME_BALANCE).await,
+        BalanceCommand::Unpin(arguments) => unpin(arguments).await,
+    }
 }
 
 async fn query<T: Serialize + DeserializeOwned>(

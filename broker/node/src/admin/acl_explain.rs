@@ -11,8 +11,8 @@ use clap::{Args, Subcommand};
 use futures::future::LocalBoxFuture;
 use tokio::time::timeout;
 
-use crate::broker_admin::BrokerArgs;
-use crate::extended::Extended;
+use crate::admin::BrokerArgs;
+use crate::admin::extended::Extended;
 
 /// A slow directory must not hold up a command that has created its ACLs.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(10);

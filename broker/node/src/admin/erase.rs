@@ -10,8 +10,8 @@ use aquifer_image::PURGED_TOPICS;
 use aquifer_types::Counted;
 use clap::Subcommand;
 
-use crate::balance::topic_name;
-use crate::broker_admin::{BrokerArgs, timestamp};
+use crate::admin::balance::topic_name;
+use crate::admin::{BrokerArgs, timestamp};
 
 /// The exit code if a deadline has passed.
 const OVERDUE: u8 = 3;

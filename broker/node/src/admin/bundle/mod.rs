@@ -24,12 +24,11 @@ use aquifer_runtime::Clock;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::admin::{say, uses_default_cluster};
 use crate::arguments::Bundle;
-use crate::broker_admin::uses_default_cluster;
-use crate::commands::block_on;
 use crate::doctor;
+use crate::executor::block_on;
 use crate::installed;
-use crate::node_commands::say;
 use aquifer_cli::Outcome;
 use aquifer_daemon::logging;
 use aquifer_daemon::runtime;

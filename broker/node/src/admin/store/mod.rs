@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use crate::broker_admin::{BrokerArgs, note};
+use crate::admin::{BrokerArgs, note};
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 

@@ -2,34 +2,24 @@
 
 use std::error::Error;
 use std::io::{self, IsTerminal as _, Write as _};
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use aquifer_admin::routes::{self, Route};
 use aquifer_admin::{
-    Backlog, ConditionsReport, Gap, LossReport, NodeReport, Recovery, ResumeOffset, SOCKET, SpoolReport,
-    State, Verdict,
+    Backlog, ConditionsReport, Gap, LossReport, NodeReport, Recovery, ResumeOffset, SpoolReport, State,
+    Verdict,
 };
-use aquifer_cli::OutputFormat;
-use aquifer_cli::{note, show};
-use aquifer_daemon::runtime;
-use aquifer_settings::metadata_dir;
+use aquifer_cli::note;
 use aquifer_types::Counted;
 use indicatif::{BinaryBytes, HumanDuration};
-use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::arguments::{AdminSocketArgs, NodeCommand, NodeWait, Recover};
-use crate::commands::block_on;
-use crate::configuration::known;
-use crate::installed;
+use crate::admin::NOT_NOW;
+use crate::arguments::{NodeCommand, NodeWait, Recover};
 
 type Outcome = Result<ExitCode, Box<dyn Error>>;
 
-/// The exit code of `safe-to-stop` if stopping is unsafe, of `recover` while a takeover is blocked, and of `status` without a
-/// quorum. Errors exit with 1.
-pub(crate) const NOT_NOW: u8 = 3;
 /// The polling interval while a command waits for a node.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
@@ -47,60 +37,50 @@ struct WaitTimeout {
 }
 
 /// Runs a subcommand of `aquifer node`.
-pub(crate) fn run(command: &NodeCommand) -> Outcome {
-    block_on(&runtime()?, async {
-        match command {
-            NodeCommand::Drain(wait) => wait_for(wait, routes::DRAIN, State::Drained).await,
-            NodeCommand::Decommission(wait) => {
-                wait_for(wait, routes::DECOMMISSION, State::Decommissioned).await
-            }
-            NodeCommand::Resume(target) => {
-                let report: NodeReport =
-                    target.admin.client()?.ask(routes::RESUME_NODE.of(target.id)).await?;
-                target.admin.print(&report, &format!("node {}: {}", target.id, report.state));
-                Ok(ExitCode::SUCCESS)
-            }
-            NodeCommand::Status(target) => {
-                let report: NodeReport = target.admin.client()?.ask(routes::NODE.of(target.id)).await?;
-                target.admin.print(&report, &described(&report));
-                Ok(if report.quorum_lost.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
-            }
-            NodeCommand::Conditions(admin) => {
-                let report: ConditionsReport = admin.client()?.ask(routes::CONDITIONS).await?;
-                admin.print(&report, &conditions_text(&report));
-                Ok(if report.conditions.0.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
-            }
-            NodeCommand::SafeToStop(target) => {
-                let verdict: Verdict = target.admin.client()?.ask(routes::SAFE_TO_STOP.of(target.id)).await?;
-                target.admin.print(&verdict, &verdict_text(&verdict));
-                Ok(if verdict.safe { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
-            }
+pub(crate) async fn run(command: &NodeCommand) -> Outcome {
+    match command {
+        NodeCommand::Drain(wait) => wait_for(wait, routes::DRAIN, State::Drained).await,
+        NodeCommand::Decommission(wait) => wait_for(wait, routes::DECOMMISSION, State::Decommissioned).await,
+        NodeCommand::Resume(target) => {
+            let report: NodeReport = target.admin.client()?.ask(routes::RESUME_NODE.of(target.id)).await?;
+            target.admin.print(&report, &format!("node {}: {}", target.id, report.state));
+            Ok(ExitCode::SUCCESS)
         }
-    })
+        NodeCommand::Status(target) => {
+            let report: NodeReport = target.admin.client()?.ask(routes::NODE.of(target.id)).await?;
+            target.admin.print(&report, &described(&report));
+            Ok(if report.quorum_lost.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
+        }
+        NodeCommand::Conditions(admin) => {
+            let report: ConditionsReport = admin.client()?.ask(routes::CONDITIONS).await?;
+            admin.print(&report, &conditions_text(&report));
+            Ok(if report.conditions.0.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
+        }
+        NodeCommand::SafeToStop(target) => {
+            let verdict: Verdict = target.admin.client()?.ask(routes::SAFE_TO_STOP.of(target.id)).await?;
+            target.admin.print(&verdict, &verdict_text(&verdict));
+            Ok(if verdict.safe { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
+        }
+    }
 }
 
 /// Runs `aquifer recover`.
-pub(crate) fn recover(command: &Recover) -> Outcome {
+pub(crate) async fn recover(command: &Recover) -> Outcome {
     let target = &command.target;
-    block_on(&runtime()?, async {
-        let described: Result<Recovery, _> = target.admin.client()?.ask(routes::RECOVERY.of(target.id)).await;
-        if let Ok(recovery) = &described {
-            warn_of_newer_points(command, recovery)?;
-        }
-        if command.accept_loss {
-            let given_up: LossReport =
-                target.admin.client()?.ask(routes::ACCEPT_NODE_LOSS.of(target.id)).await?;
-            target.admin.print(&given_up, &loss_text(&given_up));
-            return Ok(ExitCode::SUCCESS);
-        }
-        let recovery = described?;
-        let text = recovery
-            .blocked
-            .clone()
-            .unwrap_or_else(|| format!("no takeover of node {} is blocked", target.id));
-        target.admin.print(&recovery, &text);
-        Ok(if recovery.blocked.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
-    })
+    let described: Result<Recovery, _> = target.admin.client()?.ask(routes::RECOVERY.of(target.id)).await;
+    if let Ok(recovery) = &described {
+        warn_of_newer_points(command, recovery)?;
+    }
+    if command.accept_loss {
+        let given_up: LossReport = target.admin.client()?.ask(routes::ACCEPT_NODE_LOSS.of(target.id)).await?;
+        target.admin.print(&given_up, &loss_text(&given_up));
+        return Ok(ExitCode::SUCCESS);
+    }
+    let recovery = described?;
+    let text =
+        recovery.blocked.clone().unwrap_or_else(|| format!("no takeover of node {} is blocked", target.id));
+    target.admin.print(&recovery, &text);
+    Ok(if recovery.blocked.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_NOW) })
 }
 
 /// Prints the records that a restore would keep. On a terminal, their loss needs a confirmation.
@@ -153,24 +133,6 @@ fn wal_loss_text(given_up: &LossReport) -> String {
         text.push_str(&format!("\n  {topic}-{partition} {offset}"));
     }
     text
-}
-
-/// The path of the admin socket, from the arguments or the configuration.
-pub(crate) fn socket(admin: &AdminSocketArgs) -> Result<PathBuf, Box<dyn Error>> {
-    if let Some(socket) = &admin.socket {
-        return Ok(socket.clone());
-    }
-    let mut given = known(admin.config.as_deref(), &admin.overrides)?;
-    if admin.config.is_none() && given.get("metadata.dir").is_none() {
-        let usual = installed::usual().ok_or_else(|| {
-            format!(
-                "{}; specify the configuration file of a node on this host with --config",
-                installed::nowhere()
-            )
-        })?;
-        given = known(Some(&usual), &admin.overrides)?;
-    }
-    Ok(metadata_dir(&given)?.join(SOCKET))
 }
 
 /// Requests `action`, and waits until the node is in the state `wanted`.
@@ -304,14 +266,6 @@ fn verdict_text(verdict: &Verdict) -> String {
     }
     let reasons: Vec<_> = verdict.reasons.iter().map(|reason| format!("  - {reason}")).collect();
     format!("node {} is not safe to stop:\n{}", verdict.node, reasons.join("\n"))
-}
-
-/// Prints the result in the requested format.
-pub(crate) fn say(format: OutputFormat, answer: &impl Serialize, text: &str) {
-    match format {
-        OutputFormat::Text => show(text),
-        OutputFormat::Json => show(&serde_json::to_string(answer).expect("texts and numbers always encode")),
-    }
 }
 
 #[cfg(test)]
