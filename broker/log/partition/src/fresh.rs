@@ -14,16 +14,12 @@ pub(crate) fn is_fresh(image: &Image, partition: &PartitionMetadata) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use aquifer_image::{
-        Bootstrap, Command, CommitObject, CreateTopic, Endpoint, PrepareObjects, RegisterBroker,
-        SecurityProtocol, StreamRange,
-    };
+    use aquifer_fixture::{NODE, registration};
+    use aquifer_image::{Bootstrap, Command, CommitObject, CreateTopic, PrepareObjects, StreamRange};
     use aquifer_runtime::Random;
-    use aquifer_types::{BrokerEpoch, ClusterId, NodeId, ObjectId, TopicId};
+    use aquifer_types::{BrokerEpoch, ClusterId, ObjectId, TopicId};
 
     use super::*;
-
-    const NODE: NodeId = NodeId(1);
 
     fn apply(image: &mut Image, command: impl Into<Command>) {
         image.apply(image.applied().next(), &command.into()).expect("the test's commands are valid");
@@ -34,14 +30,7 @@ mod tests {
         let (mut image, random) = (Image::new(), Random::seeded(1));
         let topic = TopicId(random.uuid());
         apply(&mut image, Bootstrap::new(ClusterId(random.uuid())));
-        let endpoint = Endpoint {
-            listener: "PLAINTEXT".to_owned(),
-            host: "localhost".to_owned(),
-            port: 9092,
-            security: SecurityProtocol::Plaintext,
-        };
-        let (incarnation, endpoints) = (random.uuid(), vec![endpoint]);
-        apply(&mut image, RegisterBroker::new(NODE, incarnation, endpoints, None));
+        apply(&mut image, registration(NODE, random.uuid(), "localhost", 9092));
         let (name, configs, leaders) = ("t".to_owned(), Vec::new(), vec![NODE]);
         apply(&mut image, CreateTopic { name, id: topic, replication_factor: 1, configs, leaders });
         let epoch = image.broker_epoch(NODE).expect("just registered");

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use aquifer_fixture::{NODE, registration};
 use aquifer_image::{
-    Bootstrap, Command, CreateTopic, DeleteTopic, Endpoint, Generation, Image, Level, PurgeTopic,
-    RegisterBroker, Restore, SecurityProtocol, SoftDeleteTopic, UndeleteTopic, features::AQUIFER_VERSION,
+    Bootstrap, Command, CreateTopic, DeleteTopic, Generation, Image, Level, PurgeTopic, Restore,
+    SoftDeleteTopic, UndeleteTopic, features::AQUIFER_VERSION,
 };
-use aquifer_types::{ClusterId, NodeId, TopicId};
+use aquifer_types::{ClusterId, TopicId};
 use uuid::Uuid;
-
-const NODE: NodeId = NodeId(1);
 
 pub(crate) struct Topics {
     pub(crate) image: Arc<Image>,
@@ -41,13 +40,7 @@ impl Topics {
     fn after(bootstrap: Bootstrap, names: &[&str]) -> Self {
         let mut topics = Self { image: Arc::default() };
         topics.apply(bootstrap);
-        let endpoint = Endpoint {
-            listener: "PLAINTEXT".into(),
-            host: "127.0.0.1".into(),
-            port: 9092,
-            security: SecurityProtocol::Plaintext,
-        };
-        topics.apply(RegisterBroker::new(NODE, Uuid::from_u128(1), vec![endpoint], None));
+        topics.apply(registration(NODE, Uuid::from_u128(1), "127.0.0.1", 9092));
         names.iter().for_each(|name| topics.create(name, 1));
         topics
     }

@@ -1,31 +1,26 @@
 //! A machine that outlives its node: a disk, a store and a quorum's storage.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use aquifer_client::{ClientConfig, MetadataClient};
+use aquifer_client::MetadataClient;
 use aquifer_controller::place;
 use aquifer_coordinator::{Parts, partition_for};
-use aquifer_disk::{SimulatedDisk, SimulatedFaults};
+use aquifer_fixture::{Fixture, NODE, START_MS, open_wal, register, start_streams};
 use aquifer_groups::{GroupConfig, GroupError, Groups, OFFSETS_TOPIC};
-use aquifer_image::{
-    CreateTopic, DeleteTopic, Endpoint, Image, MovePartition, MovePartitions, Outcome, RegisterBroker,
-    Restore, SecurityProtocol,
-};
-use aquifer_objects::{Store, StoreOptions};
+use aquifer_image::{CreateTopic, DeleteTopic, Image, MovePartition, MovePartitions};
 use aquifer_partition::{
-    AppendRequest, Partition, Partitions, PartitionsConfig, ReadRequest, VerificationGuard,
+    AppendRequest, Partition, Partitions, PartitionsConfig, ReadRequest, VerificationGuard, describe,
 };
-use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
+use aquifer_quorum::Quorum;
 use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord, Records};
-use aquifer_runtime::{Clock, Random, TaskGroup};
+use aquifer_runtime::{Random, TaskGroup};
 use aquifer_share_state::{SHARE_STATE_TOPIC, ShareStates};
 use aquifer_stream::{Streams, StreamsConfig, StreamsParts};
 use aquifer_types::{DiskId, NodeId, TopicId};
-use aquifer_wal::{Identity, WalConfig};
+use aquifer_wal::Identity;
 use bytes::Bytes;
 use uuid::Uuid;
 
-const NODE: NodeId = NodeId(1);
 /// A small number, so that the partitions open quickly.
 pub(crate) const OFFSETS_PARTITIONS: usize = 5;
 /// The id of the topic `t`.
@@ -33,12 +28,8 @@ pub(crate) const TOPIC_ID: TopicId = TopicId(Uuid::from_u128(7));
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Machine {
-    pub(crate) disk: SimulatedDisk,
+    pub(crate) fixture: Fixture,
     disk_id: DiskId,
-    metadata: MemoryStorage,
-    store: Store,
-    clock: Clock,
-    random: Random,
 }
 
 pub(crate) struct Node {
@@ -54,18 +45,8 @@ pub(crate) struct Node {
 
 impl Machine {
     pub(crate) async fn new(seed: u64) -> Self {
-        let random = Random::seeded(seed);
-        let (clock, _) = Clock::simulated(1_700_000_000_000);
-        let options = StoreOptions::default();
-        let store = aquifer_objects::open("memory://", &options, clock.clone(), random.clone()).await;
-        Self {
-            disk: SimulatedDisk::new(seed, SimulatedFaults::default()),
-            disk_id: DiskId(random.uuid()),
-            metadata: MemoryStorage::new(),
-            store: store.expect("memory is always there"),
-            clock,
-            random,
-        }
+        let fixture = Fixture::new(seed).await;
+        Self { disk_id: DiskId(fixture.random.uuid()), fixture }
     }
 
     /// A node with its offsets topic and a topic `t`, its groups loaded.
@@ -109,69 +90,34 @@ impl Machine {
     }
 
     async fn start_with(&self, config: GroupConfig, without: Option<&str>) -> Node {
-        let tasks = TaskGroup::new();
-        let router = Router::new(self.random.clone());
-        let formation = Formation::Bootstrap(BTreeMap::from([(NODE, String::new())]));
-        let quorum_config = QuorumConfig::new(NODE, Storage::Memory(self.metadata.clone()), formation);
-        let quorum =
-            Quorum::start(quorum_config, router.endpoint(NODE), &self.random, &tasks).await.expect("quorum");
-        router.attach(&quorum);
-        let metadata = MetadataClient::start(quorum.clone(), ClientConfig::default(), &self.random, &tasks)
-            .await
-            .expect("a view");
-        let register = RegisterBroker::new(NODE, self.random.uuid(), vec![endpoint()], None);
-        let Ok(Outcome::BrokerRegistered { epoch }) = metadata.propose(register).await else {
-            panic!("the broker registers")
-        };
+        let (fixture, tasks) = (&self.fixture, TaskGroup::new());
+        let (clock, random) = (fixture.clock.clone(), fixture.random.clone());
+        let quorum = fixture.start_quorum(&tasks).await;
+        let metadata = fixture.follow(quorum.clone(), &tasks).await;
+        register(&metadata, NODE, &random).await;
         if let Some(topic) = without {
             let id = metadata.image().topic_by_name(topic).expect("it is there").id;
-            metadata.propose(DeleteTopic { id, now_ms: 1_700_000_000_000 }).await.expect("deleted");
+            metadata.propose(DeleteTopic { id, now_ms: START_MS }).await.expect("deleted");
         }
         let identity = Identity { cluster: 1, disk: self.disk_id.0.as_u128(), owner: NODE.0 };
-        let wal_config = WalConfig { capacity_bytes: 32 << 20, ..WalConfig::default() };
-        let disk = self.disk.attach().expect("the last process is gone");
-        let parts = StreamsParts {
-            spool: None,
-            wal: aquifer_wal::open(wal_config, disk, identity).await.expect("a readable WAL"),
-            stores: self.store.clone().into(),
-            metadata: metadata.clone(),
-            node: NODE,
-            broker_epoch: epoch,
-            disk: self.disk_id,
-            mirroring: None,
-            describe: aquifer_partition::describe,
-            clock: self.clock.clone(),
-            tasks: tasks.clone(),
-        };
-        let streams = Streams::open(StreamsConfig::default(), parts).await.expect("streams");
-        aquifer_maintenance::start(streams.tier(), Arc::new(streams.clone()));
+        let wal = open_wal(&fixture.disk, identity, 32 << 20).await;
+        let parts =
+            StreamsParts { disk: self.disk_id, describe, ..fixture.parts(NODE, wal, &metadata, &tasks) };
+        let streams = start_streams(StreamsConfig::default(), parts).await;
         let partitions = Partitions::start(
             PartitionsConfig::new(NODE),
             streams.clone(),
             metadata.clone(),
-            self.clock.clone(),
+            clock.clone(),
             &tasks,
         );
-        let parts = Parts {
-            node: NODE,
-            partitions: partitions.clone(),
-            metadata: metadata.clone(),
-            clock: self.clock.clone(),
-            random: self.random.clone(),
-        };
+        let parts =
+            Parts { node: NODE, partitions: partitions.clone(), metadata: metadata.clone(), clock, random };
         let share_states =
             ShareStates::start(config.options.share_state.clone(), parts.clone(), None, &tasks);
         let groups = Groups::start(config, parts, share_states.clone(), None, &tasks);
-        Node {
-            groups,
-            share_states,
-            partitions,
-            metadata,
-            streams,
-            quorum,
-            tasks,
-            random: self.random.clone(),
-        }
+        let random = fixture.random.clone();
+        Node { groups, share_states, partitions, metadata, streams, quorum, tasks, random }
     }
 
     /// Stops the node, and replaces the machine by a new one that is restored from the store.
@@ -179,17 +125,7 @@ impl Machine {
         node.streams.flush().await.expect("uploaded");
         let newest = node.metadata.image();
         node.kill().await;
-        let mut image = Image::clone(&newest);
-        image.restore(Restore {
-            newest: &newest,
-            brokers: &[NODE].into(),
-            generation: newest.generations().confirmed.expect("the store has a generation"),
-            keeps_other_store: false,
-            now_ms: self.clock.wall_ms(),
-        });
-        self.disk = SimulatedDisk::new(0, SimulatedFaults::default());
-        self.metadata = MemoryStorage::new();
-        aquifer_quorum::create_in_memory(&self.metadata, NODE, "", &image).expect("created");
+        self.fixture.restore_from(&newest, self.fixture.clock.wall_ms());
     }
 
     /// Kills the node, and makes it the only voter of a new quorum.
@@ -199,23 +135,13 @@ impl Machine {
         self.crash();
         let mut image = Image::clone(&metadata.image());
         image.survive(None);
-        self.metadata = MemoryStorage::new();
-        aquifer_quorum::create_in_memory(&self.metadata, NODE, "", &image).expect("created");
+        self.fixture.replace_metadata(&image);
     }
 
     /// Cuts the power.
     pub(crate) fn crash(&self) {
-        self.disk.crash();
-        self.metadata.crash();
-    }
-}
-
-fn endpoint() -> Endpoint {
-    Endpoint {
-        listener: "PLAINTEXT".to_owned(),
-        host: "127.0.0.1".to_owned(),
-        port: 9092,
-        security: SecurityProtocol::Plaintext,
+        self.fixture.disk.crash();
+        self.fixture.storage.crash();
     }
 }
 
@@ -234,7 +160,7 @@ impl Node {
 
     pub(crate) async fn delete_topic(&self, name: &str) {
         let id = self.metadata.image().topic_by_name(name).expect("it is there").id;
-        self.metadata.propose(DeleteTopic { id, now_ms: 1_700_000_000_000 }).await.expect("deleted");
+        self.metadata.propose(DeleteTopic { id, now_ms: START_MS }).await.expect("deleted");
     }
 
     /// The node's current verification guard.
@@ -255,8 +181,7 @@ impl Node {
     /// Moves a group's partition to a broker that is not running, and waits until it has left this node.
     pub(crate) async fn move_away(&self, group_id: &str) {
         let other = NodeId(2);
-        let register = RegisterBroker::new(other, self.random.uuid(), vec![endpoint()], None);
-        self.metadata.propose(register).await.expect("the broker registers");
+        register(&self.metadata, other, &self.random).await;
         let partition = self.partition_of(group_id);
         let (topic, index) = (partition.id().topic_id, partition.id().index);
         let moves = vec![MovePartition { topic, index, to: Some(other), replicas: None }];

@@ -200,10 +200,10 @@ async fn a_log_that_takes_nothing_is_told_and_not_waited_for() {
     let machine = Machine::new(6).await;
     let node = machine.start(GroupConfig::default()).await;
     let joined = generation(&node.groups, [("a", ""), ("b", ""), ("c", "")]).await;
-    machine.disk.set_latency_ms(100_000);
+    machine.fixture.disk.set_latency_ms(100_000);
     let late = node.groups.commit_offsets(commit(Some(&joined[0]), 0..1, 7)).await;
     assert_eq!(late.map(|_| ()), Err(GroupError::CoordinatorNotAvailable));
-    machine.disk.set_latency_ms(0);
+    machine.fixture.disk.set_latency_ms(0);
     // Heartbeats may fail because the state is not durable, but they still keep the sessions alive.
     let mut refused = 0;
     loop {
@@ -228,7 +228,7 @@ async fn while_the_log_takes_nothing_groups_can_be_looked_at() {
     node.groups.commit_offsets(commit(Some(&joined[0]), 0..1, 7)).await.expect("committed");
     // Disk latencies are random up to the configured maximum. With this seed, every write exceeds the commit
     // timeout.
-    machine.disk.set_latency_ms(100_000);
+    machine.fixture.disk.set_latency_ms(100_000);
     let commits = (0..100).map(|_| node.groups.commit_offsets(commit(Some(&joined[0]), 0..1, 8)));
     let commits = futures::future::join_all(commits);
     let looks = async {
@@ -247,7 +247,7 @@ async fn while_the_log_takes_nothing_groups_can_be_looked_at() {
     };
     let (late, ()) = tokio::join!(commits, looks);
     assert!(late.iter().all(|answer| answer == &Err(GroupError::CoordinatorNotAvailable)));
-    machine.disk.set_latency_ms(0);
+    machine.fixture.disk.set_latency_ms(0);
     // The writes under way are still slow.
     while node.groups.commit_offsets(commit(Some(&joined[0]), 0..1, 9)).await.is_err() {}
     node.stop().await;

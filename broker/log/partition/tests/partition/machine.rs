@@ -1,53 +1,54 @@
 //! A test machine with the dependencies of partitions: a simulated disk, an in-memory store and a single-node
 //! quorum.
 
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_client::{ClientConfig, MetadataClient};
-use aquifer_disk::{SimulatedDisk, SimulatedFaults};
-use aquifer_image::{
-    AlterConfigs, ConfigResource, CreateTopic, DeleteTopic, Endpoint, Image, OfferMirror, Outcome,
-    RegisterBroker, Restore, SecurityProtocol,
-};
-use aquifer_objects::{SimulatedStore, Store, StoreFaults, StoreOptions};
+use aquifer_client::MetadataClient;
+use aquifer_disk::SimulatedDisk;
+use aquifer_fixture::{Fixture, open_wal, register, start_streams};
+pub(crate) use aquifer_fixture::{NODE, START_MS};
+use aquifer_image::{AlterConfigs, ConfigResource, CreateTopic, DeleteTopic, OfferMirror};
+use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
 use aquifer_partition::{Partition, Partitions, PartitionsConfig, describe};
-use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
-use aquifer_runtime::{Clock, Random, SimulatedClock, TaskGroup};
+use aquifer_quorum::Quorum;
+use aquifer_runtime::{Random, TaskGroup};
 use aquifer_spool::{Spool, SpoolConfig, SpoolFiles, SpoolParts};
 use aquifer_stream::{Durability, Mirroring, Streams, StreamsConfig, StreamsParts};
 use aquifer_types::{BrokerEpoch, DiskId, NodeId, TopicId};
-use aquifer_wal::{Identity, WalConfig};
+use aquifer_wal::Identity;
 
 /// A timeout that only a bug can reach.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-/// When the clock of every test starts.
-pub(crate) const START_MS: i64 = 1_700_000_000_000;
-/// The node under test.
-pub(crate) const NODE: NodeId = NodeId(1);
-
 /// A second node.
 pub(crate) const OTHER: NodeId = NodeId(2);
 
 /// The state that survives a process restart.
 pub(crate) struct Machine {
-    pub(crate) disk: SimulatedDisk,
+    fixture: Fixture,
     /// The disk of the spool, if the machine has one.
     pub(crate) spool_disk: Option<SimulatedDisk>,
-    pub(crate) store: Store,
-    pub(crate) random: Random,
     /// The stream settings of all brokers.
     pub(crate) streams: StreamsConfig,
-    metadata: MemoryStorage,
-    pub(crate) clock: Clock,
-    /// Moves the wall clock.
-    pub(crate) hand: SimulatedClock,
     /// How the WAL is mirrored. If set, [`OTHER`] registers as a mirror.
     pub(crate) mirroring: Option<Mirroring>,
     /// A topic that is deleted after a starting broker has recovered its WAL, and before it opens its partitions.
     pub(crate) deleted_during_start: Option<TopicId>,
-    /// The feature levels at the first start.
-    pub(crate) features: Vec<(String, i16)>,
+}
+
+impl Deref for Machine {
+    type Target = Fixture;
+
+    fn deref(&self) -> &Fixture {
+        &self.fixture
+    }
+}
+
+impl DerefMut for Machine {
+    fn deref_mut(&mut self) -> &mut Fixture {
+        &mut self.fixture
+    }
 }
 
 /// A broker process on a machine.
@@ -62,26 +63,8 @@ pub(crate) struct Node {
 
 impl Machine {
     pub(crate) async fn new(seed: u64) -> Self {
-        let (clock, hand) = Clock::simulated(START_MS);
-        let random = Random::seeded(seed);
-        let options = StoreOptions::default();
-        let store =
-            aquifer_objects::open("memory://", &options, clock.clone(), random.clone()).await.unwrap();
-        let disk = SimulatedDisk::new(seed, SimulatedFaults::default());
-        let streams = StreamsConfig::default();
-        Self {
-            disk,
-            store,
-            random,
-            streams,
-            metadata: MemoryStorage::new(),
-            clock,
-            hand,
-            spool_disk: None,
-            mirroring: None,
-            deleted_during_start: None,
-            features: aquifer_image::features::newest_levels(),
-        }
+        let (fixture, streams) = (Fixture::new(seed).await, StreamsConfig::default());
+        Self { fixture, streams, spool_disk: None, mirroring: None, deleted_during_start: None }
     }
 
     /// Creates a machine whose brokers acknowledge records only after their object is committed.
@@ -93,11 +76,11 @@ impl Machine {
 
     /// The same as [`new`](Self::new), with a store that counts its requests and can be made slow.
     pub(crate) async fn with_simulated_store(seed: u64) -> (Self, SimulatedStore) {
-        let machine = Self::new(seed).await;
+        let mut machine = Self::new(seed).await;
         let simulated = SimulatedStore::new(seed, StoreFaults::default(), machine.clock.clone());
-        let (store, _) =
+        (machine.store, _) =
             simulated.attach(&StoreOptions::default(), machine.clock.clone(), Random::seeded(seed));
-        (Self { store, ..machine }, simulated)
+        (machine, simulated)
     }
 
     /// Starts a process, which recovers the data of the previous process.
@@ -107,12 +90,7 @@ impl Machine {
 
     pub(crate) async fn start_with(&self, config: PartitionsConfig) -> Node {
         let tasks = TaskGroup::new();
-        let router = Router::new(self.random.clone());
-        let formation = Formation::Bootstrap([(NODE, String::new())].into());
-        let quorum = QuorumConfig::new(NODE, Storage::Memory(self.metadata.clone()), formation);
-        let quorum = QuorumConfig { features: self.features.clone(), ..quorum };
-        let quorum = Quorum::start(quorum, router.endpoint(NODE), &self.random, &tasks).await.unwrap();
-        router.attach(&quorum);
+        let quorum = self.start_quorum(&tasks).await;
         self.broker(config, quorum, &self.disk, tasks).await
     }
 
@@ -129,33 +107,17 @@ impl Machine {
         tasks: TaskGroup,
     ) -> Node {
         let id = config.node;
-        let metadata = MetadataClient::start(quorum.clone(), ClientConfig::default(), &self.random, &tasks)
-            .await
-            .unwrap();
-        let epoch = self.register(&metadata, id).await;
+        let metadata = self.follow(quorum.clone(), &tasks).await;
+        let epoch = register(&metadata, id, &self.random).await;
         if self.mirroring.is_some() {
-            let broker_epoch = self.register(&metadata, OTHER).await;
+            let broker_epoch = register(&metadata, OTHER, &self.random).await;
             let offer = OfferMirror { node: OTHER, broker_epoch, disk: DiskId(self.random.uuid()) };
             metadata.propose(offer).await.unwrap();
         }
-        let identity = Identity { cluster: 1, disk: 1, owner: id.get() };
-        let wal = WalConfig { capacity_bytes: 16 << 20, ..WalConfig::default() };
-        let wal = aquifer_wal::open(wal, disk.attach().unwrap(), identity).await.unwrap();
-        let parts = StreamsParts {
-            spool: self.start_spool(&metadata, epoch, &tasks).await,
-            wal,
-            stores: self.store.clone().into(),
-            metadata: metadata.clone(),
-            node: id,
-            broker_epoch: epoch,
-            disk: DiskId::ZERO,
-            mirroring: self.mirroring.clone(),
-            describe,
-            clock: self.clock.clone(),
-            tasks: tasks.clone(),
-        };
-        let streams = Streams::open(self.streams.clone(), parts).await.unwrap();
-        aquifer_maintenance::start(streams.tier(), Arc::new(streams.clone()));
+        let wal = open_wal(disk, Identity { cluster: 1, disk: 1, owner: id.get() }, 16 << 20).await;
+        let (spool, mirroring) = (self.start_spool(&metadata, epoch, &tasks).await, self.mirroring.clone());
+        let parts = StreamsParts { spool, mirroring, describe, ..self.parts(id, wal, &metadata, &tasks) };
+        let streams = start_streams(self.streams.clone(), parts).await;
         if let Some(id) = self.deleted_during_start {
             assert!(streams.stats().unoffloaded_bytes > 0, "the WAL had no records to recover");
             metadata.propose(DeleteTopic { id, now_ms: START_MS }).await.unwrap();
@@ -190,21 +152,6 @@ impl Machine {
         Some(Spool::start(parts).await.unwrap())
     }
 
-    async fn register(&self, metadata: &MetadataClient, node: NodeId) -> BrokerEpoch {
-        let endpoint = Endpoint {
-            listener: "PLAINTEXT".to_owned(),
-            host: "127.0.0.1".to_owned(),
-            port: 9092,
-            security: SecurityProtocol::Plaintext,
-        };
-        let incarnation = self.random.uuid();
-        let register = RegisterBroker::new(node, incarnation, vec![endpoint], None);
-        let Outcome::BrokerRegistered { epoch } = metadata.propose(register).await.unwrap() else {
-            panic!("registering is answered with an epoch");
-        };
-        epoch
-    }
-
     /// Kills a process like `kill -9`: disk writes in flight complete, and nothing else happens.
     pub(crate) async fn kill(&self, node: Node) {
         self.disk.kill();
@@ -215,17 +162,7 @@ impl Machine {
     pub(crate) async fn restore(&mut self, node: Node) {
         let newest = node.metadata.image();
         self.kill(node).await;
-        let mut image = Image::clone(&newest);
-        image.restore(Restore {
-            newest: &newest,
-            brokers: &[NODE].into(),
-            generation: newest.generations().confirmed.unwrap(),
-            keeps_other_store: false,
-            now_ms: START_MS,
-        });
-        self.disk = SimulatedDisk::new(0, SimulatedFaults::default());
-        self.metadata = MemoryStorage::new();
-        aquifer_quorum::create_in_memory(&self.metadata, NODE, "", &image).unwrap();
+        self.restore_from(&newest, START_MS);
     }
 
     /// Kills a process by cutting the power.

@@ -1,21 +1,19 @@
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use aquifer_client::{ClientConfig, MetadataClient};
-use aquifer_disk::{SimulatedDisk, SimulatedFaults};
-use aquifer_image::{CreateTopic, DeleteTopic, Endpoint, Image, RegisterBroker, SecurityProtocol};
+use aquifer_client::MetadataClient;
+use aquifer_fixture::{Fixture, NODE, START_MS, open_wal, registration};
+use aquifer_image::{CreateTopic, DeleteTopic, Image};
 use aquifer_objects::{SimulatedStore, Store, StoreFaults, StoreOptions};
-use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
-use aquifer_runtime::{Clock, Random, SimulatedClock, TaskGroup};
+use aquifer_runtime::{Random, SimulatedClock, TaskGroup};
 use aquifer_stream::{
     Batch, CheckpointReply, CheckpointRequest, NewCheckpoint, StoreSet, Stream, StreamOwner, Streams,
     StreamsConfig, StreamsParts,
 };
 use aquifer_tier::object_key;
 use aquifer_types::{DiskId, LogIndex, NodeId, TopicId};
-use aquifer_wal::{Identity, WalConfig};
+use aquifer_wal::Identity;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -25,8 +23,6 @@ use crate::{
     JournalConfig, Recovery, RecoveryParts, RestoreOptions, RestorePlan, VerifyOptions, VerifyReport,
 };
 
-const NODE: NodeId = NodeId(1);
-const NOW_MS: i64 = 1_700_000_000_000;
 pub(super) const BATCH_BYTES: usize = 10_000;
 pub(super) const TOPIC: &str = "orders";
 
@@ -53,25 +49,11 @@ impl StreamOwner for Partition {
 
 pub(super) fn batch(offsets: Range<u64>, records: u32) -> Batch {
     let payload = Bytes::from(vec![7; BATCH_BYTES]).into();
-    Batch { first: offsets.start, end: offsets.end, records, max_timestamp_ms: NOW_MS, payload }
-}
-
-/// Starts a quorum of one node, and registers that node as a broker.
-async fn join(random: &Random, tasks: &TaskGroup) -> MetadataClient {
-    let formation = Formation::Bootstrap(BTreeMap::from([(NODE, String::new())]));
-    let config = QuorumConfig::new(NODE, Storage::Memory(MemoryStorage::new()), formation);
-    let network = Router::new(random.clone()).endpoint(NODE);
-    let quorum = Quorum::start(config, network, random, tasks).await.unwrap();
-    let metadata = MetadataClient::start(quorum, ClientConfig::default(), random, tasks).await.unwrap();
-    register(&metadata, NODE, random).await;
-    metadata
+    Batch { first: offsets.start, end: offsets.end, records, max_timestamp_ms: START_MS, payload }
 }
 
 pub(super) async fn register(metadata: &MetadataClient, node: NodeId, random: &Random) {
-    let (listener, host) = ("PLAINTEXT".to_owned(), "localhost".to_owned());
-    let endpoint =
-        Endpoint { listener, host, port: 9091 + node.get() as u16, security: SecurityProtocol::Plaintext };
-    metadata.propose(RegisterBroker::new(node, random.uuid(), vec![endpoint], None)).await.unwrap();
+    metadata.propose(registration(node, random.uuid(), "localhost", 9091 + node.get() as u16)).await.unwrap();
 }
 
 async fn create_partition(metadata: &MetadataClient, streams: &Streams, id: TopicId) -> Arc<Partition> {
@@ -87,27 +69,20 @@ async fn create_partition(metadata: &MetadataClient, streams: &Streams, id: Topi
 
 impl Broker {
     pub(super) async fn start() -> Self {
-        let ((clock, hand), random, tasks) = (Clock::simulated(NOW_MS), Random::seeded(1), TaskGroup::new());
+        let (fixture, tasks) = (Fixture::new(1).await, TaskGroup::new());
+        let (clock, random) = (fixture.clock.clone(), fixture.random.clone());
         let backends = [1, 2].map(|seed| SimulatedStore::new(seed, StoreFaults::default(), clock.clone()));
         let stores = backends
             .each_ref()
             .map(|it| it.attach(&StoreOptions::default(), clock.clone(), random.clone()).0);
-        let metadata = Box::pin(join(&random, &tasks)).await;
-        let disk = SimulatedDisk::new(1, SimulatedFaults::default()).attach().unwrap();
-        let wal = WalConfig { capacity_bytes: 32 << 20, ..WalConfig::default() };
-        let identity = Identity { cluster: 7, disk: 1, owner: NODE.get() };
+        let metadata = fixture.follow(fixture.start_quorum(&tasks).await, &tasks).await;
+        register(&metadata, NODE, &random).await;
+        let wal =
+            open_wal(&fixture.disk, Identity { cluster: 7, disk: 1, owner: NODE.get() }, 32 << 20).await;
         let parts = StreamsParts {
-            wal: Box::pin(aquifer_wal::open(wal, disk, identity)).await.unwrap(),
             stores: StoreSet::new(stores[0].clone(), Some(stores[1].clone())),
-            spool: None,
-            metadata: metadata.clone(),
-            node: NODE,
-            broker_epoch: metadata.image().broker_epoch(NODE).unwrap(),
             disk: DiskId(random.uuid()),
-            mirroring: None,
-            describe: |_| None,
-            clock: clock.clone(),
-            tasks: tasks.clone(),
+            ..fixture.parts(NODE, wal, &metadata, &tasks)
         };
         let streams_config =
             StreamsConfig { upload_age: Duration::from_secs(3600), ..StreamsConfig::default() };
@@ -115,7 +90,7 @@ impl Broker {
         let partition = create_partition(&metadata, &streams, TopicId(random.uuid())).await;
         let journal = JournalConfig { interval: Some(Duration::from_secs(33)), ..JournalConfig::default() };
         let parts = RecoveryParts { journal, streams_config, streams, metadata, clock, random };
-        Self { recovery: Recovery::start(parts, &tasks), backends, stores, partition, hand }
+        Self { recovery: Recovery::start(parts, &tasks), backends, stores, partition, hand: fixture.hand }
     }
 
     pub(super) fn image(&self) -> Arc<Image> {

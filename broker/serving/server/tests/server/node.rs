@@ -1,6 +1,5 @@
 //! The node under test.
 
-use std::collections::BTreeMap;
 use std::future::ready;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -9,32 +8,28 @@ use std::time::Duration;
 use aquifer_access::{AllowAll, Authorizer};
 use aquifer_admin_apis::ADMIN_APIS;
 use aquifer_audit::{Audit, AuditOptions};
-use aquifer_client::{ClientConfig, MetadataClient};
+use aquifer_client::MetadataClient;
 use aquifer_coordinator::Parts;
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
+use aquifer_fixture::{Fixture, open_wal, register, start_streams};
+pub(crate) use aquifer_fixture::{LISTENER, NODE, START_MS as NOW_MS};
 use aquifer_group_apis::{GROUP_APIS, SHARE_APIS, ShareSessions};
 use aquifer_groups::{GroupConfig, Groups};
 use aquifer_image::features::newest_levels;
-use aquifer_image::{Endpoint, Outcome, RegisterBroker, SecurityProtocol};
 use aquifer_objects::{Store, StoreOptions};
-use aquifer_partition::{Partitions, PartitionsConfig};
+use aquifer_partition::{Partitions, PartitionsConfig, describe};
 use aquifer_peer::{Listener, Peers, SimulatedNetwork};
-use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Clock, Pool, Random, TaskGroup};
 use aquifer_server::{ApiTable, Forwarder, Server, ServerConfig, Services};
 use aquifer_share_state::ShareStates;
 use aquifer_shares::{Shares, SharesConfig};
-use aquifer_stream::{Streams, StreamsConfig, StreamsParts};
+use aquifer_stream::{StreamsConfig, StreamsParts};
 use aquifer_transactions::{TransactionConfig, Transactions};
 use aquifer_types::{DiskId, NodeId};
-use aquifer_wal::{Identity, WalConfig};
+use aquifer_wal::Identity;
 
 use crate::client::Client;
 use crate::control::{Drainer, StoredLevels};
-
-pub(crate) const NODE: NodeId = NodeId(1);
-pub(crate) const LISTENER: &str = "PLAINTEXT";
-pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 
 /// A node that test clients can connect to.
 pub(crate) struct Node {
@@ -121,33 +116,18 @@ impl Node {
         };
         let tasks = TaskGroup::new();
         let node = config.node;
-        let random = Random::seeded(6 + u64::from(node.0));
-        let (clock, _) = Clock::simulated(NOW_MS);
+        let fixture = Fixture { store, features, ..Fixture::new(6 + u64::from(node.0)).await };
         let metadata = match cluster {
             Some(metadata) => metadata,
-            None => metadata(features, &random, &tasks).await,
+            None => fixture.follow(fixture.start_quorum(&tasks).await, &tasks).await,
         };
-        let outcome = metadata.propose(registration(node, &random)).await.expect("registers");
-        let Outcome::BrokerRegistered { epoch } = outcome else { panic!("{outcome:?}") };
+        register(&metadata, node, &fixture.random).await;
         let disk = SimulatedDisk::new(1, SimulatedFaults::default());
-        let identity = Identity { cluster: 1, disk: 2, owner: node.0 };
-        let wal = WalConfig { capacity_bytes: 64 << 20, ..WalConfig::default() };
-        let wal = aquifer_wal::open(wal, disk.attach().expect("free"), identity).await.expect("opens");
-        let parts = StreamsParts {
-            spool: None,
-            wal,
-            stores: store.into(),
-            metadata: metadata.clone(),
-            node,
-            broker_epoch: epoch,
-            disk: DiskId(random.uuid()),
-            mirroring: None,
-            describe: aquifer_partition::describe,
-            clock: clock.clone(),
-            tasks: tasks.clone(),
-        };
-        let streams = Streams::open(streams, parts).await.expect("opens");
-        aquifer_maintenance::start(streams.tier(), Arc::new(streams.clone()));
+        let wal = open_wal(&disk, Identity { cluster: 1, disk: 2, owner: node.0 }, 64 << 20).await;
+        let parts = fixture.parts(node, wal, &metadata, &tasks);
+        let Fixture { clock, random, .. } = fixture;
+        let streams =
+            start_streams(streams, StreamsParts { disk: DiskId(random.uuid()), describe, ..parts }).await;
         let partitions =
             Partitions::start(PartitionsConfig::new(node), streams, metadata.clone(), clock.clone(), &tasks);
         let parts = Parts {
@@ -218,15 +198,6 @@ pub(crate) async fn open_store(url: &str) -> Store {
     aquifer_objects::open(url, &StoreOptions::default(), clock, Random::seeded(8)).await.expect("opens")
 }
 
-async fn metadata(features: Vec<(String, i16)>, random: &Random, tasks: &TaskGroup) -> MetadataClient {
-    let formation = Formation::Bootstrap(BTreeMap::from([(NODE, String::new())]));
-    let storage = Storage::Memory(MemoryStorage::new());
-    let config = QuorumConfig { features, ..QuorumConfig::new(NODE, storage, formation) };
-    let network = Router::new(random.clone()).endpoint(NODE);
-    let quorum = Quorum::start(config, network, random, tasks).await.expect("starts");
-    MetadataClient::start(quorum, ClientConfig::default(), random, tasks).await.expect("follows")
-}
-
 fn internal_port(network: &SimulatedNetwork, node: NodeId, tasks: &TaskGroup) -> (Peers, Listener) {
     let address = |node: NodeId| format!("node-{node}:9093");
     let peers =
@@ -234,14 +205,4 @@ fn internal_port(network: &SimulatedNetwork, node: NodeId, tasks: &TaskGroup) ->
     (1..=3).map(NodeId).for_each(|other| peers.set_address(other, &address(other)));
     let listener = Listener::start(&peers);
     (peers, listener)
-}
-
-fn registration(node: NodeId, random: &Random) -> RegisterBroker {
-    let endpoint = Endpoint {
-        listener: LISTENER.to_owned(),
-        host: "127.0.0.1".to_owned(),
-        port: 9092,
-        security: SecurityProtocol::Plaintext,
-    };
-    RegisterBroker::new(node, random.uuid(), vec![endpoint], None)
 }

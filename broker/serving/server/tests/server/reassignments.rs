@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_image::{Endpoint, FenceBroker, RegisterBroker, SecurityProtocol, TakeOver};
+use aquifer_image::{FenceBroker, RegisterBroker, TakeOver};
 use aquifer_types::{NodeId, TopicId};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use crate::client::{Client, batch, produce, topic};
-use crate::node::{LISTENER, Node};
+use crate::node::Node;
 
 /// Registers a second broker without running it.
 pub(crate) async fn second(node: &Node) {
@@ -30,14 +30,7 @@ pub(crate) async fn register(node: &Node, id: u16) {
 }
 
 pub(crate) fn registration(id: u16) -> RegisterBroker {
-    let endpoint = Endpoint {
-        listener: LISTENER.to_owned(),
-        host: "127.0.0.1".to_owned(),
-        port: 9091 + id,
-        security: SecurityProtocol::Plaintext,
-    };
-    let incarnation = Uuid::from_u128(u128::from(id));
-    RegisterBroker::new(NodeId(u32::from(id)), incarnation, vec![endpoint], None)
+    aquifer_fixture::registration(NodeId(id.into()), Uuid::from_u128(id.into()), "127.0.0.1", 9091 + id)
 }
 
 pub(crate) async fn reassign(client: &mut Client, name: &str, index: i32, replicas: Option<&[i32]>) -> i16 {
