@@ -3,6 +3,7 @@ use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::slice;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
@@ -11,13 +12,12 @@ use tempfile::TempDir;
 use crate::BenchError;
 use crate::broker::{Sizes, System};
 use crate::model;
-use crate::outcome::Outcome;
 use crate::report;
 use crate::run::run;
 use crate::scale::{self, ScaleArgs};
 use crate::scenario::{Scenario, Work};
 use crate::station::Settings;
-use crate::table::{GROUPS, SCENARIOS, production};
+use crate::table::{GROUPS, SCENARIOS};
 
 /// The backlog that is prepared for readers of old records, per second of measurement.
 const FILL_BYTES_PER_SECOND: f64 = 200e6;
@@ -56,13 +56,17 @@ enum Command {
     /// Serve as the model broker, system 'model'
     #[command(hide = true)]
     Model(ModelArgs),
-    /// Write the performance page from the results that `run --json` saved
+    /// Write pages from the results that `run --json` saved
     Report {
-        /// The results of one run
-        json: PathBuf,
+        /// The results of runs with the same machine, binary and warm-up. Markdown files (.md) are appended to the page
+        #[arg(required = true)]
+        results: Vec<PathBuf>,
         /// The page; its plots are written into the same directory
-        #[arg(long, default_value = "docs/reference/performance.md")]
+        #[arg(long, default_value = "tests/bench/results.md")]
         report: PathBuf,
+        /// Write the comparison with Kafka into this page, and its chart into the same directory
+        #[arg(long)]
+        summary: Option<PathBuf>,
     },
 }
 
@@ -80,7 +84,7 @@ struct ModelArgs {
 struct RunArgs {
     /// What to measure, scenarios or groups of them; see --list. 'all' for everything. Default: the first five
     scenarios: Vec<String>,
-    /// The systems to compare, which docs/reference/performance.md#running-the-benchmark describes. Default: those that the
+    /// The systems to compare, which tests/bench/README.md#systems describes. Default: those that the
     /// goals refer to, and the clusters on a store like hard disks
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
@@ -139,7 +143,9 @@ pub fn main() -> ExitCode {
                 print!("{text}");
                 ExitCode::SUCCESS
             }),
-        Some(Command::Report { json, report }) => report_command(&json, &report).map(|()| ExitCode::SUCCESS),
+        Some(Command::Report { results, report, summary }) => {
+            report_command(&results, &report, summary.as_deref()).map(|()| ExitCode::SUCCESS)
+        }
         Some(Command::Model(ModelArgs { port, log })) => model::serve(port, &log).map(|()| ExitCode::SUCCESS),
         None => Ok(ExitCode::SUCCESS),
     };
@@ -163,7 +169,7 @@ fn run_command(args: &RunArgs) -> Result<ExitCode, BenchError> {
         fs::write(path, json).map_err(BenchError::io(format!("write {}", path.display())))?;
     }
     if let Some(path) = &args.report {
-        report::write_page(&outcome, path)?;
+        report::write_page(slice::from_ref(&outcome), "", path)?;
     }
     Ok(if outcome.failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -175,11 +181,19 @@ fn temporary_directory(parent: &Path) -> Result<TempDir, BenchError> {
         .map_err(BenchError::io(format!("create a directory in {}", parent.display())))
 }
 
-fn report_command(json: &Path, page: &Path) -> Result<(), BenchError> {
-    let text = fs::read_to_string(json).map_err(BenchError::io(format!("read {}", json.display())))?;
-    let outcome: Outcome = serde_json::from_str(&text)
-        .map_err(|error| BenchError::Wrong(format!("{}: {error}", json.display())))?;
-    report::write_page(&outcome, page)
+fn report_command(results: &[PathBuf], page: &Path, summary: Option<&Path>) -> Result<(), BenchError> {
+    let (mut runs, mut appendix) = (Vec::new(), String::new());
+    for path in results {
+        let text = fs::read_to_string(path).map_err(BenchError::io(format!("read {}", path.display())))?;
+        if path.extension().is_some_and(|extension| extension == "md") {
+            appendix += &text;
+        } else {
+            let invalid = |error| BenchError::Wrong(format!("{}: {error}", path.display()));
+            runs.push(serde_json::from_str(&text).map_err(invalid)?);
+        }
+    }
+    report::write_page(&runs, &appendix, page)?;
+    summary.map_or(Ok(()), |path| report::write_summary(&runs, path))
 }
 
 /// The same disk that the build is on; a temporary directory may be in memory.
@@ -197,10 +211,6 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>, BenchError> {
     }
     let mut found: Vec<&'static Scenario> = Vec::new();
     for name in names {
-        if name == production::NAME {
-            found.extend(production::members().map(|(scenario, _)| scenario));
-            continue;
-        }
         let title = GROUPS.iter().find(|(group, _)| group == name).map(|(_, title)| *title);
         let meant = |scenario: &&Scenario| scenario.name == name || Some(scenario.group) == title;
         let before = found.len();
@@ -296,9 +306,9 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_of_two_chosen_groups_is_measured_once() {
-        let chosen = chosen(&["production".to_owned(), "java".to_owned()]).expect("they exist");
-        assert_eq!(chosen.len(), production::members().count());
+    fn a_scenario_that_is_chosen_twice_is_measured_once() {
+        let names = ["java", "cluster-commits"].map(str::to_owned);
+        assert_eq!(chosen(&names).unwrap().len(), chosen(&names[..1]).unwrap().len());
     }
 
     #[test]

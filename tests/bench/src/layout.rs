@@ -79,7 +79,7 @@ impl Layout {
         }
     }
 
-    /// The Kafka with default durability that the chart compares Aquifer with.
+    /// The Kafka with default durability that the tables compare Aquifer with.
     pub(crate) fn kafka(self) -> System {
         if self == Self::One { System::Kafka } else { System::KafkaRf3 }
     }

@@ -3,6 +3,7 @@
 mod goals;
 mod page;
 mod ratios;
+mod summary;
 
 use std::fmt::Write;
 
@@ -11,9 +12,9 @@ use crate::figures::{Figures, Metric};
 use crate::layout::Layout;
 use crate::outcome::Outcome;
 use crate::scenario::Scenario;
-use crate::table::{GROUPS, SCENARIOS, production};
+use crate::table::{GROUPS, SCENARIOS};
 
-pub(crate) use page::write_page;
+pub(crate) use page::{write_page, write_summary};
 
 /// Metrics that appear only in the JSON output.
 const NOT_SHOWN: [Metric; 2] = [Metric::Counted, Metric::Records];
@@ -46,9 +47,6 @@ pub(crate) fn list() -> String {
             let _ = writeln!(text, "  {:24}   goals: {}", "", goals.join("; "));
         }
     }
-    let members: Vec<_> = production::members().map(|(scenario, _)| scenario.name).collect();
-    let _ =
-        writeln!(text, "{}: A selection from the groups above\n  {}", production::NAME, members.join(" "));
     text
 }
 

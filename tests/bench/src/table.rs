@@ -2,7 +2,6 @@ mod cluster;
 mod groups;
 mod interruptions;
 mod prebuilt;
-pub(crate) mod production;
 mod stutters;
 
 use std::time::Duration;

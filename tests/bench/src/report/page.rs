@@ -2,7 +2,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use super::{ratios, tables};
+use super::{ratios, summary, tables};
 use crate::BenchError;
 use crate::broker::System;
 use crate::outcome::{Conditions, Outcome};
@@ -15,25 +15,35 @@ use crate::table::SCENARIOS;
 const BEGIN: &str = "<!-- measured: begin (written by tests/bench/run, not by hand) -->";
 const END: &str = "<!-- measured: end -->";
 
-/// Replaces the measured part of the page at `path`, and writes the plots into the same directory. A page shows one run, because
-/// figures of different runs cannot be compared.
-pub(crate) fn write_page(outcome: &Outcome, path: &Path) -> Result<(), BenchError> {
+/// Writes the tables of each run and `appendix` into the page at `path`, and the plots into the same directory.
+pub(crate) fn write_page(runs: &[Outcome], appendix: &str, path: &Path) -> Result<(), BenchError> {
+    let mut text = String::new();
+    if let Some(first) = runs.first() {
+        environment(&mut text, &first.conditions);
+    }
+    for run in runs {
+        text += &measured(run, &draw(run, path.parent().unwrap_or(Path::new(".")))?);
+    }
+    replace_measured(path, &(text + appendix))
+}
+
+/// Writes the comparison with Kafka into the page at `path`, and its chart into the same directory.
+pub(crate) fn write_summary(runs: &[Outcome], path: &Path) -> Result<(), BenchError> {
+    let (rows, chart) = (summary::comparisons(runs), path.with_file_name(ratios::FILE));
+    fs::write(&chart, ratios::svg(&rows)).map_err(BenchError::io(format!("write {}", chart.display())))?;
+    replace_measured(
+        path,
+        &format!("\n{}\n![{}]({})\n\n", summary::table(&rows), ratios::TITLE, ratios::FILE),
+    )
+}
+
+fn replace_measured(path: &Path, measured: &str) -> Result<(), BenchError> {
     let old = fs::read_to_string(path).unwrap_or_else(|_| "# Performance\n".to_owned());
-    let directory = path.parent().unwrap_or(Path::new("."));
-    let measured = ratio_chart(outcome, directory)? + &measured(outcome, &draw(outcome, directory)?);
     let page = match (old.split_once(BEGIN), old.split_once(END)) {
         (Some((before, _)), Some((_, after))) => format!("{before}{BEGIN}\n{measured}{END}{after}"),
         _ => format!("{old}\n{BEGIN}\n{measured}{END}\n"),
     };
     fs::write(path, page).map_err(BenchError::io(format!("write {}", path.display())))
-}
-
-/// Writes the chart of the group `production`, and returns the section that shows it, which is empty without a chart.
-fn ratio_chart(outcome: &Outcome, directory: &Path) -> Result<String, BenchError> {
-    let Some(svg) = ratios::svg(outcome) else { return Ok(String::new()) };
-    let path = directory.join(ratios::FILE);
-    fs::write(&path, svg).map_err(BenchError::io(format!("write {}", path.display())))?;
-    Ok(format!("\n## Comparison with Kafka\n\n![{}]({})\n", ratios::TITLE, ratios::FILE))
 }
 
 /// Appends a table whose first row is the heading, and whose first two columns hold names.
@@ -63,12 +73,12 @@ fn measured(outcome: &Outcome, plots: &[Curve]) -> String {
     for failure in &outcome.failures {
         let _ = writeln!(text, "\nFailed: {failure}.");
     }
-    conditions(&mut text, &outcome.conditions);
+    method(&mut text, &outcome.conditions);
     text
 }
 
-/// The method and the environment of the run. The JSON results also hold the configuration of each system.
-fn conditions(text: &mut String, run: &Conditions) {
+/// The machine and the software. The JSON results also hold the configuration of each system.
+fn environment(text: &mut String, run: &Conditions) {
     let machine = &run.machine;
     let _ = writeln!(
         text,
@@ -84,18 +94,15 @@ fn conditions(text: &mut String, run: &Conditions) {
     for (name, value) in run.versions.iter().chain(&run.client) {
         let _ = writeln!(text, "| {name} | {value} |");
     }
-    let Conditions { command, repeats, seconds, warm_up_seconds, date, notes, .. } = run;
-    let _ = writeln!(text, "| date | {date} |\n| warm-up | {} |", warm_up::describe(*warm_up_seconds));
-    let _ = writeln!(
-        text,
-        "| measurements per figure | {repeats}, of {seconds} s each; tables show the median, and the range of the main figure |"
-    );
+    let _ = writeln!(text, "| warm-up | {} |", warm_up::describe(run.warm_up_seconds));
+}
+
+fn method(text: &mut String, run: &Conditions) {
+    let Conditions { command, repeats, date, notes, .. } = run;
+    let _ =
+        writeln!(text, "\nMedians of {repeats} measurements from {date}, with the range of the main figure.");
     if let Some(bytes) = run.load_bytes {
-        let _ = writeln!(
-            text,
-            "| size of a load | A load ends early after {:.1} GB, including its ramp. |",
-            bytes as f64 / 1e9
-        );
+        let _ = writeln!(text, "A load ends early after {:.1} GB, including its ramp.", bytes as f64 / 1e9);
     }
     let _ = writeln!(text, "\n```sh\n{command}\n```");
     for note in notes {

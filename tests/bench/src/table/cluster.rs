@@ -83,7 +83,7 @@ pub(super) const REPLAY_300: Scenario = Scenario {
 
 pub(super) const REPLAY_12: Scenario = Scenario {
     name: "cluster-replay-12",
-    what: "the same with 1 GB of large batches in 12 partitions",
+    what: "one consumer repeatedly reads 1 GB of large batches in 12 partitions; Kafka reads from its page cache",
     work: Work::Backlog { shape: Shape::LargeBatches, consumers: 1, is_cold: false },
     goals: &[
         KAFKAS_RATE,
