@@ -5,6 +5,7 @@ mod arrows;
 mod builds;
 mod gates;
 mod layout;
+mod loggers;
 mod manual;
 mod sizes;
 mod words;
