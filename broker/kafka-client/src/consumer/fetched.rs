@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use aquifer_record::{
-    BatchError, BatchHeader, Batches, Compression, HEADER_BYTES, Header, TimestampType, decompress,
+    BatchError, BatchHeader, Batches, Compression, HEADER_BYTES, Header, TimestampType, decompress, varint,
 };
 use aquifer_runtime::boxed;
 use bytes::{Buf as _, Bytes};
@@ -193,9 +193,9 @@ impl Fetched {
 fn read_record(partition: i32, header: &BatchHeader, section: &mut Bytes) -> Option<ConsumedRecord> {
     let body = &mut field(section)??;
     let _attributes = body.try_get_u8().ok()?;
-    let (time_delta, offset_delta) = (varint(body)?, varint(body)?);
+    let (time_delta, offset_delta) = (varint::take_i64(body)?, varint::take_i64(body)?);
     let (key, value) = (field(body)?, field(body)?);
-    let count = usize::try_from(varint(body)?).ok()?.min(ConsumedRecord::MAX_HEADERS);
+    let count = usize::try_from(varint::take_i64(body)?).ok()?.min(ConsumedRecord::MAX_HEADERS);
     let headers = (0..count)
         .map(|_| Some(Header { key: field(body)??, value: field(body)? }))
         .collect::<Option<_>>()?;
@@ -215,22 +215,10 @@ fn read_record(partition: i32, header: &BatchHeader, section: &mut Bytes) -> Opt
 
 /// Bytes with a length prefix. The inner `None` is a null.
 fn field(input: &mut Bytes) -> Option<Option<Bytes>> {
-    match usize::try_from(varint(input)?) {
+    match usize::try_from(varint::take_i64(input)?) {
         Ok(length) => (length <= input.len()).then(|| Some(input.split_to(length))),
         Err(_) => Some(None),
     }
-}
-
-fn varint(input: &mut Bytes) -> Option<i64> {
-    let mut value = 0_u64;
-    for shift in (0..64).step_by(7) {
-        let byte = input.try_get_u8().ok()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some((value >> 1).cast_signed() ^ -(value & 1).cast_signed());
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use bytes::{BufMut, BytesMut};
 
 use crate::shape::{Field, Kind, Shape};
+use crate::varint;
 
 /// The ACL pattern type `LITERAL`, the only type that version 0 of the ACL APIs knows.
 const LITERAL: u8 = 3;
@@ -127,15 +128,7 @@ impl<'a> Converter<'a> {
     }
 
     fn uvarint(&mut self) -> Result<usize, ConvertError> {
-        let mut value = 0;
-        for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.array()?;
-            value |= usize::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(ConvertError::Length)
+        Ok(varint::read(|| self.array().map(|[byte]| byte), ConvertError::Length)? as usize)
     }
 
     fn put_uvarint(&mut self, mut value: usize) {

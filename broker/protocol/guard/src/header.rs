@@ -1,6 +1,8 @@
 //! The request header, versions 1 and 2 (2 has tagged fields).
 
-use super::MAX_TAGGED_FIELDS;
+use bytes::Buf as _;
+
+use super::{MAX_TAGGED_FIELDS, varint};
 
 /// A parsed request header; `body` is where the request's body begins in the frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,18 +74,5 @@ fn skip_tagged(mut rest: &[u8]) -> Result<&[u8], HeaderError> {
 }
 
 fn uvarint(rest: &mut &[u8]) -> Result<u32, HeaderError> {
-    let mut value = 0u32;
-    for shift in [0, 7, 14, 21, 28] {
-        let (byte, tail) = rest.split_first().ok_or(HeaderError::TaggedFields)?;
-        *rest = tail;
-        let bits = u32::from(byte & 0x7f);
-        if shift == 28 && bits > 0x0f {
-            break;
-        }
-        value |= bits << shift;
-        if *byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    Err(HeaderError::TaggedFields)
+    varint::read(|| rest.try_get_u8().map_err(|_| HeaderError::TaggedFields), HeaderError::TaggedFields)
 }

@@ -18,6 +18,7 @@ pub mod produce;
 mod shape;
 #[rustfmt::skip]
 pub mod shapes;
+mod varint;
 mod walk;
 
 #[cfg(test)]

@@ -4,6 +4,8 @@ use bytes::{Buf, BytesMut};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use crate::varint;
+
 /// A topic's name or id, depending on the request version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicKey {
@@ -130,15 +132,7 @@ impl Parser {
     }
 
     fn uvarint(&mut self) -> Result<u32, &'static str> {
-        let mut value = 0;
-        for shift in [0, 7, 14, 21, 28] {
-            let byte = self.body.try_get_u8().map_err(|_| CUT)?;
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err("a variable-length number is too long")
+        varint::read(|| self.body.try_get_u8().map_err(|_| CUT), "a variable-length number is too long")
     }
 }
 

@@ -1,7 +1,7 @@
 //! Validates untrusted bytes against a [`Shape`].
 
 use super::shape::{Field, Kind, Shape};
-use super::{GuardError, MAX_TAGGED_FIELDS, Message, Passed, Problem};
+use super::{GuardError, MAX_TAGGED_FIELDS, Message, Passed, Problem, varint};
 
 /// Walks a body. Reads every length and count, allocates nothing, cannot panic.
 pub(super) fn walk(
@@ -185,19 +185,7 @@ impl Walker<'_> {
     }
 
     fn uvarint(&mut self) -> Result<u32, Problem> {
-        let mut value = 0u32;
-        for shift in [0, 7, 14, 21, 28] {
-            let byte = self.byte()?;
-            let bits = u32::from(byte & 0x7f);
-            if shift == 28 && bits > 0x0f {
-                return Err(Problem::LongVarint);
-            }
-            value |= bits << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(Problem::LongVarint)
+        varint::read(|| self.byte(), Problem::LongVarint)
     }
 
     fn byte(&mut self) -> Result<u8, Problem> {

@@ -32,7 +32,7 @@ mod retain;
 mod rules;
 mod section;
 mod validate;
-mod varint;
+pub mod varint;
 mod walk;
 
 pub use batches::{Batches, time_lookup};

@@ -1,5 +1,7 @@
 //! Kafka's variable-length integers: zigzag, seven bits a byte, least significant first.
 
+use bytes::{Buf as _, Bytes};
+
 /// Reads an unsigned LEB128 number of at most `max_bytes` bytes; `None` when it is cut off or too long.
 #[inline]
 fn unsigned(buffer: &[u8], at: &mut usize, max_bytes: usize) -> Option<u64> {
@@ -35,6 +37,18 @@ pub(crate) fn read_i32(buffer: &[u8], at: &mut usize) -> Option<i32> {
 pub(crate) fn read_i64(buffer: &[u8], at: &mut usize) -> Option<i64> {
     let raw = unsigned(buffer, at, 10)?;
     Some(((raw >> 1) as i64) ^ -((raw & 1) as i64))
+}
+
+/// Removes a 64-bit varint from the front of `input`.
+pub fn take_i64(input: &mut Bytes) -> Option<i64> {
+    let mut length = 0;
+    read_i64(input, &mut length).inspect(|_| input.advance(length))
+}
+
+/// Removes an unsigned 32-bit varint, which has no zigzag encoding, from the front of `input`.
+pub fn take_u32(input: &mut Bytes) -> Option<u32> {
+    let mut length = 0;
+    unsigned(input, &mut length, 5).map(|raw| raw as u32).inspect(|_| input.advance(length))
 }
 
 /// Appends a varint; 32-bit values have the same encoding as 64-bit ones.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use aquifer_image::ScramKeys;
-use aquifer_record::{FetchedBatches, Records};
+use aquifer_record::{FetchedBatches, Records, varint};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf as _, Bytes};
@@ -47,7 +47,8 @@ impl ScramExport {
 
     /// A record has a frame version, its type and its version, and then its fields in the flexible encoding.
     fn apply(&mut self, mut record: Bytes) -> Option<()> {
-        let [_, kind, _] = [varint(&mut record)?, varint(&mut record)?, varint(&mut record)?];
+        let [_, kind, _] =
+            [varint::take_u32(&mut record)?, varint::take_u32(&mut record)?, varint::take_u32(&mut record)?];
         if kind != CREDENTIAL_RECORD && kind != REMOVAL_RECORD {
             return Some(());
         }
@@ -129,21 +130,9 @@ fn described_keys(credential: &str) -> Option<ScramKeys> {
     })
 }
 
-fn varint(bytes: &mut Bytes) -> Option<u32> {
-    let mut value = 0;
-    for shift in (0..32).step_by(7) {
-        let byte = bytes.try_get_u8().ok()?;
-        value |= u32::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
-}
-
 /// A string or a byte array, whose length is stored plus one.
 fn field(bytes: &mut Bytes) -> Option<Vec<u8>> {
-    let length = varint(bytes)?.checked_sub(1)? as usize;
+    let length = varint::take_u32(bytes)?.checked_sub(1)? as usize;
     (length <= bytes.len()).then(|| bytes.split_to(length).to_vec())
 }
 
