@@ -22,469 +22,86 @@ const LAYERS: &[&str] = &[
 ];
 
 /// The workspace crates that each crate may depend on. Every crate must be listed.
-const ALLOWED: &[(&str, &[&str])] = &[
-    ("boxed", &[]),
-    ("checksum", &[]),
-    ("options", &[]),
-    ("pki", &[]),
-    ("runtime", &["boxed"]),
-    ("disk", &["runtime"]),
-    ("wal", &["checksum", "options", "runtime", "disk"]),
-    ("objects", &["checksum", "disk", "options", "pki", "runtime"]),
-    ("types", &[]),
-    ("image", &["types"]),
-    ("controller", &["types", "image"]),
-    ("peer", &["pki", "runtime", "types"]),
-    ("quorum", &["runtime", "types", "image", "peer"]),
-    ("client", &["runtime", "types", "image", "peer", "quorum"]),
-    ("heartbeat", &["runtime", "types", "image", "controller", "peer", "quorum", "client"]),
-    ("rebalancing", &["runtime", "types", "image", "controller", "peer", "quorum", "client", "heartbeat"]),
-    ("record", &["checksum"]),
-    ("guard", &[]),
-    ("messages", &[]),
-    ("sasl", &[]),
-    ("access", &["types", "image", "sasl"]),
-    ("tls", &["sasl", "options", "pki", "runtime"]),
-    ("oauth", &["sasl", "options", "runtime", "tls"]),
-    ("kerberos", &["sasl", "options"]),
-    ("audit", &["options", "runtime"]),
-    (
-        "spool",
-        &[
-            "checksum",
-            "options",
-            "runtime",
-            "disk",
-            "types",
-            "image",
-            "controller",
-            "peer",
-            "client",
-            "sizing",
-        ],
-    ),
-    ("format", &["checksum"]),
-    ("sizing", &[]),
-    (
-        "tier",
-        &[
-            "checksum", "client", "format", "image", "objects", "options", "runtime", "sizing", "spool",
-            "types",
-        ],
-    ),
-    (
-        "maintenance",
-        &["client", "controller", "format", "image", "objects", "runtime", "spool", "tier", "types"],
-    ),
-    (
-        "stream",
-        &[
-            "client",
-            "controller",
-            "format",
-            "image",
-            "objects",
-            "runtime",
-            "sizing",
-            "spool",
-            "tier",
-            "types",
-            "wal",
-        ],
-    ),
-    ("mirror", &["runtime", "wal", "types", "image", "peer", "client", "stream"]),
-    ("recovery", &["options", "runtime", "objects", "types", "image", "client", "stream", "format", "tier"]),
-    ("partition", &["options", "runtime", "types", "image", "client", "stream", "record"]),
-    (
-        "erasure",
-        &[
-            "runtime",
-            "wal",
-            "types",
-            "image",
-            "client",
-            "format",
-            "tier",
-            "maintenance",
-            "stream",
-            "partition",
-        ],
-    ),
-    ("ldap", &["options", "runtime", "sasl", "tls"]),
-    ("coordinator", &["runtime", "types", "image", "client", "partition", "record"]),
-    ("group-configs", &["options", "types", "image"]),
-    (
-        "groups",
-        &[
-            "messages",
-            "group-configs",
-            "options",
-            "runtime",
-            "types",
-            "image",
-            "peer",
-            "coordinator",
-            "share-state",
-            "record",
-        ],
-    ),
-    (
-        "share-state",
-        &[
-            "group-configs",
-            "runtime",
-            "types",
-            "image",
-            "controller",
-            "peer",
-            "client",
-            "record",
-            "messages",
-            "partition",
-            "coordinator",
-        ],
-    ),
-    (
-        "transactions",
-        &["options", "runtime", "types", "image", "peer", "client", "record", "partition", "coordinator"],
-    ),
-    (
-        "server",
-        &[
-            "ldap",
-            "messages",
-            "group-configs",
-            "options",
-            "runtime",
-            "types",
-            "image",
-            "controller",
-            "client",
-            "partition",
-            "coordinator",
-            "share-state",
-            "transactions",
-            "record",
-            "guard",
-            "sasl",
-            "access",
-            "tls",
-            "audit",
-        ],
-    ),
-    (
-        "admin-apis",
-        &[
-            "access",
-            "client",
-            "controller",
-            "coordinator",
-            "group-configs",
-            "guard",
-            "image",
-            "messages",
-            "options",
-            "partition",
-            "runtime",
-            "sasl",
-            "server",
-            "share-state",
-            "transactions",
-            "types",
-        ],
-    ),
-    (
-        "group-apis",
-        &[
-            "messages",
-            "types",
-            "image",
-            "record",
-            "guard",
-            "access",
-            "partition",
-            "coordinator",
-            "groups",
-            "share-state",
-            "shares",
-            "transactions",
-            "server",
-        ],
-    ),
-    (
-        "shares",
-        &[
-            "controller",
-            "coordinator",
-            "group-configs",
-            "image",
-            "partition",
-            "peer",
-            "record",
-            "runtime",
-            "share-state",
-            "types",
-        ],
-    ),
-    (
-        "kafka-client",
-        &["sasl", "guard", "kerberos", "messages", "oauth", "options", "record", "runtime", "tls", "types"],
-    ),
-    ("schemas", &[]),
-    ("console", &["tls", "schemas", "kafka-client", "kerberos", "oauth", "options", "runtime", "types"]),
-    ("planner", &["sizing"]),
-    ("cli", &["sasl", "kafka-client", "options", "planner", "record", "runtime", "tls", "types"]),
-    (
-        "lifecycle",
-        &[
-            "erasure",
-            "client",
-            "controller",
-            "coordinator",
-            "disk",
-            "groups",
-            "heartbeat",
-            "image",
-            "mirror",
-            "objects",
-            "partition",
-            "peer",
-            "quorum",
-            "rebalancing",
-            "recovery",
-            "runtime",
-            "spool",
-            "stream",
-            "maintenance",
-            "tier",
-            "share-state",
-            "transactions",
-            "types",
-            "wal",
-            "shares",
-        ],
-    ),
-    (
-        "settings",
-        &[
-            "ldap",
-            "sizing",
-            "recovery",
-            "group-configs",
-            "sasl",
-            "access",
-            "audit",
-            "disk",
-            "groups",
-            "image",
-            "kerberos",
-            "lifecycle",
-            "oauth",
-            "objects",
-            "options",
-            "partition",
-            "peer",
-            "server",
-            "spool",
-            "stream",
-            "tls",
-            "transactions",
-            "types",
-            "wal",
-        ],
-    ),
-    (
-        "link",
-        &[
-            "client",
-            "controller",
-            "coordinator",
-            "group-configs",
-            "groups",
-            "image",
-            "kafka-client",
-            "partition",
-            "peer",
-            "record",
-            "runtime",
-            "stream",
-            "types",
-        ],
-    ),
-    (
-        "admin",
-        &[
-            "ldap",
-            "erasure",
-            "link",
-            "admin-apis",
-            "access",
-            "audit",
-            "client",
-            "console",
-            "controller",
-            "groups",
-            "heartbeat",
-            "image",
-            "kafka-client",
-            "lifecycle",
-            "mirror",
-            "objects",
-            "options",
-            "partition",
-            "peer",
-            "quorum",
-            "rebalancing",
-            "recovery",
-            "runtime",
-            "sasl",
-            "server",
-            "settings",
-            "stream",
-            "tls",
-            "types",
-        ],
-    ),
-    (
-        "daemon",
-        &[
-            "ldap",
-            "link",
-            "admin",
-            "access",
-            "audit",
-            "client",
-            "console",
-            "disk",
-            "admin-apis",
-            "group-apis",
-            "groups",
-            "heartbeat",
-            "image",
-            "kafka-client",
-            "kerberos",
-            "lifecycle",
-            "mirror",
-            "oauth",
-            "objects",
-            "options",
-            "partition",
-            "peer",
-            "quorum",
-            "rebalancing",
-            "runtime",
-            "server",
-            "settings",
-            "stream",
-            "tls",
-            "share-state",
-            "transactions",
-            "types",
-            "wal",
-            "shares",
-        ],
-    ),
-    (
-        "node",
-        &[
-            "audit",
-            "link",
-            "admin",
-            "cli",
-            "daemon",
-            "disk",
-            "image",
-            "kafka-client",
-            "objects",
-            "options",
-            "partition",
-            "peer",
-            "quorum",
-            "record",
-            "recovery",
-            "runtime",
-            "settings",
-            "stream",
-            "tier",
-            "tls",
-            "types",
-        ],
-    ),
-    ("house", &[]),
-    ("dependencies", &[]),
-    ("services", &["runtime"]),
-    ("harness", &["services"]),
-    ("compat", &["harness", "services"]),
-    ("deploy", &["harness", "services"]),
-    ("faults", &["runtime", "types", "image", "quorum", "harness", "services"]),
-    (
-        "bench",
-        &[
-            "checksum",
-            "runtime",
-            "disk",
-            "wal",
-            "objects",
-            "types",
-            "image",
-            "peer",
-            "quorum",
-            "client",
-            "controller",
-            "stream",
-            "format",
-            "maintenance",
-            "harness",
-            "services",
-        ],
-    ),
-    ("model", &[]),
-    ("fuzz", &["guard", "link", "record", "server", "admin-apis", "group-apis", "messages"]),
-    (
-        "sim",
-        &[
-            "runtime",
-            "disk",
-            "wal",
-            "objects",
-            "types",
-            "image",
-            "controller",
-            "peer",
-            "quorum",
-            "client",
-            "spool",
-            "mirror",
-            "heartbeat",
-            "rebalancing",
-            "record",
-            "recovery",
-            "stream",
-            "format",
-            "tier",
-            "share-state",
-            "transactions",
-            "partition",
-            "coordinator",
-            "lifecycle",
-            "group-configs",
-            "groups",
-            "shares",
-            "access",
-            "server",
-            "admin-apis",
-            "group-apis",
-            "kafka-client",
-            "link",
-        ],
-    ),
-];
+const ALLOWED: &str = "
+    boxed:
+    checksum:
+    options:
+    pki:
+    runtime: boxed
+    disk: runtime
+    wal: checksum disk options runtime
+    objects: checksum disk options pki runtime
+    types:
+    image: types
+    controller: image types
+    peer: pki runtime types
+    quorum: image peer runtime types
+    client: image peer quorum runtime types
+    heartbeat: client controller image peer quorum runtime types
+    rebalancing: client controller heartbeat image peer quorum runtime types
+    record: checksum
+    guard:
+    messages:
+    sasl:
+    access: image sasl types
+    tls: options pki runtime sasl
+    oauth: options runtime sasl tls
+    kerberos: options sasl
+    audit: options runtime
+    spool: checksum client controller disk image options peer runtime sizing types
+    format: checksum
+    sizing:
+    tier: checksum client format image objects options runtime sizing spool types
+    maintenance: client controller format image objects runtime spool tier types
+    stream: client controller format image objects runtime sizing spool tier types wal
+    mirror: client image peer runtime stream types wal
+    recovery: client format image objects options runtime stream tier types
+    partition: client image options record runtime stream types
+    erasure: client format image maintenance partition runtime stream tier types wal
+    ldap: options runtime sasl tls
+    coordinator: client image partition record runtime types
+    group-configs: image options types
+    groups: coordinator group-configs image messages options peer record runtime share-state types
+    share-state: client controller coordinator group-configs image messages partition peer record runtime types
+    transactions: client coordinator image options partition peer record runtime types
+    server: access audit client controller coordinator group-configs guard image ldap messages options partition record runtime sasl share-state tls transactions types
+    admin-apis: access client controller coordinator group-configs guard image messages options partition runtime sasl server share-state transactions types
+    group-apis: access coordinator groups guard image messages partition record server share-state shares transactions types
+    shares: controller coordinator group-configs image partition peer record runtime share-state types
+    kafka-client: guard kerberos messages oauth options record runtime sasl tls types
+    schemas:
+    console: kafka-client kerberos oauth options runtime schemas tls types
+    planner: sizing
+    cli: kafka-client options planner record runtime sasl tls types
+    lifecycle: client controller coordinator disk erasure groups heartbeat image maintenance mirror objects partition peer quorum rebalancing recovery runtime share-state shares spool stream tier transactions types wal
+    settings: access audit disk group-configs groups image kerberos ldap lifecycle oauth objects options partition peer recovery sasl server sizing spool stream tls transactions types wal
+    link: client controller coordinator group-configs groups image kafka-client partition peer record runtime stream types
+    admin: access admin-apis audit client console controller erasure groups heartbeat image kafka-client ldap lifecycle link mirror objects options partition peer quorum rebalancing recovery runtime sasl server settings stream tls types
+    daemon: access admin admin-apis audit client console disk group-apis groups heartbeat image kafka-client kerberos ldap lifecycle link mirror oauth objects options partition peer quorum rebalancing runtime server settings share-state shares stream tls transactions types wal
+    node: admin audit cli daemon disk image kafka-client link objects options partition peer quorum record recovery runtime settings stream tier tls types
+    house:
+    dependencies:
+    services: runtime
+    harness: services
+    compat: harness services
+    deploy: harness services
+    faults: harness image quorum runtime services types
+    bench: checksum client controller disk format harness image maintenance objects peer quorum runtime services stream types wal
+    model:
+    fuzz: admin-apis group-apis guard link messages record server
+    sim: access admin-apis client controller coordinator disk format group-apis group-configs groups heartbeat image kafka-client lifecycle link mirror objects partition peer quorum rebalancing record recovery runtime server share-state shares spool stream tier transactions types wal
+";
+
+fn allowed_dependencies(name: &str) -> Option<Vec<&'static str>> {
+    let row = ALLOWED.lines().find_map(|line| line.trim_start().strip_prefix(name)?.strip_prefix(':'))?;
+    Some(row.split_whitespace().collect())
+}
 
 #[test]
 fn crates_depend_only_on_what_they_may_know() {
     let mut offences = Vec::new();
     for (name, dependencies) in crates() {
-        let Some((_, allowed)) = ALLOWED.iter().find(|(of, _)| *of == name) else {
+        let Some(allowed) = allowed_dependencies(&name) else {
             offences.push(format!("{name} is not in the table of tests/house/tests/house/arrows.rs"));
             continue;
         };
