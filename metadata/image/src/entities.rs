@@ -428,9 +428,4 @@ impl Segment {
             needed => needed as usize,
         }
     }
-
-    /// The number of sealed copies that must respond, so that one has all acknowledged records (W - A + 1).
-    pub fn needed_answers(&self) -> usize {
-        self.copies() - self.needed_copies() + 1
-    }
 }

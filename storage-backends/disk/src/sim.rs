@@ -99,11 +99,6 @@ impl SimulatedDisk {
         self.state().faults.capacity_bytes = bytes;
     }
 
-    /// Sets how often writes fail.
-    pub fn set_write_errors_per_mille(&self, errors: u64) {
-        self.state().faults.write_errors_per_mille = errors;
-    }
-
     /// Sets the longest time that an operation takes from now on.
     pub fn set_latency_ms(&self, latency_ms: u64) {
         self.state().faults.latency_ms = latency_ms;

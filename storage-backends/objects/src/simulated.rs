@@ -232,11 +232,6 @@ impl SimulatedStore {
         substitute.into_keys().filter(|key| !state.objects.contains_key(key)).collect()
     }
 
-    /// Whether writes are still in flight.
-    pub fn has_writes_under_way(&self) -> bool {
-        !self.settled().writes.is_empty()
-    }
-
     /// Removes an object directly, bypassing the attached processes.
     pub fn remove(&self, key: &str) {
         self.state().objects.remove(key);

@@ -57,11 +57,6 @@ impl Recovery {
         });
         recovery
     }
-
-    /// The options of the journal on this broker.
-    pub fn journal_config(&self) -> &JournalConfig {
-        &self.parts.journal
-    }
 }
 
 /// The rate limit of concurrent transfers. The transfers themselves take time, so they may catch up by one second.
