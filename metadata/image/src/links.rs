@@ -3,7 +3,7 @@
 //! ```text
 //!                  promote            source fenced           copy complete
 //!   ┌─> Following ────────> Fencing ───────────────> Draining ──────┬──────> Promoted
-//!   │       ^                  │                        │           └──────> Returning <─┐
+//!   │       ^                  │                        │           └─> KeepingCurrent <─┐
 //!   │       └───── cancel ─────┴────────────────────────┘                        │ revert │ cancel
 //!   └──────────────────────── the source has all records ───────────────── Reverting ────┘
 //! ```
@@ -11,6 +11,7 @@
 //! A topic that drains for too long returns to `Fencing`, so that its producers are not held indefinitely. If the source is
 //! lost, a topic that is still copied passes through `FailingOver` to `Promoted`.
 
+use std::fmt;
 use std::sync::Arc;
 
 use aquifer_types::{LeaderEpoch, LogIndex, TopicId, matches_pattern};
@@ -98,7 +99,7 @@ impl Selection {
 }
 
 /// The state of a linked topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LinkState {
     /// The source assigns the offsets. Records are copied from it, and produced batches are forwarded to it.
@@ -110,11 +111,27 @@ pub enum LinkState {
     /// This cluster assigns the offsets.
     Promoted,
     /// This cluster assigns the offsets, and appends its records to the source.
-    Returning,
+    #[serde(rename = "returning")]
+    KeepingCurrent,
     /// Produced batches wait until the source has all records.
     Reverting,
     /// The copy has ended without the source. Produced batches wait until the positions of groups are limited.
     FailingOver,
+}
+
+/// Not derived, because the log calls `KeepingCurrent` by its serialized name.
+impl fmt::Debug for LinkState {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Following => "Following",
+            Self::Fencing => "Fencing",
+            Self::Draining => "Draining",
+            Self::Promoted => "Promoted",
+            Self::KeepingCurrent => "Returning",
+            Self::Reverting => "Reverting",
+            Self::FailingOver => "FailingOver",
+        })
+    }
 }
 
 impl LinkState {
@@ -125,7 +142,7 @@ impl LinkState {
 
     /// Whether records are appended to the source.
     pub fn returns(self) -> bool {
-        matches!(self, Self::Returning | Self::Reverting)
+        matches!(self, Self::KeepingCurrent | Self::Reverting)
     }
 
     /// Whether produced batches are forwarded to the source.
@@ -135,20 +152,20 @@ impl LinkState {
 
     /// Whether produced batches are appended here.
     pub fn is_writable(self) -> bool {
-        matches!(self, Self::Promoted | Self::Returning)
+        matches!(self, Self::Promoted | Self::KeepingCurrent)
     }
 
     /// Whether the state may change to `next`.
     pub(crate) fn leads_to(self, next: Self) -> bool {
-        use LinkState::{Draining, FailingOver, Fencing, Following, Promoted, Returning, Reverting};
+        use LinkState::{Draining, FailingOver, Fencing, Following, KeepingCurrent, Promoted, Reverting};
         matches!(
             (self, next),
             (Following, Fencing)
                 | (Fencing, Draining | Following)
-                | (Draining, Promoted | Returning | Following | Fencing)
+                | (Draining, Promoted | KeepingCurrent | Following | Fencing)
                 | (Following | Fencing | Draining, FailingOver)
-                | (Returning, Reverting)
-                | (Reverting, Following | Returning)
+                | (KeepingCurrent, Reverting)
+                | (Reverting, Following | KeepingCurrent)
         )
     }
 }
@@ -166,7 +183,7 @@ pub struct TopicLink {
     pub since: LogIndex,
     /// The first leader epoch of its partitions, which is far above the source's epochs.
     pub first_epoch: LeaderEpoch,
-    /// Whether the promotion leads to [`LinkState::Returning`].
+    /// Whether the promotion leads to [`LinkState::KeepingCurrent`].
     pub keeps_current: bool,
     /// Whether the link may have denied writes on the source, and must allow them again when the topic follows.
     pub fenced: bool,

@@ -46,7 +46,7 @@ pub enum DialError {
         /// The dialled address.
         address: String,
     },
-    /// Nothing is known about the process: the address is unknown, the host is down, a link is cut.
+    /// Nothing is known about the process: the address is unknown, the host is down, the network is cut.
     #[error("{address} cannot be reached: {reason}")]
     Unreachable {
         /// The dialled address.

@@ -14,7 +14,7 @@ pub(crate) const NEWS: usize = 1_024;
 pub enum End {
     /// The peer's process died, or closed the connection without a goodbye.
     Reset,
-    /// The connection timed out: the host or a link failed, or the process is suspended.
+    /// The connection timed out: the host or the network failed, or the process is suspended.
     Silent,
     /// Closed on purpose: the process is stopping, or no longer needs it.
     Goodbye,

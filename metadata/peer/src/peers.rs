@@ -18,11 +18,11 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::addresses::Addresses;
 use crate::channel::{Channel, Class, MAX_PAYLOAD_BYTES};
+use crate::connection::{Closed, Connection, REASON_BYTES, Reader, Writer, text};
 use crate::error::{CallError, DialError};
 use crate::frame::{Frame, FrameReader, FrameWriter, KNOWS_CHECKED, Kind, invalid};
 use crate::gone::{End, Gone, NEWS, Report};
 use crate::hello::{ConnectionType, HELLO_BYTES, Hello};
-use crate::link::{Closed, Link, REASON_BYTES, Reader, Writer, text};
 use crate::serve::{Caller, Served};
 use crate::stream::{StreamReceiver, StreamSender};
 use crate::transport::{Transport, Wire};
@@ -50,15 +50,15 @@ pub(crate) struct Inner {
     pub(crate) served: Mutex<BTreeMap<u8, Served>>,
     pub(crate) news: broadcast::Sender<Gone>,
     addresses: Mutex<BTreeMap<NodeId, Addresses>>,
-    links: Mutex<HashMap<(NodeId, Class), Dial>>,
-    /// Runs the links. All callers share a link, so it must not stay on the background threads of the caller that has dialed.
+    connections: Mutex<HashMap<(NodeId, Class), Dial>>,
+    /// Runs the connections. All callers share a connection, so it must not stay on the background threads of the caller that has dialed.
     threads: Pool,
 }
 
 /// An established or pending connection, shared by all callers.
 struct Dial {
     begun: Instant,
-    link: Shared<BoxFuture<'static, Result<Link, DialError>>>,
+    connection: Shared<BoxFuture<'static, Result<Connection, DialError>>>,
 }
 
 /// What was found at a node's address.
@@ -103,7 +103,7 @@ impl Peers {
             served: Mutex::default(),
             news: broadcast::Sender::new(NEWS),
             addresses: Mutex::default(),
-            links: Mutex::default(),
+            connections: Mutex::default(),
             threads: Pool::current(),
         };
         Self { inner: Arc::new(inner) }
@@ -130,8 +130,9 @@ impl Peers {
         let is_news = tell(self.inner.addresses.lock().entry(node).or_default());
         if is_news {
             // Failed dials to the old address must not delay a dial to the new address.
-            let mut links = self.inner.links.lock();
-            links.retain(|(to, _), dial| *to != node || !matches!(dial.link.peek(), Some(Err(_))));
+            let mut connections = self.inner.connections.lock();
+            connections
+                .retain(|(to, _), dial| *to != node || !matches!(dial.connection.peek(), Some(Err(_))));
         }
     }
 
@@ -209,9 +210,10 @@ impl Peers {
             if node == self.inner.node {
                 return self.call_here(channel, request, deadline).await;
             }
-            let link = self.link(node, channel.class);
-            let link = timeout_at(deadline, link).await.unwrap_or_else(|_| Err(silent("the node", limit)))?;
-            link.call(channel, request, deadline).await
+            let connection = self.connection(node, channel.class);
+            let connection =
+                timeout_at(deadline, connection).await.unwrap_or_else(|_| Err(silent("the node", limit)))?;
+            connection.call(channel, request, deadline).await
         })
     }
 
@@ -296,17 +298,17 @@ impl Peers {
     }
 
     /// The connection of a class to a node. Dials unless a connection is established or pending.
-    async fn link(&self, node: NodeId, class: Class) -> Result<Link, DialError> {
+    async fn connection(&self, node: NodeId, class: Class) -> Result<Connection, DialError> {
         let address = self.known(node)?;
-        let link = {
-            let mut links = self.inner.links.lock();
-            let usable = links.get(&(node, class)).filter(|dial| match dial.link.peek() {
+        let connection = {
+            let mut connections = self.inner.connections.lock();
+            let usable = connections.get(&(node, class)).filter(|dial| match dial.connection.peek() {
                 None => true,
-                Some(Ok(link)) => link.is_open(),
+                Some(Ok(connection)) => connection.is_open(),
                 Some(Err(_)) => dial.begun.elapsed() < REDIAL_AFTER,
             });
             match usable {
-                Some(dial) => dial.link.clone(),
+                Some(dial) => dial.connection.clone(),
                 None => {
                     let inner = Arc::downgrade(&self.inner);
                     let connect = async move {
@@ -317,17 +319,17 @@ impl Peers {
                     };
                     let threads = self.inner.threads.clone();
                     let connect = async move { threads.run(connect.boxed(), || true).await };
-                    let dial = Dial { begun: Instant::now(), link: connect.boxed().shared() };
-                    let link = dial.link.clone();
-                    links.insert((node, class), dial);
+                    let dial = Dial { begun: Instant::now(), connection: connect.boxed().shared() };
+                    let connection = dial.connection.clone();
+                    connections.insert((node, class), dial);
                     // On a busy machine, Raft's calls time out before the handshake completes. The dial must
                     // continue without its callers, or it would never finish.
-                    self.inner.drive(link.clone());
-                    link
+                    self.inner.drive(connection.clone());
+                    connection
                 }
             }
         };
-        link.await
+        connection.await
     }
 }
 
@@ -351,21 +353,21 @@ impl Inner {
         self.addresses.lock().entry(node).or_default().missed(address);
     }
 
-    fn drive(&self, link: Shared<BoxFuture<'static, Result<Link, DialError>>>) {
+    fn drive(&self, connection: Shared<BoxFuture<'static, Result<Connection, DialError>>>) {
         let stopping = self.tasks.stopping().clone();
         self.tasks.spawn("peer-dial", OnEnd::Continue, async move {
             // Callers receive the error through the shared future.
-            let _ = stopping.run_until_cancelled(link).await;
+            let _ = stopping.run_until_cancelled(connection).await;
             Ok::<_, Infallible>(())
         });
     }
 
     /// Makes a connection for calls, with a task that drives it.
-    async fn connect(&self, address: &str, node: NodeId, class: Class) -> Result<Link, DialError> {
+    async fn connect(&self, address: &str, node: NodeId, class: Class) -> Result<Connection, DialError> {
         let dial = self.dial(address, Some(node), class, ConnectionType::Calls);
         let opened = timeout(DIAL_LIMIT, dial).await.unwrap_or_else(|_| Err(silent(address, DIAL_LIMIT)));
         let opened = opened.inspect_err(|_| self.missed(node, address))?;
-        let (link, task) = Link::new(self.channels.clone());
+        let (connection, task) = Connection::new(self.channels.clone());
         let report = Report { news: self.news.clone(), node, instance: opened.instance };
         let stopping = self.tasks.stopping().clone();
         self.tasks.spawn("peer-link", OnEnd::Continue, async move {
@@ -377,7 +379,7 @@ impl Inner {
             }
             Ok::<_, io::Error>(())
         });
-        Ok(link)
+        Ok(connection)
     }
 
     /// Connects and exchanges hellos. If no particular node is expected, any node is accepted.

@@ -16,14 +16,14 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::channel::Channel;
+use crate::connection::{
+    Budget, ChannelPermit, Closed, Outgoing, QUEUE_FRAMES, Reader, SILENCE_LIMIT, Writer, next, reason,
+    write_queue,
+};
 use crate::error::{Declined, UNKNOWN_CHANNEL};
 use crate::frame::{Frame, FrameReader, FrameWriter, Header, KNOWS_CHECKED, Kind, invalid};
 use crate::gone::{End, Report};
 use crate::hello::{ConnectionType, HELLO_BYTES, Hello};
-use crate::link::{
-    Budget, ChannelPermit, Closed, Outgoing, QUEUE_FRAMES, Reader, SILENCE_LIMIT, Writer, next, reason,
-    write_queue,
-};
 use crate::peers::{DIAL_LIMIT, Inner, Peers};
 use crate::stream::{StreamReceiver, StreamSender};
 use crate::transport::Arrival;

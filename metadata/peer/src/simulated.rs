@@ -30,9 +30,9 @@ const PIPE_BYTES: usize = 256 << 10;
 /// Connections that wait to be accepted.
 const BACKLOG: usize = 64;
 
-/// All nodes of a simulation and the links between them. Cheap to clone.
+/// All nodes of a simulation and the routes between them. Cheap to clone.
 ///
-/// As TCP does, a connection delivers its bytes complete and in order: while a link is cut they wait, and a lost
+/// As TCP does, a connection delivers its bytes complete and in order: while a route is cut they wait, and a lost
 /// connection is lost for both ends. With one thread, paused time and a seed, every run is the same.
 #[derive(Clone)]
 pub struct SimulatedNetwork {
@@ -48,9 +48,9 @@ struct World {
     dead: BTreeSet<u64>,
     pipes: BTreeMap<u64, Pipe>,
     next: u64,
-    /// Directed links over which nothing arrives.
+    /// Directed routes over which nothing arrives.
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// Pending dials, which are woken when a link is restored.
+    /// Pending dials, which are woken when a route is restored.
     dialling: Vec<Waker>,
     delay: (Duration, Duration),
     /// The additional delay of bulk calls and their responses, by receiver.
@@ -106,7 +106,7 @@ impl SimulatedNetwork {
         Arc::new(Endpoint { network: self.clone(), node, process, address: address.to_owned(), arrivals })
     }
 
-    /// Cuts or restores the link from one node to another, in this direction only.
+    /// Cuts or restores the route from one node to another, in this direction only.
     pub fn set_cut(&self, from: NodeId, to: NodeId, cut: bool) {
         let mut world = self.world.lock();
         if cut {
@@ -117,7 +117,7 @@ impl SimulatedNetwork {
         }
     }
 
-    /// Restores every link.
+    /// Restores every route.
     pub fn heal(&self) {
         let mut world = self.world.lock();
         world.cut.clear();
@@ -167,7 +167,8 @@ impl SimulatedNetwork {
         world.next += 2;
         world.pipes.insert(there, Pipe::new(from, to));
         world.pipes.insert(back, Pipe::new(to, from));
-        let io = |read, write, link| SimulatedIo { network: self.clone(), read, write, link, arrival: None };
+        let io =
+            |read, write, route| SimulatedIo { network: self.clone(), read, write, route, arrival: None };
         (io(back, there, (from, to)), io(there, back, (to, from)))
     }
 }
@@ -280,7 +281,7 @@ struct SimulatedIo {
     read: u64,
     write: u64,
     /// From this end to the other.
-    link: (NodeId, NodeId),
+    route: (NodeId, NodeId),
     /// Wakes the reader when the next piece arrives.
     arrival: Option<Pin<Box<Sleep>>>,
 }
@@ -349,9 +350,9 @@ impl AsyncWrite for SimulatedIo {
         }
         let World { pipes, cut, bulk_delays, .. } = &mut *world;
         let Some(pipe) = pipes.get_mut(&self.write) else {
-            // The peer has closed the connection, but this end cannot notice while the link from the peer is
+            // The peer has closed the connection, but this end cannot notice while the route from the peer is
             // cut.
-            let (near, far) = self.link;
+            let (near, far) = self.route;
             return if cut.contains(&(far, near)) { Poll::Ready(Ok(bytes.len())) } else { broken() };
         };
         if pipe.end.is_some() {

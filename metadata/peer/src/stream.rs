@@ -7,10 +7,10 @@ use aquifer_types::NodeId;
 use bytes::Bytes;
 
 use crate::channel::Channel;
+use crate::connection::{Reader, Writer};
 use crate::error::StreamError;
 use crate::frame::{Frame, Header, Kind, Payload, invalid};
 use crate::gone::{End, Report};
-use crate::link::{Reader, Writer};
 
 /// The sending half. TCP is its backpressure: when the other end does not read, [`StreamSender::send`] waits.
 ///

@@ -34,7 +34,7 @@ pub type Arrival = BoxFuture<'static, io::Result<Wire>>;
 /// Makes and accepts connections.
 ///
 /// A connection delivers bytes in order and without gaps. It breaks immediately when a process dies, and goes
-/// silent when a host or a link fails.
+/// silent when a host or the network fails.
 pub trait Transport: Send + Sync + 'static {
     /// Connects to `address`. May hang when the host is silent; the caller limits it.
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Wire, DialError>>;

@@ -13,7 +13,7 @@ const PERIOD: Duration = Duration::from_secs(30);
 
 /// How long a mirror may owe an acknowledgement before it counts as slow, and the log rolls to a segment without it.
 ///
-/// The timeout follows the owner's own disk. A roll creates links, a segment and an upload, which adds disk
+/// The timeout follows the owner's own disk. A roll creates connections, a segment and an upload, which adds disk
 /// load. If all disks are slow, as when nodes share one, no other mirror is faster and rolls only make it
 /// worse.
 #[derive(Debug)]

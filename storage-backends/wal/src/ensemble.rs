@@ -30,13 +30,13 @@ pub struct Ensemble {
 #[derive(Debug)]
 struct Replica {
     member: Member,
-    link: Box<dyn Mirror>,
+    connection: Box<dyn Mirror>,
     sent_bytes: u64,
     frames: u64,
     granted_bytes: u64,
     /// The first grant, which is how much the member takes before something is trimmed.
     window_bytes: u64,
-    /// Why the member gets no more frames, if its link has ended.
+    /// Why the member gets no more frames, if its connection has ended.
     lost: Option<String>,
     /// The member has not acknowledged in time. It still gets frames, as there may be no other one to replace it.
     slow: bool,
@@ -99,7 +99,7 @@ impl Ensemble {
         let reports = Reports::for_members(members.len());
         let replica = |(place, &member): (usize, &Member)| Replica {
             member,
-            link: connect(member, reports.acks(place)),
+            connection: connect(member, reports.acks(place)),
             sent_bytes: 0,
             frames: 0,
             granted_bytes: 0,
@@ -127,7 +127,7 @@ impl Ensemble {
         let frame = frame();
         self.take_room(&frame, now);
         for replica in self.replicas.iter_mut().filter(|replica| replica.lost.is_none()) {
-            deferred.iter().chain([&frame]).for_each(|frame| replica.link.send(frame.clone()));
+            deferred.iter().chain([&frame]).for_each(|frame| replica.connection.send(frame.clone()));
             replica.owing_since.get_or_insert(now);
         }
     }

@@ -23,21 +23,21 @@ impl fmt::Display for Member {
 /// The connection to one member's copy of one segment.
 ///
 /// ```text
-///   writer ── send(frame 0), send(frame 1), … ──> link ~~~> the member's MirrorStore
+///   writer ── send(frame 0), send(frame 1), … ──> connection ~~~> the member's MirrorStore
 ///      ^                                                        │ durable
 ///      └────────────── MirrorAcks::durable(n), granted(bytes) <─┘
 /// ```
 ///
-/// Frames arrive whole, once, and in the order of the calls. A link that fails calls [`MirrorAcks::lost`] and delivers nothing more. The
-/// next segment has links of its own.
-/// [`send`](Self::send) never blocks. The writer bounds the link's queue, as it sends no more than the member has granted.
-/// Dropping the link ends it. Frames that were sent before may or may not arrive.
+/// Frames arrive whole, once, and in the order of the calls. A connection that fails calls [`MirrorAcks::lost`] and delivers nothing more. The
+/// next segment has connections of its own.
+/// [`send`](Self::send) never blocks. The writer bounds the connection's queue, as it sends no more than the member has granted.
+/// Dropping the connection ends it. Frames that were sent before may or may not arrive.
 pub trait Mirror: fmt::Debug + Send {
     /// Sends the segment's next frame, which is being written to the owner's disk at the same time.
     fn send(&mut self, frame: Bytes);
 }
 
-/// Receives a link's reports. Cheap to clone. Numbers only grow, so that late or repeated reports do no harm.
+/// Receives a connection's reports. Cheap to clone. Numbers only grow, so that late or repeated reports do no harm.
 #[derive(Clone, Debug)]
 pub struct MirrorAcks {
     reports: Arc<Reports>,
@@ -75,7 +75,7 @@ pub(crate) struct Report {
     pub(crate) lost: Option<String>,
 }
 
-/// The reports of all members of a segment. Links write them, the WAL's writer reads them.
+/// The reports of all members of a segment. Connections write them, the WAL's writer reads them.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     latest: Mutex<Vec<Report>>,

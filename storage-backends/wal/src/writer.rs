@@ -539,7 +539,7 @@ pub(crate) enum Delivery {
     WithNextFrame,
 }
 
-/// The frame's bytes, which the disk and the links to the mirrors read at the same time.
+/// The frame's bytes, which the disk and the connections to the mirrors read at the same time.
 struct SharedFrame(Arc<AlignedBuf>);
 
 impl AsRef<[u8]> for SharedFrame {

@@ -204,7 +204,7 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         // The limit must exceed the difference between two clocks.
         prepared_limit: Duration::from_secs(if machine.lag.is_some() { 90 } else { 12 }),
         retain_after_offload: Duration::from_millis(500),
-        tail_cache_bytes: 64 << 10,
+        log_cache_bytes: 64 << 10,
         block_cache_bytes: 256 << 10,
         takeover_partitions: 3,
         store_wait: STORE_WAIT,
@@ -242,7 +242,7 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         unoffloaded_max_bytes: 8 << 20,
         upload_bytes: 2 << 20,
         upload_age: Duration::from_secs(5),
-        tail_cache_bytes: 4 << 20,
+        log_cache_bytes: 4 << 20,
         block_cache_bytes: 4 << 20,
         merge_interval: Duration::from_secs(3_600),
         ..config

@@ -6,30 +6,30 @@
 //! segment.
 //!
 //! ```text
-//!   owner                                   mirror
-//!   WAL writer ─> Links ═══ WAL_MIRROR ═══> MirrorServer ─> MirrorStore on its disk
-//!                       ═══ WAL_STRIPE ═══>
-//!        <─────── acknowledgements ────────
+//!   owner                                             mirror
+//!   WAL writer ─> MirrorConnector ═══ WAL_MIRROR ═══> MirrorServer ─> MirrorStore on its disk
+//!                                 ═══ WAL_STRIPE ═══>
+//!        <──────────── acknowledgements ─────────────
 //!
 //!   any broker, after the owner's death     mirrors
 //!   Takeovers ─> Recoverer ─> PeerCopies ── WAL_SEAL, WAL_READ ──> MirrorServer
 //! ```
 //!
 //! Every broker starts a [`MirrorServer`], then [`Takeovers`] for the segments of failed brokers, and mirrors its own segments
-//! through [`Links`].
+//! through [`MirrorConnector`].
 
 mod channels;
+mod connector;
 mod copies;
 mod damage;
-mod link;
 mod own_copies;
 mod server;
 mod stripes;
 mod takeovers;
 
+pub use connector::MirrorConnector;
 pub use copies::PeerCopies;
 pub use damage::LogDamage;
-pub use link::Links;
 pub use own_copies::OwnCopies;
 pub use server::MirrorServer;
 pub use takeovers::{AcceptedLoss, Takeovers};

@@ -201,7 +201,7 @@ fn may_be_needed(image: &Image, segment: u64) -> bool {
     segment > image.applied().get() || image.segment(SegmentId(segment)).is_some()
 }
 
-/// Stores an owner's frames and acknowledges them, until either side ends the link.
+/// Stores an owner's frames and acknowledges them, until either side ends the connection.
 async fn store_frames(segment: SegmentId, copy: &MirrorCopy, mut acks: StreamSender, mut frames: Frames) {
     let owner = frames.owner();
     let mut progress = copy.progress();

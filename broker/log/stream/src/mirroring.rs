@@ -1,7 +1,7 @@
 //! Chooses the mirrors of the WAL's segments, and rolls to another segment when they should change.
 //!
 //! ```text
-//!   a mirror is lost or slow, or more mirrors or racks are available ──> freeze ─> choose ─> RollSegment ─> resume with new links
+//!   a mirror is lost or slow, or more mirrors or racks are available ──> freeze ─> choose ─> RollSegment ─> resume with new connections
 //! ```
 //!
 //! One task performs the rolls. [`Rolling`], which is pure, decides each step. The active controller can also request a roll that

@@ -23,7 +23,7 @@ const SCARCE_PERCENT: u64 = Usage::THROTTLE_PERCENT;
 /// Why nothing is committed in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// The link to a mirror ended, or its broker left. It will not acknowledge anything in this segment.
+    /// The connection to a mirror ended, or its broker left. It will not acknowledge anything in this segment.
     LostMirror,
     /// A mirror has not acknowledged in time.
     SlowMirror,

@@ -126,7 +126,7 @@ impl Shared {
     pub(crate) fn appended(&self, payload_bytes: u64, cache_bytes: u64) {
         let gauges = &self.gauges;
         gauges.unoffloaded_bytes.fetch_add(payload_bytes, Ordering::Relaxed);
-        gauges.tail_cache_bytes.fetch_add(cache_bytes, Ordering::Relaxed);
+        gauges.log_cache_bytes.fetch_add(cache_bytes, Ordering::Relaxed);
         let before = gauges.uncut_bytes.fetch_add(payload_bytes, Ordering::Relaxed);
         let limit = gauges.shortened(gauges.pace().bytes);
         if before == 0 || (before < limit && before + payload_bytes >= limit) {
@@ -136,11 +136,11 @@ impl Shared {
 
     fn log_cache_budget(&self) -> u64 {
         let (config, waiting) = (&self.context.config, self.gauges.unoffloaded_bytes.load(Ordering::Relaxed));
-        let wanted = match config.tail_cache_age {
+        let wanted = match config.log_cache_age {
             Some(_) => LOG_CACHE_BYTES.max(waiting + self.gauges.recent_bytes.load(Ordering::Relaxed)),
             None => u64::MAX,
         };
-        config.tail_cache_bytes.min(wanted).max(waiting)
+        config.log_cache_bytes.min(wanted).max(waiting)
     }
 
     /// Evicts the batches that were offloaded first, until the log caches fit their budget.
@@ -148,11 +148,11 @@ impl Shared {
         self.clean_evictable();
         loop {
             let budget = self.log_cache_budget();
-            let used = self.gauges.tail_cache_bytes.load(Ordering::Relaxed);
+            let used = self.gauges.log_cache_bytes.load(Ordering::Relaxed);
             let Some(excess) = used.checked_sub(budget).filter(|excess| *excess > 0) else { return };
             let Some((stream, end)) = self.evictable.lock().pop_front() else { return };
             let freed = stream.evict(end, excess);
-            self.gauges.tail_cache_bytes.fetch_sub(freed, Ordering::Relaxed);
+            self.gauges.log_cache_bytes.fetch_sub(freed, Ordering::Relaxed);
             if freed >= excess {
                 // A part of it may still be cached.
                 self.evictable.lock().push_front((stream, end));

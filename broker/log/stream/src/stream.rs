@@ -214,7 +214,7 @@ impl StreamInner {
         self.shared.dirty.lock().remove(&self.data);
         drop(log);
         let gauges = &self.shared.gauges;
-        gauges.tail_cache_bytes.fetch_sub(memory, Ordering::Relaxed);
+        gauges.log_cache_bytes.fetch_sub(memory, Ordering::Relaxed);
         gauges.unoffloaded_bytes.fetch_sub(unoffloaded, Ordering::Relaxed);
         gauges.uncut_bytes.fetch_sub(uncut, Ordering::Relaxed);
         self.shared.signals.space.notify_waiters();
@@ -237,7 +237,7 @@ impl StreamInner {
     /// Evicts the offloaded batches before `to` from the cache.
     pub(crate) fn forget(&self, to: u64) {
         let freed = self.log.lock().cache.evict(to, u64::MAX);
-        self.shared.gauges.tail_cache_bytes.fetch_sub(freed, Ordering::Relaxed);
+        self.shared.gauges.log_cache_bytes.fetch_sub(freed, Ordering::Relaxed);
     }
 
     /// Searches the durable batches from `from` on in the cache. Fails if the first of them are no longer cached.

@@ -51,7 +51,7 @@ pub struct StreamStats {
     /// For how long a commit has been due without one happening; 0 while writes are acknowledged.
     pub wal_stalled_seconds: u64,
     /// Memory of the log caches, including the tails that are retained after handovers.
-    pub tail_cache_bytes: u64,
+    pub log_cache_bytes: u64,
     /// Memory of the block cache.
     pub block_cache_bytes: u64,
     /// Memory of the caches of object indexes and manifests.
@@ -465,7 +465,7 @@ impl Streams {
             wal_rolls: shared.segments.rolls(),
             wal_reduced_seconds: shared.segments.reduced_time().as_secs(),
             wal_stalled_seconds: shared.gauges.stall.lock().duration.as_secs(),
-            tail_cache_bytes: read(&gauges.tail_cache_bytes) + shared.moved_tails.bytes(),
+            log_cache_bytes: read(&gauges.log_cache_bytes) + shared.moved_tails.bytes(),
             block_cache_bytes,
             index_cache_bytes,
             objects_committed: read(&gauges.objects_committed),

@@ -65,7 +65,7 @@ options! {
         /// The size in bytes of the in-memory cache of recent records, which serves consumers near the end of the log. Records
         /// that are waiting for upload count toward this size, and remain in memory even if they exceed it. The default
         /// grows with the host, but the additional memory then holds only the records of the last 90 seconds.
-        pub tail_cache_bytes: u64 =
+        pub log_cache_bytes: u64 =
             ours("cache.log.bytes", Kind::Bytes { min: MIB, max: i64::MAX }).default("32MiB"),
         /// The size in bytes of the in-memory cache of blocks read from the object store.
         pub block_cache_bytes: u64 =
@@ -109,7 +109,7 @@ options! {
         /// The number of concurrent uploads falls to this value while the store is slow. `None` fixes the number.
         pub min_uploads_in_flight: Option<usize> = None,
         /// Records leave a large log cache this long after their upload. With `None`, they stay until the cache is full.
-        pub tail_cache_age: Option<Duration> = None,
+        pub log_cache_age: Option<Duration> = None,
         /// Maximum number of streams that one metadata entry of a takeover commits, and of partitions that it assigns.
         pub takeover_partitions: usize = 10_000,
         /// How long an upload may take until it is committed. After that its object is deleted.

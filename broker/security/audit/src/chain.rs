@@ -27,7 +27,7 @@ pub struct ChainKey(hmac::Key);
 
 /// A line's place in its chain. The default precedes the first line.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Link {
+pub(crate) struct ChainPosition {
     pub(crate) sequence: u64,
     mac: String,
 }
@@ -62,21 +62,21 @@ impl ChainKey {
     }
 
     /// Makes a JSON object the line that follows `previous`.
-    pub(crate) fn seal(&self, line: &mut String, previous: &Link) -> Link {
+    pub(crate) fn seal(&self, line: &mut String, previous: &ChainPosition) -> ChainPosition {
         let sequence = previous.sequence + 1;
         line.pop();
         _ = write!(line, ",\"seq\":{sequence},\"prev\":\"{}\"", previous.mac);
         let mac = self.mac(line);
         _ = write!(line, "{MAC_FIELD}{mac}\"}}");
-        Link { sequence, mac }
+        ChainPosition { sequence, mac }
     }
 
-    /// The fields and the link of an unchanged line.
-    fn open(&self, line: &str) -> Option<(Fields, Link)> {
+    /// The fields and the position of an unchanged line.
+    fn open(&self, line: &str) -> Option<(Fields, ChainPosition)> {
         let (signed, mac) = line.strip_suffix("\"}")?.rsplit_once(MAC_FIELD)?;
         let fields: Fields = serde_json::from_str(line).ok().filter(|_| self.mac(signed) == mac)?;
-        let link = Link { sequence: fields.seq, mac: mac.to_owned() };
-        Some((fields, link))
+        let position = ChainPosition { sequence: fields.seq, mac: mac.to_owned() };
+        Some((fields, position))
     }
 
     /// The number of an unchanged line.
@@ -89,7 +89,7 @@ impl ChainKey {
 #[derive(Debug)]
 pub(crate) struct Chain {
     pub(crate) key: ChainKey,
-    pub(crate) last: Link,
+    pub(crate) last: ChainPosition,
     bookmark: PathBuf,
 }
 
@@ -99,16 +99,17 @@ impl Chain {
         let noted = fs::read_to_string(&bookmark).ok().and_then(|text| {
             let (sequence, mac) = text.trim_end().split_once(' ')?;
             let is_mac = mac.chars().all(|digit| digit.is_ascii_hexdigit());
-            Some(Link { sequence: sequence.parse().ok().filter(|_| is_mac)?, mac: mac.to_owned() })
+            Some(ChainPosition { sequence: sequence.parse().ok().filter(|_| is_mac)?, mac: mac.to_owned() })
         });
         let tail = log.and_then(|path| tail(path).ok()).unwrap_or_default();
-        let written = tail.lines().rev().find_map(|line| key.open(line)).map(|(_, link)| link);
-        let last = noted.into_iter().chain(written).max_by_key(|link| link.sequence).unwrap_or_default();
+        let written = tail.lines().rev().find_map(|line| key.open(line)).map(|(_, position)| position);
+        let last =
+            noted.into_iter().chain(written).max_by_key(|position| position.sequence).unwrap_or_default();
         Self { key, last, bookmark }
     }
 
     /// Notes the last line that was written. The text has a fixed length, so one write replaces it. Blocks.
-    pub(crate) fn advance(&mut self, last: Link) -> io::Result<()> {
+    pub(crate) fn advance(&mut self, last: ChainPosition) -> io::Result<()> {
         self.last = last;
         let file =
             File::options().create(true).write(true).truncate(false).mode(0o600).open(&self.bookmark)?;
@@ -145,7 +146,7 @@ pub struct Verification {
 pub struct Verifier {
     key: ChainKey,
     /// `None` at the start, and after a changed line.
-    previous: Option<Link>,
+    previous: Option<ChainPosition>,
     is_running: bool,
     found: Verification,
 }
@@ -161,15 +162,15 @@ impl Verifier {
 
     /// Checks the next line. `place` names it in messages.
     pub fn line(&mut self, line: &str, place: impl Fn() -> String) {
-        let Some((fields, link)) = self.key.open(line) else { return self.unverified(line, place) };
+        let Some((fields, position)) = self.key.open(line) else { return self.unverified(line, place) };
         let seq = fields.seq;
-        let problem = match self.previous.replace(link) {
+        let problem = match self.previous.replace(position) {
             None => None,
             Some(previous) if seq == previous.sequence + 1 && fields.prev == previous.mac => None,
-            Some(Link { sequence, .. }) if seq > sequence + 1 => {
+            Some(ChainPosition { sequence, .. }) if seq > sequence + 1 => {
                 Some(format!("the lines with seq {} to {} are missing", sequence + 1, seq - 1))
             }
-            Some(Link { sequence, .. }) => Some(format!(
+            Some(ChainPosition { sequence, .. }) => Some(format!(
                 "seq {seq} does not continue the preceding line (seq {sequence}); lines were repeated or reordered, come from \
                  another node, or begin a new chain"
             )),
@@ -229,7 +230,7 @@ mod tests {
     use super::*;
 
     fn chained(secret: &str, actions: &[&str]) -> Vec<String> {
-        let (key, mut last) = (ChainKey::new(secret), Link::default());
+        let (key, mut last) = (ChainKey::new(secret), ChainPosition::default());
         let seal = |action: &&str| {
             let mut line = format!(r#"{{"time":"t","event":"change","action":"{action}"}}"#);
             last = key.seal(&mut line, &last);

@@ -308,13 +308,13 @@ fn write_chained(
     lines: &mut [String],
 ) -> Result<(), (usize, std::io::Error)> {
     let Some(chain) = chain else { return target.write(lines) };
-    let mut links = Vec::with_capacity(lines.len());
+    let mut positions = Vec::with_capacity(lines.len());
     for line in &mut *lines {
-        links.push(chain.key.seal(line, links.last().unwrap_or(&chain.last)));
+        positions.push(chain.key.seal(line, positions.last().unwrap_or(&chain.last)));
     }
     let written = target.write(lines);
-    links.truncate(lines.len() - written.as_ref().map_or_else(|(unwritten, _)| *unwritten, |()| 0));
-    if let Some(Err(error)) = links.pop().map(|last| chain.advance(last)) {
+    positions.truncate(lines.len() - written.as_ref().map_or_else(|(unwritten, _)| *unwritten, |()| 0));
+    if let Some(Err(error)) = positions.pop().map(|last| chain.advance(last)) {
         warn!(%error, "could not save the end of the audit log's chain; a restart after a rotation would begin a new chain");
     }
     written

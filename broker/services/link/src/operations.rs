@@ -153,7 +153,7 @@ impl Links {
             }
             Operation::Promote { topics, keeps_current, quiet_ms } => {
                 let mut selected = select(&topics, |it| {
-                    it.state != LinkState::Returning && it.state != LinkState::Reverting
+                    it.state != LinkState::KeepingCurrent && it.state != LinkState::Reverting
                 })?;
                 if selected.iter().all(|(_, it)| it.state == LinkState::Promoted) && keeps_current {
                     let names =
@@ -180,7 +180,7 @@ impl Links {
             }
             Operation::CancelRevert(patterns) => {
                 let topics = select(&patterns, |it| it.state == LinkState::Reverting)?;
-                let change = advance(&topics, LinkState::Returning);
+                let change = advance(&topics, LinkState::KeepingCurrent);
                 (topics, change)
             }
             Operation::Resume(patterns) => {

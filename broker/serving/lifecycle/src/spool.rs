@@ -13,7 +13,7 @@ use crate::start::BrokerDeps;
 /// Opens the disk cache even if it is disabled, so that the files of an earlier process are deleted.
 pub(crate) async fn open_cache(deps: &BrokerDeps, host: &dyn Host) -> Option<DiskCache> {
     let (size_bytes, streams) = (deps.config.spool.as_ref()?.files.cache_bytes, &deps.config.streams);
-    let limits = CacheLimits::new(size_bytes, streams.tail_cache_bytes, streams.unoffloaded_max_bytes);
+    let limits = CacheLimits::new(size_bytes, streams.log_cache_bytes, streams.unoffloaded_max_bytes);
     Some(DiskCache::open(host.cache_files(), limits).await)
 }
 

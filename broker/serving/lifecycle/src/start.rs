@@ -22,7 +22,7 @@ use aquifer_erasure::Eraser;
 use aquifer_groups::Groups;
 use aquifer_heartbeat::{Heart, Port};
 use aquifer_image::{Endpoint, OfferMirror, Outcome, RegisterBroker};
-use aquifer_mirror::{Links, OwnCopies, PeerCopies, Takeovers};
+use aquifer_mirror::{MirrorConnector, OwnCopies, PeerCopies, Takeovers};
 use aquifer_partition::Partitions;
 use aquifer_rebalancing::ForwardingActivity;
 use aquifer_recovery::{Recovery, RecoveryParts};
@@ -526,9 +526,9 @@ impl Start<'_> {
     fn mirroring(&self) -> Option<Mirroring> {
         let BrokerDeps { config, port, tasks, .. } = self.deps;
         let (copies, needed) = config.mode.copies_and_needed()?;
-        let links = Links::new(port.as_ref()?.peers.clone(), tasks.storing.clone());
-        let probes = links.clone();
-        let connect = Arc::new(move |segment, member, acks| links.connect(segment, member, acks));
+        let connector = MirrorConnector::new(port.as_ref()?.peers.clone(), tasks.storing.clone());
+        let probes = connector.clone();
+        let connect = Arc::new(move |segment, member, acks| connector.connect(segment, member, acks));
         let responds = Arc::new(move |member| probes.responds(member));
         Some(Mirroring { copies, min_copies: config.min_copies, needed, connect, responds: Some(responds) })
     }

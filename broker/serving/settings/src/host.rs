@@ -142,7 +142,7 @@ mod tests {
             (store.upload_bytes_in_flight, store.background_upload_bytes_in_flight),
             (1 << 30, 1 << 30)
         );
-        assert!(streams.tail_cache_bytes > 60 * 650_000_000 && streams.tail_cache_age.is_some());
+        assert!(streams.log_cache_bytes > 60 * 650_000_000 && streams.log_cache_age.is_some());
         assert!(streams.cluster_ranges_per_second.is_some() && streams.min_uploads_in_flight.is_some());
         assert!(raw.notices()[0].ends_with("wal.size=16384MiB, wal.mirror.size=16384MiB"));
         let described = Settings::from_raw(&raw).expect("valid").server.broker_options;
@@ -162,7 +162,7 @@ mod tests {
         let raw = fitted(32, EMPTY, &sets);
         let streams = storage(&raw).streams;
         assert_eq!((streams.uploads_in_flight, streams.min_uploads_in_flight), (6, None));
-        assert_eq!((streams.tail_cache_bytes, streams.tail_cache_age), (GIB, None));
+        assert_eq!((streams.log_cache_bytes, streams.log_cache_age), (GIB, None));
         assert_eq!(streams.cluster_ranges_per_second, None);
         assert!(streams.block_cache_bytes < 4 * GIB, "the host has less memory than the option states");
         assert!(!raw.notices()[0].contains("cache.log.bytes"));

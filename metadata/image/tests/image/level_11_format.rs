@@ -12,7 +12,7 @@ const AT: LogIndex = LogIndex(2);
 
 /// Every kind of change. The first four are valid in a new cluster.
 fn link_commands() -> [Command; 12] {
-    use LinkState::{Draining, Fencing, Following, Promoted, Returning, Reverting};
+    use LinkState::{Draining, Fencing, Following, KeepingCurrent, Promoted, Reverting};
     use LinkStop::{Deleted, Diverged, Outrun, Overdue, Recreated, Truncated, Undecided, Unreadable};
     let some = Selection { include: vec!["*".to_owned()], exclude: vec!["x".to_owned()] };
     let settings = LinkSettings {
@@ -32,7 +32,7 @@ fn link_commands() -> [Command; 12] {
         total: 1,
         leaders: vec![NODE],
     };
-    let steps = [Following, Fencing, Draining, Promoted, Returning, Reverting].map(|to| TopicStep {
+    let steps = [Following, Fencing, Draining, Promoted, KeepingCurrent, Reverting].map(|to| TopicStep {
         topic: (ID, AT),
         to,
         keeps_current: true,

@@ -38,7 +38,7 @@ conformance! {
     a_probe_tells_a_live_process_from_an_ended_one
     a_process_that_dies_is_told_at_once
     a_graceful_stop_says_goodbye
-    a_link_comes_back
+    a_connection_comes_back
     a_node_that_moved_is_found_though_its_old_address_is_still_named
     a_stream_is_ordered_both_ways
     a_stream_ends_on_purpose
@@ -192,7 +192,7 @@ async fn a_graceful_stop_says_goodbye(net: Net) {
     assert!(of_one.try_recv().is_err(), "its own stop is no news to a node");
 }
 
-async fn a_link_comes_back(net: Net) {
+async fn a_connection_comes_back(net: Net) {
     let (one, two) = net.pair().await;
     one.peers.call(NodeId(2), &CONTROL, Bytes::new(), LONG).await.expect("answered");
     two.stop().await;

@@ -17,7 +17,7 @@ fn network(seed: u64) -> SimulatedNetwork {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_link_is_silent_until_it_is_mended() {
+async fn a_cut_route_is_silent_until_it_is_restored() {
     let network = network(1);
     let (one, two) = Net::Simulated(network.clone()).pair().await;
     let call = || one.peers.call(NodeId(2), &CONTROL, Bytes::new(), SHORT);

@@ -20,7 +20,7 @@ use crate::support::{Lab, PATIENCE, agree, commit, get, set, single, until};
 
 const PART_BYTES: usize = 100;
 
-/// How the other end of a [`Link`] behaves.
+/// How the other end of an [`ObservedNetwork`] behaves.
 #[derive(Clone, Copy, PartialEq)]
 enum Remote {
     /// Each part takes a second, and the response to every third part and to the last part is lost.
@@ -31,14 +31,14 @@ enum Remote {
     SecondRelease,
 }
 
-struct Link {
+struct ObservedNetwork {
     network: Arc<dyn Network>,
     remote: Remote,
     parts: AtomicUsize,
     installed: AtomicUsize,
 }
 
-impl Network for Link {
+impl Network for ObservedNetwork {
     fn call<'a>(
         &'a self,
         peer: &'a Peer,
@@ -89,12 +89,17 @@ async fn fill(quorum: &Quorum) {
     assert!(quorum.status().snapshot_bytes > 10 * PART_BYTES as u64);
 }
 
-/// Adds a second voter while the log grows, and returns the link and the size of the snapshot at the start.
-async fn join(remote: Remote) -> (Arc<Link>, usize) {
+/// Adds a second voter while the log grows, and returns the network and the size of the snapshot at the start.
+async fn join(remote: Remote) -> (Arc<ObservedNetwork>, usize) {
     let lab = Lab::new();
     let network = lab.router.endpoint(NodeId(1));
-    let link = Arc::new(Link { network, remote, parts: AtomicUsize::new(0), installed: AtomicUsize::new(0) });
-    let first = Quorum::start(founder(), link.clone(), &lab.random, &TaskGroup::new()).await.unwrap();
+    let observed = Arc::new(ObservedNetwork {
+        network,
+        remote,
+        parts: AtomicUsize::new(0),
+        installed: AtomicUsize::new(0),
+    });
+    let first = Quorum::start(founder(), observed.clone(), &lab.random, &TaskGroup::new()).await.unwrap();
     lab.router.attach(&first);
     fill(&first).await;
     let bytes = usize::try_from(first.status().snapshot_bytes).unwrap();
@@ -115,15 +120,15 @@ async fn join(remote: Remote) -> (Arc<Link>, usize) {
     for member in members {
         member.shutdown().await;
     }
-    (link, bytes)
+    (observed, bytes)
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_controller_receives_one_snapshot_in_parts_although_responses_are_lost() {
-    let (link, bytes) = join(Remote::Unreliable).await;
-    let (parts, needed) = (link.parts.load(Ordering::Relaxed), bytes.div_ceil(PART_BYTES));
+    let (observed, bytes) = join(Remote::Unreliable).await;
+    let (parts, needed) = (observed.parts.load(Ordering::Relaxed), bytes.div_ceil(PART_BYTES));
     assert!((needed..2 * needed).contains(&parts), "{parts} requests for {needed} parts");
-    assert_eq!(link.installed.load(Ordering::Relaxed), 2, "only the last part is repeated");
+    assert_eq!(observed.installed.load(Ordering::Relaxed), 2, "only the last part is repeated");
 }
 
 #[tokio::test(start_paused = true)]

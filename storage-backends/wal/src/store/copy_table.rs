@@ -227,7 +227,7 @@ impl CopyTable {
         );
         log_damage(segment, &damage);
         (copy.damage, copy.unreadable, copy.open) = (Some(damage), true, false);
-        // Closing the channel ends the link, so that even an idle owner rolls to a new segment.
+        // Closing the channel ends the connection, so that even an idle owner rolls to a new segment.
         copy.progress = watch::Sender::new(Progress::default());
         // The owner of a sealed copy is dead, so this copy may be the last one, and the disk may return it after a restart.
         if copy.seal.is_some() {

@@ -1,7 +1,7 @@
 //! The store of a mirror: copies of other nodes' segments on a local disk.
 //!
 //! ```text
-//!   link ── frame ──> MirrorCopy::append ── checked, in order ──> a log of our own ──> durable ──> Progress
+//!   owner ─ frame ──> MirrorCopy::append ── checked, in order ──> a log of our own ──> durable ──> Progress
 //!                                                                   │ (one for all copies: their frames share syncs)
 //!   recoverer ── seal(segment, epoch) ──────────────────────────────┤
 //!             <─ SealedTail, only once the seal is durable ─────────┘
@@ -398,7 +398,7 @@ impl MirrorCopy {
     /// Adds the next frame. [`progress`](Self::progress) counts it once it is durable.
     ///
     /// # Errors
-    /// The frame was rejected. The link to the owner must be closed.
+    /// The frame was rejected. The connection to the owner must be closed.
     pub fn append(&self, frame: Bytes) -> Result<(), MirrorError> {
         self.store.append(self.of, frame)
     }

@@ -3,7 +3,7 @@
 //! Each controller is a process, and so is one broker that applies the feed. The busy brokers share this process. Each has its own
 //! connections and receives the whole feed, but does not decode it, because that would take many cores.
 
-mod link;
+mod client;
 mod model;
 
 use std::cell::RefCell;
@@ -20,7 +20,7 @@ use clap::{Args, value_parser};
 use futures::future::{try_join, try_join_all};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::link::Link;
+use self::client::ControllerClient;
 use self::model::Broker;
 use super::node::{FIRST_CONTROLLER, Node, Role, Sample};
 use super::table::{Column, Table};
@@ -134,17 +134,18 @@ async fn drive(
     traffic: &RefCell<Traffic>,
 ) -> Result<f64, BenchError> {
     let (tasks, duration) = (TaskGroup::new(), Duration::from_secs(args.secs));
-    let links =
-        try_join_all(brokers.iter().map(|it| Link::open(it.node, controller, applied, traffic, &tasks)))
-            .await?;
+    let clients = try_join_all(
+        brokers.iter().map(|it| ControllerClient::open(it.node, controller, applied, traffic, &tasks)),
+    )
+    .await?;
     let participants: Vec<_> =
-        brokers.iter().zip(&links).map(|(it, link)| (it.node, it.epoch, link)).collect();
+        brokers.iter().zip(&clients).map(|(it, client)| (it.node, it.epoch, client)).collect();
     let (began, interval) = (Instant::now() + WARM_UP, args.upload_interval());
-    let uploads = brokers.iter_mut().zip(&links).zip(1..).map(async |((broker, mut link), number)| {
+    let uploads = brokers.iter_mut().zip(&clients).zip(1..).map(async |((broker, mut client), number)| {
         for upload in 0..args.uploads_in(duration) as u32 {
             sleep_until(began + interval * upload + interval * number / args.brokers as u32).await;
-            broker.upload_and_merge(&mut link).await?;
-            broker.expire_and_delete(&mut link).await?;
+            broker.upload_and_merge(&mut client).await?;
+            broker.expire_and_delete(&mut client).await?;
         }
         Ok::<_, BenchError>(())
     });
@@ -157,20 +158,20 @@ async fn drive(
     };
     tokio::select! {
         done = try_join(try_join_all(uploads), points) => drop(done?),
-        failed = try_join_all(links.iter().map(Link::follow)) => drop(failed?),
+        failed = try_join_all(clients.iter().map(ControllerClient::follow)) => drop(failed?),
     }
     Ok(began.elapsed().as_secs_f64())
 }
 
 /// Proposes the entries of a restore point. The brokers report their uploads within `interval`.
 async fn take_point(
-    brokers: &[(NodeId, BrokerEpoch, &Link<'_>)],
+    brokers: &[(NodeId, BrokerEpoch, &ControllerClient<'_>)],
     interval: Duration,
 ) -> Result<(), BenchError> {
     let propose = async |number: usize, step, spread: Duration| {
-        let (node, broker_epoch, link) = brokers[number];
+        let (node, broker_epoch, client) = brokers[number];
         sleep(spread * number as u32 / brokers.len() as u32).await;
-        link.commit(TakePoint { node, broker_epoch, step }.into()).await
+        client.commit(TakePoint { node, broker_epoch, step }.into()).await
     };
     let now = Duration::ZERO;
     let (id, _) = propose(0, PointStep::Begin { now_ms: START_MS }, now).await?;

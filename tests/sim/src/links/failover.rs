@@ -103,7 +103,7 @@ impl Operator<'_> {
     async fn await_moment(&self, moment: Moment) {
         sleep(nemesis::a_while(self.local)).await;
         if moment == Moment::AfterRevert {
-            self.reach(LinkState::Returning, PATIENCE).await;
+            self.reach(LinkState::KeepingCurrent, PATIENCE).await;
             sleep(nemesis::a_while(self.local)).await;
             self.reach(LinkState::Following, PATIENCE).await;
         }
@@ -117,9 +117,9 @@ impl Operator<'_> {
                 LinkState::Fencing,
                 LinkState::Draining,
                 LinkState::Draining,
-                LinkState::Returning,
+                LinkState::KeepingCurrent,
             ]);
-            beside(self.await_state(state), self.reach(LinkState::Returning, PATIENCE)).await;
+            beside(self.await_state(state), self.reach(LinkState::KeepingCurrent, PATIENCE)).await;
         }
     }
 

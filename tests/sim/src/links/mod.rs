@@ -160,7 +160,7 @@ impl Operator<'_> {
             worlds.into_iter().for_each(|world| nemesis::mend(world));
         };
         join(operate, clients.run(&told)).await;
-        for wanted in [LinkState::Following, LinkState::Returning, LinkState::Following] {
+        for wanted in [LinkState::Following, LinkState::KeepingCurrent, LinkState::Following] {
             if !self.reach(wanted, STEP_LIMIT).await {
                 return Err((PROGRESS, format!("{wanted:?} is not reached: {:?}", self.status().await)));
             }
@@ -207,8 +207,8 @@ impl Operator<'_> {
     async fn change_direction(&self) {
         let (random, before) = (&self.local.random, self.state());
         let wanted = match before {
-            Some(LinkState::Returning | LinkState::Reverting) => LinkState::Following,
-            _ => LinkState::Returning,
+            Some(LinkState::KeepingCurrent | LinkState::Reverting) => LinkState::Following,
+            _ => LinkState::KeepingCurrent,
         };
         let victim_state = [LinkState::Fencing, LinkState::Draining, LinkState::Reverting, wanted];
         let victim_state = victim_state[random.below(4) as usize];
@@ -245,7 +245,7 @@ impl Operator<'_> {
                 (Some(LinkState::Following), _) => {
                     Some(Operation::Promote { topics, keeps_current: true, quiet_ms: 0 })
                 }
-                (Some(LinkState::Returning), _) => Some(Operation::Revert(topics)),
+                (Some(LinkState::KeepingCurrent), _) => Some(Operation::Revert(topics)),
                 _ => None,
             };
             let is_refused = match operation {

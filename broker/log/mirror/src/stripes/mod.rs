@@ -1,7 +1,7 @@
 //! Spreads the large frames of one copy over several connections, and restores their order on the mirror.
 //!
 //! One task encrypts, and one decrypts, all bytes of a connection. A single connection would therefore limit a broker to the speed of
-//! one core, and to one link of a bonded network interface.
+//! one core, and to one port of a bonded network interface.
 //!
 //! The *main* connection of a copy determines the order. It carries small frames, and a one-byte *reference* for each large frame. The
 //! reference names the *stripe*, the additional connection, on which that frame is the next one.

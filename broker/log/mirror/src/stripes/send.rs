@@ -103,7 +103,7 @@ impl StripedSender {
             }
         };
         let (frames, mut queue) = mpsc::unbounded_channel();
-        // If the link has ended meanwhile, this closes the queue.
+        // If the main connection has ended meanwhile, this closes the queue.
         let _ = report.send(Event::Opened(OpenStripe { index, frames }));
         while let Some(frame) = queue.recv().await {
             stream.send_checked([frame]).await?;

@@ -24,7 +24,7 @@ enum Release {
 }
 
 /// An owner that is connected to a mirror.
-struct Link {
+struct Pair {
     network: SimulatedNetwork,
     tasks: TaskGroup,
     owner: Peers,
@@ -39,7 +39,7 @@ fn peers(network: &SimulatedNetwork, node: NodeId, channels: &[Channel], tasks: 
     peers
 }
 
-impl Link {
+impl Pair {
     async fn open(seed: u64, release: Release) -> Self {
         let (network, tasks) = (SimulatedNetwork::new(Random::seeded(seed)), TaskGroup::new());
         network.set_delay(MILLISECOND, MILLISECOND);
@@ -73,10 +73,10 @@ impl Link {
 
     /// As `open`, after a large frame has made the owner ask for its stripes.
     async fn striped(seed: u64, release: Release) -> Self {
-        let mut link = Self::open(seed, release).await;
-        link.transfer(&[frame(0, STRIPED_BYTES)]).await;
+        let mut pair = Self::open(seed, release).await;
+        pair.transfer(&[frame(0, STRIPED_BYTES)]).await;
         sleep(Duration::from_secs(1)).await;
-        link
+        pair
     }
 
     fn send(&self, frames: &[Bytes]) {
@@ -117,28 +117,28 @@ fn mixed_frames() -> Vec<Bytes> {
 #[tokio::test(start_paused = true)]
 async fn frames_arrive_in_order_although_connections_overtake_each_other() {
     for seed in 0..10 {
-        let mut link = Link::open(seed, Release::Current).await;
-        link.network.set_delay(Duration::ZERO, 20 * MILLISECOND);
+        let mut pair = Pair::open(seed, Release::Current).await;
+        pair.network.set_delay(Duration::ZERO, 20 * MILLISECOND);
         // The stripes are opened during the first transfer.
-        link.transfer(&mixed_frames()).await;
-        link.transfer(&mixed_frames()).await;
+        pair.transfer(&mixed_frames()).await;
+        pair.transfer(&mixed_frames()).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn three_stripes_carry_more_than_twice_as_much_as_the_connection_to_an_earlier_release() {
     let frames: Vec<_> = (0..60).map(|number| frame(number, 1 << 20)).collect();
-    let single = Link::striped(1, Release::WithoutStripes).await.transfer(&frames).await;
-    let striped = Link::striped(1, Release::Current).await.transfer(&frames).await;
+    let single = Pair::striped(1, Release::WithoutStripes).await.transfer(&frames).await;
+    let striped = Pair::striped(1, Release::Current).await.transfer(&frames).await;
     assert!(striped * 2 < single, "{striped:?} with stripes, {single:?} without");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_end_of_a_copy_follows_its_last_frame_and_looks_like_no_failure() {
-    let link = Link::striped(2, Release::Current).await;
+    let pair = Pair::striped(2, Release::Current).await;
     let sent = mixed_frames();
-    link.send(&sent);
-    let Link { queue, mut frames, sending, owner, .. } = link;
+    pair.send(&sent);
+    let Pair { queue, mut frames, sending, owner, .. } = pair;
     let mut gone = owner.gone();
     drop(queue);
     let mut received = Vec::new();
@@ -155,11 +155,11 @@ async fn the_end_of_a_copy_follows_its_last_frame_and_looks_like_no_failure() {
 #[tokio::test(start_paused = true)]
 async fn a_broken_connection_leaves_a_prefix_and_both_ends_notice_it() {
     for seed in 0..30 {
-        let link = Link::striped(seed, Release::Current).await;
-        link.network.break_one_in(10);
+        let pair = Pair::striped(seed, Release::Current).await;
+        pair.network.break_one_in(10);
         let sent = mixed_frames();
-        link.send(&sent);
-        let Link { mut frames, mut sending, queue, network, .. } = link;
+        pair.send(&sent);
+        let Pair { mut frames, mut sending, queue, network, .. } = pair;
         let receiving = async move {
             let mut received = Vec::new();
             while let Ok(frame) = frames.receive().await {
@@ -179,13 +179,13 @@ async fn a_broken_connection_leaves_a_prefix_and_both_ends_notice_it() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_owner_of_an_open_copy_can_open_its_stripes_and_each_only_once() {
-    let Link { network, tasks, owner, frames, queue: _queue, .. } = Link::open(3, Release::Current).await;
+    let Pair { network, tasks, owner, frames, queue: _queue, .. } = Pair::open(3, Release::Current).await;
     let stranger = peers(&network, NodeId(3), ALL, &tasks);
-    assert!(!Link::is_accepted(&stranger, SEGMENT, 0).await);
-    assert!(!Link::is_accepted(&owner, SegmentId(8), 0).await);
-    assert!(!Link::is_accepted(&owner, SEGMENT, 3).await);
-    assert!(Link::is_accepted(&owner, SEGMENT, 0).await);
-    assert!(!Link::is_accepted(&owner, SEGMENT, 0).await);
+    assert!(!Pair::is_accepted(&stranger, SEGMENT, 0).await);
+    assert!(!Pair::is_accepted(&owner, SegmentId(8), 0).await);
+    assert!(!Pair::is_accepted(&owner, SEGMENT, 3).await);
+    assert!(Pair::is_accepted(&owner, SEGMENT, 0).await);
+    assert!(!Pair::is_accepted(&owner, SEGMENT, 0).await);
     drop(frames);
-    assert!(!Link::is_accepted(&owner, SEGMENT, 1).await);
+    assert!(!Pair::is_accepted(&owner, SEGMENT, 1).await);
 }

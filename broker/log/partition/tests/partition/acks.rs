@@ -24,12 +24,12 @@ struct Reticent(Arc<Mutex<Sent>>);
 #[derive(Debug, Default)]
 struct Sent {
     speaks: bool,
-    links: Vec<(MirrorAcks, u64)>,
+    connections: Vec<(MirrorAcks, u64)>,
 }
 
-/// The link to the mirror's copy of one segment.
+/// The connection to the mirror's copy of one segment.
 #[derive(Debug)]
-struct Link {
+struct Connection {
     mirror: Reticent,
     place: usize,
 }
@@ -51,22 +51,22 @@ impl Reticent {
     fn connect(&self, acks: MirrorAcks) -> Box<dyn Mirror> {
         acks.granted(64 << 20);
         let mut told = self.0.lock().unwrap();
-        told.links.push((acks, 0));
-        Box::new(Link { mirror: self.clone(), place: told.links.len() - 1 })
+        told.connections.push((acks, 0));
+        Box::new(Connection { mirror: self.clone(), place: told.connections.len() - 1 })
     }
 
     fn speak(&self) {
         let mut told = self.0.lock().unwrap();
         told.speaks = true;
-        told.links.iter().for_each(|(acks, frames)| acks.durable(*frames));
+        told.connections.iter().for_each(|(acks, frames)| acks.durable(*frames));
     }
 }
 
-impl Mirror for Link {
+impl Mirror for Connection {
     fn send(&mut self, _frame: Bytes) {
         let mut told = self.mirror.0.lock().unwrap();
         let speaks = told.speaks;
-        let (acks, frames) = &mut told.links[self.place];
+        let (acks, frames) = &mut told.connections[self.place];
         *frames += 1;
         if speaks {
             acks.durable(*frames);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::LinkState::{self, Draining, Fencing, Following, Returning, Reverting};
+use aquifer_image::LinkState::{self, Draining, Fencing, Following, KeepingCurrent, Reverting};
 use aquifer_image::{ChangeLink, FollowedTopic, LinkChange, LinkSettings, Selection, TopicStep};
 use aquifer_partition::{AppendError, Partition, PartitionsConfig};
 use aquifer_record::{BatchHeader, patch_offset_and_epoch};
@@ -87,7 +87,7 @@ async fn after_a_revert_no_batch_overtakes_one_that_a_former_leader_has_refused(
     let partition = following(&machine, &node).await;
     assert_eq!(forward(&partition, &[0]), [0]);
     copy(&partition, 0);
-    advance(&node, &partition, &[Fencing, Draining, Returning]).await;
+    advance(&node, &partition, &[Fencing, Draining, KeepingCurrent]).await;
     produce(&partition, numbered(PRODUCER, 0, 1, &["b"])).await.unwrap();
     advance(&node, &partition, &[Reverting, Following]).await;
     assert_eq!(forward(&partition, &[3, 4, 2, 3, 4, 5]), [2, 3, 4, 5]);
@@ -106,7 +106,7 @@ async fn a_producer_that_is_ahead_of_the_copy_retries_only_once() {
     let machine = Machine::new(3).await;
     let node = machine.start().await;
     let partition = following(&machine, &node).await;
-    advance(&node, &partition, &[Fencing, Draining, Returning, Reverting, Following]).await;
+    advance(&node, &partition, &[Fencing, Draining, KeepingCurrent, Reverting, Following]).await;
     assert!(forward(&partition, &[50, 51]).is_empty());
     copy(&partition, 0);
     assert_eq!(forward(&partition, &[50, 51, 52]), [50, 51, 52]);

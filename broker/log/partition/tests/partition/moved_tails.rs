@@ -111,9 +111,9 @@ async fn the_former_leader_frees_a_tail_after_half_a_minute() {
     let partition = pair.move_to(&partition, OTHER).await;
     sleep(Duration::from_secs(20)).await;
     assert_eq!(pair.cost_of_consuming(&partition, 10, 1 << 20).await, (0, 1));
-    assert!(pair.first.streams.stats().tail_cache_bytes > 20_000);
+    assert!(pair.first.streams.stats().log_cache_bytes > 20_000);
     sleep(Duration::from_secs(20)).await;
-    assert_eq!(pair.first.streams.stats().tail_cache_bytes, 0);
+    assert_eq!(pair.first.streams.stats().log_cache_bytes, 0);
     assert!(matches!(pair.cost_of_consuming(&partition, 10, 1 << 20).await, (1.., 0)));
 }
 

@@ -30,7 +30,7 @@ impl Shared {
         let batches = stream.uploaded_in_cache(0, usize::MAX);
         let mut state = self.moved_tails.0.lock();
         if state.sources.is_connected() && !batches.is_empty() {
-            let limit = self.context.config.tail_cache_bytes.min(MAX_RETAINED_BYTES);
+            let limit = self.context.config.log_cache_bytes.min(MAX_RETAINED_BYTES);
             state.retained.insert(stream.data, batches, Instant::now() + RETENTION, limit);
             self.start_expiry(&mut state);
         }

@@ -157,7 +157,7 @@ async fn the_spool_displaces_the_cache_which_then_keeps_the_newest_objects() {
 async fn an_upload_is_written_only_if_it_is_not_merged_within_a_minute() {
     let (mut world, ..) = world(1_024 * MIB).await;
     (world.config.upload_bytes, world.config.unoffloaded_max_bytes) = (32 * MIB, 256 * MIB);
-    (world.config.tail_cache_bytes, world.config.merge_from) = (1_024 * MIB, 2);
+    (world.config.log_cache_bytes, world.config.merge_from) = (1_024 * MIB, 2);
     world.wal.capacity_bytes = 256 * MIB;
     let node = world.start().await;
     let topic = node.create_topic("a", 17).await;

@@ -79,7 +79,7 @@ impl Run {
     async fn new(seed: u64) -> Run {
         let mut world = World::new(seed).await;
         world.config.upload_bytes = 100_000;
-        world.config.tail_cache_bytes = 50_000;
+        world.config.log_cache_bytes = 50_000;
         world.config.block_cache_bytes = 200_000;
         let node = world.start().await;
         let topic = node.create_topic("t", PARTITIONS).await;

@@ -20,13 +20,13 @@ const REFUSING: u32 = 8;
 const SILENT: u32 = 9;
 
 #[derive(Debug)]
-struct Link {
+struct Connection {
     node: u32,
     acks: MirrorAcks,
     frames: u64,
 }
 
-impl Mirror for Link {
+impl Mirror for Connection {
     fn send(&mut self, _: Bytes) {
         self.frames += 1;
         match self.node {
@@ -49,7 +49,7 @@ impl Site {
         let mut world = World::new(20).await;
         let connect = Arc::new(|_, member: Member, acks: MirrorAcks| {
             acks.granted(64 << 20);
-            Box::new(Link { node: member.node, acks, frames: 0 }) as Box<dyn Mirror>
+            Box::new(Connection { node: member.node, acks, frames: 0 }) as Box<dyn Mirror>
         });
         world.mirroring = Some(Mirroring { copies: 3, min_copies: 2, needed, connect, responds: None });
         let node = world.start().await;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::world::{Node, OTHERS, World};
 use crate::Mirroring;
 
-/// A link to a mirror that either accepts frames or is unreachable.
+/// A connection to a mirror that either accepts frames or is unreachable.
 #[derive(Debug)]
 struct Way {
     acks: MirrorAcks,
@@ -264,7 +264,7 @@ fn a_roll_whose_quorum_has_stopped_hears_that_the_node_stops() {
     assert_eq!(stopped, Ok(()), "tasks that run on");
 }
 
-/// A link that stops acknowledging when it meets a pause. The log never returns to such a link.
+/// A connection that stops acknowledging when it meets a pause. The log never returns to such a connection.
 #[derive(Debug)]
 struct Pausing(Way);
 

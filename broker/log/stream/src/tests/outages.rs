@@ -26,7 +26,7 @@ pub(super) async fn world(seed: u64, spool_bytes: u64) -> (World, SimulatedStore
     let store = SimulatedStore::new(seed, StoreFaults::default(), world.clock.clone());
     (world.store, _) = store.attach(&StoreOptions::default(), world.clock.clone(), Random::seeded(seed));
     world.spool = Some(SpoolConfig { size_bytes: Some(spool_bytes), ..SpoolConfig::default() });
-    (world.config.unoffloaded_max_bytes, world.config.tail_cache_bytes) = (MIB, 64 << 10);
+    (world.config.unoffloaded_max_bytes, world.config.log_cache_bytes) = (MIB, 64 << 10);
     (world, store)
 }
 
@@ -80,7 +80,7 @@ async fn many_times_what_the_wal_holds_waits_in_the_spool_and_goes_to_the_store_
         let (node, _, owner) = begun(&world).await;
         store.set_faults(faults());
         produce(&node, &owner, 30).await;
-        assert!(node.streams.outage().is_some() && node.streams.stats().tail_cache_bytes < MIB / 4);
+        assert!(node.streams.outage().is_some() && node.streams.stats().log_cache_bytes < MIB / 4);
         assert_eq!(owner.stream.redundant_end(), 100);
         let read = owner.read_from(100, 100_000).await.expect("the spool has it");
         assert_eq!(read.len(), 300);

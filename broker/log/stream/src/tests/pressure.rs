@@ -287,7 +287,7 @@ async fn uploads_grow_with_the_load_and_shrink_after_it() {
 #[tokio::test(start_paused = true)]
 async fn a_large_log_cache_keeps_a_minute_and_then_frees_its_memory() {
     let mut world = World::new(82).await;
-    (world.config.tail_cache_bytes, world.config.tail_cache_age) = (1 << 30, Some(LOG_CACHE_AGE));
+    (world.config.log_cache_bytes, world.config.log_cache_age) = (1 << 30, Some(LOG_CACHE_AGE));
     let node = world.start().await;
     let owner = node.open(node.create_topic("a", 1).await, 0).await;
     for _ in 0..36 {
@@ -295,8 +295,8 @@ async fn a_large_log_cache_keeps_a_minute_and_then_frees_its_memory() {
         node.streams.flush().await.expect("flushed");
     }
     sleep(Duration::from_secs(60)).await;
-    assert!(node.streams.stats().tail_cache_bytes >= 36 << 20);
+    assert!(node.streams.stats().log_cache_bytes >= 36 << 20);
     sleep(LOG_CACHE_AGE).await;
-    assert!((30 << 20..=32 << 20).contains(&node.streams.stats().tail_cache_bytes));
+    assert!((30 << 20..=32 << 20).contains(&node.streams.stats().log_cache_bytes));
     world.stop(node).await;
 }

@@ -11,7 +11,7 @@ async fn a_long_replay_with_small_limits_counts_every_offset() {
     let mut world = World::new(40).await;
     world.config.upload_bytes = 1 << 20;
     world.config.block_cache_bytes = 4 << 20;
-    world.config.tail_cache_bytes = 512 << 10;
+    world.config.log_cache_bytes = 512 << 10;
     let node = world.start().await;
     let topic = node.create_topic("a", 2).await;
     let owners = [node.open(topic, 0).await, node.open(topic, 1).await];

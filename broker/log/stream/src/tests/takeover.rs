@@ -71,14 +71,14 @@ impl Copies for Stores {
     }
 }
 
-/// A link to a mirror store in the same process.
+/// A connection to a mirror store in the same process.
 #[derive(Debug)]
-struct Link {
+struct Connection {
     copy: MirrorCopy,
     acks: MirrorAcks,
 }
 
-impl Mirror for Link {
+impl Mirror for Connection {
     fn send(&mut self, frame: Bytes) {
         if let Err(refusal) = self.copy.append(frame) {
             self.acks.lost(refusal.to_string());
@@ -284,7 +284,7 @@ fn ensemble(stores: &Stores, segment: SegmentId, needed: u32, tasks: &TaskGroup)
                 }
             }
         });
-        Box::new(Link { copy, acks })
+        Box::new(Connection { copy, acks })
     })
 }
 

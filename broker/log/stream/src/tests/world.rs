@@ -184,7 +184,7 @@ impl World {
         self.spool_disk.kill();
         let limits = CacheLimits::new(
             config.cache_bytes,
-            self.config.tail_cache_bytes,
+            self.config.log_cache_bytes,
             self.config.unoffloaded_max_bytes,
         );
         let cache = OptionFuture::from(self.cache.clone().map(|files| DiskCache::open(files, limits))).await;
@@ -321,7 +321,7 @@ impl Node {
         shared.tier.cold.clear();
         for stream in shared.streams.lock().values() {
             let freed = stream.evict(u64::MAX, u64::MAX);
-            shared.gauges.tail_cache_bytes.fetch_sub(freed, std::sync::atomic::Ordering::Relaxed);
+            shared.gauges.log_cache_bytes.fetch_sub(freed, std::sync::atomic::Ordering::Relaxed);
         }
     }
 }

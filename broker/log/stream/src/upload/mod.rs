@@ -377,7 +377,7 @@ impl Uploader {
         cleanup.start(&self.shared);
         self.update_trim_point(done.job.bytes);
         self.adapt_pace(&done, now);
-        if let Some(age) = self.shared.context.config.tail_cache_age {
+        if let Some(age) = self.shared.context.config.log_cache_age {
             self.recent.push(done.job.cuts.iter().flat_map(|cut| &cut.batches).map(charge).sum(), now + age);
         }
         self.evict(now);

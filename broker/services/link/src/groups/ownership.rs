@@ -16,7 +16,7 @@ pub(super) enum Stage {
     Coming,
     Following,
     /// It is promoted, and the source is kept current.
-    Returning,
+    KeepingCurrent,
     /// Its promotion is final.
     Promoted,
     Detached,
@@ -46,7 +46,7 @@ impl Stage {
                 }
             }
             Some(it) if exists && it.state == LinkState::Promoted => Self::Promoted,
-            Some(_) if exists => Self::Returning,
+            Some(_) if exists => Self::KeepingCurrent,
             None if link.skipped.contains(name) => Self::Detached,
             None if had_earlier_link(link) && view.is_none_or(|it| it.topics.contains_key(name)) => {
                 Self::Earlier
@@ -57,7 +57,7 @@ impl Stage {
 
     /// Whether both clusters get its new records.
     pub(super) fn is_shared(self) -> bool {
-        matches!(self, Self::Following | Self::Returning)
+        matches!(self, Self::Following | Self::KeepingCurrent)
     }
 
     /// Whether the source gets none of its new records, so that its consumers cannot return.
@@ -154,7 +154,7 @@ impl Comparison<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::Stage::{Detached, Earlier, Following, Promoted, Returning, Unrelated};
+    use super::Stage::{Detached, Earlier, Following, KeepingCurrent, Promoted, Unrelated};
     use super::*;
 
     const NONE: i64 = -1;
@@ -175,17 +175,17 @@ mod tests {
         for (case, stage, members, [agreed, ours, theirs], expected) in [
             ("a topic is linked later", Following, HERE, [NONE, NONE, 40], "take"),
             ("a topic is not linked", Unrelated, HERE, [NONE, 5, 40], ""),
-            ("a commit here", Returning, HERE, [40, 50, 40], "give"),
+            ("a commit here", KeepingCurrent, HERE, [40, 50, 40], "give"),
             ("a reset here", Following, IDLE, [40, 0, 40], "give"),
-            ("a deletion here after the promotion", Returning, IDLE, [40, NONE, 40], ""),
+            ("a deletion here after the promotion", KeepingCurrent, IDLE, [40, NONE, 40], ""),
             ("an expiry on the source", Following, IDLE, [40, 40, NONE], "give"),
             ("a reset on the source", Following, IDLE, [40, 40, 10], "take"),
-            ("a reset before the way back", Returning, IDLE, [40, 40, 10], "take"),
+            ("a reset before the way back", KeepingCurrent, IDLE, [40, 40, 10], "take"),
             ("a reset of a running group", Following, HERE, [40, 40, 10], "overrule"),
             ("a lost response", Following, IDLE, [40, 60, 50], "overrule"),
             ("only the source consumes it", Following, BOTH, [40, 40, 50], "take"),
             ("both consume it", Following, BOTH, [40, 45, 50], ""),
-            ("a forgotten member", Returning, BOTH, [40, 40, 50], ""),
+            ("a forgotten member", KeepingCurrent, BOTH, [40, 40, 50], ""),
             ("a final promotion", Promoted, IDLE, [40, 40, 50], ""),
             ("a deletion after a final promotion", Promoted, IDLE, [NONE, NONE, 50], ""),
             ("a second link", Earlier, IDLE, [NONE, 10, 50], ""),
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn only_a_final_topic_ends_the_way_back_of_a_group() {
         let may_return = |stage| compare(stage, NONE, 5, |it| !it.is_settled());
-        assert_eq!([Following, Returning, Unrelated].map(may_return), [true; 3]);
+        assert_eq!([Following, KeepingCurrent, Unrelated].map(may_return), [true; 3]);
         assert_eq!([Promoted, Detached, Earlier].map(may_return), [false; 3]);
     }
 
@@ -222,6 +222,6 @@ mod tests {
         let moved =
             |stage, ours, had_members| compare(stage, ours, 40, |it| it.has_moved_before(had_members));
         assert!(moved(Earlier, 10, true) && moved(Earlier, 50, false) && moved(Promoted, 50, true));
-        assert!(!moved(Earlier, 40, false) && !moved(Promoted, 40, true) && !moved(Returning, 50, true));
+        assert!(!moved(Earlier, 40, false) && !moved(Promoted, 40, true) && !moved(KeepingCurrent, 50, true));
     }
 }

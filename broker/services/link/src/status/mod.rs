@@ -476,7 +476,7 @@ impl TopicStatus {
             LinkState::FailingOver => "failing over",
             LinkState::Promoted if self.failed_over => "failed over",
             LinkState::Promoted => "promoted",
-            LinkState::Returning => "promoted, source kept current",
+            LinkState::KeepingCurrent => "promoted, source kept current",
             LinkState::Reverting => "reverting",
         }
     }
@@ -512,7 +512,7 @@ impl TopicStatus {
     pub fn waits_for(&self) -> Option<String> {
         Some(match self.state {
             LinkState::Following if self.fenced => "the source to accept writes again".to_owned(),
-            LinkState::Following | LinkState::Promoted | LinkState::Returning => return None,
+            LinkState::Following | LinkState::Promoted | LinkState::KeepingCurrent => return None,
             LinkState::FailingOver => "its failover".to_owned(),
             _ if self.stopped > 0 => "its stopped partitions".to_owned(),
             _ if !self.open_transactions.is_empty() => {

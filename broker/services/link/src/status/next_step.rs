@@ -95,7 +95,7 @@ impl LinkStatus {
             )
         } else if !consuming.is_empty() {
             format!("Change bootstrap.servers to this cluster for the consumers of {}.", listed(consuming))
-        } else if topics(&|topic| topic.state == LinkState::Returning).is_some() {
+        } else if topics(&|topic| topic.state == LinkState::KeepingCurrent).is_some() {
             format!(
                 "Finish with `aquifer link delete {name}`, or return to the source with `aquifer link revert {name}`."
             )

@@ -145,7 +145,7 @@ impl Worker {
                     "{}; stop the transactional applications first",
                     topic.describe_transactions()
                 )),
-                LinkState::Returning => {
+                LinkState::KeepingCurrent => {
                     topic.failure.as_ref().map(|cause| format!("topic '{name}' is not kept current: {cause}"))
                 }
             });

@@ -86,7 +86,7 @@ impl Facts<'_> {
         }
         let to = match (self.link.state, self.link.keeps_current) {
             (LinkState::Draining, false) => LinkState::Promoted,
-            (LinkState::Draining, true) => LinkState::Returning,
+            (LinkState::Draining, true) => LinkState::KeepingCurrent,
             _ => LinkState::Following,
         };
         Ok((to, ends))
@@ -98,7 +98,7 @@ pub(super) fn retreat(link: &TopicLink, in_state: Duration, in_change: Duration)
     let is_over = in_change > CHANGE_LIMIT || !link.stopped.is_empty();
     match link.state {
         LinkState::Fencing | LinkState::Draining if is_over => Some(LinkState::Following),
-        LinkState::Reverting if is_over => Some(LinkState::Returning),
+        LinkState::Reverting if is_over => Some(LinkState::KeepingCurrent),
         LinkState::Draining if in_state > DRAIN_LIMIT => Some(LinkState::Fencing),
         _ => None,
     }
@@ -106,7 +106,7 @@ pub(super) fn retreat(link: &TopicLink, in_state: Duration, in_change: Duration)
 
 #[cfg(test)]
 mod tests {
-    use aquifer_image::LinkState::{Draining, Fencing, Following, Promoted, Returning, Reverting};
+    use aquifer_image::LinkState::{Draining, Fencing, Following, KeepingCurrent, Promoted, Reverting};
     use aquifer_image::LinkStop;
     use aquifer_runtime::Random;
     use aquifer_types::{LeaderEpoch, LogIndex, TopicId};
@@ -227,7 +227,7 @@ mod tests {
         assert_eq!(Case::new(Draining, |_| ()).hand_over(), Ok((Promoted, vec![3, 7])));
         assert_eq!(
             Case::new(Draining, |it| it.link.keeps_current = true).hand_over(),
-            Ok((Returning, vec![3, 7]))
+            Ok((KeepingCurrent, vec![3, 7]))
         );
         assert_eq!(Case::new(Reverting, GROW).hand_over(), Ok((Following, vec![3, 7])));
     }
@@ -241,7 +241,7 @@ mod tests {
         };
         assert_eq!(after((|_| ()) as Change, 9, 59), [None; 3]);
         assert_eq!(after(|_| (), 11, 59), [None, Some(Fencing), None]);
-        assert_eq!(after(|_| (), 0, 61), [Following, Following, Returning].map(Some));
-        assert_eq!(after(STOP, 0, 0), [Following, Following, Returning].map(Some));
+        assert_eq!(after(|_| (), 0, 61), [Following, Following, KeepingCurrent].map(Some));
+        assert_eq!(after(STOP, 0, 0), [Following, Following, KeepingCurrent].map(Some));
     }
 }

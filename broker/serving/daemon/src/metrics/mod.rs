@@ -268,7 +268,7 @@ impl BrokerLayers {
             (catalog::WAL_REDUCED_COPIES, stats.wal_reduced_seconds),
             (catalog::WAL_ROLLS, stats.wal_rolls),
             (catalog::WAL_STALLED, stats.wal_stalled_seconds),
-            (catalog::CACHE_LOG, stats.tail_cache_bytes),
+            (catalog::CACHE_LOG, stats.log_cache_bytes),
             (catalog::CACHE_BLOCK, stats.block_cache_bytes),
             (catalog::CACHE_INDEX, stats.index_cache_bytes),
             (catalog::OBJECTS_COMMITTED, stats.objects_committed),

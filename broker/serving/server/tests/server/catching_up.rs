@@ -27,7 +27,7 @@ pub(crate) fn setup(block_cache_bytes: u64) -> (Setup, SimulatedStore) {
     let (attached, _) = store.attach(&StoreOptions::default(), clock, Random::seeded(2));
     let upload_age = Duration::from_secs(1);
     let streams =
-        StreamsConfig { upload_age, tail_cache_bytes: 0, block_cache_bytes, ..StreamsConfig::default() };
+        StreamsConfig { upload_age, log_cache_bytes: 0, block_cache_bytes, ..StreamsConfig::default() };
     (Setup { store: Some(attached), streams, ..Setup::default() }, store)
 }
 
@@ -107,9 +107,9 @@ impl Consumer {
 
 #[tokio::test(start_paused = true)]
 async fn every_partition_is_served_once_before_any_is_served_twice() {
-    for tail_cache_bytes in [0, 32 << 20] {
+    for log_cache_bytes in [0, 32 << 20] {
         let (mut setup, store) = setup(0);
-        setup.streams.tail_cache_bytes = tail_cache_bytes;
+        setup.streams.log_cache_bytes = log_cache_bytes;
         let node = start_with_backlog(setup).await;
         for (version, session_epoch, isolation_level) in [(4, -1, 0), (12, -1, 1), (12, 0, 0)] {
             let (mut consumer, before) = (Consumer::new(&node, version, 100, 4), store.traffic().gets);

@@ -18,7 +18,7 @@ async fn a_store_that_is_away_keeps_back_only_what_it_has() {
     let store = SimulatedStore::new(1, StoreFaults::default(), clock.clone());
     let (attached, _) = store.attach(&StoreOptions::default(), clock, Random::seeded(2));
     let streams =
-        StreamsConfig { upload_age: Duration::from_secs(1), tail_cache_bytes: 0, ..StreamsConfig::default() };
+        StreamsConfig { upload_age: Duration::from_secs(1), log_cache_bytes: 0, ..StreamsConfig::default() };
     let node = Node::start_as(Setup { store: Some(attached), streams, ..Setup::default() }).await;
     let mut client = node.client();
     for name in ["cold", "hot"] {

@@ -178,11 +178,11 @@ fn settings(
 /// Lets the limits that the operator has not set follow the load.
 fn adaptive(raw: &RawConfig, streams: StreamsConfig) -> StreamsConfig {
     let is_unset = |name| raw.get(name).is_none();
-    let has_grown_cache = is_unset("cache.log.bytes") && streams.tail_cache_bytes > LOG_CACHE_BYTES;
+    let has_grown_cache = is_unset("cache.log.bytes") && streams.log_cache_bytes > LOG_CACHE_BYTES;
     StreamsConfig {
         cluster_ranges_per_second: is_unset("store.offload.bytes").then_some(CLUSTER_RANGES_PER_SECOND),
         min_uploads_in_flight: is_unset("store.offload.max.in.flight").then_some(UPLOADS_IN_FLIGHT),
-        tail_cache_age: has_grown_cache.then_some(LOG_CACHE_AGE),
+        log_cache_age: has_grown_cache.then_some(LOG_CACHE_AGE),
         ..streams
     }
 }

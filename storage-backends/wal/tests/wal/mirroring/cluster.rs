@@ -10,7 +10,7 @@ use aquifer_wal::{
     SealedTail, Undecided, Wal, WalConfig, choose, longest, open, records,
 };
 
-use super::link::{Link, Wire};
+use super::connection::{Connection, Wire};
 use crate::machine::{IDENTITY, record};
 
 /// A mirror's machine: its disk outlives its processes.
@@ -245,6 +245,6 @@ fn ensemble(
     Ensemble::new(needed, &members, |member, acks| {
         let host = present.iter().find(|host| host.member() == member).expect("one of them");
         let of = CopyOf { segment, owner: IDENTITY.owner, disk: member.disk };
-        Link::connect(host.store.clone(), of, host.wire.clone(), acks, tasks)
+        Connection::connect(host.store.clone(), of, host.wire.clone(), acks, tasks)
     })
 }

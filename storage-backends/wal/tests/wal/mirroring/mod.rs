@@ -2,8 +2,8 @@
 //! them.
 
 mod cluster;
+mod connection;
 mod histories;
-mod link;
 mod read_back;
 mod reservations;
 mod reserve;

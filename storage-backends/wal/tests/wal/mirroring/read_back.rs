@@ -271,7 +271,7 @@ async fn damage_that_a_rewrite_finds_ends_the_copy_permanently_and_does_not_bloc
     let (file, position) = host.find(&frames[2]);
     host.disk.rot(&file, position + 1_000, 1);
     assert!(host.churn(10..40).await, "the log is trimmed beyond the damage");
-    assert!(progress.has_changed().is_err(), "the link to the owner ends");
+    assert!(progress.has_changed().is_err(), "the connection to the owner ends");
     assert!(matches!(copy.damage(), Some(MirrorError::Abstains { .. })));
     assert!(matches!(copy.append(last.clone()), Err(MirrorError::Abstains { .. })));
     host.disk.crash();

@@ -88,7 +88,7 @@ impl World {
             config: StreamsConfig {
                 upload_bytes: defaults.upload_bytes / divisor,
                 unoffloaded_max_bytes: defaults.unoffloaded_max_bytes / divisor,
-                tail_cache_bytes: defaults.tail_cache_bytes / divisor,
+                log_cache_bytes: defaults.log_cache_bytes / divisor,
                 merged_object_bytes: defaults.merged_object_bytes / divisor,
                 min_merge_rate: defaults.min_merge_rate / divisor,
                 ..defaults

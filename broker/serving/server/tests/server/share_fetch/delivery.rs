@@ -194,7 +194,7 @@ async fn the_window_follows_the_log_start_and_ends_with_its_topic() {
 
 #[tokio::test(start_paused = true)]
 async fn partitions_take_turns_whether_their_records_are_cached_or_in_the_store() {
-    let streams = StreamsConfig { upload_age: SECOND, tail_cache_bytes: 0, ..StreamsConfig::default() };
+    let streams = StreamsConfig { upload_age: SECOND, log_cache_bytes: 0, ..StreamsConfig::default() };
     let mut queue = Queue::start_as(Setup { streams, ..Setup::default() }, 3).await;
     for index in [0, 2, 1] {
         sleep(10 * SECOND).await;

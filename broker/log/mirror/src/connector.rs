@@ -13,26 +13,26 @@ use crate::stripes::StripedSender;
 
 /// Connects the WAL to its mirrors.
 #[derive(Clone, Debug)]
-pub struct Links {
+pub struct MirrorConnector {
     peers: Peers,
     tasks: TaskGroup,
 }
 
 /// The queue of frames for one mirror. The WAL's writer bounds it: it sends no more than the mirror granted.
 #[derive(Debug)]
-struct Link {
+struct Connection {
     frames: mpsc::UnboundedSender<Bytes>,
 }
 
-impl Mirror for Link {
+impl Mirror for Connection {
     fn send(&mut self, frame: Bytes) {
-        // A link that has ended has reported the reason.
+        // A connection that has ended has reported the reason.
         let _ = self.frames.send(frame);
     }
 }
 
-impl Links {
-    /// Each link is one of `tasks`, and ends with its segment or its connection.
+impl MirrorConnector {
+    /// Each connection runs as one of `tasks`, until it breaks or its segment ends.
     pub fn new(peers: Peers, tasks: TaskGroup) -> Self {
         Self { peers, tasks }
     }
@@ -45,16 +45,16 @@ impl Links {
         let sender = StripedSender { peers, tasks, mirror: NodeId(member.node), segment };
         let stopping = self.tasks.stopping().clone();
         self.tasks.spawn("wal-link", OnEnd::Continue, async move {
-            let linked = run(&sender, of.into(), queue, &acks);
+            let sending = run(&sender, of.into(), queue, &acks);
             tokio::select! {
                 () = stopping.cancelled() => {}
-                ended = linked => if let Err(reason) = ended {
+                ended = sending => if let Err(reason) = ended {
                     acks.lost(reason);
                 },
             }
             Ok::<_, Infallible>(())
         });
-        Box::new(Link { frames })
+        Box::new(Connection { frames })
     }
 
     /// Whether the process of `member` responds to a new connection.
@@ -67,7 +67,7 @@ impl Links {
     }
 }
 
-/// Sends frames until the owner drops the link.
+/// Sends frames until the owner drops the connection.
 async fn run(
     sender: &StripedSender,
     copy: Copy,

@@ -120,32 +120,32 @@ impl Drop for Waiting {
 
 /// A connection that takes calls. Clones share it; it says goodbye when the last one is dropped.
 #[derive(Clone)]
-pub(crate) struct Link {
+pub(crate) struct Connection {
     queue: mpsc::Sender<Outgoing>,
     pending: Pending,
     budgets: Arc<BTreeMap<u8, Budget>>,
     next: Arc<AtomicU64>,
 }
 
-/// The state of a link's background task.
-pub(crate) struct LinkTask {
+/// The state of a connection's background task.
+pub(crate) struct ConnectionTask {
     queue: mpsc::Receiver<Outgoing>,
     pending: Pending,
     channels: Arc<BTreeMap<u8, Channel>>,
 }
 
-impl Link {
-    pub(crate) fn new(channels: Arc<BTreeMap<u8, Channel>>) -> (Self, LinkTask) {
+impl Connection {
+    pub(crate) fn new(channels: Arc<BTreeMap<u8, Channel>>) -> (Self, ConnectionTask) {
         let (sender, queue) = mpsc::channel(QUEUE_FRAMES);
         let pending = Pending(Arc::new(Mutex::new(Some(HashMap::new()))));
         let budgets = channels.iter().map(|(id, channel)| (*id, Budget::new(channel))).collect();
-        let link = Self {
+        let connection = Self {
             queue: sender,
             pending: pending.clone(),
             budgets: Arc::new(budgets),
             next: Arc::default(),
         };
-        (link, LinkTask { queue, pending, channels })
+        (connection, ConnectionTask { queue, pending, channels })
     }
 
     pub(crate) fn is_open(&self) -> bool {
@@ -180,7 +180,7 @@ impl Link {
     }
 }
 
-impl LinkTask {
+impl ConnectionTask {
     /// Drives the connection until either side ends it.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! An in-process link from a writer to a mirror, which can be delayed, stalled or cut.
+//! An in-process connection from a writer to a mirror, which can be delayed, stalled or cut.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-/// The network conditions between two nodes. They outlive individual links.
+/// The network conditions between two nodes. They outlive individual connections.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Wire {
     latency_ms: Arc<AtomicU64>,
@@ -44,16 +44,16 @@ impl Wire {
 }
 
 #[derive(Debug)]
-pub(crate) struct Link(mpsc::UnboundedSender<Bytes>);
+pub(crate) struct Connection(mpsc::UnboundedSender<Bytes>);
 
-impl Mirror for Link {
+impl Mirror for Connection {
     fn send(&mut self, frame: Bytes) {
         // Sending fails once the wire is cut, which has already been reported through the acks.
         let _ = self.0.send(frame);
     }
 }
 
-impl Link {
+impl Connection {
     pub(crate) fn connect(
         store: Option<MirrorStore>,
         of: CopyOf,
@@ -62,7 +62,7 @@ impl Link {
         tasks: &TaskGroup,
     ) -> Box<dyn Mirror> {
         let (sender, frames) = mpsc::unbounded_channel();
-        tasks.spawn("link", OnEnd::Continue, async move {
+        tasks.spawn("connection", OnEnd::Continue, async move {
             let result = match store {
                 None => Err("nobody is there".to_owned()),
                 Some(store) => tokio::select! {

@@ -37,14 +37,14 @@ enum FeedReply {
     Entries { through: LogIndex },
 }
 
-pub(super) struct Link<'a> {
+pub(super) struct ControllerClient<'a> {
     peers: Peers,
     quorum: RemoteQuorum,
     position: watch::Sender<LogIndex>,
     traffic: &'a RefCell<Traffic>,
 }
 
-impl<'a> Link<'a> {
+impl<'a> ControllerClient<'a> {
     pub(super) async fn open(
         node: NodeId,
         controller: &str,
@@ -113,7 +113,7 @@ impl<'a> Link<'a> {
     }
 }
 
-impl Log for &Link<'_> {
+impl Log for &ControllerClient<'_> {
     async fn append(&mut self, command: Command) -> Result<Outcome, BenchError> {
         Ok(Box::pin(self.commit(command)).await?.1)
     }
