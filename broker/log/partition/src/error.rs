@@ -90,7 +90,7 @@ pub enum AppendError {
     /// The feature level does not allow transactions, because an older release would misread them.
     /// (UNSUPPORTED_VERSION)
     #[error(
-        "transactions require {AQUIFER_VERSION}={needed}, but the cluster is at level {present}; raise the level with `aquifer feature upgrade`",
+        "transactions require {AQUIFER_VERSION}={needed}, but the cluster is at level {present}; raise the level with `aquifer feature upgrade --all`",
         needed = Level::TRANSACTIONS.0
     )]
     LevelTooLow {

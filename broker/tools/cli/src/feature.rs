@@ -210,13 +210,13 @@ fn requested_levels(
             (Direction::Up, None) => feature.newest.max(current),
             (Direction::Up, Some(level)) if level < current => {
                 return Err(format!(
-                    "{name} is at level {current}; to lower it, use `aquifer feature downgrade`"
+                    "{name} is at level {current}; to lower it, use `aquifer feature downgrade --feature {name}={level}`"
                 ));
             }
             (Direction::Down { .. }, None) => return Err(format!("specify the new level as {name}=LEVEL")),
             (Direction::Down { .. }, Some(level)) if level > current => {
                 return Err(format!(
-                    "{name} is at level {current}; to raise it, use `aquifer feature upgrade`"
+                    "{name} is at level {current}; to raise it, use `aquifer feature upgrade --feature {name}={level}`"
                 ));
             }
             (_, Some(level)) => level,

@@ -119,7 +119,7 @@ pub(crate) fn start(inner: &Arc<Inner>) {
             if config.enable && level < Level::TRANSACTIONS && !std::mem::replace(&mut is_told, true) {
                 let needed = Level::TRANSACTIONS.0;
                 info!(
-                    "compacted topics are not being compacted: log compaction requires {AQUIFER_VERSION}={needed}, but the cluster is at level {}; raise the level with `aquifer feature upgrade`",
+                    "compacted topics are not being compacted: log compaction requires {AQUIFER_VERSION}={needed}, but the cluster is at level {}; raise the level with `aquifer feature upgrade --all`",
                     level.0
                 );
             }

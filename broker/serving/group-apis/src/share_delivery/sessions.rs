@@ -40,7 +40,7 @@ impl Member {
     pub(crate) fn authorize(call: &Call, group_id: Option<&str>, id: Option<&str>) -> Result<Self, ApiError> {
         if call.image().group_feature(SHARE_VERSION) < 1 {
             let message = "Share groups are disabled. They require aquifer.version 9 and share.version 1 or higher; \
-                           raise the levels with `aquifer feature upgrade`.";
+                           raise the levels with `aquifer feature upgrade --all`.";
             return Err(ApiError::new(Code::UnsupportedVersion, message));
         }
         let group_id = group_id.ok_or_else(|| invalid("The request has no group id."))?;

@@ -29,7 +29,7 @@ impl Context {
         Err(ApiError::new(
             Code::TransactionalIdAuthorizationFailed,
             format!(
-                "Transactions need {AQUIFER_VERSION}={}, but the cluster is at level {}. Raise the level with `aquifer feature upgrade`.",
+                "Transactions need {AQUIFER_VERSION}={}, but the cluster is at level {}. Raise the level with `aquifer feature upgrade --all`.",
                 Level::TRANSACTIONS.0,
                 level.0
             ),

@@ -291,7 +291,7 @@ async fn before_the_cluster_was_raised_transactional_producers_are_told_to_stop(
     let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text("tx"));
     let refused = client.call(2, &find).await;
     assert_eq!(refused.error_code, Code::TransactionalIdAuthorizationFailed.code());
-    assert!(refused.error_message.expect("a reason").contains("aquifer feature upgrade"));
+    assert!(refused.error_message.expect("a reason").contains("aquifer feature upgrade --all"));
     let request = InitProducerIdRequest::default().with_transactional_id(Some(id()));
     assert_eq!(client.call(4, &request).await.error_code, Code::TransactionalIdAuthorizationFailed.code());
     node.stop().await;
