@@ -82,6 +82,7 @@ const ALLOWED: &str = "
     house:
     dependencies:
     services: runtime
+    fixture: client disk image maintenance objects quorum runtime stream types wal
     harness: services
     compat: harness services
     deploy: harness services
