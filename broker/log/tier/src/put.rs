@@ -37,9 +37,11 @@ const SHORT_LIVED_ABOVE_STREAMS: usize = 8;
 const SHORT_LIVED_FROM_BYTES: u64 = 16 << 20;
 /// The number of bytes that are encoded at a time.
 const PORTION_BYTES: usize = 1 << 20;
-/// Maximum number of an object's parts in flight while spooled objects await upload. Those uploads need memory too, and they slow the
-/// store down, so that a merge would fill all of `store.background.bytes.in.flight`.
-const PARTS_DURING_CATCH_UP: usize = 4;
+/// The number of parts that an object may always have in flight. It is also the limit while spooled objects await upload, because
+/// those uploads need memory too.
+const MIN_PARTS_IN_FLIGHT: usize = 4;
+/// The bytes per second that one part in flight is expected to carry.
+const PART_RATE: f64 = (16 << 20) as f64;
 /// The initial and the maximum backoff after an object could not be spooled.
 const PARK_PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
 /// How often the failure to spool is logged.
@@ -150,6 +152,7 @@ impl<'a> Target<'a> {
             object: self.object(),
             spool: self.spool.cloned(),
             level: self.level,
+            max_parts_in_flight: usize::MAX,
         }
     }
 
@@ -256,9 +259,16 @@ pub struct NewObject {
     object: ObjectId,
     spool: Option<Spool>,
     level: Level,
+    max_parts_in_flight: usize,
 }
 
 impl NewObject {
+    /// Limits the parts in flight to the number that this rate needs. Otherwise a store that is slower than the writer would fill
+    /// all of `store.background.bytes.in.flight`, just when the other uploads need more memory too.
+    pub fn expect_rate(&mut self, bytes_per_second: f64) {
+        self.max_parts_in_flight = ((bytes_per_second / PART_RATE) as usize).max(MIN_PARTS_IN_FLIGHT);
+    }
+
     /// Announces committed batches of a data stream that was not known when the object was begun, so that they can be replayed.
     pub fn begin_copy(&mut self, image: &Image, stream: StreamId) {
         if self.level >= Level::THROUGHPUT {
@@ -272,10 +282,11 @@ impl NewObject {
         let Some(portion) = next_portion(&mut self.writer).await else { return Ok(()) };
         fill(self.filling.as_ref(), &portion);
         self.sink.write(portion).await?;
-        if let Sink::Streamed(upload) = &mut self.sink
-            && self.spool.as_ref().is_some_and(|spool| spool.status().waiting_objects > 0)
-        {
-            upload.settle(PARTS_DURING_CATCH_UP).await?;
+        if let Sink::Streamed(upload) = &mut self.sink {
+            let is_catching_up = self.spool.as_ref().is_some_and(|spool| spool.status().waiting_objects > 0);
+            upload
+                .settle(if is_catching_up { MIN_PARTS_IN_FLIGHT } else { self.max_parts_in_flight })
+                .await?;
         }
         Ok(())
     }

@@ -73,8 +73,12 @@ pub(super) async fn run(
         let streams = lane.runs.iter().map(|run| run.ranges[0].stream).collect();
         let own =
             sources.iter_mut().map(|(object, source)| (*object, source.split_off_front(&streams))).collect();
-        lanes
-            .push(threads.run(run_lane(tier.clone(), lane, own, Arc::clone(&limiter), destination), || true));
+        lanes.push(
+            threads
+                .run(run_lane(tier.clone(), lane, own, Arc::clone(&limiter), plan.rate, destination), || {
+                    true
+                }),
+        );
     }
     drop(sources);
     join_all(lanes).await.into_iter().collect()
@@ -85,6 +89,7 @@ fn run_lane(
     lane: Lane,
     sources: BTreeMap<ObjectId, Source>,
     limiter: Arc<RateLimiter>,
+    rate: f64,
     destination: Destination,
 ) -> BoxFuture<'static, Result<(), PassError>> {
     Box::pin(async move {
@@ -94,7 +99,9 @@ fn run_lane(
             let (sender, blocks) = mpsc::channel(QUEUED_BLOCKS);
             let runs = lane.runs.iter().filter(|run| run.output == at).collect();
             senders.push(sender);
-            writers.push(Writer { tier, output: *output, runs, blocks, buffers: &buffers }.run(destination));
+            writers.push(
+                Writer { tier, output: *output, runs, rate, blocks, buffers: &buffers }.run(destination),
+            );
         }
         try_join(read(tier, &lane, &limiter, sources, senders), try_join_all(writers)).await.map(drop)
     })
@@ -141,9 +148,14 @@ async fn read(
     Ok(())
 }
 
+/// Whether a pass keeps to its rate.
+fn is_limited(tier: &Tier) -> bool {
+    tier.merging.backlog_percent() < UNLIMITED_FROM_PERCENT
+}
+
 /// Waits until `bytes` are within the rate. Lets other tasks run even if they already are.
 async fn throttle(tier: &Tier, limiter: &RateLimiter, bytes: u64) {
-    let is_limited = tier.merging.backlog_percent() < UNLIMITED_FROM_PERCENT;
+    let is_limited = is_limited(tier);
     if is_limited && let Some(cache) = tier.cold.disk_cache() {
         cache.drained().await;
     }
@@ -158,6 +170,8 @@ struct Writer<'a> {
     tier: &'a Tier,
     output: Output,
     runs: Vec<&'a PlannedRun>,
+    /// The rate of the pass, in bytes per second.
+    rate: f64,
     blocks: mpsc::Receiver<Option<Block>>,
     /// An object for the spool is collected in memory. These permits stop the reader while the spool is slower than the reader.
     buffers: &'a Semaphore,
@@ -190,6 +204,7 @@ impl Writer<'_> {
             Target::new(&self.tier.access, object).begin_in_background(self.output.bytes, &streams).await?;
         let mut next = Some(first);
         while let Some(Block { stream, kind, batches }) = next {
+            new.expect_rate(if is_limited(self.tier) { self.rate } else { f64::INFINITY });
             for batch in batches {
                 new.add(kind, stream, batch).await?;
             }

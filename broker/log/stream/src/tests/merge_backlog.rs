@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
+use aquifer_objects::{SimulatedStore, StoreFaults, StoreLatency, StoreOptions};
 use aquifer_runtime::Random;
 use tokio::time::sleep;
 
@@ -26,7 +26,11 @@ struct Site {
 impl Site {
     async fn new(seed: u64, adjust: fn(&mut StreamsConfig)) -> Self {
         let (mut world, store) = outages::world(seed, 64 << 20).await;
-        let options = StoreOptions { background_upload_bytes_in_flight: 1 << 30, ..StoreOptions::default() };
+        let options = StoreOptions {
+            background_upload_bytes_in_flight: 1 << 30,
+            part_bytes: 1 << 20,
+            ..StoreOptions::default()
+        };
         (world.store, _) = store.attach(&options, world.clock.clone(), Random::seeded(seed));
         let config = &mut world.config;
         (config.merge_from, config.merge_interval, config.max_merge_backlog) = (4, SECOND, Some(LIMIT));
@@ -91,6 +95,30 @@ async fn large_uploads_with_small_ranges_are_merged_once_in_lanes() {
     let uploaded = site.node.streams.stats().object_bytes_committed;
     assert!(after.read_bytes - before.read_bytes <= uploaded, "no byte is read twice");
     site.check_all().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_store_does_not_make_a_merge_fill_its_whole_budget() {
+    let adjust = |config: &mut StreamsConfig| {
+        (config.merged_object_bytes, config.unoffloaded_max_bytes) = (256 << 20, 16 << 20);
+        (config.upload_bytes, config.merge_from, config.merge_interval) = (4 << 20, 16, 60 * SECOND);
+    };
+    let site = Site::new(405, adjust).await;
+    for _ in 0..16 {
+        for owner in &site.owners {
+            owner.write(1, 100_000).await;
+        }
+        site.node.streams.flush().await.expect("flushed");
+        site.world.hand.advance(1_000);
+    }
+    site.store.set_latency(StoreLatency { put: 2 * SECOND, ..StoreLatency::default() });
+    let mut most = 0;
+    for _ in 0..120 {
+        most = most.max(site.world.store.metrics().upload_bytes_in_flight >> 20);
+        sleep(SECOND).await;
+    }
+    assert!((4..=6).contains(&most), "{most} parts were in flight");
+    assert!(site.node.streams.stats().ranges_merged >= 16 * PARTITIONS);
 }
 
 #[tokio::test(start_paused = true)]
