@@ -216,6 +216,22 @@ impl CatchUp<'_> {
     }
 }
 
+/// Counts the memory of an upload in [`Gauges::catching_up_bytes`] until it is dropped.
+struct Charge<'a>(&'a Gauges, u64);
+
+impl<'a> Charge<'a> {
+    fn new(gauges: &'a Gauges, bytes: u64) -> Self {
+        gauges.catching_up_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Self(gauges, bytes)
+    }
+}
+
+impl Drop for Charge<'_> {
+    fn drop(&mut self) {
+        self.0.catching_up_bytes.fetch_sub(self.1, Ordering::Relaxed);
+    }
+}
+
 async fn upload(
     uploader: &SpoolUploader,
     spool: &Spool,
@@ -230,6 +246,7 @@ async fn upload(
     if metadata.image().parked(object).is_none() {
         return Ok(());
     }
+    let _charge = Charge::new(gauges, size_bytes.min(SINGLE_PUT_BYTES));
     // Let the PUT continue, because its success reveals that the store has recovered.
     let watch = async {
         outage.noticed(uploader.access.store()).await;

@@ -48,6 +48,8 @@ pub(crate) struct Gauges {
     pub(crate) head_start_percent: AtomicU32,
     /// Bytes of all [reservations](crate::Reservation).
     pub(crate) reserved_bytes: AtomicU64,
+    /// The memory of the spooled objects that are being uploaded.
+    pub(crate) catching_up_bytes: AtomicU64,
     pub(crate) log_cache_bytes: AtomicU64,
     /// The memory of the batches that were uploaded within `log_cache_age`.
     pub(crate) recent_bytes: AtomicU64,

@@ -20,7 +20,7 @@ impl Reservation {
         let reserved = others + bytes;
         // While nothing else waits for the store, a request may exceed the limit. Otherwise a large one would wait for ever.
         let alone = others + gauges.unoffloaded_bytes.load(Ordering::Relaxed) == 0;
-        let percent = shared.fill_percent(if alone { 0 } else { reserved });
+        let percent = shared.pressure_percent(if alone { 0 } else { reserved });
         if percent < REFUSE_PERCENT && !shared.is_blocked_by_merging() && shared.wal.reserve(bytes) {
             return Some(Self { shared: Arc::clone(shared), bytes });
         }

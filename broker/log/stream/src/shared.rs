@@ -70,6 +70,15 @@ impl Shared {
         of_limit.max(self.gauges.wal_percent.load(Ordering::Relaxed))
     }
 
+    /// The same as producers see it: uploads from the spool share the memory, but they alone throttle no producer. During an
+    /// outage, such an upload is only a probe, and producers get the whole WAL.
+    pub(crate) fn pressure_percent(&self, more_bytes: u64) -> u64 {
+        let most = self.context.config.unoffloaded_max_bytes / 4;
+        let catching_up = self.gauges.catching_up_bytes.load(Ordering::Relaxed).min(most);
+        let counts = catching_up > 0 && !self.tier.access.outage.is_on();
+        self.fill_percent(more_bytes + if counts { catching_up } else { 0 })
+    }
+
     /// Whether this many bytes fit within the limit for unoffloaded bytes. If the backlog is empty, a batch
     /// may exceed the limit, because it could otherwise never be accepted.
     pub(crate) fn fits(&self, bytes: u64) -> bool {
@@ -89,7 +98,7 @@ impl Shared {
         if self.is_blocked_by_merging() {
             return Backpressure::Refuse;
         }
-        let wal = match self.fill_percent(0) {
+        let wal = match self.pressure_percent(0) {
             ..THROTTLE_PERCENT => 0.0,
             percent @ THROTTLE_PERCENT..REFUSE_PERCENT => {
                 let share = (percent + 1 - THROTTLE_PERCENT) as f64;

@@ -52,7 +52,7 @@ options! {
         /// are throttled (`throttle_time_ms`, KIP-219). Above 90 %, produce requests are blocked, and fail with a retriable error
         /// if the wait is long. In normal operation, about four times `store.offload.bytes` are waiting. While the object store
         /// is unavailable, uploads go to the spool (`wal.spool.size`), so this limit is reached only after the spool is full.
-        /// The default grows with the host.
+        /// After the outage, uploads from the spool take up to a quarter of it. The default grows with the host.
         pub unoffloaded_max_bytes: u64 =
             ours("wal.unoffloaded.max.bytes", Kind::Bytes { min: 16 * MIB, max: i64::MAX }).default("256MiB"),
         /// Set for one start only. Allows the broker to start with an empty WAL directory although the lost directory held the

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_objects::{SimulatedStore, StoreFaults, StoreOptions};
+use aquifer_objects::{SimulatedStore, StoreFaults, StoreLatency, StoreOptions};
 use aquifer_runtime::Random;
 use aquifer_spool::{Quota, SpoolConfig};
 use aquifer_tier::cold::read_excerpt;
@@ -101,6 +101,32 @@ async fn many_times_what_the_wal_holds_waits_in_the_spool_and_goes_to_the_store_
         owner.check_all(100_000).await;
         world.stop(node).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn uploads_from_the_spool_share_the_memory_of_the_upload_backlog() {
+    let (world, store) = world(90, 64 * MIB).await;
+    let (node, _, owner) = begun(&world).await;
+    store.set_faults(REFUSING());
+    produce(&node, &owner, 30).await;
+    node.streams.flush().await.expect("flushed");
+    owner.write(1, 1_000).await;
+    let accepts = |bytes| node.streams.try_reserve(1, bytes).is_some();
+    assert!(accepts(880_000));
+
+    store.set_latency(StoreLatency { put: SOON, ..StoreLatency::default() });
+    store.set_faults(StoreFaults::default());
+    sleep(10 * SOON).await;
+    assert!(parked(&node) > 2 && accepts(600_000) && !accepts(880_000));
+    store.set_faults(SILENT());
+    sleep(5 * SOON).await;
+    assert!(accepts(880_000), "an upload that hangs takes nothing from producers");
+    store.set_faults(StoreFaults::default());
+
+    store.set_latency(StoreLatency::default());
+    until_stored(&world, &node).await;
+    owner.write(1, 1_000).await;
+    assert!(accepts(880_000));
 }
 
 #[tokio::test(start_paused = true)]
