@@ -56,12 +56,13 @@ class Schedule:
     def run_parts(self, parts: list[Part], idle: bool = False) -> None:
         tests = " or ".join(f"({part.tests})" for part in parts)
         action = parts[0].function or partial(nextest.run_tests, tests)
+        earlier_skips = unlisted_skips(self.run)
         passed = self.run.step("+".join(part.name for part in parts), action, quiet=idle, idle=idle)
         if not self.commit or self.run.selection:
             return
         if passed and parts[0] in EXTENDED:
             rotation.record(self.run, parts[0]).write_text(self.commit)
-        if self.run.full and passed and not unlisted_skips(self.run):
+        if self.run.full and passed and unlisted_skips(self.run) == earlier_skips:
             pieces.save(self.run, parts[0], self.commit)
         elif self.run.full:
             pieces.record(self.run, parts[0]).unlink(missing_ok=True)
