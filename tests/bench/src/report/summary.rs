@@ -34,6 +34,7 @@ const ROWS: &[(&str, &str, Metric, Columns)] = &[
     ("Bulk writes, TLS between Kafka's brokers: MB/s", "cluster-produce-16", Throughput, ENCRYPTED),
     ("Replay from the disk cache: MB/s", "cluster-replay-12", Throughput, CLUSTERS),
     ("The same with an empty page cache: MB/s", "cluster-replay-12-cold", Throughput, CLUSTERS),
+    ("Replay of small batches from the disk cache: MB/s", "cluster-replay-300", Throughput, CLUSTERS),
     ("Replay from the store: MB/s", "cluster-replay-12", Throughput, UNCACHED),
     ("The same: CPU-s/GB", "cluster-replay-12", BrokerCpu, UNCACHED),
     ("One node, bulk writes: MB/s", "produce-1", Throughput, NODES),
