@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use aquifer_cli::quoted;
+
 use crate::arguments::QUICKSTART_LISTEN;
 use crate::quickstart::cluster::{NodeEntry, file_of};
 
@@ -22,15 +24,6 @@ fn program() -> String {
     let called = called();
     let path = std::env::current_exe().ok().filter(|_| called.contains('/'));
     quoted(&path.map_or(called, |path| path.display().to_string()))
-}
-
-/// Quotes a word for the shell if necessary.
-pub(crate) fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+…".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// How clients find the cluster.
@@ -142,13 +135,6 @@ fn serve_again(options: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn words_are_quoted_for_a_shell_where_they_must_be() {
-        assert_eq!(quoted("/a/b-c_d.properties"), "/a/b-c_d.properties");
-        assert_eq!(quoted("it's here"), r"'it'\''s here'");
-        assert_eq!(quoted(""), "''");
-    }
 
     #[test]
     fn commands_name_the_cluster_unless_it_is_where_they_look_anyway() {

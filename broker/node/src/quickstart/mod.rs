@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use tokio::time::{Duration, Instant, timeout};
 
-use self::advice::{advice, bootstrap, called, cluster_advice, cluster_greeting, ended, greeting, quoted};
+use self::advice::{advice, bootstrap, called, cluster_advice, cluster_greeting, ended, greeting};
 use self::cluster::{ExistingData, LocalCluster, Plan, found};
 use self::security::{QuickstartSecurity, SecurityError};
 use crate::arguments::{QUICKSTART_DIR, QUICKSTART_LISTEN, Quickstart};
@@ -20,7 +20,7 @@ use crate::configuration::given;
 use crate::executor::block_on;
 use crate::options_file;
 use crate::version::BUILD;
-use aquifer_cli::{Outcome, show};
+use aquifer_cli::{Outcome, quoted, show};
 use aquifer_daemon::LogLevels;
 use aquifer_daemon::Node;
 use aquifer_daemon::Stop;

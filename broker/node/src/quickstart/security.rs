@@ -15,10 +15,11 @@ use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use aquifer_cli::quoted;
 use aquifer_runtime::Random;
 
 use crate::certs::{self, CertsError};
-use crate::quickstart::advice::{ClientTarget, commands, quoted};
+use crate::quickstart::advice::{ClientTarget, commands};
 
 /// The subdirectory for these files.
 const DIR: &str = "security";

@@ -1,6 +1,6 @@
 //! The arguments of `aquifer restore` and `aquifer quorum`.
 
-use aquifer_cli::OutputFormat;
+use aquifer_cli::{OutputFormat, quoted};
 use aquifer_settings::redacted;
 use aquifer_types::{LogIndex, NodeId};
 use clap::{Args, Subcommand, value_parser};
@@ -97,13 +97,6 @@ impl Restore {
             words.push(format!("--set {}", quoted(&format!("{name}={}", redacted(name.trim(), value)))));
         }
         words.join(" ")
-    }
-}
-
-fn quoted(word: &str) -> String {
-    match word.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-=:,@".contains(letter)) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
     }
 }
 

@@ -119,14 +119,14 @@ pub async fn run(arguments: &ClusterArguments) -> Result<ExitCode, Box<dyn Error
     let client = arguments.connect.client()?;
     let http_client = NodeHttpClient::new(&arguments.connect, http, http_password_file.as_deref())?;
     let pages = join_all(http.iter().map(|address| http_client.read(address)));
-    let (status, pages) = join(Box::pin(Status::look(&client)), pages).await;
+    let (status, pages) = join(Box::pin(Status::look(&client, &arguments.connect)), pages).await;
     let status = status?.with_pages(pages);
     arguments.connect.say(&status, status.text());
     Ok(if status.well { ExitCode::SUCCESS } else { ExitCode::from(NOT_WELL) })
 }
 
 impl Status {
-    async fn look(client: &Client) -> Result<Self, ClientError> {
+    async fn look(client: &Client, connect: &ConnectionArgs) -> Result<Self, ClientError> {
         let overview = client.overview(Clock::system().wall_ms()).await?;
         let mut hidden = Vec::new();
         if overview.hides_quorum {
@@ -139,7 +139,9 @@ impl Status {
         let address =
             overview.nodes.iter().filter(|node| node.serves).find_map(|node| node.address.as_deref());
         let features = match address.filter(|_| overview.is_responsive()) {
-            Some(address) => LowFeatures::new(client.features().await.unwrap_or_default(), address),
+            Some(address) => {
+                LowFeatures::new(client.features().await.unwrap_or_default(), &connect.flags_for(address)?)
+            }
             None => LowFeatures::default(),
         };
         let conditions = overview.findings();
@@ -325,7 +327,7 @@ mod tests {
     fn low_features_leave_the_cluster_healthy() {
         let feature =
             aquifer_kafka_client::Feature { name: "aquifer.version".to_owned(), level: 5, supported: 9 };
-        let features = LowFeatures::new(vec![feature], "a:9092");
+        let features = LowFeatures::new(vec![feature], "-b a:9092");
         let status = Status { features, ..Status::default() }.with_pages(Vec::new());
         let (text, json) = (status.text(), serde_json::json!(status));
         assert!(text.contains(": healthy\n") && text.contains("aquifer.version 5 of 9"), "{text}");

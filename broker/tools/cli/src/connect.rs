@@ -7,7 +7,7 @@ use aquifer_kafka_client::{Client, ClientConfig, ClientError, ClientFile, Config
 use clap::Args;
 use serde::Serialize;
 
-use crate::output::{note, report, warn};
+use crate::output::{note, quoted, report, warn};
 use crate::profile::{ProfileStore, Selection, Sources, select};
 use crate::{OutputFormat, local_broker, show};
 
@@ -52,6 +52,18 @@ impl ConnectionArgs {
     /// The selection is ambiguous, or the profile does not exist.
     pub fn implicit_profile(&self) -> Result<Option<String>, ClientError> {
         Ok(self.selection()?.profile.filter(|_| self.profile.is_none()))
+    }
+
+    /// The flags with which a suggested command reaches `address` with the same credentials.
+    pub(crate) fn flags_for(&self, address: &str) -> Result<String, ConfigError> {
+        let credentials = match self.selection()? {
+            Selection { profile: Some(name), .. } => format!(" --profile {}", quoted(&name)),
+            Selection { file: Some(file), .. } => {
+                format!(" --command-config {}", quoted(&file.to_string_lossy()))
+            }
+            _ => String::new(),
+        };
+        Ok(format!("--bootstrap-server {address}{credentials}"))
     }
 
     fn selection(&self) -> Result<Selection, ConfigError> {

@@ -24,8 +24,8 @@ struct LowFeature {
 }
 
 impl LowFeatures {
-    /// `address` is that of any live broker.
-    pub(crate) fn new(features: Vec<Feature>, address: &str) -> Self {
+    /// `flags` connect to any live broker.
+    pub(crate) fn new(features: Vec<Feature>, flags: &str) -> Self {
         // In Apache Kafka, some features require a migration before they can be raised.
         let is_aquifer = features.iter().any(|feature| feature.name == AQUIFER_VERSION);
         let low_features: Vec<_> = features
@@ -33,7 +33,7 @@ impl LowFeatures {
             .filter(|feature| is_aquifer && feature.level < feature.supported)
             .map(|Feature { name, level, supported }| LowFeature { name, level, supported })
             .collect();
-        let command = format!("aquifer feature upgrade --all --bootstrap-server {address}");
+        let command = format!("aquifer feature upgrade --all {flags}");
         Self { raise_features_command: (!low_features.is_empty()).then_some(command), low_features }
     }
 }
@@ -67,7 +67,7 @@ mod tests {
             level,
             supported,
         };
-        LowFeatures::new(levels.iter().map(feature).collect(), "a:9092")
+        LowFeatures::new(levels.iter().map(feature).collect(), "--bootstrap-server a:9092")
     }
 
     #[test]

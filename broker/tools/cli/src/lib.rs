@@ -42,7 +42,7 @@ pub mod user;
 pub use confirmation::confirm;
 pub use connect::ConnectionArgs;
 pub use http::HttpClient;
-pub use output::{Outcome, OutputFormat, describe, note, report, show, warn};
+pub use output::{Outcome, OutputFormat, describe, note, quoted, report, show, warn};
 pub use progress::Progress;
 pub use table::{Table, cell};
 pub use text_input::without_bom;

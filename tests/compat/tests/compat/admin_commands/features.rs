@@ -1,5 +1,7 @@
 //! `aquifer feature`
 
+use std::path::Path;
+
 use super::cli::Cli;
 
 pub(crate) async fn levels(cli: &Cli) {
@@ -25,4 +27,13 @@ pub(crate) async fn levels(cli: &Cli) {
     assert!(cli.changes(&format!("{lower} --yes")).await);
     assert!(cli.changes("feature upgrade --feature streams.version --yes").await);
     assert_eq!(level().await, 1);
+}
+
+/// Only for Aquifer, because the status suggests no upgrade of Apache Kafka's features.
+pub(crate) async fn suggested_upgrade(cli: &Cli, dir: &Path) {
+    let file = dir.join("client.properties");
+    std::fs::write(&file, "security.protocol=PLAINTEXT\n").expect("written");
+    let flag = format!("--command-config {}", file.display());
+    assert!(cli.changes("feature downgrade --feature streams.version=0 --yes").await);
+    cli.prints(&format!("cluster status {flag}"), &flag).await;
 }

@@ -35,6 +35,9 @@ async fn all_commands(target: Target) {
     transactions::open(&cli, &node.bootstrap()).await;
     load::throughput(&cli).await;
     features::levels(&cli).await;
+    if matches!(target, Target::Aquifer) {
+        features::suggested_upgrade(&cli, dir.path()).await;
+    }
     tokens::life_cycle(target, &mut node).await;
     node.stop().await;
 }
