@@ -270,7 +270,8 @@ fn append(
     let (acks, timeout_ms) = (request.acks, request.timeout_ms);
     // A batch that is nearly its whole frame may keep the frame's allocation.
     let buffer_bytes = match (call.alone, request.size()) {
-        (false, _) => SMALL_FRAME_BYTES,
+        // The read buffer holds the start of a frame, and space for a whole further one.
+        (false, _) => 2 * SMALL_FRAME_BYTES,
         (true, _) if !diverted.is_empty() => call.frame_bytes,
         (true, (2.., bytes)) => bytes,
         (true, _) => 0,
