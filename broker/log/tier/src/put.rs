@@ -37,9 +37,8 @@ const SHORT_LIVED_ABOVE_STREAMS: usize = 8;
 const SHORT_LIVED_FROM_BYTES: u64 = 16 << 20;
 /// The number of bytes that are encoded at a time.
 const PORTION_BYTES: usize = 1 << 20;
-/// The number of parts that an object may always have in flight. It is also the limit while spooled objects await upload, because
-/// those uploads need memory too.
-const MIN_PARTS_IN_FLIGHT: usize = 4;
+/// The number of parts in flight for an object that is written slowly.
+const USUAL_PARTS_IN_FLIGHT: usize = 4;
 /// The bytes per second that one part in flight is expected to carry.
 const PART_RATE: f64 = (16 << 20) as f64;
 /// The initial and the maximum backoff after an object could not be spooled.
@@ -266,7 +265,7 @@ impl NewObject {
     /// Limits the parts in flight to the number that this rate needs. Otherwise a store that is slower than the writer would fill
     /// all of `store.background.bytes.in.flight`, just when the other uploads need more memory too.
     pub fn expect_rate(&mut self, bytes_per_second: f64) {
-        self.max_parts_in_flight = ((bytes_per_second / PART_RATE) as usize).max(MIN_PARTS_IN_FLIGHT);
+        self.max_parts_in_flight = ((bytes_per_second / PART_RATE) as usize).max(USUAL_PARTS_IN_FLIGHT);
     }
 
     /// Announces committed batches of a data stream that was not known when the object was begun, so that they can be replayed.
@@ -283,10 +282,12 @@ impl NewObject {
         fill(self.filling.as_ref(), &portion);
         self.sink.write(portion).await?;
         if let Sink::Streamed(upload) = &mut self.sink {
-            let is_catching_up = self.spool.as_ref().is_some_and(|spool| spool.status().waiting_objects > 0);
-            upload
-                .settle(if is_catching_up { MIN_PARTS_IN_FLIGHT } else { self.max_parts_in_flight })
-                .await?;
+            let parts = match self.spool.as_ref().is_some_and(|spool| spool.status().waiting_objects > 0) {
+                // The uploads from the spool are more urgent, and need memory too.
+                true => (self.max_parts_in_flight / 4).min(USUAL_PARTS_IN_FLIGHT),
+                false => self.max_parts_in_flight,
+            };
+            upload.settle(parts).await?;
         }
         Ok(())
     }

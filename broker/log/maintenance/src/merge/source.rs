@@ -104,7 +104,9 @@ impl Source {
             self.take((entry.position - self.unread.start).min(WINDOW_BYTES)).await?;
         }
         let bytes = self.take(entry.size).await?;
-        Some(if bytes.len() < COPY_BELOW_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes })
+        // The cache's buffers have up to twice the size of a block, and its pool would keep all those of the parts in flight.
+        let is_copied = self.is_cached || bytes.len() < COPY_BELOW_BYTES;
+        Some(if is_copied { Bytes::copy_from_slice(&bytes) } else { bytes })
     }
 
     async fn open_reader(&self, cold: &ColdReader) -> Option<Reader> {
