@@ -33,6 +33,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 /// The minimum duration of an outage that ends without an upload by this task. The object that revealed the
 /// outage may not be spooled yet.
 const SHORTEST_OUTAGE: Duration = Duration::from_secs(2);
+/// After an outage of this length, the block cache is emptied. Its blocks are then either old or from the brokers' own drives, and
+/// the uploads that follow need its memory.
+const LONG_OUTAGE: Duration = Duration::from_secs(60);
 /// The number of objects that are held in memory and uploaded concurrently, unless the pace of new uploads allows more.
 const IN_FLIGHT: usize = 2;
 /// Larger objects, such as those of takeovers, are streamed from their file in parts. The parts in flight to
@@ -118,13 +121,18 @@ impl CatchUp<'_> {
     async fn work(mut self) {
         let (outage, metadata) = (&self.uploader.access.outage, &self.uploader.context.metadata);
         let (mut backoff, mut oldest) = (Backoff::new(LOOK, LONGEST_PAUSE), None);
+        let mut was_long = false;
         loop {
             if outage.is_on() {
                 (self.oldest, self.helped) = (None, None);
                 if outage::answers(self.uploader.access.store()).await.is_err() {
+                    was_long = outage.lasts() >= Some(LONG_OUTAGE);
                     sleep(LOOK).await;
                     continue;
                 }
+            }
+            if std::mem::take(&mut was_long) {
+                self.uploader.cold.clear_blocks();
             }
             let due = self.due().await;
             let before =

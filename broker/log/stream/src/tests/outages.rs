@@ -130,6 +130,22 @@ async fn uploads_from_the_spool_share_the_memory_of_the_upload_backlog() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_block_cache_is_emptied_only_after_a_long_outage() {
+    for (seconds, is_emptied) in [(10, false), (70, true)] {
+        let (mut world, store) = world(90, 64 * MIB).await;
+        world.config.merge_interval = Duration::from_secs(3_600);
+        let (node, _, owner) = begun(&world).await;
+        store.set_faults(SILENT());
+        produce(&node, &owner, 5).await;
+        owner.read_from(100, 100_000).await.expect("the spool has it");
+        sleep(Duration::from_secs(seconds)).await;
+        store.set_faults(StoreFaults::default());
+        until_stored(&world, &node).await;
+        assert_eq!(node.streams.stats().block_cache_bytes == 0, is_emptied, "after {seconds} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_store_that_is_only_slow_is_not_taken_for_away() {
     let (world, store) = world(91, 64 * MIB).await;
     let (node, _, owner) = begun(&world).await;

@@ -152,6 +152,11 @@ impl ColdReader {
         self.opening.clear();
     }
 
+    /// Empties the block cache. Readers keep the blocks that they hold.
+    pub fn clear_blocks(&self) {
+        self.blocks.clear();
+    }
+
     /// The objects in the store that this process has found damaged, and that the cluster still needs.
     pub fn damaged_objects(&self) -> BTreeSet<ObjectId> {
         let (mut damaged, image) = (self.damaged.lock(), self.context.metadata.image());
