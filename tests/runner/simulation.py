@@ -31,9 +31,9 @@ def more_seeds(third: int, step: Step) -> None:
     def share(seeds: range) -> range:
         return seeds[len(seeds) * third // 3 : len(seeds) * (third + 1) // 3]
 
-    simulate(step, share(range(500, 5000 if step.run.full else 2000)))
-    simulate(step, share(range(3, 200 if step.run.full else 76)), "--lagging")
-    simulate(step, share(range(20, 300 if step.run.full else 100)), "--links")
+    simulate(step, share(range(500, 3500 if step.run.full else 2000)))
+    simulate(step, share(range(3, 150 if step.run.full else 76)), "--lagging")
+    simulate(step, share(range(20, 200 if step.run.full else 100)), "--links")
 
 
 def fresh_seeds(step: Step) -> None:

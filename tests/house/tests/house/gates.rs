@@ -328,7 +328,7 @@ fn arguments_select_parts_tests_and_seeds() {
 #[ignore = "needs Python, bash and io_uring"]
 fn the_full_run_resumes_with_the_pieces_that_have_not_passed() {
     let sandbox = Sandbox::new("full");
-    let repeats_seeds = |run: &Run| run.commands.contains("--seeds 3500..5000");
+    let repeats_seeds = |run: &Run| run.commands.contains("--seeds 2500..3500");
     let failing = [("COMMIT", "1"), ("FAIL", "and test(/^soak::/)")];
     for is_first in [true, false] {
         let run = sandbox.run(&["--full"], &failing);
