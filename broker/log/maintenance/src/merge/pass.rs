@@ -73,12 +73,8 @@ pub(super) async fn run(
         let streams = lane.runs.iter().map(|run| run.ranges[0].stream).collect();
         let own =
             sources.iter_mut().map(|(object, source)| (*object, source.split_off_front(&streams))).collect();
-        lanes.push(
-            threads
-                .run(run_lane(tier.clone(), lane, own, Arc::clone(&limiter), plan.rate, destination), || {
-                    true
-                }),
-        );
+        let work = run_lane(tier.clone(), lane, own, Arc::clone(&limiter), plan.rate, destination);
+        lanes.push(threads.run(work, || true));
     }
     drop(sources);
     join_all(lanes).await.into_iter().collect()
