@@ -160,7 +160,7 @@ def create_run(full: bool, selection: str) -> Run:
     run = Run(full, selection, cache, target, evidence)
     run.skips.touch()
 
-    for name, path in {"PATH": "tools/bin", "PKG_CONFIG_PATH": "librdkafka"}.items():
+    for name, path in [("PATH", "nfpm"), ("PATH", "tools/bin"), ("PKG_CONFIG_PATH", "librdkafka")]:
         os.environ[name] = os.pathsep.join(filter(None, [str(cache / path), os.environ.get(name)]))
     os.environ.update(
         AQUIFER_TEST_CACHE=str(cache),

@@ -28,8 +28,7 @@ def build(step: Step) -> None:
     step.check("the build", "cargo", "test", *WORKSPACE, "--no-run", "--timings")
     note_slowest_crates(step)
     if step.run.full:
-        options = ["--locked", "--profile", "dist", "-p", "aquifer-node"]
-        step.check("the build for packages", "cargo", "build", *options)
+        step.check("the build for packages", "deploy/bare-metal/packages/build", "--sysroot", sysroot)
     if not step.failed:
         # With this list, nextest does not wait for the build directory, which clippy locks meanwhile.
         options = ["--cargo-quiet", "--list-type", "binaries-only", "--message-format", "json"]

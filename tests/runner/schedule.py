@@ -21,6 +21,8 @@ class Schedule:
     def prepare(self, parts: list[Part], build: bool) -> bool:
         """Builds, and meanwhile installs what the parts need. Returns whether the build had its tools."""
         tools = NEXTEST.split() if "nextest" in components(parts) else []
+        if tools and self.run.full:
+            tools.append("nfpm")
         if not self.install("tools", tools):
             return False
         others = [component for component in components(parts) if component not in tools]

@@ -91,6 +91,8 @@ esac
 "#;
 
 const STUBBED_PROGRAMS: &str = "cargo git id losetup unshare";
+const STUBBED_SCRIPTS: [&str; 3] =
+    ["deploy/bare-metal/packages/build", "tests/services/install.sh", "tests/lint-scripts"];
 /// The step in which the tests with real clients run together.
 const CLIENTS: &str = "compat+faults+upgrade-0.4+links-move";
 
@@ -109,7 +111,7 @@ impl Sandbox {
     fn new(name: &str) -> Self {
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("gates-{name}"));
         let _ = fs::remove_dir_all(&dir);
-        for directory in ["tests/services", "tests/sim", "bin"] {
+        for directory in ["deploy/bare-metal/packages", "tests/services", "tests/sim", "bin"] {
             fs::create_dir_all(dir.join(directory)).expect("created");
         }
         for file in ["tests/run", "tests/allowed-skips.txt"] {
@@ -118,9 +120,7 @@ impl Sandbox {
         fs::write(dir.join("tests/sim/regression-seeds.txt"), "31 --balancing # A comment\n")
             .expect("written");
         let tools: Vec<_> = STUBBED_PROGRAMS.split(' ').map(|tool| format!("bin/{tool}")).collect();
-        for file in
-            tools.iter().map(String::as_str).chain(["tests/services/install.sh", "tests/lint-scripts"])
-        {
+        for file in tools.iter().map(String::as_str).chain(STUBBED_SCRIPTS) {
             fs::write(dir.join(file), STUB).expect("written");
             fs::set_permissions(dir.join(file), fs::Permissions::from_mode(0o755)).expect("made executable");
         }
@@ -322,6 +322,13 @@ fn arguments_select_parts_tests_and_seeds() {
     sandbox.run(&["upgrade"], &[]).assert_ends_with(0, &["upgrade-0.1 passed", "upgrade-0.4 passed"]);
     assert_eq!(sandbox.run(&["sim", "17..17"], &[]).code, Some(2));
     assert_eq!(sandbox.run(&["unknown"], &[]).code, Some(2));
+}
+
+#[test]
+#[ignore = "needs Python, bash and io_uring"]
+fn the_full_run_tests_the_build_of_the_package_script() {
+    let run = Sandbox::new("packages").run(&["--full", "faults-soak"], &[("FAIL", "build --sysroot")]);
+    run.assert_ends_with(1, &["failed: the build for packages", "faults-soak NOT RUN"]);
 }
 
 #[test]
