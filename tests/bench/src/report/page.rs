@@ -99,8 +99,12 @@ fn environment(text: &mut String, run: &Conditions) {
 
 fn method(text: &mut String, run: &Conditions) {
     let Conditions { command, repeats, date, notes, .. } = run;
-    let _ =
-        writeln!(text, "\nMedians of {repeats} measurements from {date}, with the range of the main figure.");
+    let _ = match repeats {
+        1 => writeln!(text, "\nOne measurement from {date}."),
+        _ => {
+            writeln!(text, "\nMedians of {repeats} measurements from {date}, with the main figure's range.")
+        }
+    };
     if let Some(bytes) = run.load_bytes {
         let _ = writeln!(text, "A load ends early after {:.1} GB, including its ramp.", bytes as f64 / 1e9);
     }
