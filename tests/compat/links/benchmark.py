@@ -142,6 +142,8 @@ def promotion() -> None:
     topics = [f"topic-{number}" for number in range(100)]
     for topic in topics:
         source.run("topic", "create", topic, "--partitions", 100)
+    # Kafka's broker lists a topic only after it has created the logs of the earlier ones.
+    until(lambda: set(topics) <= set(source.run("topic", "list").split()), "the source's topics", 300)
     local.link("create")
     until(lambda: "link promote" in local.link("status", expect=None), "the copy", 900)
     writer, stopping = producer(local, enable_idempotence=True, linger_ms=0), threading.Event()
