@@ -36,6 +36,7 @@ class AddedConditions(unittest.TestCase):
     def test_nodes_with_the_old_password_do_not_block_the_new_one(self) -> None:
         overdue = ("restore-point-overdue", None)
         self.check([], [("store-unavailable", 2), overdue], [])
+        self.check(None, [("store-unavailable", 2), overdue], [])
         self.check([], [overdue], [overdue])
 
     def test_a_condition_that_moves_or_changes_its_name_is_not_new(self) -> None:
@@ -81,6 +82,12 @@ class Obstacles(unittest.TestCase):
     def test_a_late_condition_stops_the_run(self) -> None:
         self.assertIn("since the previous restart", self.obstacles(("uploads-behind", 1)))
         self.assertEqual(self.obstacles(("uploads-behind", 1), skipped=["uploads-behind"]), "")
+
+    def test_a_problem_that_precedes_the_first_restart_does_not_block_its_remedy(self) -> None:
+        node = Mock(options={}, unready=list, stop_obstacles=lambda _: [])
+        node.report.return_value = report(("restore-point-overdue", None))
+        first = restart.Rollout(2, [1, 2, 3], [1, 2, 3], [], None, [], 0, 0)
+        self.assertEqual(restart.obstacles(node, first), [])
 
     def test_a_dead_broker_matters_only_if_writes_would_fail(self) -> None:
         self.assertEqual(self.obstacles(("node-down", 4)), "")

@@ -42,11 +42,11 @@ def added(before: Optional[Report], now: Optional[Report], restarted: Iterable[i
     """The conditions that the restart of these nodes may have caused."""
     if now is None:
         return []
-    if before is None:
-        return [it for it in now["conditions"] if it["node"] in [None, *restarted]]
-    known = {_identity(it) for it in before["conditions"]}
+    known = {_identity(it) for it in before["conditions"]} if before else set()
     known |= OF_OUTAGE if named(now, {"store-unavailable"}) else set()
     new = [it for it in now["conditions"] if _identity(it) not in known]
+    if before is None:
+        return [it for it in new if it["node"] in [None, *restarted]]
     return [it for it in new if it["condition"] not in LOCAL or it["node"] in restarted]
 
 

@@ -76,7 +76,8 @@ def restart(change: Change, rollout: Rollout) -> None:
 def obstacles(node: Node, rollout: Rollout) -> List[str]:
     """The reasons not to restart the node now."""
     report = node.report()
-    late = _added(rollout.last_health, report, rollout.restarted, rollout)
+    # A problem that precedes the first restart may be the reason for the run.
+    late = _added(rollout.last_health, report, rollout.restarted, rollout) if rollout.restarted else []
     found = [f"since the previous restart: {line}" for line in conditions.describe(late)]
     # A single node is never safe to stop.
     if len(rollout.nodes) == 1 or "safe-to-stop" in rollout.skip_checks:
