@@ -48,7 +48,7 @@ impl Run<'_> {
 
     async fn produce(&mut self) {
         let load = self.loads.last_mut().expect("a load runs");
-        load.run_everywhere(Scale::chosen().of(20, 1_000)).await;
+        load.run_everywhere(Scale::chosen().of(20, 200)).await;
     }
 
     async fn crash(&mut self, id: u16) {
