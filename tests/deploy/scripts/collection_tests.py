@@ -83,11 +83,17 @@ class Obstacles(unittest.TestCase):
         self.assertIn("since the previous restart", self.obstacles(("uploads-behind", 1)))
         self.assertEqual(self.obstacles(("uploads-behind", 1), skipped=["uploads-behind"]), "")
 
-    def test_a_problem_that_precedes_the_first_restart_does_not_block_its_remedy(self) -> None:
-        node = Mock(options={}, unready=list, stop_obstacles=lambda _: [])
-        node.report.return_value = report(("restore-point-overdue", None))
-        first = restart.Rollout(2, [1, 2, 3], [1, 2, 3], [], None, [], 0, 0)
-        self.assertEqual(restart.obstacles(node, first), [])
+    def before_the_first_restart(self, found: Found, skipped: Sequence[str] = ()) -> str:
+        node = Mock(options={}, unready=list, stop_obstacles=lambda _: [], report=lambda: report(found))
+        rollout = restart.Rollout(2, [1, 2, 3], [1, 2, 3], [], None, list(skipped), 0, 0)
+        return " ".join(restart.obstacles(node, rollout))
+
+    def test_an_earlier_problem_does_not_block_its_remedy(self) -> None:
+        self.assertEqual(self.before_the_first_restart(("restore-point-overdue", None)), "")
+
+    def test_no_node_stops_that_would_reject_the_store_at_its_start(self) -> None:
+        self.assertIn("would not start", self.before_the_first_restart(("store-mismatch", 1)))
+        self.assertEqual(self.before_the_first_restart(("store-mismatch", 1), ["store-mismatch"]), "")
 
     def test_a_dead_broker_matters_only_if_writes_would_fail(self) -> None:
         self.assertEqual(self.obstacles(("node-down", 4)), "")

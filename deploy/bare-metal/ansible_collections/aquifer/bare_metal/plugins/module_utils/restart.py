@@ -79,6 +79,8 @@ def obstacles(node: Node, rollout: Rollout) -> List[str]:
     # A problem that precedes the first restart may be the reason for the run.
     late = _added(rollout.last_health, report, rollout.restarted, rollout) if rollout.restarted else []
     found = [f"since the previous restart: {line}" for line in conditions.describe(late)]
+    mismatches = conditions.named(report, {"store-mismatch"} - set(rollout.skip_checks))
+    found += [f"a broker would not start again: {line}" for line in conditions.describe(mismatches)]
     # A single node is never safe to stop.
     if len(rollout.nodes) == 1 or "safe-to-stop" in rollout.skip_checks:
         return found
