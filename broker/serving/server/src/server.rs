@@ -142,6 +142,8 @@ impl Server {
             let _counted = counted;
             let served = connection::serve(context.clone(), apis, incoming.clone(), slot, opening, stopping);
             let activity = incoming.activity.clone();
+            // Boxed, because each future that wraps it would otherwise reserve its size again.
+            let served = Box::pin(served);
             let served = context.services.readers.run(served, move || activity.is_among_readers());
             match AssertUnwindSafe(served).catch_unwind().await {
                 Ok(Ok(())) => debug!(peer = %incoming.ip, "connection closed"),

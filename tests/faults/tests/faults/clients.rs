@@ -73,6 +73,23 @@ async fn thousands_of_clients_that_misbehave_are_hardly_noticed() {
     with.assert_close_to(without);
 }
 
+#[tokio::test]
+#[ignore = "needs the binary"]
+async fn a_silent_connection_takes_little_memory() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut node = Node::start(dir.path(), &[]).await;
+    let (before, _) = memory_mib(node.id());
+    let mut hostile = Hostile::against(node.port());
+    hostile.send_and_sleep(3_000, &[]).await;
+    // The node accepts connections in order.
+    assert!(hostile.answered(&metadata(None), LIMIT).await, "the node responds");
+    let kib = memory_mib(node.id()).0.saturating_sub(before) * 1024 / 3_000;
+    drop(hostile);
+    node.stop().await;
+    measured(&format!("clients: a silent connection takes {kib} KiB"));
+    assert!(kib <= 30, "a connection takes {kib} KiB");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs librdkafka"]
 async fn requests_that_stop_in_the_middle_hold_up_nobody() {
