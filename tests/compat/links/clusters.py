@@ -178,13 +178,13 @@ class Cluster:
     def json(self, *words: object) -> list[dict[str, Any]]:
         return list(json.loads(self.run(*words, "--format", "json").splitlines()[0]))
 
-    def wait(self) -> None:
+    def wait(self, *topics: str) -> None:
+        """Waits until every broker responds and lists the topics, which Kafka's brokers do with a delay."""
         for port in self.ports:
 
             def responds(address: str = f"127.0.0.1:{port}") -> bool:
-                return aquifer("topic", "list", "-b", address, "--format", "json", expect=None).startswith(
-                    "["
-                )
+                listed = aquifer("topic", "list", "-b", address, "--format", "json", expect=None)
+                return listed.startswith("[") and all(f'"{topic}"' in listed for topic in topics)
 
             until(responds, f"{self.name} on port {port}", 180)
 

@@ -15,6 +15,7 @@ source.run("topic", "create", "intact")
 source.run(
     "topic", "create", "unclean", "--replication-factor", 2, "--config", "unclean.leader.election.enable=true"
 )
+source.wait("unclean")
 (partition,) = source.json("topic", "describe", "unclean")[0]["partitions"]
 leader, follower = (node - 1 for node in partition["replicas"])
 produce(source, "unclean", range(100))
