@@ -90,6 +90,8 @@ async fn the_cache_of_a_restarted_broker_serves_the_new_leaders_while_the_store_
         Load::start(dir, &cluster.bootstrap(), "events", &["size=20000", "bytes_per_s=8000000"]).await;
     load.run(2_000).await;
     load.stop().await;
+    // Otherwise the records that a slow store has not received yet are read from the spool.
+    settled(cluster.node(2), LIMIT).await;
     minio.freeze().expect("MinIO runs");
     cluster.stop(2).await;
     cluster.start_nodes(&[2]).await;
