@@ -73,7 +73,7 @@ pub enum System {
     KafkaRf3Fsync,
     /// The same cluster with Kafka's default flush policy, which acknowledges records from three page caches.
     KafkaRf3,
-    /// The same with TLS between the brokers. Clients use plaintext.
+    /// The same with TLS between the brokers. It is the only Kafka cluster that serves TLS clients too.
     KafkaRf3Tls,
 }
 
@@ -152,9 +152,20 @@ impl System {
             Self::AquiferMirrorMinioNoCache | Self::AquiferMirrorHdfsNoCache => {
                 is_bulk || is_replay || counts_downloads
             }
-            Self::KafkaRf3Tls => is_bulk,
+            Self::KafkaRf3Tls => is_bulk || scenario.tls,
+            Self::KafkaRf3 | Self::KafkaRf3Fsync if scenario.tls => false,
             _ => !self.is_kafka() || !matches!(scenario.work, Work::Stutter { .. } | Work::Downloads),
         }
+    }
+
+    /// Whether its nodes run the `aquifer` binary.
+    pub(crate) fn is_aquifer(self) -> bool {
+        !self.is_kafka() && self != Self::Model
+    }
+
+    /// Whether its object store is HDFS.
+    pub(crate) fn has_hdfs(self) -> bool {
+        matches!(self, Self::AquiferMirrorHdfs | Self::AquiferMirrorHdfsNoCache)
     }
 
     /// Whether its object store is a directory.
@@ -240,6 +251,8 @@ pub struct Sizes {
     pub set: Vec<String>,
     /// The absolute path under which each system gets a directory for its `file://` store; None: beside its WAL.
     pub stores: Option<PathBuf>,
+    /// The binary of a baseline, which Aquifer's nodes run instead of the measured one.
+    pub baseline: Option<PathBuf>,
 }
 
 /// A running broker, or the nodes of a cluster, with a directory of its own; ended when it is dropped.
@@ -272,9 +285,7 @@ impl Broker {
         let stores = sizes.stores.as_ref().filter(|_| system.has_file_store());
         let store = stores.map(|stores| TempDir::with_prefix_in(format!("{system}-"), stores)).transpose();
         let store = store.map_err(BenchError::io(format!("create a directory for the store of {system}")))?;
-        if layout == Layout::One || system == System::KafkaRf3Tls {
-            keys::make(directory)?;
-        }
+        keys::make(directory)?;
         let nodes = if system.is_kafka() {
             let started = kafka::start(system, layout.roles(), directory, &sizes.heap);
             runtime.block_on(started)?.into_iter().map(Node::Kafka).collect()
@@ -288,7 +299,8 @@ impl Broker {
                 set.push(format!("store.url=file://{}", store.path().join("store").display()));
             }
             set.extend(system.option().map(str::to_owned));
-            let started = Aquifer::start(layout.roles(), directory, wal_size, &set);
+            let binary = sizes.baseline.clone().map_or_else(aquifer::find_binary, Ok)?;
+            let started = Aquifer::start(binary, layout.roles(), directory, wal_size, &set);
             runtime.block_on(started)?.into_iter().map(Node::Aquifer).collect()
         };
         Ok(Self {
@@ -302,7 +314,12 @@ impl Broker {
         })
     }
 
-    /// Where clients find its brokers. Only a single broker serves TLS clients.
+    /// The limits and the binary with which it was started.
+    pub(crate) fn sizes(&self) -> &Sizes {
+        &self.sizes
+    }
+
+    /// Where clients find its brokers.
     pub(crate) fn address(&self, tls: bool) -> Address {
         let port = |node: &Node| if tls { node.tls_port() } else { node.port() };
         let brokers: Vec<_> = self.brokers().map(|node| format!("127.0.0.1:{}", port(node))).collect();

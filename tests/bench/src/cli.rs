@@ -98,7 +98,7 @@ struct RunArgs {
     #[arg(long, default_value_t = 10.0)]
     secs: f64,
     /// Seconds of load on a Kafka broker before the first measurement; a Kafka cluster gets twice as long. Aquifer gets at
-    /// most 10 s per node
+    /// most 10 s per node, and HDFS as long as a Kafka cluster
     #[arg(long, default_value_t = 60.0)]
     warm_up: f64,
     /// Heap of Kafka's JVM
@@ -107,6 +107,10 @@ struct RunArgs {
     /// Give an option of Aquifer's nodes a value, such as wal.size=512MiB where the disk is small. May be repeated
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<String>,
+    /// Another aquifer binary, such as the previous release. Each of Aquifer's systems then also runs with that binary, and the
+    /// results end with the ratios of their figures
+    #[arg(long, value_name = "BINARY")]
+    baseline: Option<PathBuf>,
     /// Directory for all systems' data. Default: a temporary one beside the build
     #[arg(long)]
     dir: Option<PathBuf>,
@@ -254,7 +258,9 @@ impl RunArgs {
                 wal: self.quick.then_some(QUICK_WAL_SIZE),
                 set: self.set.clone(),
                 stores: stores.map(Path::to_owned),
+                baseline: None,
             },
+            baseline: self.baseline.clone(),
             fill_bytes,
             old_bytes: if has_backlog { fill_bytes.max(Work::BACKLOG_BYTES) } else { fill_bytes },
             store_limit: self.store_limit.map(|gigabytes| (gigabytes * GIGA) as u64),

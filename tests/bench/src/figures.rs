@@ -47,10 +47,16 @@ pub enum Metric {
     BrokerCores,
     /// CPU seconds of the object store for 10^9 bytes of payload.
     StoreCpu,
+    /// CPU seconds of the brokers and the object store together for 10^9 bytes of payload.
+    TotalCpu,
     /// CPU seconds of the load client for 10^9 bytes of payload.
     ClientCpu,
     /// Bytes that the brokers wrote to their drives for each byte of payload, as the kernel counts them.
     DriveWrites,
+    /// Bytes that uploads and merges sent to the object store for each byte of payload.
+    Uploaded,
+    /// How often the brokers replaced, dropped or added a mirror of their WALs.
+    MirrorChanges,
     /// Megabytes that the brokers wrote to their disk caches.
     CacheWritten,
     /// Megabytes that merges wrote.
@@ -92,6 +98,9 @@ impl Metric {
             Self::QuietP99 => "quiet p99 ms",
             Self::BrokerCores => "broker cores",
             Self::StoreCpu => "store CPU-s/GB",
+            Self::TotalCpu => "total CPU-s/GB",
+            Self::Uploaded => "uploaded bytes/byte",
+            Self::MirrorChanges => "mirror changes",
             Self::DriveWrites => "drive bytes/byte",
             Self::CacheWritten => "cache written MB",
             Self::Merged => "merged MB",
@@ -137,7 +146,7 @@ impl Metric {
 
     /// Formats a value with three significant digits.
     pub fn show(self, value: f64) -> String {
-        if value >= 100.0 || self == Self::Counted || self == Self::Records {
+        if value >= 100.0 || matches!(self, Self::Counted | Self::Records | Self::MirrorChanges) {
             format!("{value:.0}")
         } else if value >= 10.0 {
             format!("{value:.1}")

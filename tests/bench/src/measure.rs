@@ -1,4 +1,5 @@
 mod backlog;
+mod bulk;
 mod burst;
 mod compaction;
 mod downloads;
@@ -62,17 +63,15 @@ pub(crate) fn measure(
     station.until_whole(None)?;
     let rolls = station.broker.rolls();
     let figures = take(station, scenario, settings, notes)?;
-    if let (Some(before), Some(after)) = (rolls, station.broker.rolls())
-        && after > before
-        && !matches!(scenario.work, Work::Interruption(_) | Work::Stutter { .. })
-    {
-        let (name, system) = (scenario.name, station.system);
-        notes.push(format!(
-            "{name} on {system}: mirrors came or went {} times under the load",
-            after - before
-        ));
+    let is_disturbed = matches!(scenario.work, Work::Interruption(_) | Work::Stutter { .. });
+    let rolls = rolls.zip(station.broker.rolls()).filter(|_| station.system.is_cluster() && !is_disturbed);
+    let Some((before, after)) = rolls else { return Ok(figures) };
+    let changes = after.saturating_sub(before);
+    // A median would hide the changes of a single repeat.
+    if changes > 0 {
+        notes.push(format!("{} on {station}: mirrors changed {changes} times under the load", scenario.name));
     }
-    Ok(figures)
+    Ok(figures.with(Metric::MirrorChanges, changes as f64))
 }
 
 fn take(
@@ -167,7 +166,9 @@ impl Window {
         for (metric, meter, before) in &self.cpu {
             figures = figures.with(*metric, (meter.cpu_seconds()? - before) / (bytes / GIGA));
         }
-        Ok(figures)
+        let total =
+            [Metric::BrokerCpu, Metric::StoreCpu].iter().filter_map(|metric| figures.get(*metric)).sum();
+        Ok(figures.with(Metric::TotalCpu, total))
     }
 }
 
@@ -194,7 +195,6 @@ fn measure_load(
     beside: &Progress,
 ) -> Result<(Figures, Tally), BenchError> {
     let cached = station.broker.metric(CACHE_WRITTEN);
-    let written = station.meter().written_bytes()?;
     let window = Window::open(station.meters())?;
     let before = (producers.measure(), beside.bytes.load(Ordering::Relaxed));
     producers.run_up_to(settings.span(), settings.span_bytes())?;
@@ -206,22 +206,21 @@ fn measure_load(
     if fetched > 0.0 {
         used = used.with(Metric::FetchThroughput, fetched / MEGA / seconds);
     }
-    if produce.rate.is_none() {
-        used = used.with(Metric::DriveWrites, (station.meter().written_bytes()? - written) / bytes);
-    }
     if let Some(cached) = increase(station, CACHE_WRITTEN, cached) {
         used = used.with(Metric::CacheWritten, cached / MEGA);
     }
     producers.flush()?;
     let tally = producers.tally().complete()?;
+    Ok((with_rate_and_latency(used, &tally, acknowledged, bytes, seconds), tally))
+}
+
+fn with_rate_and_latency(used: Figures, tally: &Tally, records: u64, bytes: f64, seconds: f64) -> Figures {
     let at = |quantile| tally.latency_us.value_at_quantile(quantile) as f64 / US_PER_MS;
-    let figures = used
-        .with(Metric::Throughput, bytes / MEGA / seconds)
-        .with(Metric::Records, acknowledged as f64 / seconds)
+    used.with(Metric::Throughput, bytes / MEGA / seconds)
+        .with(Metric::Records, records as f64 / seconds)
         .with(Metric::LatencyP50, at(0.5))
         .with(Metric::LatencyP99, at(0.99))
-        .with(Metric::LatencyP999, at(0.999));
-    Ok((figures, tally))
+        .with(Metric::LatencyP999, at(0.999))
 }
 
 /// The increase of a counter, if the system reports it.
@@ -236,7 +235,10 @@ fn produce(
     settings: &Settings,
 ) -> Result<Figures, BenchError> {
     let topic = station.topic(name, produce.partitions)?;
-    let (figures, tally) = load(station, &topic, produce, settings, &Progress::default())?;
+    let (figures, tally) = match produce.rate {
+        Some(_) => load(station, &topic, produce, settings, &Progress::default())?,
+        None => bulk::measure(station, &topic, produce, settings)?,
+    };
     let markers_due = Instant::now() + MARKERS_LATE;
     while tally.markers > 0 && topic.records()? < tally.offsets() && Instant::now() < markers_due {
         station.pause(LOOK_EVERY);

@@ -1,4 +1,5 @@
 use std::fs;
+use std::num::NonZero;
 use std::path::Path;
 
 use crate::BenchError;
@@ -66,6 +67,11 @@ impl Meter {
     fn sum(&self, of: impl Fn(u32) -> Result<f64, BenchError>) -> Result<f64, BenchError> {
         self.processes.iter().map(|process| of(*process)).sum()
     }
+}
+
+/// The processors that the systems and the load share.
+pub(crate) fn processors() -> f64 {
+    std::thread::available_parallelism().map_or(1, NonZero::get) as f64
 }
 
 /// The idle time of an average processor. Time that a hypervisor has taken away is not idle. The kernel's figures can be far off

@@ -11,6 +11,9 @@ pub struct Outcome {
     pub conditions: Conditions,
     /// One for each scenario and system.
     pub rows: Vec<Row>,
+    /// The same for the systems that ran the binary of `--baseline`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub baseline: Vec<Row>,
     /// Measurements that failed, with the reason.
     pub failures: Vec<String>,
 }
@@ -58,6 +61,11 @@ pub struct Row {
 }
 
 impl Outcome {
+    /// A run without results.
+    pub(crate) fn new(conditions: Conditions) -> Self {
+        Self { conditions, rows: Vec::new(), baseline: Vec::new(), failures: Vec::new() }
+    }
+
     /// The medians of one scenario on one system, if it was measured.
     pub fn medians(&self, scenario: &str, system: System) -> Option<Figures> {
         let row = self.rows.iter().find(|row| row.scenario == scenario && row.system == system)?;
@@ -92,7 +100,7 @@ impl Outcome {
             load_bytes: None,
             notes: Vec::new(),
         };
-        let mut outcome = Self { conditions, rows: Vec::new(), failures: Vec::new() };
+        let mut outcome = Self::new(conditions);
         for (scenario, system, metric, value) in figures {
             outcome.add(scenario, *system, Figures::default().with(*metric, *value));
         }
@@ -108,10 +116,18 @@ impl Outcome {
 
     /// Adds the figures of one repeat.
     pub fn add(&mut self, scenario: &str, system: System, figures: Figures) {
-        let row = self.rows.iter_mut().find(|row| row.scenario == scenario && row.system == system);
-        match row {
-            Some(row) => row.runs.push(figures),
-            None => self.rows.push(Row { scenario: scenario.to_owned(), system, runs: vec![figures] }),
-        }
+        add_to(&mut self.rows, scenario, system, figures);
+    }
+
+    /// Adds the figures of one repeat with the binary of `--baseline`.
+    pub fn add_baseline(&mut self, scenario: &str, system: System, figures: Figures) {
+        add_to(&mut self.baseline, scenario, system, figures);
+    }
+}
+
+fn add_to(rows: &mut Vec<Row>, scenario: &str, system: System, figures: Figures) {
+    match rows.iter_mut().find(|row| row.scenario == scenario && row.system == system) {
+        Some(row) => row.runs.push(figures),
+        None => rows.push(Row { scenario: scenario.to_owned(), system, runs: vec![figures] }),
     }
 }

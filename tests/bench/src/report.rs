@@ -1,5 +1,6 @@
 //! Formats the results for a terminal and for a documentation page.
 
+mod baseline;
 mod goals;
 mod page;
 mod ratios;
@@ -65,7 +66,7 @@ pub(crate) fn terminal(outcome: &Outcome) -> String {
         let _ = writeln!(text, "{name}: {version}");
     }
     let goals = Some(("Goals", goals::table(outcome))).filter(|(_, rows)| rows.len() > 1);
-    for (group, rows) in tables(outcome).into_iter().chain(goals) {
+    for (group, rows) in tables(outcome).into_iter().chain(baseline::table(outcome)).chain(goals) {
         let widths: Vec<usize> = (0..rows[0].len())
             .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
             .collect();
@@ -130,13 +131,14 @@ fn table(outcome: &Outcome, group: &str) -> Option<Vec<Vec<String>>> {
     Some(rows)
 }
 
-/// A median. The scenario's main figure also shows the range of the repeats.
+/// A median. The scenario's main figure and the total CPU time also show the range of the repeats.
 fn cell(outcome: &Outcome, scenario: &Scenario, system: System, medians: &Figures, metric: Metric) -> String {
     let Some(median) = medians.get(metric).map(|median| metric.show(median)) else { return "–".to_owned() };
     if metric == Metric::Busy && medians.get(metric) >= Some(SATURATED_PERCENT) {
         return format!("{median} (saturated)");
     }
-    match outcome.range(scenario.name, system, metric).filter(|_| metric == scenario.about()) {
+    let has_range = metric == scenario.about() || metric == Metric::TotalCpu;
+    match outcome.range(scenario.name, system, metric).filter(|_| has_range) {
         Some((lowest, highest)) => format!("{median} ({}–{})", metric.show(lowest), metric.show(highest)),
         None => median,
     }

@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
 use crate::BenchError;
-use crate::broker::{System, binary_version};
+use crate::broker::{Sizes, System, binary_version};
 use crate::figures::Figures;
 use crate::layout::Layout;
 use crate::load;
@@ -21,8 +21,8 @@ use crate::report::line;
 use crate::scenario::{Scenario, Work};
 use crate::station::{CALM, Settings, Station, settle};
 
-/// Options whose value is a directory of this machine. A report shows a placeholder.
-const DIRECTORIES: [&str; 2] = ["--dir", "--store-dir"];
+/// Options whose value is a path of this machine, each with the placeholder that a report shows.
+const PATHS: [(&str, &str); 3] = [("--dir", "DIR"), ("--store-dir", "DIR"), ("--baseline", "BINARY")];
 /// The option that a report omits.
 const JSON: &str = "--json";
 /// A JVM is warmed up over TLS for this fraction of its plaintext warm-up.
@@ -50,7 +50,7 @@ pub(crate) fn run(
     let all: Vec<System> = planned.iter().flat_map(|(_, systems, _)| systems.clone()).collect();
     let events = scenarios.iter().any(|scenario| matches!(scenario.work, Work::Interruption(_)));
     let conditions = conditions(&all, events, settings)?;
-    let mut outcome = Outcome { conditions, rows: Vec::new(), failures: Vec::new() };
+    let mut outcome = Outcome::new(conditions);
     for (layout, systems, scenarios) in planned {
         let directory = settings.directory.join(layout.name());
         let tls = scenarios.iter().any(|scenario| scenario.tls);
@@ -115,6 +115,12 @@ fn start(
             neutral(&station.broker.configuration()?, directory, settings.sizes.stores.as_deref());
         outcome.conditions.systems.push((*system, configuration));
         stations.push(station);
+        if settings.baseline.is_some() && system.is_aquifer() {
+            say(&format!("starting the baseline of {system}"));
+            let sizes = Sizes { baseline: settings.baseline.clone(), ..settings.sizes.clone() };
+            let directory = directory.join(format!("{system}-baseline"));
+            stations.push(Station::start(*system, layout, runtime, &directory, &sizes)?);
+        }
     }
     Ok(stations)
 }
@@ -127,8 +133,9 @@ fn warm_up(
     say: &dyn Fn(&str),
 ) -> Result<(), BenchError> {
     for station in stations {
-        say(&format!("warming up {}", station.system));
-        if tls && station.system.is_kafka() {
+        say(&format!("warming up {station}"));
+        let serves_tls = !station.system.is_cluster() || station.system == System::KafkaRf3Tls;
+        if tls && station.system.is_kafka() && serves_tls {
             station.use_tls(true);
             station.warm_up(settings.warm_up / TLS_WARM_UP_DIVISOR, settings)?;
             station.use_tls(false);
@@ -147,7 +154,7 @@ fn take_turn(
     settings: &Settings,
     notes: &mut Vec<String>,
 ) -> Result<Figures, BenchError> {
-    let (name, system) = (scenario.name, stations[at].system);
+    let (name, system) = (scenario.name, stations[at].to_string());
     prepare(&mut stations[at], scenario, settings)?;
     if !settle(stations, settings.calm_limit)? {
         notes.push(format!(
@@ -155,7 +162,7 @@ fn take_turn(
             settings.calm_limit
         ));
     }
-    let others = stations.iter().filter(|station| station.system != system);
+    let others = stations[..at].iter().chain(&stations[at + 1..]);
     let others = Meter::of(others.flat_map(|station| station.broker.process_ids()).collect());
     let (begun, before) = (Instant::now(), others.cpu_seconds()?);
     let figures = measure(&mut stations[at], scenario, settings, notes)?;
@@ -193,11 +200,14 @@ fn take_turns(
                 let measured = take_turn(&mut stations, at, scenario, settings, &mut notes);
                 let station = &mut stations[at];
                 let topics = station.take_recent_topics();
-                let what = format!("[{repeat}/{}] {} {}", settings.repeats, scenario.name, station.system);
+                let what = format!("[{repeat}/{}] {} {station}", settings.repeats, scenario.name);
                 match measured {
                     Ok(figures) => {
                         say(&format!("{what}: {}", line(&figures)));
-                        outcome.add(scenario.name, station.system, figures);
+                        match station.is_baseline() {
+                            true => outcome.add_baseline(scenario.name, station.system, figures),
+                            false => outcome.add(scenario.name, station.system, figures),
+                        }
                     }
                     Err(error) => {
                         say(&format!("{what}: FAILED: {error}"));
@@ -220,8 +230,11 @@ fn take_turns(
 fn conditions(systems: &[System], events: bool, settings: &Settings) -> Result<Conditions, BenchError> {
     let date = SystemTime::UNIX_EPOCH + Duration::from_millis(Clock::system().wall_ms().unsigned_abs());
     let mut versions = vec![("librdkafka".to_owned(), load::library_version())];
-    if systems.iter().any(|system| !system.is_kafka() && *system != System::Model) {
+    if systems.iter().any(|system| system.is_aquifer()) {
         versions.insert(0, ("aquifer".to_owned(), binary_version()?));
+    }
+    if let Some(baseline) = &settings.baseline {
+        versions.push(("baseline".to_owned(), first_line(&baseline.display().to_string(), &["--version"])));
     }
     if systems.iter().any(|system| system.is_kafka()) {
         versions.push(("Apache Kafka".to_owned(), aquifer_services::Kafka::VERSION.to_owned()));
@@ -251,16 +264,15 @@ fn public_arguments(arguments: impl Iterator<Item = String>) -> String {
         let (option, value) = argument
             .split_once('=')
             .map_or((argument.as_str(), None), |(option, value)| (option, Some(value)));
-        if option != JSON && !DIRECTORIES.contains(&option) {
+        let placeholder = PATHS.iter().find(|(name, _)| *name == option).map(|(_, placeholder)| placeholder);
+        if option != JSON && placeholder.is_none() {
             shown.push(argument);
             continue;
         }
         if value.is_none() {
             arguments.next();
         }
-        if option != JSON {
-            shown.push(format!("{option} DIR"));
-        }
+        shown.extend(placeholder.map(|placeholder| format!("{option} {placeholder}")));
     }
     shown.join(" ")
 }

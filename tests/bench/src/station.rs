@@ -4,6 +4,7 @@ mod store_space;
 pub(crate) mod warm_up;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::rc::Rc;
@@ -45,6 +46,8 @@ pub(crate) struct Settings {
     pub(crate) directory: PathBuf,
     /// The resource limits of each node.
     pub(crate) sizes: Sizes,
+    /// Another `aquifer` binary, which takes turns with the measured one in each of Aquifer's systems.
+    pub(crate) baseline: Option<PathBuf>,
     /// The size of a topic that is filled for one measurement.
     pub(crate) fill_bytes: u64,
     /// The size of the topic of old records.
@@ -96,6 +99,12 @@ pub(crate) struct Station {
     tls: bool,
 }
 
+impl fmt::Display for Station {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.system, if self.is_baseline() { " (baseline)" } else { "" })
+    }
+}
+
 impl Station {
     pub(crate) fn start(
         system: System,
@@ -138,6 +147,10 @@ impl Station {
         Ok(())
     }
 
+    pub(crate) fn is_baseline(&self) -> bool {
+        self.broker.sizes().baseline.is_some()
+    }
+
     pub(crate) fn runtime(&self) -> &Rc<Runtime> {
         &self.runtime
     }
@@ -154,6 +167,11 @@ impl Station {
     /// Sets whether the clients of later topics use TLS.
     pub(crate) fn use_tls(&mut self, tls: bool) {
         self.tls = tls;
+    }
+
+    /// An earlier topic at the address that clients use now.
+    pub(crate) fn for_current_clients(&self, topic: &Topic) -> Topic {
+        Topic { address: self.broker.address(self.tls), ..topic.clone() }
     }
 
     /// Creates a topic for the named measurement.

@@ -327,7 +327,10 @@ pub const SCENARIOS: &[Scenario] = &[
         group: MIXED,
         what: "acknowledgement latency at 1 000 records/s while 4 consumers with the lowest CPU priority read from the beginning",
         work: Work::Replay { produce: Produce { rate: Some(1_000), ..FLAT }, consumers: 4 },
-        goals: &[UNDISTURBED_P99],
+        goals: &[
+            AgainstScenario(LatencyP50, 3.0, "latency-1000"),
+            AgainstScenario(LatencyP99, 3.0, "latency-1000"),
+        ],
         ..PLAIN
     },
     Scenario {
@@ -447,11 +450,16 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     cluster::PRODUCE_1,
     cluster::PRODUCE_16,
+    cluster::PRODUCE_36,
+    cluster::TLS_PRODUCE_36,
     cluster::PRODUCE_100,
+    cluster::PRODUCE_1000,
     cluster::LATENCY_1000,
+    cluster::LATENCY_BESIDE_REPLAYS,
     cluster::FOLLOW,
     cluster::REPLAY_300,
     cluster::REPLAY_12,
+    cluster::TLS_REPLAY_12,
     cluster::REPLAY_12_BY_4,
     cluster::REPLAY_12_COLD,
     cluster::DOWNLOADS,
@@ -492,11 +500,6 @@ mod tests {
     #[test]
     fn what_a_load_asks_for_exists() {
         for scenario in SCENARIOS {
-            assert!(
-                !scenario.tls || scenario.layout == Layout::One,
-                "{}: no cluster serves TLS",
-                scenario.name
-            );
             if let Work::Produce(Produce { commit_every: Some(_), connections, .. }) = scenario.work {
                 assert_eq!(connections, 1, "{}: transactions are those of one producer", scenario.name);
             }

@@ -37,12 +37,12 @@ pub(super) struct Aquifer {
 impl Aquifer {
     /// A node for each `process.roles`. They share a directory as their store, unless `set` names another one.
     pub(super) async fn start(
+        binary: PathBuf,
         roles: &[&str],
         directory: &Path,
         wal_size: Option<&str>,
         set: &[String],
     ) -> Result<Vec<Self>, BenchError> {
-        let binary = find_binary()?;
         let specs = configure(&binary, roles, directory, wal_size, set)
             .map_err(BenchError::io(format!("configure the nodes in {}", directory.display())))?;
         let brokers = specs.iter().filter(|spec| spec.is_broker()).count();

@@ -24,7 +24,7 @@ pub(super) fn measure(
     (shape, consumers, is_cold): (Shape, usize, bool),
     settings: &Settings,
 ) -> Result<Figures, BenchError> {
-    let topic = &station.backlogs()[&shape];
+    let topic = &station.for_current_clients(&station.backlogs()[&shape]);
     let before = station.broker.metric(DOWNLOADED);
     let mut figures = if is_cold {
         station.drop_page_cache()?;

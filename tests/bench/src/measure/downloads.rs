@@ -29,7 +29,7 @@ pub(super) fn measure(
 ) -> Result<Figures, BenchError> {
     let directory =
         TempDir::new_in(&settings.directory).map_err(BenchError::io("create a directory for a cluster"))?;
-    let mut sizes = settings.sizes.clone();
+    let mut sizes = like.broker.sizes().clone();
     sizes.set.push(EARLY_MERGE.to_owned());
     let mut station = Station::start(like.system, scenario.layout, like.runtime(), directory.path(), &sizes)?;
     let topic = station.topic(scenario.name, PARTITIONS)?;

@@ -52,7 +52,7 @@ fn measure(
     let used = window.close(RECORD_BYTES)?;
     let latencies = load.finish()?;
     let at = |quantile: f64| latencies[(latencies.len() as f64 * quantile) as usize] as f64 / US_PER_MS;
-    let figures = [Metric::BrokerCpu, Metric::StoreCpu, Metric::ClientCpu]
+    let figures = [Metric::BrokerCpu, Metric::StoreCpu, Metric::TotalCpu, Metric::ClientCpu]
         .into_iter()
         .fold(used, Figures::without)
         .with(Metric::BrokerCores, cores)

@@ -2,7 +2,7 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use super::{ratios, summary, tables};
+use super::{baseline, ratios, summary, tables};
 use crate::BenchError;
 use crate::broker::System;
 use crate::outcome::{Conditions, Outcome};
@@ -70,6 +70,10 @@ fn measured(outcome: &Outcome, plots: &[Curve]) -> String {
             let _ = writeln!(text, "\n![{}]({})", curve.titles()[0], curve.file());
         }
     }
+    if let Some((title, rows)) = baseline::table(outcome) {
+        let _ = writeln!(text, "\n### {title}");
+        markdown(&mut text, &rows);
+    }
     for failure in &outcome.failures {
         let _ = writeln!(text, "\nFailed: {failure}.");
     }
@@ -102,7 +106,7 @@ fn method(text: &mut String, run: &Conditions) {
     let _ = match repeats {
         1 => writeln!(text, "\nOne measurement from {date}."),
         _ => {
-            writeln!(text, "\nMedians of {repeats} measurements from {date}, with the main figure's range.")
+            writeln!(text, "\nMedians of {repeats} measurements from {date}, with the ranges in parentheses.")
         }
     };
     if let Some(bytes) = run.load_bytes {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::summary::Comparison;
+use super::summary::{Comparison, Median};
 use crate::plot::{GREY, text};
 
 pub(super) const FILE: &str = "production.svg";
@@ -24,11 +24,17 @@ const MAX_DOUBLINGS: i32 = 3;
 const BETTER: &str = "#2f8fd6";
 const WORSE: &str = "#d55e00";
 
-fn bar(svg: &mut String, row: &Comparison, baseline: f64) {
+/// Above 1 if Aquifer's median is better than Kafka's.
+fn advantage(row: &Comparison, kafka: Median) -> f64 {
+    let ratio = row.aquifer.value / kafka.value;
+    if row.metric.more_is_better() { ratio } else { ratio.recip() }
+}
+
+fn bar(svg: &mut String, row: &Comparison, kafka: Median, baseline: f64) {
     text(svg, LABELS, baseline, "end", row.label);
-    let values = [row.aquifer, row.kafka].map(|median| row.metric.show(median.value));
+    let values = [row.aquifer, kafka].map(|median| row.metric.show(median.value));
     text(svg, VALUES, baseline, "end", &values.join(" / "));
-    let ratio = row.ratio(row.aquifer);
+    let ratio = advantage(row, kafka);
     let end = position(ratio);
     let (colour, anchor, gap) = if ratio >= 1.0 { (BETTER, "start", 5.0) } else { (WORSE, "end", -5.0) };
     let (x, y, width) = (end.min(CENTRE), baseline - BAR + 2.0, (end - CENTRE).abs().max(1.0));
@@ -48,9 +54,9 @@ fn position(ratio: f64) -> f64 {
 
 pub(super) fn svg(comparisons: &[Comparison]) -> String {
     let (mut rows, mut baseline) = (String::new(), TOP + 8.0);
-    for row in comparisons {
+    for (row, kafka) in comparisons.iter().filter_map(|row| Some((row, row.kafka?))) {
         baseline += ROW;
-        bar(&mut rows, row, baseline);
+        bar(&mut rows, row, kafka, baseline);
     }
     let height = baseline + 2.0 * ROW;
     let mut svg = format!(
@@ -91,15 +97,16 @@ mod tests {
     #[test]
     fn better_is_to_the_right_for_every_metric() {
         let outcome = Outcome::of(&[
-            ("produce-1", Aquifer, Metric::Throughput, 400.0),
-            ("produce-1", Kafka, Metric::Throughput, 200.0),
-            ("cluster-produce-16", AquiferMirrorMinio, Metric::BrokerCpu, 5.0),
-            ("cluster-produce-16", KafkaRf3, Metric::BrokerCpu, 20.0),
+            ("produce-idempotent", Aquifer, Metric::Throughput, 400.0),
+            ("produce-idempotent", Kafka, Metric::Throughput, 200.0),
+            ("cluster-produce-36", AquiferMirrorMinio, Metric::BrokerCpu, 5.0),
+            ("cluster-produce-36", KafkaRf3, Metric::BrokerCpu, 20.0),
             ("latency-1000", Aquifer, Metric::LatencyP99, 2.0),
             ("latency-1000", Kafka, Metric::LatencyP99, 1.0),
         ]);
         let rows = comparisons(&[outcome]);
-        assert_eq!(rows.iter().map(|row| row.ratio(row.aquifer)).collect::<Vec<_>>(), [4.0, 2.0, 0.5]);
+        let advantages: Vec<_> = rows.iter().map(|row| advantage(row, row.kafka.unwrap())).collect();
+        assert_eq!(advantages, [4.0, 2.0, 0.5]);
         let svg = svg(&rows);
         assert_eq!((svg.matches(BETTER).count(), svg.matches(WORSE).count()), (2, 1));
     }
@@ -111,6 +118,7 @@ mod tests {
 
     #[test]
     fn a_run_without_kafka_has_no_bars() {
-        assert!(comparisons(&[Outcome::of(&[("produce-1", Aquifer, Metric::Throughput, 400.0)])]).is_empty());
+        let outcome = Outcome::of(&[("produce-idempotent", Aquifer, Metric::Throughput, 400.0)]);
+        assert!(comparisons(&[outcome]).is_empty());
     }
 }

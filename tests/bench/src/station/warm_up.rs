@@ -21,13 +21,15 @@ const PHASES: u32 = 3;
 const JVM_CLUSTER_FACTOR: u32 = 2;
 /// Slightly more than the default of `wal.size`.
 const WAL_BYTES: u64 = 2_300_000_000;
+/// The CPU time of the DataNodes falls until they have received and sent about this much.
+const HDFS_BYTES: u64 = 3_000_000_000;
 const AQUIFER_LIMIT_PER_NODE: Duration = Duration::from_secs(10);
 
 /// The longest warm-up of a system of `nodes` nodes, if one JVM gets `span`.
 fn duration(system: System, nodes: u32, span: Duration) -> Duration {
     match system {
         System::Model => Duration::ZERO,
-        _ if !system.is_kafka() => span.min(AQUIFER_LIMIT_PER_NODE * nodes),
+        _ if !system.is_kafka() && !system.has_hdfs() => span.min(AQUIFER_LIMIT_PER_NODE * nodes),
         _ if system.is_cluster() => span * JVM_CLUSTER_FACTOR,
         _ => span,
     }
@@ -40,7 +42,7 @@ pub(crate) fn describe(seconds: f64) -> String {
     format!(
         "Kafka: {seconds} s ({cluster} s for a cluster) of large batches, small batches and fetches, and additional \
          time over TLS if TLS is measured. Aquifer: large batches until its WAL is written once, for at most \
-         {aquifer} s per node."
+         {aquifer} s per node. HDFS: 3 GB of writes and reads through Aquifer, for at most {cluster} s."
     )
 }
 
@@ -51,6 +53,8 @@ impl Station {
         let span = duration(self.system, nodes, span);
         if self.system.is_kafka() {
             self.exercise_all_paths(span)
+        } else if self.system.has_hdfs() {
+            self.exercise_store(span)
         } else {
             self.write_wal(span, WAL_BYTES * u64::from(nodes), settings)
         }
@@ -72,6 +76,17 @@ impl Station {
             idempotent = !idempotent;
         }
         Ok(())
+    }
+
+    /// The DataNodes see the reads only if the brokers have no disk cache. Otherwise no measurement reads from them either.
+    fn exercise_store(&mut self, span: Duration) -> Result<(), BenchError> {
+        let topic = self.topic("warm-up", BULK.partitions)?;
+        let mut producers = Producers::open(&topic, &BULK)?;
+        producers.run_up_to(span, HDFS_BYTES)?;
+        producers.flush()?;
+        drop(producers);
+        read(&topic, &topic.watermarks()?, &Progress::default())?;
+        topic.delete(self.runtime())
     }
 
     fn write_wal(&mut self, span: Duration, mut bytes: u64, settings: &Settings) -> Result<(), BenchError> {
@@ -100,6 +115,7 @@ mod tests {
         let seconds = |system, nodes, span| duration(system, nodes, Duration::from_secs(span)).as_secs();
         assert_eq!(seconds(System::Kafka, 1, 60), 60);
         assert_eq!(seconds(System::KafkaRf3, 3, 60), 120);
+        assert_eq!(seconds(System::AquiferMirrorHdfs, 3, 60), 120);
         assert_eq!(seconds(System::Aquifer, 1, 60), 10);
         assert_eq!(seconds(System::AquiferMirror, 3, 60), 30);
         assert_eq!(seconds(System::AquiferMirror, 3, 1), 1);

@@ -7,10 +7,10 @@ use crate::broker::System::{
 };
 use crate::figures::Metric::{
     BrokerCores, BrokerCpu, Commits, DownloadThroughput, Downloaded, FetchThroughput, LatencyP50, LatencyP99,
-    Throughput,
+    Throughput, TotalCpu, Uploaded,
 };
 use crate::layout::Layout;
-use crate::scenario::Goal::{self, Against, AgainstMetric, AgainstSystemIn, AtMost, On};
+use crate::scenario::Goal::{self, Against, AgainstMetric, AgainstScenario, AgainstSystemIn, AtMost, On};
 use crate::scenario::{Produce, Scenario, Shape, Work};
 
 const THREE: Scenario = Scenario { group: CLUSTER, layout: Layout::Three, ..PLAIN };
@@ -48,6 +48,36 @@ pub(super) const PRODUCE_16: Scenario = Scenario {
     ..THREE
 };
 
+pub(super) const PRODUCE_36: Scenario = Scenario {
+    name: "cluster-produce-36",
+    what: "maximum rate on 12 partitions of each node, with all uploads and merges",
+    work: Work::Produce(over(36)),
+    goals: &[
+        AtMost(Uploaded, 1.1),
+        Against(TotalCpu, 0.7, KafkaRf3),
+        On(AquiferMirrorHdfs, &Against(TotalCpu, 1.2, KafkaRf3)),
+        Against(Throughput, 1.4, KafkaRf3),
+        KAFKAS_RATE_ON_HDFS,
+    ],
+    ..THREE
+};
+
+pub(super) const TLS_PRODUCE_36: Scenario = Scenario {
+    name: "cluster-tls-produce-36",
+    what: "the same with TLS for the client",
+    tls: true,
+    goals: &[Against(Throughput, 1.4, KafkaRf3Tls), Against(BrokerCpu, 0.5, KafkaRf3Tls)],
+    ..PRODUCE_36
+};
+
+pub(super) const PRODUCE_1000: Scenario = Scenario {
+    name: "cluster-produce-1000",
+    what: "maximum rate on 1 000 partitions, whose small ranges are merged",
+    work: Work::Produce(over(1_000)),
+    goals: &[KAFKAS_RATE],
+    ..THREE
+};
+
 pub(super) const PRODUCE_100: Scenario = Scenario {
     name: "cluster-produce-100",
     what: "maximum rate on 100 partitions",
@@ -61,6 +91,17 @@ pub(super) const LATENCY_1000: Scenario = Scenario {
     what: "acknowledgement latency at 1 000 records/s on 16 partitions, linger.ms=0",
     work: Work::Produce(Produce { rate: Some(1_000), ..over(16) }),
     goals: &[Against(LatencyP99, 1.0, KafkaRf3)],
+    ..THREE
+};
+
+pub(super) const LATENCY_BESIDE_REPLAYS: Scenario = Scenario {
+    name: "cluster-latency-replay-4",
+    what: "the same while 4 consumers with the lowest CPU priority read a partition from the beginning",
+    work: Work::Replay { produce: Produce { rate: Some(1_000), ..over(16) }, consumers: 4 },
+    goals: &[
+        AgainstScenario(LatencyP50, 3.0, LATENCY_1000.name),
+        AgainstScenario(LatencyP99, 3.0, LATENCY_1000.name),
+    ],
     ..THREE
 };
 
@@ -90,15 +131,24 @@ pub(super) const REPLAY_12: Scenario = Scenario {
         KAFKAS_RATE_ON_HDFS,
         KAFKAS_RATE_ON_HDD,
         STORES_RATE,
+        Against(BrokerCpu, 0.9, KafkaRf3),
         On(AquiferMirrorMinioNoCache, &AtMost(BrokerCpu, 1.47)),
         On(AquiferMirrorHdfsNoCache, &Against(BrokerCpu, 1.25, AquiferMirrorMinioNoCache)),
     ],
     ..REPLAY_300
 };
 
+pub(super) const TLS_REPLAY_12: Scenario = Scenario {
+    name: "cluster-tls-replay-12",
+    what: "the same with TLS for the consumer",
+    tls: true,
+    goals: &[Against(Throughput, 1.0, KafkaRf3Tls), Against(BrokerCpu, 0.5, KafkaRf3Tls)],
+    ..REPLAY_12
+};
+
 pub(super) const REPLAY_12_BY_4: Scenario = Scenario {
     name: "cluster-replay-12-by-4",
-    what: "the same with four consumers, each of which reads all records",
+    what: "the same without TLS and with four consumers, each of which reads all records",
     work: Work::Backlog { shape: Shape::LargeBatches, consumers: 4, is_cold: false },
     goals: &[KAFKAS_RATE, KAFKAS_RATE_ON_HDFS],
     ..REPLAY_300

@@ -9,6 +9,13 @@ use crate::broker::{HEARTBEAT_BOUNDS, keys};
 
 /// As for Kafka, deleted topics leave the disk soon and compaction begins immediately, so that a long benchmark fits on the disk.
 const CLEANUP: [(&str, &str); 2] = [("store.delete.delay.ms", "10000"), ("log.cleaner.backoff.ms", "1000")];
+/// Merges that would follow a load within half an hour begin after a second, so that a measurement can include them. They
+/// then have fewer sources, and the smaller target size keeps their results from being merged again, as under a steady load.
+const PROMPT_MERGES: [(&str, &str); 3] = [
+    ("store.merge.age.ms", "1000"),
+    ("store.merge.interval.ms", "500"),
+    ("store.merge.object.bytes", "512MiB"),
+];
 /// An acknowledgement has the same meaning as in Kafka with `min.insync.replicas=2`.
 const MIRRORED: [(&str, &str); 2] = [("wal.mode", "mirror"), ("min.insync.replicas", "2")];
 
@@ -22,7 +29,11 @@ pub(super) fn configure(
 ) -> io::Result<Vec<NodeSpec>> {
     let mut builder =
         if roles.len() == 1 { standalone(directory) } else { cluster(binary, roles, directory)? };
-    builder = builder.settings(&HEARTBEAT_BOUNDS).settings(&CLEANUP);
+    builder = builder.settings(&HEARTBEAT_BOUNDS).settings(&CLEANUP).settings(&PROMPT_MERGES);
+    builder = builder.second_listener("TLS").settings(&[
+        ("listener.name.tls.ssl.keystore.type", "PEM"),
+        ("listener.name.tls.ssl.keystore.location", &keys::keystore(directory).display().to_string()),
+    ]);
     if let Some(size) = wal_size {
         builder = builder.settings(&[("wal.size", size), ("wal.mirror.size", size)]);
     }
@@ -32,15 +43,10 @@ pub(super) fn configure(
     Ok(builder.specs().to_vec())
 }
 
-/// One node for clients with and without TLS.
 fn standalone(directory: &Path) -> ClusterBuilder {
     let mut builder = ClusterBuilder::with_product_defaults(directory);
     builder.add(1, Role::Standalone);
-    builder.second_listener("TLS").settings(&[
-        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,TLS:SSL"),
-        ("ssl.keystore.type", "PEM"),
-        ("ssl.keystore.location", &keys::keystore(directory).display().to_string()),
-    ])
+    builder.settings(&[("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,TLS:SSL")])
 }
 
 fn cluster(binary: &Path, roles: &[&str], directory: &Path) -> io::Result<ClusterBuilder> {
@@ -53,5 +59,6 @@ fn cluster(binary: &Path, roles: &[&str], directory: &Path) -> io::Result<Cluste
         };
         builder.add(id, role);
     }
-    builder.settings(&MIRRORED).internal_tls(binary)
+    let protocols = ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,TLS:SSL,CONTROLLER:SSL");
+    Ok(builder.settings(&MIRRORED).internal_tls(binary)?.settings(&[protocols]))
 }
