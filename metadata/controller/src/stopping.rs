@@ -378,6 +378,7 @@ mod tests {
                 now_ms,
                 ranges: vec![range],
                 index_bytes: 0,
+                is_final: false,
             },
         );
         assert_eq!(stop_hazards(&image, ONE, &all_three(), 1), []);

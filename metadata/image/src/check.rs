@@ -324,7 +324,14 @@ mod tests {
         let text = rows.load_into(&mut Image::new()).unwrap_err();
         assert!(text.ends_with("a range belongs to no stream"), "{text}");
 
-        let commit = Commit { at_ms: 0, size_bytes: 0, fingerprint: 0, index_bytes: 0, is_upload: false };
+        let commit = Commit {
+            at_ms: 0,
+            size_bytes: 0,
+            fingerprint: 0,
+            index_bytes: 0,
+            is_upload: false,
+            is_final: false,
+        };
         let state =
             ObjectState::Committed { commit, live_ranges: 1, live_bytes: 5, sealed: Share::default() };
         let text = violation(|image| _ = image.objects.insert(object, state));

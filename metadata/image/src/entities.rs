@@ -260,6 +260,9 @@ pub struct Commit {
     /// Whether the object was written from a WAL, and not by a merge. Known from [`Level::THROUGHPUT`](crate::Level::THROUGHPUT) on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_upload: bool,
+    /// Whether the object is an upload of large partitions, whose records are not merged.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_final: bool,
 }
 
 /// Some of the live ranges of an object.

@@ -85,6 +85,8 @@ impl Level {
     /// The records and calls that keep the object store's content safe, and a new id for a topic that is undeleted
     /// under another name.
     pub const STORE_SAFETY: Self = Self(13);
+    /// Uploads that are never merged.
+    pub const FINAL_UPLOADS: Self = Self::STORE_SAFETY;
     /// The highest level, at which new clusters start.
     pub const NEWEST: Self = Self::STORE_SAFETY;
 }
@@ -95,6 +97,7 @@ impl Command {
         match self {
             Self::Bootstrap(bootstrap) if !bootstrap.credentials.is_empty() => Level::SECURITY,
             Self::Bootstrap(bootstrap) if !bootstrap.features.is_empty() => Level::FEATURES,
+            Self::CommitObject(commit) if commit.is_final => Level::FINAL_UPLOADS,
             Self::CommitObject(commit) if commit.index_bytes > 0 => Level::SCALE,
             Self::MergeRanges(merge) if merge.index_bytes > 0 => Level::SCALE,
             Self::MergeRanges(merge) if merge.ranges.iter().any(MergedRange::is_of_compaction) => {

@@ -119,6 +119,9 @@ pub(crate) enum ObjectRow {
     /// As `Committed`, for an [upload](Commit::is_upload).
     #[serde(rename = "U")]
     Uploaded(i64, u64, u64, u32, u64, u64, u64, u64),
+    /// As `Committed`, for a [final](Commit::is_final) upload.
+    #[serde(rename = "F")]
+    Final(i64, u64, u64, u32, u64, u64, u64, u64),
 }
 
 impl Packable for ObjectState {
@@ -126,9 +129,13 @@ impl Packable for ObjectState {
     type Row = (i64, ObjectRow);
 
     fn pack(&self, id: &ObjectId, previous: &mut Previous) -> Self::Row {
-        let variant = |is_upload| if is_upload { ObjectRow::Uploaded } else { ObjectRow::Committed };
+        let variant = |commit: Commit| match commit {
+            Commit { is_final: true, .. } => ObjectRow::Final,
+            Commit { is_upload: true, .. } => ObjectRow::Uploaded,
+            _ => ObjectRow::Committed,
+        };
         let row = match *self {
-            Self::Committed { commit, live_ranges, live_bytes, sealed } => variant(commit.is_upload)(
+            Self::Committed { commit, live_ranges, live_bytes, sealed } => variant(commit)(
                 previous.time.pack(commit.at_ms.cast_unsigned()),
                 commit.size_bytes,
                 commit.fingerprint,
@@ -144,12 +151,15 @@ impl Packable for ObjectState {
     }
 
     fn unpack((id, row): Self::Row, previous: &mut Previous) -> (ObjectId, Self) {
-        let is_upload = matches!(row, ObjectRow::Uploaded(..));
+        let is_final = matches!(row, ObjectRow::Final(..));
+        let is_upload = is_final || matches!(row, ObjectRow::Uploaded(..));
         let state = match row {
             ObjectRow::Committed(time, size, fingerprint, index, live_ranges, live_bytes, ranges, bytes)
-            | ObjectRow::Uploaded(time, size, fingerprint, index, live_ranges, live_bytes, ranges, bytes) => {
+            | ObjectRow::Uploaded(time, size, fingerprint, index, live_ranges, live_bytes, ranges, bytes)
+            | ObjectRow::Final(time, size, fingerprint, index, live_ranges, live_bytes, ranges, bytes) => {
                 let at_ms = previous.time.unpack(time).cast_signed();
-                let commit = Commit { at_ms, size_bytes: size, fingerprint, index_bytes: index, is_upload };
+                let commit =
+                    Commit { at_ms, size_bytes: size, fingerprint, index_bytes: index, is_upload, is_final };
                 let sealed =
                     Share { ranges: live_ranges.wrapping_sub(ranges), bytes: live_bytes.wrapping_sub(bytes) };
                 Self::Committed { commit, live_ranges, live_bytes, sealed }

@@ -25,7 +25,14 @@ impl Image {
     pub fn salvage(&mut self, salvage: &Salvage, now_ms: i64) {
         for &size_bytes in &salvage.object_sizes {
             let (commit, sealed) = (
-                Commit { at_ms: now_ms, size_bytes, fingerprint: 0, index_bytes: 0, is_upload: false },
+                Commit {
+                    at_ms: now_ms,
+                    size_bytes,
+                    fingerprint: 0,
+                    index_bytes: 0,
+                    is_upload: false,
+                    is_final: false,
+                },
                 Share::default(),
             );
             let state = ObjectState::Committed { commit, live_ranges: 0, live_bytes: 0, sealed };

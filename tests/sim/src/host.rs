@@ -11,6 +11,7 @@ use aquifer_objects::Store;
 use aquifer_partition::PartitionsConfig;
 use aquifer_recovery::JournalConfig;
 use aquifer_runtime::{DamageReport, Random};
+use aquifer_sizing::FinalSizes;
 use aquifer_spool::{CacheFiles, SpoolConfig};
 use aquifer_stream::{Durability, StoreSet, StreamsConfig};
 use aquifer_transactions::TransactionConfig;
@@ -211,6 +212,11 @@ fn streams_config(machine: &Machine) -> StreamsConfig {
         accept_store_state: machine.accepted_state.lock().clone(),
         removal_delay_ms: REMOVAL_DELAY_MS,
         merged_object_bytes: machine.merged_object_bytes,
+        // A partition that moves changes between brokers with and without final objects.
+        final_sizes: match machine.node.0 % 2 {
+            0 => FinalSizes::SMALLEST,
+            _ => FinalSizes { range_bytes: 2 << 10, object_bytes: 4 << 10 },
+        },
         merge_from: 2 + machine.node.0 as usize % 2,
         merge_age: Duration::from_secs(1),
         merge_interval: Duration::from_millis(500),

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aquifer_image::{CommittedRange, Image, StreamKind};
+use aquifer_image::{CommittedRange, Image, ObjectState, StreamKind};
 use aquifer_types::StreamId;
 
 use crate::clients::Archive;
@@ -14,6 +14,8 @@ use crate::inventory::{Inventory, Item};
 /// A stage in the life of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tier {
+    /// A range was uploaded into a final object.
+    Final,
     /// Several ranges were merged into one.
     Merged,
     /// A merged range was merged again.
@@ -50,7 +52,8 @@ pub enum Tier {
 
 impl Tier {
     /// All tiers.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
+        Self::Final,
         Self::Merged,
         Self::MergedAgain,
         Self::MergedInSpool,
@@ -72,7 +75,8 @@ impl Tier {
     /// A run of at least this many seeds fails if it never reaches the tier.
     pub fn required_within(self) -> u64 {
         match self {
-            Self::Merged
+            Self::Final
+            | Self::Merged
             | Self::MergedAgain
             | Self::Sealed
             | Self::ManifestsMerged
@@ -141,6 +145,11 @@ impl Tiers {
 
     fn note_range(&mut self, image: &Image, before: &[History], item: Item) -> History {
         let range = item.range;
+        let object = image.object(range.object);
+        self.reach(
+            Tier::Final,
+            matches!(object, Some(ObjectState::Committed { commit, .. }) if commit.is_final),
+        );
         let sources: Vec<_> = before.iter().filter(|history| overlap(history.item.range, range)).collect();
         let mut history = History {
             item,

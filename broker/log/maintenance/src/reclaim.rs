@@ -166,7 +166,14 @@ mod tests {
     #[test]
     fn only_objects_that_would_shrink_by_half_are_rewritten() {
         let is_rewritten = |size_bytes, live_ranges, live_bytes| {
-            let commit = Commit { at_ms: 0, size_bytes, fingerprint: 0, index_bytes: 0, is_upload: false };
+            let commit = Commit {
+                at_ms: 0,
+                size_bytes,
+                fingerprint: 0,
+                index_bytes: 0,
+                is_upload: false,
+                is_final: false,
+            };
             reclaimable(&ObjectState::Committed { commit, live_ranges, live_bytes, sealed: Share::default() })
                 .is_some()
         };

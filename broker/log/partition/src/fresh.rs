@@ -57,7 +57,16 @@ mod tests {
         let (size_bytes, ranges) = (200, vec![range]);
         apply(
             &mut image,
-            CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges, index_bytes: 0 },
+            CommitObject {
+                node,
+                broker_epoch,
+                object,
+                size_bytes,
+                now_ms,
+                ranges,
+                index_bytes: 0,
+                is_final: false,
+            },
         );
         assert!(!is_fresh(&image, &partition), "its producers are to be read from what is in the store");
     }

@@ -21,6 +21,7 @@ use self::hand_over::Renewals;
 use crate::cold::read_ahead::ReadAhead;
 use crate::log_cache::{LogCache, Lookup};
 use crate::shared::{Committed, Shared};
+use crate::upload::RangeHistory;
 use crate::{
     AppendError, Batch, Durability, OpenError, ReadError, ReadRequest, StreamRange, TimeQuery, TrimError,
 };
@@ -59,6 +60,7 @@ pub(crate) struct StreamInner {
     moved: Notify,
     owner: RwLock<Option<Weak<dyn StreamOwner>>>,
     pub(crate) read_ahead: Mutex<ReadAhead>,
+    pub(crate) range_history: Mutex<RangeHistory>,
 }
 
 /// The state behind a stream's lock, which is held only briefly.
@@ -102,6 +104,7 @@ impl StreamInner {
             moved: Notify::new(),
             owner: RwLock::new(None),
             read_ahead: Mutex::default(),
+            range_history: Mutex::default(),
             shared,
         }
     }

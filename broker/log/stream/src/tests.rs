@@ -8,6 +8,7 @@ mod deleted;
 mod disk_cache;
 mod durable_in_store;
 mod faults;
+mod final_uploads;
 mod healing;
 mod history;
 mod joined;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aquifer_image::MAX_RANGES_PER_MANIFEST;
 use aquifer_options::{Kind, options, ours};
+use aquifer_sizing::FinalSizes;
 
 /// When a record counts as durable. Only then is it acknowledged and below the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +23,8 @@ options! {
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct StreamsConfig {
         /// The broker uploads records to the object store when this many bytes are waiting in the WAL. Unless this option is set,
-        /// uploads grow to up to four times the default in a cluster with many written partitions or a high rate.
+        /// uploads grow to up to four times the default in a cluster with many written partitions, a high rate, or more than a
+        /// million objects.
         pub upload_bytes: u64 =
             ours("store.offload.bytes", Kind::Bytes { min: MIB, max: 1 << 30 }).default("32MiB"),
         /// The maximum number of concurrent uploads of `store.offload.bytes` each. A broker accepts at most this many uploads per
@@ -70,8 +72,8 @@ options! {
         /// The size in bytes of the in-memory cache of blocks read from the object store.
         pub block_cache_bytes: u64 =
             ours("cache.block.bytes", Kind::Bytes { min: 8 * MIB, max: i64::MAX }).default("64MiB"),
-        /// The target size of merged objects. Uploads are merged into large objects in the background, and a result that is at
-        /// least an eighth of this size is not merged again. Merging streams its objects, so this size does not affect memory use.
+        /// The target size of merged objects. Uploads of small partitions are merged into large objects in the background, and a
+        /// result that is at least an eighth of this size is not merged again. Merging streams its objects, so this size does not affect memory use.
         pub merged_object_bytes: u64 =
             ours("store.merge.object.bytes", Kind::Bytes { min: 2 * MIB, max: 8 << 30 }).default("1GiB"),
         /// Uploads that contain many small ranges are merged when this many of them have accumulated. One merge reads up to twice
@@ -106,6 +108,8 @@ options! {
         pub durability: Durability = Durability::Wal,
         /// Uploads grow beyond `upload_bytes` to keep the ranges of all brokers below this rate. `None` fixes their size.
         pub cluster_ranges_per_second: Option<u64> = None,
+        /// The smallest ranges and objects that are never merged.
+        pub final_sizes: FinalSizes = FinalSizes::SMALLEST,
         /// The number of concurrent uploads falls to this value while the store is slow. `None` fixes the number.
         pub min_uploads_in_flight: Option<usize> = None,
         /// Records leave a large log cache this long after their upload. With `None`, they stay until the cache is full.

@@ -177,6 +177,8 @@ pub struct Draft<'a> {
     pub replayed: Replayed,
     /// The capacity that it may use in the spool.
     pub quota: Quota,
+    /// Whether no merge will replace the object.
+    pub is_final: bool,
 }
 
 impl<'a> Draft<'a> {
@@ -184,7 +186,13 @@ impl<'a> Draft<'a> {
     pub fn new(access: &'a StoreAccess, object: ObjectId, batches: Vec<(StreamKind, u64, Batch)>) -> Self {
         let streams = batches.chunk_by(|before, next| before.1 == next.1).map(|run| run[0].1);
         let replayed = state::uncovered(&access.context.metadata.image(), streams);
-        Self { target: Target::new(access, object), batches, replayed, quota: Quota::Ordinary }
+        Self {
+            target: Target::new(access, object),
+            batches,
+            replayed,
+            quota: Quota::Ordinary,
+            is_final: false,
+        }
     }
 
     /// Writes the object to the store.
@@ -193,7 +201,8 @@ impl<'a> Draft<'a> {
         let small = bytes / (self.batches.len() as u64).max(1) < SMALL_BATCH_BYTES;
         let limit = if small { SINGLE_PUT_SMALL_BATCHES_BYTES } else { SINGLE_PUT_BYTES };
         let streams = self.batches.chunk_by(|before, next| before.1 == next.1);
-        let is_short_lived = bytes >= SHORT_LIVED_FROM_BYTES
+        let is_short_lived = !self.is_final
+            && bytes >= SHORT_LIVED_FROM_BYTES
             && streams.filter(|run| run[0].0 == StreamKind::Data).count() > SHORT_LIVED_ABOVE_STREAMS;
         let kind = if is_short_lived { ObjectKind::ShortLived } else { ObjectKind::Upload };
         let mut object = self.target.begin(bytes, limit, self.replayed.clone(), kind).await?;

@@ -7,7 +7,7 @@ use aquifer_image::{CommittedRange, INTERNAL_TOPICS, Image, Stream, StreamKind};
 use aquifer_types::StreamId;
 
 /// Whether excerpts contain the blocks of a stream, because it holds checkpoints or belongs to an internal topic.
-pub(crate) fn is_state(image: &Image, stream: &Stream) -> bool {
+pub fn is_state(image: &Image, stream: &Stream) -> bool {
     let is_internal =
         || image.topic(stream.topic).is_some_and(|topic| INTERNAL_TOPICS.contains(&&*topic.name));
     !stream.deleted && (stream.kind == StreamKind::Meta || is_internal())

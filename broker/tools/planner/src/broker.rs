@@ -1,6 +1,8 @@
 //! The budgets and the uploads of one broker, by the rules that brokers use.
 
-use aquifer_sizing::{Budgets, CLUSTER_RANGES_PER_SECOND, SINGLE_PUT_BYTES, UploadLoad, cache_room_bytes};
+use aquifer_sizing::{
+    Budgets, CLUSTER_RANGES_PER_SECOND, FinalSizes, SINGLE_PUT_BYTES, UploadLoad, cache_room_bytes,
+};
 
 use crate::site::{Site, StoreKind};
 use crate::units::{GIB, MIB};
@@ -108,6 +110,15 @@ pub(crate) fn lane_bytes_per_second(site: &Site) -> f64 {
     object_bytes_per_second(site).min(MERGE_LANE_BYTES_PER_SECOND)
 }
 
+/// The next estimate of the upload size that large partitions need. Larger uploads make fewer objects, which ask for smaller
+/// uploads, so the size settles at the geometric mean.
+fn final_upload_bytes(site: &Site, brokers: u32, total: f64, bytes: f64) -> f64 {
+    let range_bytes = bytes / ranges_per_upload(site, brokers, bytes);
+    let average = site.load.write_bytes_per_second.min(total);
+    let sizes = FinalSizes::SMALLEST.among((average * site.load.history_seconds() / bytes) as u64);
+    if range_bytes >= sizes.range_bytes as f64 { (bytes * sizes.upload_bytes() as f64).sqrt() } else { 0.0 }
+}
+
 /// The size at which the uploads settle while the cluster receives `total` bytes per second.
 pub(crate) fn upload_bytes(site: &Site, brokers: u32, total: f64, backlog_bytes: f64) -> f64 {
     const STEPS: usize = 16;
@@ -122,6 +133,7 @@ pub(crate) fn upload_bytes(site: &Site, brokers: u32, total: f64, backlog_bytes:
                 false => TIMED_UPLOAD_BYTES / site.store.put_seconds,
             },
             backlog_bytes,
+            final_upload_bytes: final_upload_bytes(site, brokers, total, bytes),
         };
         load.upload_bytes(least as u64) as f64
     };

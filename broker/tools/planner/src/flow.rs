@@ -1,6 +1,6 @@
 //! Follows the records from the WAL through their uploads and merges until they expire.
 
-use aquifer_sizing::{CACHE_HOLD_TIME, SINGLE_PUT_BYTES, cache_hold_bytes};
+use aquifer_sizing::{CACHE_HOLD_TIME, FinalSizes, SINGLE_PUT_BYTES, cache_hold_bytes};
 use serde::Serialize;
 
 use crate::broker::{self, Broker};
@@ -113,9 +113,21 @@ impl Generation {
         self.bytes / partitions < site.tuning.upload_bytes / 8.0
     }
 
-    /// The objects into which these are merged, unless they are large enough or expire first.
+    /// The most objects that a cluster can have while these are final uploads. It is 0 if they never are.
+    fn final_objects_limit(&self, partitions: f64) -> f64 {
+        let smallest = FinalSizes::SMALLEST;
+        let is_large = self.bytes / partitions >= smallest.range_bytes as f64
+            && self.bytes >= smallest.object_bytes as f64;
+        if self.is_upload && is_large { FinalSizes::most_objects(self.bytes as u64) as f64 } else { 0.0 }
+    }
+
+    /// The objects into which these are merged, unless they are final, are large enough, or expire first.
     fn merged(&self, site: &Site, rate: f64, partitions: f64) -> Option<Self> {
         let Site { tuning, load, .. } = site;
+        let objects = load.write_bytes_per_second * load.history_seconds() / self.bytes;
+        if objects <= self.final_objects_limit(partitions) {
+            return None;
+        }
         let has_small_ranges = self.has_small_ranges(site, partitions);
         if self.bytes >= tuning.merged_bytes / 8.0 && !(self.is_upload && has_small_ranges) {
             return None;
@@ -175,6 +187,11 @@ impl Flow {
             if index > 0 {
                 flow.add_merges(site, generation, writers);
             }
+        }
+        if rewrites > 0.0 {
+            // Brokers keep uploads as final whenever the cluster is below the limit.
+            let unmerged = total * load.history_seconds() / first.bytes;
+            flow.objects = flow.objects.max(first.final_objects_limit(partitions).min(unmerged));
         }
         let range_bytes = rate * generations[generations.len() - 1].span / partitions;
         flow.requests_per_second.read += load.late_readers * total / range_bytes.min(READ_BYTES);

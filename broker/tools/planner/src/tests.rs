@@ -74,9 +74,35 @@ fn little_traffic_is_rewritten_more_often_and_short_retention_never() {
 }
 
 #[test]
-fn a_petabyte_has_about_a_million_objects() {
+fn a_petabyte_of_small_partitions_has_about_a_million_objects() {
     let flow = Plan::new(&site(1e9, 1e6 / DAY, 20_000)).flow;
     assert_near(flow.objects, 1e6, 0.3);
+}
+
+#[test]
+fn large_partitions_are_uploaded_once_up_to_a_petabyte_whose_metadata_fits() {
+    let plan = |days, cores| {
+        let mut site = site(1e9, days, 240);
+        (site.brokers, site.load.peak, site.host.cores) = (Some(10), 1.0, cores);
+        Plan::new(&site)
+    };
+    let day = plan(0.25, 16);
+    assert_eq!((day.flow.rewrites, day.metadata.upload_bytes), (0.0, 32.0 * MIB));
+    assert_near(day.flow.store_written_bytes_per_second, 1e9, 0.0);
+
+    let petabyte = plan(1e6 / DAY, 16);
+    assert_eq!((petabyte.flow.rewrites, petabyte.metadata.upload_bytes), (0.0, 128.0 * MIB));
+    assert_near(petabyte.flow.objects, 8e6, 0.1);
+    assert!(!petabyte.limits.iter().any(|it| it.resource == Resource::Memory && it.is_exceeded()));
+}
+
+#[test]
+fn uploads_that_cannot_grow_are_merged_beyond_two_million_objects() {
+    let mut site = site(1e8, 30.0, 36);
+    site.tuning.is_upload_size_fixed = true;
+    let flow = Plan::new(&site).flow;
+    assert_eq!(flow.rewrites, 1.0);
+    assert_near(flow.objects, 2e6, 0.1);
 }
 
 #[test]
@@ -130,7 +156,7 @@ fn a_fast_broker_needs_options_only_on_a_small_host() {
 }
 
 #[test]
-fn erasure_coding_on_hdfs_multiplies_only_the_reads_of_small_partitions() {
+fn erasure_coding_on_hdfs_multiplies_the_reads_of_ranges_below_a_stripe() {
     let factor = |partitions| {
         let mut site = site(1e8, 7.0, partitions);
         (site.load.late_readers, site.brokers, site.tuning.disk_cache_bytes) = (1.0, Some(3), Some(0.0));
@@ -140,7 +166,10 @@ fn erasure_coding_on_hdfs_multiplies_only_the_reads_of_small_partitions() {
         assert!(striped.memory_bytes > replicated.memory_bytes);
         striped.flow.store_read_bytes_per_second / replicated.flow.store_read_bytes_per_second
     };
-    assert!((1.0..1.2).contains(&factor(30)) && factor(6000) > 4.0, "{} {}", factor(30), factor(6000));
+    // Ranges of a whole upload, of a tenth of a final upload, of a hundredth of a merged object, and of a two-thousandth.
+    let factors = [3, 30, 300, 6000].map(factor);
+    let expected = [1.0..1.2, 2.0..3.0, 1.0..1.5, 4.0..f64::MAX];
+    assert!(factors.iter().zip(expected).all(|(factor, range)| range.contains(factor)), "{factors:?}");
 }
 
 /// A hundred brokers, each with 100 MB/s in 2 000 partitions.

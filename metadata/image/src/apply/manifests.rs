@@ -26,7 +26,8 @@ pub(super) fn seal(image: &mut Image, command: &SealRanges) -> Result<Outcome, R
     let CommitStatus::New(new) = standing else { return Ok(Outcome::Done) };
     check_manifests(command)?;
 
-    let commit = Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes: 0, is_upload: false };
+    let commit =
+        Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes: 0, is_upload: false, is_final: false };
     // This reference keeps the object committed while one of its manifests replaces another.
     objects::enter(image, object, new.deadline_ms, commit, REFERENCE);
     for manifest in manifests {

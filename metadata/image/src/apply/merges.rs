@@ -60,7 +60,8 @@ pub(super) fn merge(image: &mut Image, command: &MergeRanges) -> Result<Outcome,
     for stream in compacted {
         erasure::note_compacted(image, stream, now_ms);
     }
-    let commit = Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes, is_upload: false };
+    let commit =
+        Commit { at_ms: now_ms, size_bytes, fingerprint, index_bytes, is_upload: false, is_final: false };
     objects::enter(image, object, new.deadline_ms, commit, live);
     Ok(Outcome::Done)
 }

@@ -121,7 +121,7 @@ pub(super) fn standing(
 
 /// Makes the ranges of a checked commit part of their streams.
 pub(super) fn carry_out(image: &mut Image, command: &CommitObject, new: NewCommit) {
-    let CommitObject { object, size_bytes, now_ms, index_bytes, ref ranges, .. } = *command;
+    let CommitObject { object, size_bytes, now_ms, index_bytes, is_final, ref ranges, .. } = *command;
     let (level, mut live, mut trims) = (image.level(), Share::default(), Trims::default());
     let mut checkpointed = Vec::new();
     let add = |mut entry: EntryMut<'_>, range: &StreamRange| {
@@ -150,7 +150,8 @@ pub(super) fn carry_out(image: &mut Image, command: &CommitObject, new: NewCommi
         now_ms,
     );
     let is_upload = level >= Level::THROUGHPUT;
-    let commit = Commit { at_ms: now_ms, size_bytes, fingerprint: new.fingerprint, index_bytes, is_upload };
+    let commit =
+        Commit { at_ms: now_ms, size_bytes, fingerprint: new.fingerprint, index_bytes, is_upload, is_final };
     enter(image, object, new.deadline_ms, commit, live);
 }
 

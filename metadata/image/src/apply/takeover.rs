@@ -69,7 +69,16 @@ fn conflict(command: &TakeOver, reason: String) -> Rejection {
 fn commit_of(command: &TakeOver, recovered: &RecoveredObject) -> CommitObject {
     let RecoveredObject { object, size_bytes, ref ranges } = *recovered;
     let TakeOver { node, broker_epoch, now_ms, .. } = *command;
-    CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges: ranges.clone(), index_bytes: 0 }
+    CommitObject {
+        node,
+        broker_epoch,
+        object,
+        size_bytes,
+        now_ms,
+        ranges: ranges.clone(),
+        index_bytes: 0,
+        is_final: false,
+    }
 }
 
 /// Whether the command is a retry: its segments are gone, and its objects are committed with the same

@@ -75,6 +75,9 @@ pub struct CommitObject {
     /// See [`Commit::index_bytes`](crate::Commit::index_bytes). It must be 0 below [`Level::SCALE`](crate::Level::SCALE).
     #[serde(default, skip_serializing_if = "is_default")]
     pub index_bytes: u32,
+    /// See [`Commit::is_final`](crate::Commit::is_final). It needs [`Level::FINAL_UPLOADS`](crate::Level::FINAL_UPLOADS).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_final: bool,
 }
 
 /// See [`Command::TrimStreams`](crate::Command::TrimStreams). Answered by [`Outcome::StreamsTrimmed`](crate::Outcome::StreamsTrimmed).

@@ -86,6 +86,7 @@ fn the_superseded_process_is_refused_everything() {
             now_ms,
             ranges: Vec::new(),
             index_bytes: 0,
+            is_final: false,
         }
         .into(),
         TrimStreams { node, broker_epoch, now_ms, trims: Vec::new() }.into(),

@@ -48,7 +48,17 @@ fn commands(rows: &[[u64; 7]]) -> Vec<Command> {
     let segments = vec![SegmentEnd { segment: SegmentId(7), sealed_at: None, end_lsn: 8 }];
     let (objects, leaders) = (vec![recovered.clone(); 2], vec![(TopicId(Uuid::from_u128(9)), 0, node)]);
     vec![
-        CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges, index_bytes: 10 }.into(),
+        CommitObject {
+            node,
+            broker_epoch,
+            object,
+            size_bytes,
+            now_ms,
+            ranges,
+            index_bytes: 10,
+            is_final: false,
+        }
+        .into(),
         MergeRanges { node, broker_epoch, object, size_bytes, now_ms, ranges: merged, index_bytes: 0 }.into(),
         SealRanges { node, broker_epoch, object, size_bytes, now_ms, manifests }.into(),
         UnsealRanges { node, broker_epoch, now_ms, splits }.into(),

@@ -100,6 +100,7 @@ impl Cluster {
             now_ms: 10,
             ranges,
             index_bytes: 0,
+            is_final: false,
         }
     }
 

@@ -62,6 +62,7 @@ fn one_of_each() -> Vec<Command> {
             now_ms,
             ranges: vec![range(StreamId(1), 0, 300), checkpoint],
             index_bytes: 0,
+            is_final: false,
         }
         .into(),
         TrimStreams { node, broker_epoch, now_ms, trims: vec![(StreamId(1), 20)] }.into(),

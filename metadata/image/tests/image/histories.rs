@@ -498,6 +498,7 @@ impl Run {
             now_ms: self.now_ms,
             ranges,
             index_bytes: 0,
+            is_final: false,
         })
     }
 

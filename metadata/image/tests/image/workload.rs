@@ -84,6 +84,7 @@ impl Workload {
                     now_ms,
                     ranges,
                     index_bytes,
+                    is_final: false,
                 });
             }
         }

@@ -9,6 +9,7 @@ mod copies;
 mod damage;
 mod disk;
 mod drives;
+mod final_uploads;
 mod hdfs;
 mod hosts;
 mod interruptions;

@@ -116,7 +116,7 @@ impl CachedCopy<'_> {
     }
 
     async fn read(&self, range: Range<u64>) -> Result<Bytes, UploadError> {
-        let bytes = self.cache.read(&self.access.context.metadata.image(), self.object, range, true).await;
+        let bytes = self.cache.read(&self.access.context.metadata.image(), self.object, range).await;
         bytes.ok_or_else(|| UploadError::DamagedCopy("it is truncated or unreadable".to_owned()))
     }
 }

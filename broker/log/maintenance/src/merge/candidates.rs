@@ -168,8 +168,8 @@ impl Survey<'_> {
         range.bytes < upload_bytes / 64 || commit.size_bytes / live_ranges < upload_bytes / 8
     }
 
-    /// Whether a range is never merged again, because it is large or its object is. An upload of any size is merged if its ranges are
-    /// small, unless a merged object could not hold many of them.
+    /// Whether a range is never merged again, because its upload is final, or because it or its object is large. Another upload of any
+    /// size is merged if its ranges are small, unless a merged object could not hold many of them.
     fn is_settled(
         &self,
         range: &CommittedRange,
@@ -180,7 +180,8 @@ impl Survey<'_> {
         let is_fragmented = commit.is_upload
             && self.is_small(range, commit, live_ranges)
             && range.bytes.min(commit.size_bytes / live_ranges) < self.config.merged_object_bytes / 64;
-        (commit.size_bytes >= settled_bytes(self.config) && !is_fragmented) || range.bytes >= range_bytes / 2
+        let is_in_large_object = commit.size_bytes >= settled_bytes(self.config) && !is_fragmented;
+        commit.is_final || is_in_large_object || range.bytes >= range_bytes / 2
     }
 
     /// Whether leaders read the whole stream to open a partition or a coordinator.
@@ -213,9 +214,9 @@ impl Survey<'_> {
                 else {
                     return false;
                 };
-                let is_final = self.is_settled(range, commit, *live_ranges, range_bytes)
+                let stays = self.is_settled(range, commit, *live_ranges, range_bytes)
                     || (merging == Merged::NothingLeft && commit.at_ms < old_ms);
-                is_final
+                stays
                     && !state.is_sparse()
                     && !is_replayed(stream, range)
                     && image.parked(range.object).is_none()

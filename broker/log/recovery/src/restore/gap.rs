@@ -44,7 +44,16 @@ pub(super) async fn insert(
             let ranges = written.ranges.iter().map(stream_range).collect();
             apply(
                 image,
-                CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges, index_bytes: 0 },
+                CommitObject {
+                    node,
+                    broker_epoch,
+                    object,
+                    size_bytes,
+                    now_ms,
+                    ranges,
+                    index_bytes: 0,
+                    is_final: false,
+                },
             )?;
         }
     }

@@ -298,6 +298,7 @@ impl<C: Copies> Recoverer<C> {
             batches: batches.collect(),
             replayed,
             quota: Quota::Reserve,
+            is_final: false,
         };
         let put_checked = Box::pin(async {
             let written = draft.put().await?;

@@ -1,4 +1,4 @@
-//! One upload, from durable batches to the committed object.
+//! One upload, from durable batches to its committed objects.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,10 +14,13 @@ use aquifer_tier::fence;
 use aquifer_tier::put::{Draft, PutError, WrittenObject, commit_ranges, prepare_object, put_or_park};
 use aquifer_types::{LogIndex, ObjectId, StreamId};
 use aquifer_wal::{Lsn, WalDead};
+use futures::FutureExt as _;
+use futures::future::try_join_all;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
+use super::objects::{self, Division, PlannedObject};
 use crate::Batch;
 use crate::shared::Shared;
 use crate::stream::Cut;
@@ -38,7 +41,7 @@ pub(crate) enum UploadError {
     Refused(Rejection),
 }
 
-/// The content of an object to be written.
+/// The content of an upload.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) cuts: Vec<Cut>,
@@ -62,14 +65,20 @@ impl Job {
         self.bytes += cut.bytes;
         self.cuts.push(cut);
     }
+}
 
+impl PlannedObject {
     fn draft<'a>(&self, shared: &'a Shared, object: ObjectId) -> Draft<'a> {
         let replayed = self
             .cuts
             .iter()
             .filter(|cut| cut.checkpoint.is_none())
             .map(|cut| (cut.stream.data.get(), cut.begin));
-        Draft { replayed: replayed.collect(), ..Draft::new(&shared.tier.access, object, self.batches()) }
+        Draft {
+            replayed: replayed.collect(),
+            is_final: self.is_final,
+            ..Draft::new(&shared.tier.access, object, self.batches())
+        }
     }
 
     /// The batches in the order of the format: data streams, then meta streams, each by id.
@@ -87,7 +96,7 @@ impl Job {
         data.chain(meta).collect()
     }
 
-    /// The ranges of the job's object for its commit. A checkpoint that refers to earlier entries does not replace them.
+    /// The ranges of the object for its commit. A checkpoint that refers to earlier entries does not replace them.
     fn ranges(&self, written: &WrittenObject) -> Vec<StreamRange> {
         let checkpoints = self.cuts.iter().filter_map(|cut| cut.checkpoint.as_ref());
         let keeping: HashSet<_> =
@@ -100,7 +109,7 @@ impl Job {
     }
 
     /// Removes this stream's checkpoint-only cuts, because the partition has been handed over with all its
-    /// records. Returns false if the job has batches of the stream, which only this broker holds.
+    /// records. Returns false if the object has batches of the stream, which only this broker holds.
     fn leave_out(&mut self, stream: StreamId) -> bool {
         let of_stream = |cut: &Cut| {
             cut.stream.data == stream
@@ -112,13 +121,28 @@ impl Job {
     }
 }
 
-/// A job whose commit was applied here.
+/// A job whose commits were applied here.
 pub(crate) struct CompletedUpload {
-    pub(crate) job: Job,
+    pub(crate) objects: Vec<CommittedObject>,
+    /// The bytes of all its batches.
+    pub(crate) bytes: u64,
+    pub(crate) has_large_partitions: bool,
+    /// See [`Job::flush`].
+    pub(crate) flush: Option<u64>,
+}
+
+impl CompletedUpload {
+    pub(crate) fn cuts(&self) -> impl Iterator<Item = &Cut> {
+        self.objects.iter().flat_map(|object| &object.cuts)
+    }
+}
+
+/// One object of a completed job.
+pub(crate) struct CommittedObject {
+    pub(crate) cuts: Vec<Cut>,
     /// Its streams that were deleted meanwhile.
     pub(crate) gone: HashSet<StreamId>,
-    /// Size of the object, if there was anything to upload.
-    pub(crate) object_bytes: Option<u64>,
+    pub(crate) object_bytes: u64,
     /// Whether the object is in the spool.
     pub(crate) is_parked: bool,
 }
@@ -127,47 +151,56 @@ pub(crate) struct CompletedUpload {
 /// signals the next job.
 pub(crate) async fn run(
     shared: Arc<Shared>,
-    mut job: Job,
+    job: Job,
     turn: Option<oneshot::Receiver<()>>,
     committed: oneshot::Sender<()>,
 ) -> Result<CompletedUpload, UploadError> {
-    let mut turn = turn;
-    let mut backoff = UploadBackoff::default();
-    let (gone, object_bytes, is_parked) = loop {
-        if job.cuts.is_empty() {
-            wait_for(&mut turn).await;
-            break (HashSet::new(), None, false);
-        }
-        let (object, written) = store_object(&shared, &job, &mut backoff).await?;
-        wait_for(&mut turn).await;
-        match commit(&shared, object, &written, job.ranges(&written)).await? {
-            Committed::Yes { gone } => {
-                break (
-                    gone,
-                    Some(written.object_bytes),
-                    shared.context.metadata.image().parked(object).is_some(),
-                );
-            }
-            Committed::GivenUp => {
-                warn!(%object, "the object expired before it was committed; uploading it again");
-                backoff.after_failure(&shared).await;
-            }
-            Committed::Led { rejection } => {
-                if !led(&rejection).is_some_and(|stream| job.leave_out(stream)) {
-                    return Err(UploadError::Refused(rejection));
-                }
-                debug!(%rejection, "a partition was handed over before its renewed checkpoint was committed");
-            }
-        }
-    };
+    let Job { cuts, bytes, flush, point, .. } = job;
+    let Division { objects, has_large_partitions } = objects::divide(&shared, cuts);
+    let turn = wait_for(turn).shared();
+    // The objects have different streams, so they may be committed in any order.
+    let uploads = objects.into_iter().map(|object| upload(&shared, object, turn.clone()));
+    let objects = try_join_all(uploads).await?.into_iter().flatten().collect();
+    turn.await;
     fault!(shared, Committed);
-    if let Some(point) = job.point.take() {
+    if let Some(point) = point {
         // The point may have been abandoned.
         let _ = point.send(shared.context.metadata.image().applied());
     }
     // The receiver is gone if this was the last job.
     let _ = committed.send(());
-    Ok(CompletedUpload { job, gone, object_bytes, is_parked })
+    Ok(CompletedUpload { objects, bytes, has_large_partitions, flush })
+}
+
+/// Writes one object, and commits it after `turn`. Returns `None` if handovers have left nothing to write.
+async fn upload(
+    shared: &Shared,
+    mut planned: PlannedObject,
+    turn: impl Future<Output = ()> + Clone,
+) -> Result<Option<CommittedObject>, UploadError> {
+    let mut backoff = UploadBackoff::default();
+    while !planned.cuts.is_empty() {
+        let (object, written) = store_object(shared, &planned, &mut backoff).await?;
+        turn.clone().await;
+        match commit(shared, object, &written, &planned).await? {
+            Committed::Yes { gone } => {
+                let is_parked = shared.context.metadata.image().parked(object).is_some();
+                let object_bytes = written.object_bytes;
+                return Ok(Some(CommittedObject { cuts: planned.cuts, gone, object_bytes, is_parked }));
+            }
+            Committed::GivenUp => {
+                warn!(%object, "the object expired before it was committed; uploading it again");
+                backoff.after_failure(shared).await;
+            }
+            Committed::Led { rejection } => {
+                if !led(&rejection).is_some_and(|stream| planned.leave_out(stream)) {
+                    return Err(UploadError::Refused(rejection));
+                }
+                debug!(%rejection, "a partition was handed over before its renewed checkpoint was committed");
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// The result of a commit.
@@ -189,8 +222,8 @@ fn led(rejection: &Rejection) -> Option<StreamId> {
 }
 
 /// Waits until the job before has committed. If that one failed, the uploader ends and drops this future.
-async fn wait_for(turn: &mut Option<oneshot::Receiver<()>>) {
-    if let Some(turn) = turn.take()
+async fn wait_for(turn: Option<oneshot::Receiver<()>>) {
+    if let Some(turn) = turn
         && turn.await.is_err()
     {
         std::future::pending::<()>().await;
@@ -213,10 +246,10 @@ impl UploadBackoff {
     }
 }
 
-/// Writes the job's object, and retries until it succeeds.
+/// Writes the object, and retries until it succeeds.
 async fn store_object(
     shared: &Shared,
-    job: &Job,
+    planned: &PlannedObject,
     backoff: &mut UploadBackoff,
 ) -> Result<(ObjectId, WrittenObject), UploadError> {
     let mut prepared = None;
@@ -240,14 +273,14 @@ async fn store_object(
         };
         let draft = match prepared.take().filter(is_prepared) {
             Some(draft) => draft,
-            None => job.draft(shared, prepare(shared, backoff).await?),
+            None => planned.draft(shared, prepare(shared, backoff).await?),
         };
         let object = draft.target.object();
         fault!(shared, Prepared);
         match put_or_park(&shared.tier.access, &draft).await {
             Ok(written) => {
                 fault!(shared, Put);
-                debug!(%object, bytes = written.object_bytes, streams = job.cuts.len(), "uploaded an object");
+                debug!(%object, bytes = written.object_bytes, streams = planned.cuts.len(), "uploaded an object");
                 return Ok((object, written));
             }
             Err(error) => {
@@ -286,9 +319,9 @@ async fn commit(
     shared: &Shared,
     object: ObjectId,
     written: &WrittenObject,
-    ranges: Vec<StreamRange>,
+    planned: &PlannedObject,
 ) -> Result<Committed, UploadError> {
-    let mut backoff = UploadBackoff::default();
+    let (ranges, mut backoff) = (planned.ranges(written), UploadBackoff::default());
     loop {
         let command = CommitObject {
             node: shared.context.node,
@@ -298,6 +331,7 @@ async fn commit(
             now_ms: shared.context.clock.wall_ms(),
             ranges: ranges.clone(),
             index_bytes: written.index_bytes(&shared.context.metadata.image()),
+            is_final: planned.is_final,
         };
         match shared.context.metadata.propose(command).await {
             Ok(Outcome::ObjectCommitted { gone }) => {

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   dirty streams ── cut at each owner's log end ─────> jobs (a few, in order) ── once durable ──> in flight
-//!      each job:  PrepareObjects ─> PUT, or park ─> wait for its turn ─> CommitObject
-//!      in order:  batches are marked as offloaded ─> the WAL is trimmed up to the oldest remaining batch
+//!      each object of a job:  PrepareObjects ─> PUT, or park ─> wait for the job's turn ─> CommitObject
+//!      in order:              batches are marked as offloaded ─> the WAL is trimmed up to the oldest remaining batch
 //! ```
 //!
 //! A full WAL may be unable to commit until it is trimmed. If the WAL makes no progress for a while, the jobs
@@ -14,6 +14,7 @@
 
 mod checkpoints;
 mod job;
+mod objects;
 mod pace;
 mod point;
 mod recent;
@@ -35,7 +36,8 @@ use tokio::time::{Instant, sleep_until};
 use tracing::info;
 
 use self::checkpoints::{Cleanup, Deadlines};
-use self::job::{CompletedUpload, Job, UploadError};
+use self::job::{CommittedObject, CompletedUpload, Job, UploadError};
+pub(crate) use self::objects::RangeHistory;
 pub(crate) use self::pace::Pace;
 use self::pace::Pacer;
 use self::recent::RecentUploads;
@@ -354,52 +356,59 @@ impl Uploader {
 
     /// Completes a job that was committed. Called in the order of the jobs.
     fn finished(&mut self, done: CompletedUpload) {
-        let gauges = &self.shared.gauges;
-        self.shared.signals.upload_rate.lock().ends(done.object_bytes.unwrap_or(0), Instant::now());
-        if let Some(object_bytes) = done.object_bytes {
-            gauges.objects_committed.fetch_add(1, Ordering::Relaxed);
-            gauges.object_bytes_committed.fetch_add(object_bytes, Ordering::Relaxed);
+        let (now, gauges, mut cleanup) = (Instant::now(), &self.shared.gauges, Cleanup::default());
+        let object_bytes = done.objects.iter().map(|object| object.object_bytes).sum();
+        self.shared.signals.upload_rate.lock().ends(object_bytes, now);
+        gauges.objects_committed.fetch_add(done.objects.len() as u64, Ordering::Relaxed);
+        gauges.object_bytes_committed.fetch_add(object_bytes, Ordering::Relaxed);
+        for object in &done.objects {
+            self.committed(object, &mut cleanup, now);
         }
-        let (now, mut cleanup) = (Instant::now(), Cleanup::default());
-        for cut in &done.job.cuts {
+        cleanup.start(&self.shared);
+        self.update_trim_point(done.bytes);
+        self.adapt_pace(&done, now);
+        if let Some(age) = self.shared.context.config.log_cache_age {
+            self.recent.push(done.cuts().flat_map(|cut| &cut.batches).map(charge).sum(), now + age);
+        }
+        self.evict(now);
+        if let Some(flush) = done.flush {
+            drop(self.shared.signals.flush_done.send_replace(Ok(flush)));
+        }
+    }
+
+    /// Reports the commit of an object to its streams.
+    fn committed(&mut self, object: &CommittedObject, cleanup: &mut Cleanup, now: Instant) {
+        for cut in &object.cuts {
             self.deadlines.set_idle(cut.stream.data, cut.idle_limit.map(|limit| now + limit));
-            if done.gone.contains(&cut.stream.data) {
+            if object.gone.contains(&cut.stream.data) {
                 cut.stream.remove();
                 continue;
             }
             cut.stream.offloaded(cut.end);
             cleanup.committed(&self.shared, cut);
             // The object stays in the spool until a checkpoint covers its batches.
-            if done.is_parked && cut.checkpoint.is_none() && cut.stream.want_checkpoint(cut.end) {
+            if object.is_parked && cut.checkpoint.is_none() && cut.stream.want_checkpoint(cut.end) {
                 self.deadlines.renew_soon(now);
             }
-        }
-        cleanup.start(&self.shared);
-        self.update_trim_point(done.job.bytes);
-        self.adapt_pace(&done, now);
-        if let Some(age) = self.shared.context.config.log_cache_age {
-            self.recent.push(done.job.cuts.iter().flat_map(|cut| &cut.batches).map(charge).sum(), now + age);
-        }
-        self.evict(now);
-        if let Some(flush) = done.job.flush {
-            drop(self.shared.signals.flush_done.send_replace(Ok(flush)));
         }
     }
 
     fn adapt_pace(&mut self, done: &CompletedUpload, now: Instant) {
         let Shared { context, wal, gauges, .. } = &*self.shared;
         let config = &context.config;
-        let checkpoints = done.job.cuts.iter().filter(|cut| cut.checkpoint.is_some()).count();
-        self.pacer.ends(config, done.job.cuts.len() + checkpoints, now);
+        let ranges = done.cuts().map(|cut| 1 + usize::from(cut.checkpoint.is_some())).sum();
+        self.pacer.ends(config, ranges, now);
         let image = context.metadata.image();
         // Below this level, large uploads would never be merged.
         let may_grow = image.level() >= Level::THROUGHPUT;
         let brokers = may_grow.then(|| image.brokers().filter(|broker| broker.serves()).count());
         let backlog_bytes = config.unoffloaded_max_bytes.min(wal.usage().window_bytes.unwrap_or(u64::MAX));
+        let final_sizes = objects::final_sizes(&self.shared, &image).filter(|_| done.has_large_partitions);
+        let is_parked = done.objects.iter().any(|object| object.is_parked);
         // The time limits of the spool assume small objects, and its speed says nothing about the store.
-        gauges.set_pace(match done.is_parked || self.shared.tier.access.outage.is_on() {
+        gauges.set_pace(match is_parked || self.shared.tier.access.outage.is_on() {
             true => Pace::least(config),
-            false => self.pacer.pace(config, brokers, backlog_bytes),
+            false => self.pacer.pace(config, brokers, backlog_bytes, final_sizes),
         });
     }
 

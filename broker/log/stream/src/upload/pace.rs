@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use aquifer_sizing::{UploadLoad, sustainable_bytes_in_flight};
+use aquifer_sizing::{FinalSizes, UploadLoad, sustainable_bytes_in_flight};
 use tokio::time::Instant;
 
 use crate::StreamsConfig;
@@ -99,7 +99,14 @@ impl Pacer {
     }
 
     /// The pace for one of `brokers`, whose backlog may reach `backlog_bytes`. Without `brokers`, the size does not grow.
-    pub(super) fn pace(&self, config: &StreamsConfig, brokers: Option<usize>, backlog_bytes: u64) -> Pace {
+    /// `final_sizes` is set if the broker has large partitions.
+    pub(super) fn pace(
+        &self,
+        config: &StreamsConfig,
+        brokers: Option<usize>,
+        backlog_bytes: u64,
+        final_sizes: Option<FinalSizes>,
+    ) -> Pace {
         let least = Pace::least(config);
         let bytes =
             config.cluster_ranges_per_second.zip(brokers).map_or(least.bytes, |(allowed, brokers)| {
@@ -109,6 +116,7 @@ impl Pacer {
                     allowed_ranges_per_second: allowed as f64 / brokers.max(1) as f64,
                     upload_bytes_per_second: self.upload_bytes_per_second,
                     backlog_bytes: backlog_bytes as f64,
+                    final_upload_bytes: final_sizes.map_or(0, FinalSizes::upload_bytes) as f64,
                 };
                 load.upload_bytes(least.bytes)
             });
@@ -135,6 +143,8 @@ mod tests {
         /// The bandwidth of the store for one upload, and for all uploads of the broker.
         store: (f64, f64),
         is_fixed: bool,
+        /// The objects in the cluster, if the broker has large partitions.
+        objects: Option<u64>,
     }
 
     const MODEL: Case = Case {
@@ -144,6 +154,7 @@ mod tests {
         backlog_mib: 2_048,
         store: (2.7e8, 1e10),
         is_fixed: false,
+        objects: None,
     };
 
     /// The upload size in MiB after a minute, the achieved rate, and the longest upload in seconds.
@@ -171,7 +182,8 @@ mod tests {
             while let Some((began, _)) = uploads.pop_front_if(|(_, left)| *left <= 0.0) {
                 longest = longest.max(now - began);
                 pacer.ends(&config, case.ranges, now);
-                pace = pacer.pace(&config, Some(case.brokers), case.backlog_mib * MIB);
+                let final_sizes = case.objects.map(|objects| FinalSizes::SMALLEST.among(objects));
+                pace = pacer.pace(&config, Some(case.brokers), case.backlog_mib * MIB, final_sizes);
             }
         }
         (pace.bytes / MIB, case.rate - waiting / 60.0, longest.as_secs_f64())
@@ -186,6 +198,14 @@ mod tests {
         assert_eq!(run(Case { ranges: 100, ..MODEL }).0, 32);
         assert_eq!(run(Case { rate: 1e7, ..MODEL }).0, 32);
         assert_eq!(run(Case { is_fixed: true, ..MODEL }).0, 32);
+    }
+
+    #[test]
+    fn the_uploads_of_large_partitions_grow_with_the_number_of_objects() {
+        let large = |objects| Case { brokers: 3, ranges: 12, objects: Some(objects), ..MODEL };
+        assert_eq!([0, 1 << 20, 2 << 20, 8 << 20].map(|objects| run(large(objects)).0), [32, 32, 64, 128]);
+        assert_eq!(run(Case { backlog_mib: 256, ..large(8 << 20) }).0, 32);
+        assert_eq!(run(Case { is_fixed: true, ..large(8 << 20) }).0, 32);
     }
 
     #[test]

@@ -369,7 +369,16 @@ impl<'a> Broker<'a> {
         let ranges: Vec<_> = ranges.iter().map(uncommitted).collect();
         let (size_bytes, index_bytes) = sizes(&ranges);
         self.stored_bytes += size_bytes - u64::from(index_bytes);
-        let commit = CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges, index_bytes };
+        let commit = CommitObject {
+            node,
+            broker_epoch,
+            object,
+            size_bytes,
+            now_ms,
+            ranges,
+            index_bytes,
+            is_final: false,
+        };
         log.append(commit.into()).await.map(drop)
     }
 

@@ -219,8 +219,17 @@ impl History<'_> {
         let (size_bytes, index_bytes) = sizes(&ranges);
         let size_bytes = size_bytes.max(min_bytes);
         let (node, broker_epoch, object) = (broker.node, broker.epoch, self.prepare(broker, now_ms)?);
-        self.apply(CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges, index_bytes })
-            .map(drop)
+        self.apply(CommitObject {
+            node,
+            broker_epoch,
+            object,
+            size_bytes,
+            now_ms,
+            ranges,
+            index_bytes,
+            is_final: false,
+        })
+        .map(drop)
     }
 
     fn prepare(&mut self, broker: &Broker, now_ms: i64) -> Result<ObjectId, BenchError> {
