@@ -12,10 +12,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use aquifer_checksum::Checksum;
 use aquifer_runtime::{Clock, boxed};
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, Checksum};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, Checksum as Algorithm};
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody, HttpResponse};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
@@ -31,7 +32,7 @@ use crate::options::{S3Encryption, S3Options};
 use crate::probe::{Check, SCRATCH_KEY};
 use crate::store::ObjectInfo;
 use access::Access;
-use http::{Damaged, S3Http, element};
+use http::{Crc32c, Damaged, S3Http, element};
 use integrity::{Integrity, Protection, is_mismatch, is_rejection};
 use unfinished::{FirstSeen, Listing, UnfinishedUpload};
 
@@ -46,6 +47,8 @@ pub(crate) struct S3Backend {
     /// For each [`Protection`], the client for the requests that create an object. Only these may have encryption headers, and
     /// `object_store` would also send them when it aborts an upload.
     creators: [AmazonS3; 3],
+    /// The client for whole objects with [`Protection::Crc`]. It computes no checksum, because `object_store` lacks CRC32C.
+    crc32c_creator: AmazonS3,
     integrity: Arc<Integrity>,
     /// Whether the store or a proxy has rejected a request because of its size, and has accepted the object in parts.
     limits_requests: AtomicBool,
@@ -102,9 +105,10 @@ impl S3Backend {
         let build = |builder: AmazonS3Builder| builder.build().map_err(|error| ("url", error.to_string()));
         let bucket = build(builder.clone())?;
         let plain = encryption::request(builder.with_credentials(Arc::clone(bucket.credentials())), options)?;
-        let trial = plain.clone().with_checksum_algorithm(Checksum::CRC64NVME);
+        let trial = plain.clone().with_checksum_algorithm(Algorithm::CRC64NVME);
         Ok(Self {
             bucket: Arc::new(bucket),
+            crc32c_creator: build(plain.clone().with_unsigned_payload(true))?,
             creators: [build(trial.clone())?, build(trial.with_unsigned_payload(true))?, build(plain)?],
             integrity,
             limits_requests: AtomicBool::new(false),
@@ -156,11 +160,10 @@ impl S3Backend {
 
     /// Whether the store accepts an upload that differs from its checksums.
     async fn accepts_damage(&self, protection: Protection, with_md5: bool) -> Result<bool, AttemptError> {
-        let (path, mut options) = (object::path(&self.full(SCRATCH_KEY)), PutOptions::default());
+        let mut options = PutOptions::default();
         options.extensions.insert(Damaged { with_md5 });
-        let put = self.creators[protection as usize].put_opts(&path, "aquifer".into(), options).await;
-        match put.map_err(|error| object::failure(&error)) {
-            Ok(_) => {
+        match self.put_whole(SCRATCH_KEY, &[Bytes::from_static(b"aquifer")], protection, options).await {
+            Ok(()) => {
                 // The next test deletes an object that remains.
                 let _ = self.delete(SCRATCH_KEY).await;
                 Ok(true)
@@ -168,6 +171,26 @@ impl S3Backend {
             Err(failure) if is_mismatch(&failure) => Ok(false),
             Err(failure) => Err(failure),
         }
+    }
+
+    /// Sends an object in one request, which the HTTP client makes conditional.
+    async fn put_whole(
+        &self,
+        key: &str,
+        parts: &[Bytes],
+        protection: Protection,
+        mut options: PutOptions,
+    ) -> Result<(), AttemptError> {
+        let failed = |error| object::failure(&error);
+        let mut creator = &self.creators[protection as usize];
+        if protection == Protection::Crc {
+            let credential = self.bucket.credentials().get_credential().await.map_err(failed)?;
+            let crc = parts.iter().fold(Checksum::default(), |sum, part| sum.append(part)).crc();
+            options.extensions.insert(Crc32c { crc, credential, region: self.region.clone() });
+            creator = &self.crc32c_creator;
+        }
+        let path = object::path(&self.full(key));
+        creator.put_opts(&path, object::payload(parts), options).await.map(drop).map_err(failed)
     }
 
     async fn session(&self, key: &str) -> Result<S3Session, AttemptError> {
@@ -294,13 +317,7 @@ impl Backend for S3Backend {
         if is_large && self.limits_requests.load(Ordering::Relaxed) {
             return self.put_in_parts(key, parts).await;
         }
-        let path = &object::path(&self.full(key));
-        // The HTTP client makes the request conditional.
-        let put = |protection| async move {
-            let creator = &self.creators[protection as usize];
-            let put = creator.put_opts(path, object::payload(parts), PutOptions::default());
-            put.await.map(drop).map_err(|error| object::failure(&error))
-        };
+        let put = |protection| self.put_whole(key, parts, protection, PutOptions::default());
         let reason = match self.integrity.send(self.protection().await, put).await {
             Err(failure) if is_large && is_too_large(&failure) => failure.detail,
             result => return result,

@@ -9,6 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use md5::{Digest as _, Md5};
+use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
     HttpService,
@@ -20,7 +21,7 @@ use rustls::pki_types::pem::PemObject;
 use tracing::info;
 
 use super::encryption::{is_key_error, is_kms_code};
-use super::integrity::{CRC_HEADER, Integrity};
+use super::integrity::{CRC32C_HEADER, CRC64_HEADER, Integrity};
 use crate::backend::object::{HttpFailure, http_error};
 
 /// The connection timeout.
@@ -37,6 +38,22 @@ const UNSUPPORTED: [&str; 4] = ["501 ", "400 NotImplemented", "400 InvalidReques
 #[derive(Clone, Copy)]
 pub(super) struct Damaged {
     pub(super) with_md5: bool,
+}
+
+/// The extension of an upload that gets a CRC32C. The header must be signed, so the request is signed again.
+#[derive(Clone)]
+pub(super) struct Crc32c {
+    pub(super) crc: u32,
+    pub(super) credential: Arc<AwsCredential>,
+    pub(super) region: String,
+}
+
+impl Crc32c {
+    fn add_to(&self, request: &mut HttpRequest) -> Result<(), HttpError> {
+        request.headers_mut().insert(CRC32C_HEADER, base64_header(&self.crc.to_be_bytes()));
+        let signer = AwsAuthorizer::new(&self.credential, "s3", &self.region).with_sign_payload(false);
+        signer.try_authorize(request, None).map_err(|error| HttpError::new(HttpErrorKind::Request, error))
+    }
 }
 
 /// The HTTP client for `object_store`. It adds typed errors with the status and S3 code, and the optional headers of uploads, which
@@ -117,7 +134,7 @@ impl S3Http {
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let permission = permission(&request);
-        let crc = request.headers().get(CRC_HEADER).cloned();
+        let crc = crc_header(&request);
         let is_unsigned =
             request.headers().get("x-amz-content-sha256").is_some_and(|hash| hash == "UNSIGNED-PAYLOAD");
         // MinIO closes a connection after some errors without announcing it, so the request that follows an error can fail.
@@ -132,8 +149,8 @@ impl S3Http {
             (response, _) => response?,
         };
         let status = response.status();
-        if crc.is_some() && status.is_success() {
-            let is_confirmed = response.headers().get(CRC_HEADER) == crc.as_ref();
+        if let Some((name, value)) = crc.filter(|_| status.is_success()) {
+            let is_confirmed = response.headers().get(name) == Some(&value);
             self.integrity.observe(is_confirmed);
             if is_unsigned && !is_confirmed {
                 // As after a lost response, an object is read back, and a multipart upload fails.
@@ -179,9 +196,12 @@ impl HttpConnector for S3Http {
 #[async_trait]
 impl HttpService for S3Http {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if let Some(crc) = request.extensions_mut().remove::<Crc32c>() {
+            crc.add_to(&mut request)?;
+        }
         let damaged = request.extensions().get::<Damaged>().copied();
         if request.method() == "PUT"
-            && !request.headers().contains_key(CRC_HEADER)
+            && crc_header(&request).is_none()
             && damaged.map_or(self.integrity.needs_md5(), |damaged| damaged.with_md5)
         {
             let md5 = content_md5(request.body().clone()).await;
@@ -207,7 +227,18 @@ async fn content_md5(mut body: HttpRequestBody) -> HeaderValue {
     while let Some(Ok(frame)) = body.frame().await {
         md5.update(frame.into_data().unwrap_or_default());
     }
-    BASE64_STANDARD.encode(md5.finalize()).try_into().expect("Base64 is valid in a header")
+    base64_header(&md5.finalize())
+}
+
+fn base64_header(bytes: &[u8]) -> HeaderValue {
+    BASE64_STANDARD.encode(bytes).try_into().expect("Base64 is valid in a header")
+}
+
+/// The name and the value of the header with an upload's CRC.
+fn crc_header(request: &HttpRequest) -> Option<(&'static str, HeaderValue)> {
+    [CRC64_HEADER, CRC32C_HEADER]
+        .into_iter()
+        .find_map(|name| Some((name, request.headers().get(name)?.clone())))
 }
 
 fn has_parameter(request: &HttpRequest, name: &str) -> bool {

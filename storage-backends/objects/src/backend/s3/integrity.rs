@@ -3,6 +3,9 @@
 //! A signed SHA-256 hash is the largest CPU cost of an upload, for the broker and again for the store. A CRC-64 detects the same damage
 //! for almost nothing. Uploads use it once the store has returned it in a response, because a store that does not know the header
 //! ignores it. Some stores ignore the hash too, which a deliberately damaged upload reveals. They receive a `Content-MD5`.
+//!
+//! The trial and multipart uploads have the CRC-64, which `object_store` supports. After the trial, whole objects have a CRC32C instead,
+//! which MinIO computes with the processor's instruction. It is the older standard, so a store that has confirmed a CRC-64 knows it too.
 
 use std::time::Duration;
 
@@ -14,8 +17,9 @@ use tracing::{debug, info, warn};
 use super::is_too_large;
 use crate::error::{AttemptError, ErrorKind};
 
-/// The header of an upload and of its response.
-pub(super) const CRC_HEADER: &str = "x-amz-checksum-crc64nvme";
+/// The headers of an upload and of its response.
+pub(super) const CRC64_HEADER: &str = "x-amz-checksum-crc64nvme";
+pub(super) const CRC32C_HEADER: &str = "x-amz-checksum-crc32c";
 
 /// Uploads wait for the test of the checksums, so a test without a result must be short, and is not repeated immediately.
 const TEST_LIMIT: Duration = Duration::from_secs(5);
@@ -105,7 +109,7 @@ impl Integrity {
     /// Records whether the response to a successful upload with a CRC has confirmed the CRC.
     pub(super) fn observe(&self, is_confirmed: bool) {
         if !is_confirmed {
-            return self.give_up("the store does not confirm CRC64NVME checksums");
+            return self.give_up("the store does not confirm CRC checksums");
         }
         let mut protection = self.protection.lock();
         if *protection == Protection::Trial {
