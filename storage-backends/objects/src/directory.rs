@@ -8,6 +8,9 @@ use crate::backend::Inspection;
 use crate::probe::{Check, Outcome};
 use crate::store::Store;
 
+/// Each packet costs the client and every DataNode several system calls.
+const EFFICIENT_PACKET_BYTES: u32 = 512 << 10;
+
 /// An erasure coding policy of HDFS.
 #[derive(Clone, Debug)]
 pub(crate) struct ErasureCoding {
@@ -50,6 +53,8 @@ pub(crate) struct Directory {
     /// The directory, or one of its parents, if it has snapshots.
     pub(crate) snapshotted: Option<String>,
     pub(crate) uses_kerberos: bool,
+    /// The NameNode's `dfs.client-write-packet-size`.
+    pub(crate) packet_bytes: u32,
     /// A warning for each security setting that has no effect.
     pub(crate) ineffective_settings: Vec<String>,
 }
@@ -118,7 +123,22 @@ impl Directory {
             permissions,
             Check { name: format!("erasure coding: {policy}"), outcome },
             snapshots,
+            self.packet_check(),
         ]
+    }
+
+    /// Hadoop's default works, so it is no reason for a warning.
+    fn packet_check(&self) -> Check {
+        let advice = match self.packet_bytes < EFFICIENT_PACKET_BYTES {
+            true => {
+                "; larger packets take less CPU time, see docs/operate/tuning.md#the-cpu-time-of-the-store"
+            }
+            false => "",
+        };
+        Check {
+            name: format!("packet size: {} KiB{advice}", self.packet_bytes >> 10),
+            outcome: Outcome::Works,
+        }
     }
 }
 

@@ -477,6 +477,7 @@ impl Backend for HdfsBackend {
             erasure_coding,
             snapshotted,
             uses_kerberos: provided.is_authenticated,
+            packet_bytes: provided.packet_bytes,
             ineffective_settings,
         }))
     }

@@ -232,8 +232,8 @@ impl NameNode {
         // Standby and Observer NameNodes reject this call.
         call::<()>(&connection, "getFileInfo", &PathRequest { path: "/".to_owned() }).await?;
         let response: DefaultsResponse = call(&connection, "getServerDefaults", &()).await?;
-        let encrypts_transfers = response.defaults.is_some_and(|defaults| defaults.encrypts_transfers);
-        Ok(Verified { connection, provided: Provided { is_authenticated, encrypts_transfers } })
+        let Defaults { packet_bytes, encrypts_transfers } = response.defaults.unwrap_or_default();
+        Ok(Verified { connection, provided: Provided { is_authenticated, encrypts_transfers, packet_bytes } })
     }
 }
 
@@ -282,6 +282,8 @@ struct DefaultsResponse {
 
 #[derive(Message)]
 struct Defaults {
+    #[prost(uint32, tag = "3")]
+    packet_bytes: u32,
     #[prost(bool, tag = "6")]
     encrypts_transfers: bool,
 }

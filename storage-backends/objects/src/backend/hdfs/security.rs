@@ -77,6 +77,8 @@ pub(super) struct Provided {
     pub(super) is_authenticated: bool,
     /// The DataNodes encrypt all transfers, with a key from the NameNode.
     pub(super) encrypts_transfers: bool,
+    /// The size of the packets in which files are written.
+    pub(super) packet_bytes: u32,
 }
 
 impl Security {
@@ -162,7 +164,8 @@ impl Security {
 mod tests {
     use super::*;
 
-    const UNPROTECTED: Provided = Provided { is_authenticated: false, encrypts_transfers: false };
+    const UNPROTECTED: Provided =
+        Provided { is_authenticated: false, encrypts_transfers: false, packet_bytes: 0 };
 
     fn of(settings: &[(&str, &str)], principal: Option<&str>) -> (Security, Properties) {
         let mut config = settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
