@@ -1,9 +1,39 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::BlockDevice;
 use crate::info::LEAST_FLUSH_US;
+
+/// Identifies the drive of a file system. Partitions of one disk have the same id.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum DriveId {
+    BlockDevice(String),
+    /// The device number of a file system without a block device of its own, such as ZFS.
+    FileSystem(u64),
+}
+
+impl DriveId {
+    /// The drive on which `path` is, or would be created.
+    pub(crate) fn of(path: &Path) -> Option<Self> {
+        let (existing, file_system) = file_system(path)?;
+        Some(block_device(&existing).map_or(Self::FileSystem(file_system), |it| Self::BlockDevice(it.name)))
+    }
+}
+
+/// Whether two paths share their free space. Neither has to exist yet. Blocks.
+pub fn is_same_file_system(one: &Path, other: &Path) -> bool {
+    let [one, other] = [one, other].map(|path| file_system(path).map(|(_, device)| device));
+    one == other
+}
+
+/// The closest existing ancestor of `path`, and the device number of its file system.
+fn file_system(path: &Path) -> Option<(PathBuf, u64)> {
+    std::path::absolute(path)
+        .ok()?
+        .ancestors()
+        .find_map(|it| Some((it.to_owned(), it.metadata().ok()?.dev())))
+}
 
 /// Asks sysfs about the block device under `directory`. `None` where there is none or sysfs is not mounted.
 pub(crate) fn block_device(directory: &Path) -> Option<BlockDevice> {

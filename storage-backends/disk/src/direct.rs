@@ -12,7 +12,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use crate::{AlignedBuf, BLOCK, BufferPool, Pace};
+use crate::{AlignedBuf, BLOCK, BufferPool, Gate, Urgency};
 
 /// The bytes that are collected before they are written.
 const CHUNK: usize = 1 << 20;
@@ -33,7 +33,9 @@ pub fn open(options: &OpenOptions, path: &Path) -> io::Result<File> {
 }
 
 /// Reads `range` into a pooled buffer, or fewer bytes at the end of the file. Also returns the file's size.
-pub fn read(path: &Path, range: Range<u64>, buffers: &BufferPool, pace: &Pace) -> io::Result<(Bytes, u64)> {
+///
+/// The read is [patient](Urgency::Patient).
+pub fn read(path: &Path, range: Range<u64>, buffers: &BufferPool, gate: &Gate) -> io::Result<(Bytes, u64)> {
     let file = open(OpenOptions::new().read(true), path)?;
     let size = file.metadata()?.len();
     let range = range.start.min(size)..range.end.min(size);
@@ -41,7 +43,7 @@ pub fn read(path: &Path, range: Range<u64>, buffers: &BufferPool, pace: &Pace) -
     let first = range.start / unit * unit;
     let length = to_usize(range.end.next_multiple_of(unit) - first)?;
     let mut buffer = buffers.take(length);
-    pace.divide(length, |piece| {
+    gate.divide(length, Urgency::Patient, |piece| {
         // A read that ends within a block marks the end of the file. Another read would be unaligned.
         while piece.contains(&buffer.len()) && buffer.len().is_multiple_of(BLOCK) {
             match buffer.extend_from_file(&file, first + buffer.len() as u64, piece.end - buffer.len()) {
@@ -61,7 +63,8 @@ pub fn read(path: &Path, range: Range<u64>, buffers: &BufferPool, pace: &Pace) -
 #[derive(Debug)]
 pub struct Appender {
     file: File,
-    pace: Pace,
+    gate: Gate,
+    urgency: Urgency,
     /// Bytes that are not in the file yet, less than a chunk.
     buffer: AlignedBuf,
     position: u64,
@@ -69,8 +72,8 @@ pub struct Appender {
 
 impl Appender {
     /// `length` is the file's length, which must be a multiple of [`BLOCK`].
-    pub fn new(file: File, length: u64, buffers: &BufferPool, pace: Pace) -> Self {
-        Self { file, pace, buffer: buffers.take(CHUNK), position: length }
+    pub fn new(file: File, length: u64, buffers: &BufferPool, gate: Gate, urgency: Urgency) -> Self {
+        Self { file, gate, urgency, buffer: buffers.take(CHUNK), position: length }
     }
 
     /// The file, which lacks the bytes of the last chunk.
@@ -103,8 +106,8 @@ impl Appender {
     }
 
     fn write_buffer(&mut self) -> io::Result<()> {
-        let Self { file, pace, buffer, position } = self;
-        pace.divide(buffer.len(), |piece| {
+        let Self { file, gate, urgency, buffer, position } = self;
+        gate.divide(buffer.len(), *urgency, |piece| {
             file.write_all_at(&buffer[piece.clone()], *position + piece.start as u64)
         })?;
         *position += buffer.len() as u64;
@@ -133,7 +136,7 @@ mod tests {
         let bounds = [0, 1, 4095, 4096, 4097, 8192, 19_999, 20_000, 20_001, 30_000];
         for start in bounds {
             for end in bounds.into_iter().filter(|end| *end > start) {
-                let (read, size) = read(&path, start..end, &buffers, &Pace::Full).unwrap();
+                let (read, size) = read(&path, start..end, &buffers, &Gate::default()).unwrap();
                 let expected = &bytes[(start as usize).min(20_000)..(end as usize).min(20_000)];
                 assert!(read == expected, "{start}..{end}");
                 assert_eq!(size, 20_000);

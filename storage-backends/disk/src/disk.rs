@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use aquifer_runtime::boxed;
 use tokio::sync::oneshot;
 
-use crate::{AlignedBuf, BufferPool, DeviceFailure, DeviceInfo, DiskError, DiskStatus};
+use crate::{AlignedBuf, BufferPool, DeviceFailure, DeviceInfo, DiskError, DiskStatus, Urgency};
 
 /// One directory on one device, held by this process alone.
 ///
@@ -80,11 +80,22 @@ pub trait BlockFile: fmt::Debug + Send + Sync {
     /// Whether the filesystem has preallocated the file's space, so that other files cannot use it up.
     fn is_reserved(&self) -> bool;
 
-    /// Reads exactly `length` bytes at `position`.
+    /// Reads exactly `length` bytes at `position`, without a wait at the drive's [gate](crate::Gate). For the recovery of a log.
     fn read(&self, position: u64, length: usize) -> Pending<AlignedBuf>;
 
-    /// Writes `blocks` at `position`, durably. The buffer may be shared (a mirror sends the same bytes).
+    /// Writes `blocks` at `position`, durably, as a log that other transfers on the drive yield to. The buffer may be shared (a mirror
+    /// sends the same bytes).
     fn write(&self, position: u64, blocks: Arc<AlignedBuf>) -> Pending<()>;
+
+    /// As [`read`](Self::read), for a [patient](Urgency::Patient) transfer beside the logs.
+    fn read_beside_logs(&self, position: u64, length: usize) -> Pending<AlignedBuf> {
+        self.read(position, length)
+    }
+
+    /// As [`write`](Self::write), for a transfer beside the logs. It is not divided, so it should not exceed [`crate::PIECE_BYTES`].
+    fn write_beside_logs(&self, position: u64, blocks: Arc<AlignedBuf>, _urgency: Urgency) -> Pending<()> {
+        self.write(position, blocks)
+    }
 }
 
 /// A name in a [`Disk`]'s directory.

@@ -1,5 +1,6 @@
 use std::convert::Infallible;
 use std::fmt;
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -10,12 +11,13 @@ use parking_lot::Mutex;
 
 use crate::directory::{Directory, RawFile};
 use crate::disk::assert_aligned;
+use crate::gate::Pass;
 use crate::mailbox::{Mailbox, Operation};
 use crate::probe::{self, ProbeResult};
 use crate::uring::Ring;
 use crate::{
-    AlignedBuf, BLOCK, BlockFile, BufferPool, DeviceFailure, DeviceInfo, Disk, DiskError, DiskStatus, Engine,
-    FileEntry, Pending, device, sys, threads,
+    AlignedBuf, BLOCK, BlockFile, BufferPool, DeviceFailure, DeviceInfo, Disk, DiskError, DiskOptions,
+    DiskStatus, Engine, FileEntry, Gate, Pending, Urgency, device, sys, threads,
 };
 
 /// The I/O thread's name, as `top -H` shows it.
@@ -39,6 +41,7 @@ struct Running {
     mailbox: Arc<Mailbox>,
     directory: Arc<Directory>,
     pool: BufferPool,
+    gate: Gate,
     thread: IoThread,
 }
 
@@ -102,7 +105,8 @@ impl fmt::Debug for Running {
 
 impl RealDisk {
     /// Locks the directory, probes it and starts the thread. Blocks for some tens of milliseconds.
-    pub(crate) fn start(path: &Path, engine: Engine) -> Result<Self, DiskError> {
+    pub(crate) fn start(path: &Path, options: &DiskOptions) -> Result<Self, DiskError> {
+        let engine = options.engine;
         let directory = Directory::take(path, true)?;
         let block_device = device::block_device(path);
         if let Some(device) = &block_device
@@ -127,7 +131,7 @@ impl RealDisk {
             block_device,
             commit_us: Some(measured.commit_us),
         };
-        let running = Running { mailbox, directory, pool, thread };
+        let running = Running { mailbox, directory, pool, gate: options.drives.gate(path), thread };
         Ok(Self { running: Arc::new(running), info })
     }
 
@@ -284,8 +288,8 @@ impl Disk for RealDisk {
     }
 
     async fn remove(&self, name: &str) -> Result<(), DiskError> {
-        let name = name.to_owned();
-        self.blocking(move |directory| directory.remove(&name)).await
+        let (name, gate) = (name.to_owned(), self.running.gate.clone());
+        self.blocking(move |directory| gate.run(|| directory.remove(&name))).await
     }
 }
 
@@ -319,12 +323,63 @@ impl BlockFile for RealFile {
     }
 
     fn write(&self, position: u64, blocks: Arc<AlignedBuf>) -> Pending<()> {
+        let bytes = blocks.len();
+        let (post, pending) = self.prepare_write(position, blocks);
+        post(Some(self.running.gate.log_write(bytes)));
+        pending
+    }
+
+    fn read_beside_logs(&self, position: u64, length: usize) -> Pending<AlignedBuf> {
+        assert_aligned(position, length as u64);
+        let (running, file) = (self.running.clone(), self.file.clone());
+        if running.mailbox.failure().is_some() {
+            return self.read(position, length);
+        }
+        let (sender, pending) = Pending::new();
+        let reply = running.mailbox.under_way.begin(sender);
+        // The pieces wait at the gate, which the I/O thread must never do.
+        drop(tokio::task::spawn_blocking(move || {
+            let mut buffer = running.pool.take(length);
+            buffer.set_len(length);
+            let read = running.gate.divide(length, Urgency::Patient, |piece| {
+                file.file.read_exact_at(&mut buffer[piece.clone()], position + piece.start as u64)
+            });
+            let failed =
+                |error| DiskError::io(&file.path, format!("read of {length} bytes at {position}"), &error);
+            // The caller may open the file again as soon as it has the result.
+            let result = read.map(|()| buffer).map_err(failed);
+            drop((file, running));
+            reply.send(result);
+        }));
+        pending
+    }
+
+    fn write_beside_logs(&self, position: u64, blocks: Arc<AlignedBuf>, urgency: Urgency) -> Pending<()> {
+        let (bytes, gate) = (blocks.len(), self.running.gate.clone());
+        let (post, pending) = self.prepare_write(position, blocks);
+        match gate.admits(bytes, urgency) {
+            true => post(None),
+            false => drop(tokio::task::spawn_blocking(move || post(gate.enter(bytes, urgency).1))),
+        }
+        pending
+    }
+}
+
+impl RealFile {
+    /// Returns a function that hands the write to the I/O thread, and the result of that write.
+    fn prepare_write(
+        &self,
+        position: u64,
+        blocks: Arc<AlignedBuf>,
+    ) -> (impl FnOnce(Option<Pass>) + Send + 'static, Pending<()>) {
         assert_aligned(position, blocks.len() as u64);
         assert!(position + blocks.len() as u64 <= self.file.length, "a write beyond the end of a file");
+        let (mailbox, file) = (self.running.mailbox.clone(), self.file.clone());
         let (sender, pending) = Pending::new();
-        let reply = self.running.mailbox.under_way.begin(sender);
-        self.running.mailbox.post(Operation::Write { file: self.file.clone(), position, blocks, reply });
-        pending
+        let reply = mailbox.under_way.begin(sender);
+        let post =
+            move |pass| mailbox.post(Operation::Write { file, position, blocks, reply: reply.holding(pass) });
+        (post, pending)
     }
 }
 
@@ -345,7 +400,8 @@ mod tests {
 
     async fn a_failed_write_kills_the_device(engine: Engine, length: usize) {
         let directory = tempfile::tempdir().expect("a directory");
-        let disk = RealDisk::start(directory.path(), engine).expect("starts");
+        let disk = RealDisk::start(directory.path(), &DiskOptions { engine, ..DiskOptions::default() })
+            .expect("starts");
         let healthy = disk.create("healthy", length as u64).await.expect("created");
         let zeros = Arc::new(disk.pool().zeros(length));
         healthy.write(0, zeros.clone()).await.expect("the device is fine");

@@ -9,6 +9,8 @@
 //!              ├─ threads engine    pread/pwrite and one fdatasync per batch; the fallback without io_uring
 //!              └─ simulated engine  from a seed: lost caches, torn and reordered writes, errors, rot, crash
 //! ```
+//!
+//! The transfers of all directories on a drive, including those of [`direct`], pass that drive's [`Gate`].
 
 mod arena;
 mod bad_blocks;
@@ -19,10 +21,10 @@ mod directory;
 mod disk;
 mod engine;
 mod error;
+mod gate;
 mod info;
 mod mailbox;
 mod open;
-mod pace;
 mod probe;
 mod sim;
 mod status;
@@ -32,12 +34,13 @@ mod uring;
 
 pub use bad_blocks::BadBlocks;
 pub use buffer::{AlignedBuf, BufferPool};
+pub use device::is_same_file_system;
 pub use directory::PROBE as PROBE_FILE;
 pub use disk::{BlockFile, Disk, FileEntry, Pending};
 pub use error::{DeviceFailure, DiskError};
+pub use gate::{Drives, Gate, PIECE_BYTES, Urgency};
 pub use info::{BlockDevice, DeviceInfo, SyncStrategy};
 pub use open::{DiskOptions, Engine, open};
-pub use pace::{Pace, Pacer};
 pub use sim::{SimulatedDisk, SimulatedFaults, SimulatedFile};
 pub use status::DiskStatus;
 pub use sys::available;

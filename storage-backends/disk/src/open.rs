@@ -2,7 +2,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::engine::RealDisk;
-use crate::{DeviceFailure, Disk, DiskError};
+use crate::{DeviceFailure, Disk, DiskError, Drives};
 
 /// The I/O engine for a real directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,6 +37,8 @@ impl std::str::FromStr for Engine {
 pub struct DiskOptions {
     /// The I/O engine.
     pub engine: Engine,
+    /// The gates that the directory shares with the others of this process.
+    pub drives: Drives,
 }
 
 /// Locks the directory for this process (creating it if need be), probes its device and starts an engine on
@@ -44,8 +46,8 @@ pub struct DiskOptions {
 ///
 /// Takes some tens of milliseconds, most of them for the probe, and logs what was found.
 pub async fn open(path: &Path, options: &DiskOptions) -> Result<Arc<dyn Disk>, DiskError> {
-    let (path, engine) = (path.to_owned(), options.engine);
-    let started = tokio::task::spawn_blocking(move || RealDisk::start(&path, engine)).await;
+    let (path, options) = (path.to_owned(), options.clone());
+    let started = tokio::task::spawn_blocking(move || RealDisk::start(&path, &options)).await;
     let disk = started.unwrap_or_else(|_| {
         Err(DeviceFailure::new(
             "the disk",

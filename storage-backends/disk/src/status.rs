@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use crate::gate::Pass;
 use crate::mailbox::Mailbox;
 use crate::{DeviceFailure, DiskError};
 
@@ -42,7 +43,7 @@ impl UnderWay {
         serials.last += 1;
         let serial = serials.last;
         serials.pending.insert(serial);
-        Reply { sender, _ticket: Some(Ticket { under_way: self.clone(), serial }) }
+        Reply { sender, _ticket: Some(Ticket { under_way: self.clone(), serial }), _pass: None }
     }
 }
 
@@ -63,9 +64,15 @@ impl Drop for Ticket {
 pub(crate) struct Reply<T> {
     sender: oneshot::Sender<Result<T, DiskError>>,
     _ticket: Option<Ticket>,
+    _pass: Option<Pass>,
 }
 
 impl<T> Reply<T> {
+    /// Keeps the operation's pass of the gate until the operation has a result.
+    pub(crate) fn holding(self, pass: Option<Pass>) -> Self {
+        Self { _pass: pass, ..self }
+    }
+
     pub(crate) fn send(self, result: Result<T, DiskError>) {
         // The caller may have stopped waiting.
         let _ = self.sender.send(result);
@@ -75,7 +82,7 @@ impl<T> Reply<T> {
 /// The reply of an operation that is not counted, because the engine's own thread waits for it.
 impl<T> From<oneshot::Sender<Result<T, DiskError>>> for Reply<T> {
     fn from(sender: oneshot::Sender<Result<T, DiskError>>) -> Self {
-        Self { sender, _ticket: None }
+        Self { sender, _ticket: None, _pass: None }
     }
 }
 

@@ -1,7 +1,7 @@
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use aquifer_disk::Drives;
 use aquifer_options::redact_url;
 use aquifer_runtime::{Clock, Pool, Random};
 use futures::future::BoxFuture;
@@ -46,7 +46,7 @@ pub fn open<'a>(
         let metrics = Arc::<Metrics>::default();
         let backend: Box<dyn Backend> = match parsed.scheme() {
             "memory" => Box::new(MemoryBackend::default()),
-            "file" => in_background(open_file(&parsed, random.clone(), options.shares_wal_drive).await?)
+            "file" => in_background(open_file(&parsed, random.clone(), options.drives.clone()).await?)
                 .map_err(no_threads)?,
             "s3" => {
                 let backend = S3Backend::open(&parsed, &options.s3, clock.clone()).map_err(option)?;
@@ -85,12 +85,9 @@ pub fn check_url(url: &str) -> Result<(), OpenError> {
 
 /// Whether `url` names a directory on the file system of `path`. Neither has to exist yet.
 pub fn is_on_file_system_of(url: &str, path: &Path) -> bool {
-    let device = |path: &Path| {
-        std::path::absolute(path).ok()?.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()))
-    };
     let directory =
         parse(url).ok().filter(|url| url.scheme() == "file").and_then(|url| url.to_file_path().ok());
-    directory.is_some_and(|directory| device(&directory) == device(path))
+    directory.is_some_and(|directory| aquifer_disk::is_same_file_system(&directory, path))
 }
 
 fn parse(url: &str) -> Result<Url, OpenError> {
@@ -132,11 +129,11 @@ fn url_error(url: &str, reason: String) -> OpenError {
     OpenError::Url { url: redact_url(url), reason }
 }
 
-async fn open_file(url: &Url, random: Random, is_paced: bool) -> Result<FileBackend, OpenError> {
+async fn open_file(url: &Url, random: Random, drives: Drives) -> Result<FileBackend, OpenError> {
     let path: PathBuf = url.to_file_path().map_err(|()| {
         url_error(url.as_str(), "a file URL must have three slashes and an absolute path".to_owned())
     })?;
-    let opened = tokio::task::spawn_blocking(move || FileBackend::open(&path, random, is_paced)).await;
+    let opened = tokio::task::spawn_blocking(move || FileBackend::open(&path, random, &drives)).await;
     let opened = opened.unwrap_or_else(|error| Err(std::io::Error::other(error)));
     opened.map_err(|error| OpenError::Unusable {
         url: url.to_string(),

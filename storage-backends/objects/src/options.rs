@@ -1,6 +1,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use aquifer_disk::Drives;
 use aquifer_options::{FromValue, Kind, MILLIS, Secret, Value, options, ours};
 
 const MIB: i64 = 1 << 20;
@@ -31,8 +32,8 @@ options! {
         pub retry: RetryLimits = RetryLimits::default(),
         /// Size of one part of a streaming upload. S3 demands at least 5 MiB and at most 10 000 parts.
         pub part_bytes: usize = 8 << 20,
-        /// For `file://`: whether a WAL is on the same drive, so that merges must not delay its syncs.
-        pub shares_wal_drive: bool = false,
+        /// For `file://`: the gates of this process, which keep the store from delaying a WAL on the same drive.
+        pub drives: Drives = Drives::default(),
         /// For `s3://`.
         pub s3: S3Options = S3Options::default(),
         /// For `hdfs://`.
@@ -90,7 +91,7 @@ options! {
         /// addition to the system's CAs. Default: the environment variable `AWS_CA_BUNDLE`.
         pub ca_file: Option<PathBuf> = ours("store.s3.ca.file", Kind::Text),
         /// Whether request signatures omit the SHA-256 hash of the payload, which accounts for most of an upload's CPU time. By
-        /// default, they omit it if the store confirms a CRC-64 of each upload instead. With `true`, the store verifies nothing,
+        /// default, they omit it if the store confirms a CRC of each upload instead. With `true`, the store verifies nothing,
         /// so use it only with an `https` endpoint. With `false`, every upload has the hash.
         pub unsigned_payload: Option<bool> = ours("store.s3.unsigned.payload", Kind::Bool),
         /// The server-side encryption that every upload requests. With `sse-s3` the store manages the key, and with `sse-kms` the

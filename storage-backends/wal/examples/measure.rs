@@ -36,7 +36,9 @@ fn main() {
 
 async fn measure(directory: &Path, engine: Engine, time: Duration) {
     let before = Instant::now();
-    let disk = aquifer_disk::open(directory, &DiskOptions { engine }).await.expect("the disk opens");
+    let disk = aquifer_disk::open(directory, &DiskOptions { engine, ..DiskOptions::default() })
+        .await
+        .expect("the disk opens");
     println!("{}", disk.info());
     println!("probed in {:?}", before.elapsed());
     let before = Instant::now();

@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use aquifer_disk::{BLOCK, BlockFile, Disk, DiskError};
+use aquifer_disk::{BLOCK, BlockFile, Disk, DiskError, Urgency};
 
 use crate::frame::MAX_FRAME;
 use crate::{OpenError, WalConfig};
@@ -19,7 +19,7 @@ use crate::{OpenError, WalConfig};
 /// Size of a new log's first file. It is small, as the start waits until it is zeroed.
 const FIRST_FILE: u64 = 8 << 20;
 /// Size of one write of zeros.
-pub(crate) const ZERO_CHUNK: usize = 1 << 20;
+pub(crate) const ZERO_CHUNK: usize = aquifer_disk::PIECE_BYTES;
 /// Number of concurrent writes of zeros.
 const ZERO_DEPTH: usize = 2;
 /// Space that is kept free for frames without records, which announce a trim and so free space.
@@ -378,7 +378,8 @@ impl Zeroer {
             if in_flight.len() == ZERO_DEPTH {
                 in_flight.pop_front().expect("it is full").await?;
             }
-            in_flight.push_back(file.write(position, chunk));
+            let urgency = if hurried { Urgency::Urgent } else { Urgency::Patient };
+            in_flight.push_back(file.write_beside_logs(position, chunk, urgency));
             position += length as u64;
             hurried = hurried || !goes_on(length).await;
             if hurried && file.is_reserved() {

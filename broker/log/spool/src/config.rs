@@ -33,11 +33,14 @@ options! {
         /// The maximum size of the disk cache in `wal.dir`, which keeps the objects that this broker has written, so that replays and
         /// merges need not read the object store. The cache shrinks when the spool needs its space. It also leaves at least 2 GiB, and a
         /// fifth of the space that it could use, free. 0 disables it and deletes its files. Requires `aquifer.version` 12.
-        /// Default: `wal.spool.size`, but 0 with `wal.mode=object`, or with a `file://` store on the file system of `wal.dir`.
+        /// Default: `wal.spool.size`, or no limit on a file system of its own, but 0 with `wal.mode=object`, or with a `file://` store on
+        /// the cache's file system.
         pub cache_bytes: Option<u64> = ours("cache.disk.bytes", Kind::Bytes { min: 0, max: i64::MAX }),
     } and {
-        /// The disk cache, whose space counts as free.
+        /// The disk cache.
         pub cache: Option<DiskCache> = None,
+        /// Whether the disk cache is on the spool's file system. Its space then counts as free.
+        pub shares_space_with_cache: bool = true,
         /// The space that objects must leave free, because the metadata may be on the same file system.
         pub free_bytes: u64 = 1 << 30,
         /// Objects with [`Quota::Reserve`] may exceed the size by this much.
@@ -65,7 +68,8 @@ impl SpoolConfig {
     }
 
     pub(crate) fn cached_bytes(&self) -> u64 {
-        self.cache.as_ref().map(DiskCache::status).map_or(0, |status| status.bytes - status.kept_bytes)
+        let cache = self.cache.as_ref().filter(|_| self.shares_space_with_cache);
+        cache.map(DiskCache::status).map_or(0, |status| status.bytes - status.kept_bytes)
     }
 
     /// The size of a spool for which the file system has `room_bytes`, its present files included.

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 
-use aquifer_disk::{BlockFile, DeviceFailure, Disk, DiskError, FileEntry};
+use aquifer_disk::{BlockFile, DeviceFailure, Disk, DiskError, FileEntry, Urgency};
 use aquifer_types::{ClusterId, ObjectId};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -171,6 +171,11 @@ impl SpoolFiles {
 
     pub(crate) fn cache(&self) -> Option<&DiskCache> {
         self.0.config.cache.as_ref()
+    }
+
+    /// The space that the spool has taken from the disk cache.
+    pub(crate) fn bytes_taken_from_cache(&self) -> u64 {
+        if self.0.config.shares_space_with_cache { self.used_bytes() } else { 0 }
     }
 
     pub(crate) fn used_bytes(&self) -> u64 {
@@ -372,11 +377,12 @@ impl SpoolFiles {
 async fn read_content(file: &dyn BlockFile, pages: Pages, range: Range<u64>) -> Result<Bytes, FileError> {
     let span = Pages::span(&range, file.length());
     let span = span.ok_or_else(|| FileError::Damaged("the file is truncated".to_owned()))?;
-    let read =
-        file.read(span.start, (span.end - span.start) as usize).await.map_err(|error| match error {
+    let read = file.read_beside_logs(span.start, (span.end - span.start) as usize).await.map_err(
+        |error| match error {
             DiskError::Io { .. } => FileError::Damaged(error.to_string()),
             error => error.into(),
-        })?;
+        },
+    )?;
     let damaged = |position| FileError::Damaged(format!("checksum mismatch in the page at byte {position}"));
     pages.content(&range, &read).map_err(damaged)
 }
@@ -423,6 +429,8 @@ impl NewFile {
         let file = disk.create(&self.name, page::file_bytes(self.length)).await?;
         let mut writer = PageWriter::new(Pages::of(*cluster, self.key), disk.pool().clone(), self.length);
         let (mut content, mut left) = (pin!(content), self.length);
+        // A full WAL or a takeover waits for the copy.
+        let write = |position, pages| file.write_beside_logs(position, Arc::new(pages), Urgency::Urgent);
         // One write is under way while the next one is filled.
         let mut writing = None;
         while left > 0 {
@@ -432,12 +440,12 @@ impl NewFile {
             left = left.checked_sub(part.len() as u64).ok_or_else(too_long)?;
             let mut rest = &part[..];
             while let Some((position, pages)) = writer.push(&mut rest) {
-                if let Some(before) = writing.replace(file.write(position, Arc::new(pages))) {
+                if let Some(before) = writing.replace(write(position, pages)) {
                     before.await?;
                 }
             }
         }
-        let last = writer.flush().map(|(position, pages)| file.write(position, Arc::new(pages)));
+        let last = writer.flush().map(|(position, pages)| write(position, pages));
         for write in [writing, last].into_iter().flatten() {
             write.await?;
         }

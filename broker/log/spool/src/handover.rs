@@ -113,6 +113,7 @@ mod tests {
                 now_ms: 0,
                 ranges,
                 index_bytes: 0,
+                is_final: false,
             },
         );
         apply(&mut image, DrainBroker { node: LEAVER, for_good: true });

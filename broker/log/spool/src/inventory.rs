@@ -216,6 +216,7 @@ mod tests {
                     now_ms: 0,
                     ranges: vec![range],
                     index_bytes: 0,
+                    is_final: false,
                 },
             );
         }

@@ -187,7 +187,16 @@ impl Spool {
         let Some(size_bytes) = self.image().parked(object).map(|parked| parked.size_bytes) else { return };
         // An object without ranges is unreferenced as soon as it is committed. The metadata rejects a second, different commit.
         let ranges = Vec::new();
-        let commit = CommitObject { node, broker_epoch, object, size_bytes, now_ms, ranges, index_bytes: 0 };
+        let commit = CommitObject {
+            node,
+            broker_epoch,
+            object,
+            size_bytes,
+            now_ms,
+            ranges,
+            index_bytes: 0,
+            is_final: false,
+        };
         if let Err(error) = metadata.propose(commit).await {
             debug!(%object, %error, "could not abandon a spooled object");
         }

@@ -128,7 +128,7 @@ fn existing(path: &Path) -> PathBuf {
 
 async fn measure(directory: &Path, engine: Engine) -> Result<DeviceInfo, DiskError> {
     let own = directory.join(format!("aquifer-doctor-{}", std::process::id()));
-    let opened = aquifer_disk::open(&own, &DiskOptions { engine }).await;
+    let opened = aquifer_disk::open(&own, &DiskOptions { engine, ..DiskOptions::default() }).await;
     let info = opened.map(|disk| disk.info().clone());
     // The directory may not have been created.
     let _ = fs::remove_dir_all(&own);

@@ -96,7 +96,7 @@ pub(super) async fn open_existing(storage: &StorageSettings) -> Result<StoreSet,
     if let Some(secondary) = &storage.secondary {
         guards::check_store_directory("store.secondary.url", &secondary.url)?;
     }
-    Ok(open_stores(storage, Clock::system(), Random::from_os()).await?)
+    Ok(open_stores(storage, Clock::system(), Random::from_os(), Default::default()).await?)
 }
 
 /// A controller with its directories below `dir`, and with further options.

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use aquifer_admin::OpenLayers;
-use aquifer_disk::{DeviceInfo, Disk, DiskOptions};
+use aquifer_disk::{DeviceInfo, Disk, DiskOptions, Drives, is_same_file_system};
 use aquifer_image::{Endpoint, Image};
 use aquifer_lifecycle::{
-    BrokerConfig, CacheDirectory, CacheFiles, Directory, DiskCache, Host, Opened, Result, SpoolSettings,
+    BrokerConfig, CacheDirectory, CacheFiles, Directory, DiskCache, Host, Opened, Result, SpoolConfig,
+    SpoolSettings,
 };
 use aquifer_mirror::{PeerCopies, Takeovers};
 use aquifer_objects::{StoreOptions, is_on_file_system_of};
@@ -29,6 +30,8 @@ use crate::set_aside::{self, SetAside};
 pub(crate) const MIRROR: &str = "mirror";
 /// The directory of the spool below `wal.dir`.
 pub(crate) const SPOOL: &str = "spool";
+/// The directory of the disk cache below `wal.dir`.
+const CACHE: &str = "cache";
 /// With less free space, a node may fail before its disk cache can shrink.
 const START_BYTES: u64 = 32 << 20;
 /// The directory below `wal.dir` in which earlier releases kept a damaged mirror log.
@@ -42,23 +45,15 @@ pub fn open_stores(
     storage: &StorageSettings,
     clock: Clock,
     random: Random,
+    drives: Drives,
 ) -> BoxFuture<'_, std::result::Result<StoreSet, aquifer_objects::OpenError>> {
     Box::pin(async move {
-        let options = |url, options: &StoreOptions| StoreOptions {
-            shares_wal_drive: is_on_file_system_of(url, &storage.wal_dir),
-            ..options.clone()
-        };
-        let first = aquifer_objects::open(
-            &storage.url,
-            &options(&storage.url, &storage.store),
-            clock.clone(),
-            random.clone(),
-        )
-        .await?;
+        let options = |options: &StoreOptions| StoreOptions { drives: drives.clone(), ..options.clone() };
+        let first =
+            aquifer_objects::open(&storage.url, &options(&storage.store), clock.clone(), random.clone())
+                .await?;
         let Some(secondary) = &storage.secondary else { return Ok(first.into()) };
-        let opened =
-            aquifer_objects::open(&secondary.url, &options(&secondary.url, &secondary.store), clock, random)
-                .await;
+        let opened = aquifer_objects::open(&secondary.url, &options(&secondary.store), clock, random).await;
         Ok(StoreSet::new(first, Some(opened.map_err(with_secondary_names)?)))
     })
 }
@@ -78,15 +73,17 @@ fn with_secondary_names(error: aquifer_objects::OpenError) -> aquifer_objects::O
     Unusable { url, reason }
 }
 
-fn cache_directory(storage: &StorageSettings) -> CacheDirectory {
-    CacheDirectory::new(storage.wal_dir.join("cache"), storage.streams.block_cache_bytes)
+fn cache_directory(storage: &StorageSettings, drives: &Drives) -> CacheDirectory {
+    let path = storage.wal_dir.join(CACHE);
+    let gate = drives.gate(&path);
+    CacheDirectory::new(path, storage.streams.block_cache_bytes, gate)
 }
 
 /// Empties the disk cache if other files have filled its file system while the node was stopped.
 pub(crate) async fn free_space_for_start(storage: &StorageSettings) {
-    let files = cache_directory(storage);
+    let files = cache_directory(storage, &Drives::default());
     if files.available().await.is_ok_and(|bytes| bytes < START_BYTES) && DiskCache::clear(&files).await {
-        warn!("emptied the disk cache, because the file system of wal.dir is full");
+        warn!("emptied the disk cache, because its file system is full");
     }
 }
 
@@ -101,17 +98,14 @@ pub(crate) struct Machine<'a> {
     /// Set when the WAL's directory is opened.
     pub(crate) wal_device: &'a OnceLock<DeviceInfo>,
     pub(crate) disks: &'a DiskWatch,
+    pub(crate) drives: Drives,
 }
 
 impl Machine<'_> {
     /// The configuration of a broker whose clients connect to `endpoints`.
     pub(crate) fn config(&self, endpoints: Vec<Endpoint>) -> BrokerConfig {
         let Self { settings, storage, .. } = self;
-        let mut files = storage.spool.clone().with_reserve_for(storage.streams.unoffloaded_max_bytes);
-        if is_on_file_system_of(&storage.url, &storage.wal_dir) {
-            // A second copy on the same drive would be no faster.
-            files.cache_bytes.get_or_insert(0);
-        }
+        let files = self.spool_config();
         BrokerConfig {
             node: settings.node,
             rack: settings.rack.clone(),
@@ -137,6 +131,29 @@ impl Machine<'_> {
             },
             transactions: settings.transactions.clone(),
         }
+    }
+
+    /// The spool's options, with the defaults that depend on the file systems that are mounted below `wal.dir`.
+    fn spool_config(&self) -> SpoolConfig {
+        let Self { storage, .. } = self;
+        let mut config = storage.spool.clone().with_reserve_for(storage.streams.unoffloaded_max_bytes);
+        let cache = storage.wal_dir.join(CACHE);
+        config.shares_space_with_cache = is_same_file_system(&cache, &self.path(Directory::Spool));
+        if is_on_file_system_of(&storage.url, &cache) {
+            // A second copy on the same drive would be no faster.
+            config.cache_bytes.get_or_insert(0);
+        } else if !config.shares_space_with_cache && !self.is_cache_beside_wal() {
+            config.cache_bytes.get_or_insert(u64::MAX);
+        }
+        config
+    }
+
+    fn is_cache_beside_wal(&self) -> bool {
+        is_same_file_system(&self.storage.wal_dir.join(CACHE), &self.storage.wal_dir)
+    }
+
+    fn disk_options(&self) -> DiskOptions {
+        DiskOptions { engine: self.storage.engine, drives: self.drives.clone() }
     }
 
     fn path(&self, directory: Directory) -> PathBuf {
@@ -177,7 +194,8 @@ impl Machine<'_> {
 
 impl Host for Machine<'_> {
     fn open_stores(&self) -> BoxFuture<'_, Result<StoreSet>> {
-        Box::pin(async move { Ok(open_stores(self.storage, self.clock.clone(), self.random.clone()).await?) })
+        let opening = open_stores(self.storage, self.clock.clone(), self.random.clone(), self.drives.clone());
+        Box::pin(async move { Ok(opening.await?) })
     }
 
     fn set_spool_aside(&self, damage: &str) -> Result<()> {
@@ -199,8 +217,7 @@ impl Host for Machine<'_> {
 
     fn open_disk(&self, directory: Directory) -> BoxFuture<'_, Result<Arc<dyn Disk>>> {
         Box::pin(async move {
-            let options = DiskOptions { engine: self.storage.engine };
-            let disk = aquifer_disk::open(&self.path(directory), &options).await;
+            let disk = aquifer_disk::open(&self.path(directory), &self.disk_options()).await;
             self.disks.opened(directory, &disk);
             let disk = disk?;
             self.aside(directory).complete()?;
@@ -212,8 +229,9 @@ impl Host for Machine<'_> {
     }
 
     fn cache_files(&self) -> Arc<dyn CacheFiles> {
-        let disks = self.disks.clone();
-        Arc::new(cache_directory(self.storage).on_drive_fault(move |error| disks.cache_failed(error)))
+        let (disks, is_beside_wal) = (self.disks.clone(), self.is_cache_beside_wal());
+        let files = cache_directory(self.storage, &self.drives);
+        Arc::new(files.on_drive_fault(move |error| disks.cache_failed(error, is_beside_wal)))
     }
 
     fn disk_id(&self, directory: Directory) -> Result<DiskId> {
@@ -227,7 +245,7 @@ impl Host for Machine<'_> {
 
     fn open_set_aside(&self, directory: Directory) -> BoxFuture<'_, Result<Option<Arc<dyn Disk>>>> {
         Box::pin(async move {
-            let (path, options) = (self.aside(directory).to, DiskOptions { engine: self.storage.engine });
+            let (path, options) = (self.aside(directory).to, self.disk_options());
             Ok(if path.exists() { Some(aquifer_disk::open(&path, &options).await?) } else { None })
         })
     }

@@ -10,6 +10,7 @@ use aquifer_admin::{
 use aquifer_admin_apis::ADMIN_APIS;
 use aquifer_audit::{Audit, Event};
 use aquifer_client::{MetadataClient, Source};
+use aquifer_disk::Drives;
 use aquifer_group_apis::{GROUP_APIS, SHARE_APIS, ShareSessions};
 use aquifer_heartbeat::Port;
 use aquifer_ldap::Directory;
@@ -39,13 +40,14 @@ pub struct Node {
     kafka: Option<String>,
     http: Option<String>,
     /// Lives as long as the node: the last uploads use store connections that reads opened on these threads.
-    _readers: Pool,
+    _consumer_threads: [Pool; 2],
 }
 
 /// What the Kafka server needs apart from the broker's layers.
 struct ServerDeps {
     audit: Audit,
     readers: Pool,
+    replayers: Pool,
     log_levels: LogLevels,
     operations: NodeOperations,
     remote_admin: RemoteAdmin,
@@ -145,19 +147,22 @@ impl Node {
             serving,
         )?;
         host.start(operations.clone(), port.clone(), serving);
-        let readers = Pool::start("aquifer-read")?;
+        let consumer_threads = [Pool::start("aquifer-read")?, Pool::background("aquifer-replay")?];
 
         let (mut broker, mut measured, mut kafka) = (None, None, None);
         let wal_device = &OnceLock::new();
         if let Some(storage) = &settings.storage {
             let (clock, random) = (&clock, &random);
-            let machine = Machine { settings, storage, clock, random, open, takeovers, wal_device, disks };
+            let drives = Drives::default();
+            let machine =
+                Machine { settings, storage, clock, random, open, takeovers, wal_device, disks, drives };
             let config = machine.config(clients.endpoints());
             kafka = config.endpoints.first().map(|first| format!("{}:{}", first.host, first.port));
             let (clock, random, port, tasks) = (clock.clone(), random.clone(), port.clone(), tasks.clone());
             let deps = BrokerDeps { config, clock, random, incarnation, port, source, tasks };
+            let [readers, replayers] = consumer_threads.clone();
             let server =
-                ServerDeps { audit, readers: readers.clone(), log_levels, operations, remote_admin, check };
+                ServerDeps { audit, readers, replayers, log_levels, operations, remote_admin, check };
             let (started, layers) = Box::pin(start_broker(&deps, &machine, clients, server)).await?;
             disks.check_mounts(&started.metadata.image());
             measured = Some(layers);
@@ -200,7 +205,7 @@ impl Node {
             disks: disks.clone(),
             kafka,
             http: http.map(|address| address.to_string()),
-            _readers: readers,
+            _consumer_threads: consumer_threads,
         })
     }
 
@@ -267,6 +272,7 @@ async fn start_broker(
         directory: directory.clone(),
         audit: server.audit,
         readers: server.readers,
+        replayers: server.replayers,
         health: Some(Arc::new(server.check)),
         links: Some(Arc::new(links.clone())),
         forwarder: deps.port.as_ref().map(|port| forwarding::forwarder(port, broker.forwarding.clone())),

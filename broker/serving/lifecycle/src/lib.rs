@@ -23,7 +23,7 @@ mod tails;
 mod tasks;
 mod unmirrored;
 
-pub use aquifer_spool::{CacheDirectory, CacheFiles, DiskCache};
+pub use aquifer_spool::{CacheDirectory, CacheFiles, DiskCache, SpoolConfig};
 pub use config::{BrokerConfig, SpoolSettings, WalMode};
 pub use host::{Directory, Host, Opened, identity};
 pub use load_meter::LoadMeter;

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ use crate::stall_watch::StallWatch;
 
 /// A consumer returns to the main threads after this many small fetches in a row. Commits and requests then wake no second thread.
 const SMALL_FETCHES_TO_RETURN: u8 = 64;
+/// A consumer has caught up after this many fetches in a row that the log cache has served.
+const CACHED_FETCHES_TO_CATCH_UP: u8 = 4;
 
 /// The client at the time of a request. It never changes: after a login, the connection gives later requests a new one.
 #[derive(Debug)]
@@ -49,6 +51,8 @@ enum Authentication {
 pub(crate) struct Activity {
     /// The number of small fetches until the connection leaves the threads for consumers. `None` before its first fetch.
     fetches_among_readers: Mutex<Option<u8>>,
+    /// The number of fetches from the log cache until the connection leaves the threads for replays.
+    fetches_among_replayers: AtomicU8,
     /// Thread time that is not charged to a quota yet, in nanoseconds. Measured only while a request quota exists.
     work_ns: AtomicU64,
     negotiated_versions: AtomicBool,
@@ -146,6 +150,12 @@ impl Peer {
 
     /// Records a fetch. The first fetch of a connection counts as large, because a consumer often begins with a backlog.
     pub(crate) fn fetching(&self, is_large: bool) {
+        let replays = &self.activity.fetches_among_replayers;
+        replays.store(replays.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
+        self.count_among_readers(is_large);
+    }
+
+    fn count_among_readers(&self, is_large: bool) {
         let left = &mut *self.activity.fetches_among_readers.lock();
         *left =
             Some(left.filter(|_| !is_large).map_or(SMALL_FETCHES_TO_RETURN, |left| left.saturating_sub(1)));
@@ -154,8 +164,16 @@ impl Peer {
     /// Continues a fetch that has turned out to be large on the threads for consumers.
     pub(crate) async fn move_to_readers(&self) {
         let has_moved = self.activity.is_among_readers();
-        self.fetching(true);
+        self.count_among_readers(true);
         if !has_moved {
+            yield_now().await;
+        }
+    }
+
+    /// Continues a fetch that has missed the log cache on the threads for replays.
+    pub(crate) async fn move_to_replayers(&self) {
+        self.count_among_readers(true);
+        if self.activity.fetches_among_replayers.swap(CACHED_FETCHES_TO_CATCH_UP, Ordering::Relaxed) == 0 {
             yield_now().await;
         }
     }
@@ -214,6 +232,11 @@ impl Activity {
     /// Whether the connection belongs on the threads for consumers.
     pub(crate) fn is_among_readers(&self) -> bool {
         self.fetches_among_readers.lock().is_some_and(|left| left > 0)
+    }
+
+    /// Whether the connection belongs on the threads for replays.
+    pub(crate) fn is_replaying(&self) -> bool {
+        self.fetches_among_replayers.load(Ordering::Relaxed) > 0
     }
 
     /// Records thread time that the connection used.

@@ -144,6 +144,8 @@ impl Server {
             let activity = incoming.activity.clone();
             // Boxed, because each future that wraps it would otherwise reserve its size again.
             let served = Box::pin(served);
+            let (replayers, replaying) = (context.services.replayers.clone(), activity.clone());
+            let served = async move { replayers.run(served, move || replaying.is_replaying()).await };
             let served = context.services.readers.run(served, move || activity.is_among_readers());
             match AssertUnwindSafe(served).catch_unwind().await {
                 Ok(Ok(())) => debug!(peer = %incoming.ip, "connection closed"),

@@ -42,6 +42,8 @@ pub struct Services {
     pub audit: Audit,
     /// Threads for connections that fetch, so that sending records does not delay producers, heartbeats or votes.
     pub readers: Pool,
+    /// The threads for consumers that are behind the log cache. They have a lower priority, so that they yield to producers.
+    pub replayers: Pool,
     /// Checks this node for `aquifer cluster status` and the console.
     pub health: Option<Arc<dyn HealthCheck>>,
     /// Carries produced batches to the new leaders of moved partitions. A standalone node has none.

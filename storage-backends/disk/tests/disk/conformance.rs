@@ -18,7 +18,9 @@ enum Machine {
 impl Machine {
     async fn open(&self) -> Result<Arc<dyn Disk>, DiskError> {
         match self {
-            Self::Real(path, engine) => open(path, &DiskOptions { engine: *engine }).await,
+            Self::Real(path, engine) => {
+                open(path, &DiskOptions { engine: *engine, ..DiskOptions::default() }).await
+            }
             Self::Simulated(disk) => disk.attach(),
         }
     }

@@ -14,7 +14,9 @@ async fn goes_around_its_ring_and_comes_back(engine: Engine) {
     let idle_frame = std::time::Duration::from_secs(600);
     let config = WalConfig { capacity_bytes: 8 << 20, idle_frame, ..WalConfig::default() };
     let begin = async |path: &Path, segment: u64| {
-        let disk = aquifer_disk::open(path, &DiskOptions { engine }).await.expect("the disk opens");
+        let disk = aquifer_disk::open(path, &DiskOptions { engine, ..DiskOptions::default() })
+            .await
+            .expect("the disk opens");
         let mut opened = aquifer_wal::open(config.clone(), disk, IDENTITY).await.expect("the log opens");
         let recovered = std::mem::take(&mut opened.recovered);
         let tasks = TaskGroup::new();

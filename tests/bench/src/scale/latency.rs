@@ -117,7 +117,7 @@ fn measure(
         set.retain(|earlier| earlier.split('=').next() != option.split('=').next());
         set.push(option.to_owned());
     }
-    let sizes = Sizes { heap: String::new(), wal: None, set, stores: None };
+    let sizes = Sizes { heap: String::new(), wal: None, set, stores: None, baseline: None };
     let mut station = Station::start(System::Aquifer, Layout::One, runtime, directory, &sizes)?;
     let topic = station.topic("latency", args.partitions)?;
     settle(std::slice::from_ref(&station), CALM_LIMIT)?;

@@ -1,8 +1,9 @@
 //! With its default options, the disk cache serves merges and replays. It is never needed, and hides no damage of the store.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 
-use aquifer_faults::{Kept, Load, settled};
+use aquifer_faults::{Kept, Load, SmallDisk, settled};
 use aquifer_harness::{LIMIT, until, until_metric};
 use tokio::time::timeout;
 
@@ -98,4 +99,36 @@ async fn the_cache_of_a_restarted_broker_serves_the_new_leaders_while_the_store_
     timeout(LIMIT, load.check(dir, Kept::All)).await.expect("a replay without the store");
     until_metric(cluster.node(2), "aquifer_disk_cache_hit_bytes_total", LIMIT, |bytes| bytes > 1_000_000)
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs MinIO, librdkafka, root and loop devices"]
+async fn a_cache_and_a_spool_on_drives_of_their_own_do_not_count_each_others_space() {
+    const GIB: u64 = 1 << 30;
+    let (minio, temporary) = (start_minio().await, tempfile::tempdir().expect("a temporary directory"));
+    let drives = [6 * GIB, 2 * GIB].map(|bytes| SmallDisk::mount(bytes).expect("a drive"));
+    let (dir, settings) = (temporary.path(), [on_minio("store", &minio, "drives"), settings(&SETTINGS)]);
+    let mut cluster = start_cluster(dir, &[1], &settings.concat()).await;
+    cluster.stop(1).await;
+    for (name, drive) in ["cache", "spool"].into_iter().zip(&drives) {
+        let directory = cluster.node(1).dir().join("wal").join(name);
+        let _ = fs::remove_dir_all(&directory);
+        symlink(drive.path(), directory).expect("a link");
+    }
+    cluster.start_nodes(&[1]).await;
+    let node = cluster.node(1);
+    // The spool's default size is half of its drive, but the cache takes all of its own drive except 2 GiB.
+    until_metric(node, "aquifer_disk_cache_limit_bytes", LIMIT, |bytes| bytes > 3 * GIB).await;
+    let room = until_metric(node, "aquifer_spool_room_bytes", LIMIT, |bytes| bytes > 0).await;
+
+    let mut load =
+        Load::start(dir, &cluster.bootstrap(), "events", &["size=20000", "bytes_per_s=8000000"]).await;
+    until_metric(node, "aquifer_disk_cache_bytes", LIMIT, |bytes| bytes > 30_000_000).await;
+    minio.freeze().expect("MinIO runs");
+    until_metric(node, "aquifer_spool_room_bytes", LIMIT, |bytes| bytes < room - 1_000_000).await;
+    load.stop().await;
+    minio.thaw().expect("MinIO runs");
+    settled(node, LIMIT).await;
+    assert_eq!(load.check(dir, Kept::All).await.failed(), 0, "records have failed");
+    assert!(!files(drives[0].path()).is_empty());
 }

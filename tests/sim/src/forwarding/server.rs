@@ -64,6 +64,7 @@ impl KafkaServer {
             audit: Default::default(),
             directory: None,
             readers: Pool::none(),
+            replayers: Pool::none(),
             health: None,
             links: linked.clone().map(|linked| linked as _),
             forwarder: Some(node),

@@ -7,13 +7,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aquifer_disk::{BufferPool, FileEntry, Pace, direct};
+use aquifer_disk::{BufferPool, FileEntry, Gate, Urgency, direct};
 use aquifer_runtime::{blocking, boxed, is_drive_fault};
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-/// The concurrent reads at each [`Pace`]. This many large reads reach the rate of an NVMe drive, and more would only delay the WAL.
-const READS_IN_FLIGHT: usize = 4;
+/// This many large reads reach the rate of an NVMe drive.
+const READS_IN_FLIGHT: usize = 8;
 /// Read-ahead takes many buffers at once. New ones cost an eighth of the CPU time of a replay, for page faults.
 const MAX_IDLE_BUFFER_BYTES: u64 = 64 << 20;
 /// Smaller reads are copied, because the block cache would otherwise keep a much larger buffer for each.
@@ -33,16 +33,16 @@ pub trait CacheFiles: std::fmt::Debug + Send + Sync {
     async fn available(&self) -> io::Result<u64>;
 
     /// Appends to a file whose length is `position`, a multiple of the block size. Position 0 creates the file.
-    async fn append(&self, name: &str, position: u64, parts: Vec<Bytes>, pace: Pace) -> io::Result<()>;
+    async fn append(&self, name: &str, position: u64, parts: Vec<Bytes>, urgency: Urgency) -> io::Result<()>;
 
     /// Reads a range, or fewer bytes at the end of the file.
-    async fn read(&self, name: &str, range: Range<u64>, pace: Pace) -> io::Result<Bytes>;
+    async fn read(&self, name: &str, range: Range<u64>) -> io::Result<Bytes>;
 
     /// Renames a file.
     async fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Deletes a file.
-    async fn remove(&self, name: &str, pace: Pace) -> io::Result<()>;
+    async fn remove(&self, name: &str, urgency: Urgency) -> io::Result<()>;
 
     /// Makes all deletions durable.
     async fn sync(&self) -> io::Result<()>;
@@ -63,17 +63,19 @@ impl std::fmt::Debug for FaultHandler {
 pub struct CacheDirectory {
     path: PathBuf,
     buffers: BufferPool,
-    reads: [Arc<Semaphore>; 2],
+    gate: Gate,
+    reads: Arc<Semaphore>,
     on_fault: Option<FaultHandler>,
 }
 
 impl CacheDirectory {
     /// The parent of `path` must exist. The idle buffers take no more memory than the block cache.
-    pub fn new(path: PathBuf, block_cache_bytes: u64) -> Self {
+    pub fn new(path: PathBuf, block_cache_bytes: u64, gate: Gate) -> Self {
         Self {
             path,
             buffers: BufferPool::keeping(block_cache_bytes.min(MAX_IDLE_BUFFER_BYTES) as usize),
-            reads: [READS_IN_FLIGHT; 2].map(Semaphore::new).map(Arc::new),
+            gate,
+            reads: Arc::new(Semaphore::new(READS_IN_FLIGHT)),
             on_fault: None,
         }
     }
@@ -129,8 +131,8 @@ impl CacheFiles for CacheDirectory {
             .await
     }
 
-    async fn append(&self, name: &str, position: u64, parts: Vec<Bytes>, pace: Pace) -> io::Result<()> {
-        let (directory, buffers) = (self.path.clone(), self.buffers.clone());
+    async fn append(&self, name: &str, position: u64, parts: Vec<Bytes>, urgency: Urgency) -> io::Result<()> {
+        let (directory, buffers, gate) = (self.path.clone(), self.buffers.clone(), self.gate.clone());
         let append = move |path: &Path| {
             if position == 0 && !directory.exists() {
                 fs::create_dir(directory)?;
@@ -139,20 +141,20 @@ impl CacheFiles for CacheDirectory {
                 OpenOptions::new().write(true).create(position == 0).truncate(position == 0),
                 path,
             )?;
-            let mut appender = direct::Appender::new(file, position, &buffers, pace);
+            let mut appender = direct::Appender::new(file, position, &buffers, gate, urgency);
             parts.iter().try_for_each(|part| appender.write(part))?;
             appender.finish().map(drop)
         };
         self.with(name, append).await
     }
 
-    async fn read(&self, name: &str, range: Range<u64>, pace: Pace) -> io::Result<Bytes> {
-        let buffers = self.buffers.clone();
-        let turn = Arc::clone(&self.reads[usize::from(matches!(pace, Pace::Full))]).acquire_owned().await;
+    async fn read(&self, name: &str, range: Range<u64>) -> io::Result<Bytes> {
+        let (buffers, gate) = (self.buffers.clone(), self.gate.clone());
+        let turn = Arc::clone(&self.reads).acquire_owned().await;
         let read = move |path: &Path| {
             // A drive that hangs must not take another thread for each abandoned read.
             let _turn = turn;
-            let (bytes, _) = direct::read(path, range, &buffers, &pace)?;
+            let (bytes, _) = direct::read(path, range, &buffers, &gate)?;
             Ok(if bytes.len() < COPY_BELOW_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes })
         };
         self.with(name, read).await
@@ -163,7 +165,8 @@ impl CacheFiles for CacheDirectory {
         self.with(from, move |from| fs::rename(from, to)).await
     }
 
-    async fn remove(&self, name: &str, pace: Pace) -> io::Result<()> {
+    async fn remove(&self, name: &str, urgency: Urgency) -> io::Result<()> {
+        let gate = self.gate.clone();
         let remove = move |path: &Path| {
             let opened = OpenOptions::new().write(true).open(path);
             fs::remove_file(path)?;
@@ -171,7 +174,7 @@ impl CacheFiles for CacheDirectory {
             let Ok(file) = opened else { return Ok(()) };
             let metadata = file.metadata()?;
             let length = if metadata.nlink() == 0 { metadata.len() } else { 0 };
-            pace.divide((length / FREED_PER_WRITTEN_BYTE) as usize, |piece| {
+            gate.divide((length / FREED_PER_WRITTEN_BYTE) as usize, urgency, |piece| {
                 file.set_len(length - FREED_PER_WRITTEN_BYTE * piece.end as u64)
             })
         };
@@ -200,7 +203,7 @@ mod tests {
     #[tokio::test]
     async fn an_io_error_is_a_fault_of_the_drive_but_a_full_disk_is_not() {
         let (faults, received) = std::sync::mpsc::channel();
-        let files = CacheDirectory::new("cache".into(), 0)
+        let files = CacheDirectory::new("cache".into(), 0, Gate::default())
             .on_drive_fault(move |error| faults.send(error.raw_os_error()).unwrap());
         let (no_space, io_error) = (28, 5);
         for code in [no_space, io_error] {
@@ -212,11 +215,11 @@ mod tests {
     #[tokio::test]
     async fn a_deleted_directory_is_created_again_but_a_deleted_file_is_not_continued() {
         let parent = tempfile::tempdir().unwrap();
-        let (files, pace) =
-            (CacheDirectory::new(parent.path().join("cache"), 1 << 20), || Pace::Background(Arc::default()));
+        let files = CacheDirectory::new(parent.path().join("cache"), 1 << 20, Gate::default());
         let content: Bytes = (0..200_001_u32).map(|at| (at % 251) as u8).collect();
-        let append =
-            |range: Range<usize>| files.append("a", range.start as u64, vec![content.slice(range)], pace());
+        let append = |range: Range<usize>| {
+            files.append("a", range.start as u64, vec![content.slice(range)], Urgency::Patient)
+        };
         assert!(files.available().await.unwrap() > 0);
         append(0..8_192).await.unwrap();
         fs::remove_dir_all(&files.path).unwrap();
@@ -224,9 +227,9 @@ mod tests {
 
         append(0..8_192).await.unwrap();
         append(8_192..200_001).await.unwrap();
-        assert!(files.read("a", 7..300_000, pace()).await.unwrap() == content.slice(7..));
+        assert!(files.read("a", 7..300_000).await.unwrap() == content.slice(7..));
         fs::hard_link(files.path.join("a"), parent.path().join("saved")).unwrap();
-        files.remove("a", pace()).await.unwrap();
+        files.remove("a", Urgency::Patient).await.unwrap();
         assert_eq!(files.list().await.unwrap(), []);
         assert!(fs::read(parent.path().join("saved")).unwrap() == content);
     }

@@ -55,6 +55,8 @@ pub(super) struct Tail {
     span: Range<u64>,
     pub(super) is_complete: bool,
     pub(super) is_merge: bool,
+    /// Whether a writer is appending to the file, or is renaming it.
+    pub(super) is_busy: bool,
     /// Until when the object waits for its merge instead of being written.
     pub(super) held_until: Option<Instant>,
 }
@@ -87,7 +89,7 @@ impl Tail {
     /// Only the last write of a file may end within a block.
     fn next_write(&self) -> Option<Range<u64>> {
         let ready = if self.is_complete { self.bytes() } else { self.bytes() / BLOCK as u64 * BLOCK as u64 };
-        (ready > 0 && self.held_until.is_none())
+        (ready > 0 && self.held_until.is_none() && !self.is_busy)
             .then(|| self.span.start..self.span.start + ready.min(WRITE_BYTES))
     }
 }
@@ -213,11 +215,25 @@ impl Entries {
         self.tail_bytes(|tail| tail.held_until.is_none())
     }
 
-    /// Uploads come first, because a merge can wait for the drive.
-    pub(super) fn next_write(&self) -> Option<(Name, Range<u64>, Vec<Bytes>)> {
-        let ready = self.tails.iter().filter_map(|(name, tail)| Some((*name, tail, tail.next_write()?)));
-        let (name, tail, range) = ready.min_by_key(|(_, tail, _)| tail.is_merge)?;
+    /// Assigns the next write of a file to the caller, who must report it as [written](Self::written) or discard the file. Uploads come
+    /// first, because a merge can wait for the drive.
+    pub(super) fn begin_write(&mut self) -> Option<(Name, Range<u64>, Vec<Bytes>)> {
+        let ready = self.tails.iter_mut().filter_map(|(name, tail)| Some((*name, tail.next_write()?, tail)));
+        let (name, range, tail) = ready.min_by_key(|(.., tail)| tail.is_merge)?;
+        tail.is_busy = true;
         Some((name, range.clone(), tail.slices(&range)))
+    }
+
+    /// Assigns the renames of the complete files of committed objects to the caller. Each pair has the temporary and the final name.
+    pub(super) fn begin_renames(&mut self, image: &Image) -> Vec<(Name, Name)> {
+        let written =
+            self.tails.iter_mut().filter(|(_, tail)| tail.is_complete && tail.bytes() == 0 && !tail.is_busy);
+        let begin = |(name, tail): (&Name, &mut Tail)| {
+            let committed = Name::of(image, name.object)?;
+            tail.is_busy = true;
+            Some((*name, committed))
+        };
+        written.filter_map(begin).collect()
     }
 
     pub(super) fn written(&mut self, name: Name, range: &Range<u64>) {
@@ -226,7 +242,7 @@ impl Entries {
             self.garbage.insert(name);
             return;
         };
-        tail.span.start = range.end;
+        (tail.span.start, tail.is_busy) = (range.end, false);
         while tail.parts.pop_front_if(|(position, part)| *position + part.len() as u64 <= range.end).is_some()
         {
         }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::directory::is_absent;
 use super::entries::Name;
-use super::{DiskCache, State};
+use super::{DiskCache, State, urgent_if};
 
 /// How long a merge waits for the drive before its objects are skipped.
 const MERGE_WAIT: Duration = Duration::from_secs(3);
@@ -69,9 +69,6 @@ impl Drop for Filling {
 impl DiskCache {
     /// Begins an object of about `bytes` bytes, unless the cache is too small for it.
     pub fn begin(&self, object: ObjectId, bytes: u64, kind: ObjectKind) -> Option<Filling> {
-        if kind != ObjectKind::Merge {
-            self.0.pacer.note_upload(bytes);
-        }
         let is_held = kind == ObjectKind::ShortLived && bytes <= self.0.limits.hold_bytes;
         let (held_until, mut state) = (is_held.then(|| Instant::now() + CACHE_HOLD_TIME), self.state());
         let limit_bytes = state.status.limit_bytes;
@@ -106,12 +103,14 @@ impl DiskCache {
         let _turn = self.0.writing.acquire().await;
         self.name_files(image).await;
         let (next, queued_bytes) = {
-            let entries = &self.state().entries;
-            (entries.next_write(), entries.queued_bytes())
+            let entries = &mut self.state().entries;
+            (entries.begin_write(), entries.queued_bytes())
         };
         let Some((name, range, parts)) = next else { return self.release_held(is_stopping) };
-        let pace = self.pace(is_stopping || queued_bytes > self.0.limits.queue_bytes / 3);
-        match self.0.files.append(&name.to_string(), range.start, parts, pace).await {
+        // Another file may be ready too.
+        self.0.pushed.notify_one();
+        let urgency = urgent_if(is_stopping || queued_bytes > self.0.limits.queue_bytes / 3);
+        match self.0.files.append(&name.to_string(), range.start, parts, urgency).await {
             Ok(()) => {
                 let State { entries, status, .. } = &mut *self.state();
                 status.written_bytes += range.end - range.start;
@@ -130,18 +129,17 @@ impl DiskCache {
         true
     }
 
-    /// Queues one upload that has not been merged in time. All of them together would overflow the queue.
+    /// Queues one upload that has not been merged in time, once the queue is empty. All of them together would overflow it.
     fn release_held(&self, is_stopping: bool) -> bool {
         let is_due = |until: &mut Instant| is_stopping || *until <= Instant::now();
-        self.state().entries.tails.values_mut().any(|tail| tail.held_until.take_if(is_due).is_some())
+        let tails = &mut self.state().entries.tails;
+        !tails.values().any(|tail| tail.is_busy)
+            && tails.values_mut().any(|tail| tail.held_until.take_if(is_due).is_some())
     }
 
     /// Gives the complete files of committed objects the names under which the next process accepts them.
     async fn name_files(&self, image: &Image) {
-        let renames: Vec<_> = (self.state().entries.tails.iter())
-            .filter(|(_, tail)| tail.is_complete && tail.bytes() == 0)
-            .filter_map(|(name, _)| Some((*name, Name::of(image, name.object)?)))
-            .collect();
+        let renames = self.state().entries.begin_renames(image);
         for (from, to) in renames {
             let renamed = self.0.files.rename(&from.to_string(), &to.to_string()).await;
             let entries = &mut self.state().entries;

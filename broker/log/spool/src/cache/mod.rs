@@ -22,7 +22,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_disk::{Pace, Pacer};
+use aquifer_disk::Urgency;
 use aquifer_image::Image;
 use aquifer_sizing::{cache_hold_bytes, cache_queue_bytes};
 use aquifer_types::ObjectId;
@@ -41,8 +41,14 @@ pub use self::last_copies::{CachedCopies, Suspicion};
 use self::others::OtherCaches;
 pub use self::simulated::{SimulatedCache, SimulatedCacheState};
 
+/// The files that are written concurrently. One writer would reach only the rate at which a core copies and the drive takes one request.
+const WRITERS: u32 = 4;
 /// How often the log reports a failure.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+fn urgent_if(is_urgent: bool) -> Urgency {
+    if is_urgent { Urgency::Urgent } else { Urgency::Patient }
+}
 
 /// The limits of a cache.
 #[derive(Clone, Copy, Debug)]
@@ -97,10 +103,9 @@ pub struct DiskCache(Arc<Inner>);
 struct Inner {
     files: Arc<dyn CacheFiles>,
     limits: CacheLimits,
-    pacer: Arc<Pacer>,
     others: OtherCaches,
     state: Mutex<State>,
-    /// Held while a file is written or renamed.
+    /// Each of the [`WRITERS`] holds one permit while it writes or renames a file.
     writing: Semaphore,
     pushed: Notify,
     written: Notify,
@@ -116,9 +121,9 @@ struct State {
 impl DiskCache {
     /// Lists the files of earlier processes. The cache accepts objects once its [`Spool`](crate::Spool) has started.
     pub async fn open(files: Arc<dyn CacheFiles>, limits: CacheLimits) -> Self {
-        let (pacer, others, state, pushed, written) = Default::default();
-        let writing = Semaphore::new(1);
-        let cache = Self(Arc::new(Inner { files, limits, pacer, others, state, writing, pushed, written }));
+        let (others, state, pushed, written) = Default::default();
+        let writing = Semaphore::new(WRITERS as usize);
+        let cache = Self(Arc::new(Inner { files, limits, others, state, writing, pushed, written }));
         let listed = or_empty(cache.0.files.list().await).inspect_err(|error| cache.warn(error));
         for file in listed.unwrap_or_default() {
             let entries = &mut cache.state().entries;
@@ -135,7 +140,7 @@ impl DiskCache {
         let mut has_deleted = false;
         for file in files.list().await.unwrap_or_default() {
             has_deleted |=
-                Name::parse(&file.name).is_some() && files.remove(&file.name, Pace::Full).await.is_ok();
+                Name::parse(&file.name).is_some() && files.remove(&file.name, Urgency::Urgent).await.is_ok();
         }
         has_deleted
     }
@@ -157,24 +162,12 @@ impl DiskCache {
     }
 
     /// Reads a range of a committed object. The caller must verify the bytes, and [report damage](Self::found_damaged).
-    pub async fn read(
-        &self,
-        image: &Image,
-        object: ObjectId,
-        range: Range<u64>,
-        is_background: bool,
-    ) -> Option<Bytes> {
-        self.read_tagged(object, Name::of(image, object)?.tag, range, is_background).await
+    pub async fn read(&self, image: &Image, object: ObjectId, range: Range<u64>) -> Option<Bytes> {
+        self.read_tagged(object, Name::of(image, object)?.tag, range).await
     }
 
     /// As [`read`](Self::read), for the commit whose hash is `tag`.
-    async fn read_tagged(
-        &self,
-        object: ObjectId,
-        tag: u64,
-        range: Range<u64>,
-        is_background: bool,
-    ) -> Option<Bytes> {
+    async fn read_tagged(&self, object: ObjectId, tag: u64, range: Range<u64>) -> Option<Bytes> {
         let committed = Name { object, tag, is_final: true };
         let (name, in_file, mut parts) = {
             let entries = &self.state().entries;
@@ -188,7 +181,7 @@ impl DiskCache {
             }
         };
         if !in_file.is_empty() {
-            match self.read_file([name, committed], in_file, is_background).await {
+            match self.read_file([name, committed], in_file).await {
                 Ok(bytes) => parts.insert(0, bytes),
                 Err(error) if error.kind() == io::ErrorKind::ResourceBusy => return None,
                 Err(error) if is_absent(&error) => _ = self.state().entries.take(name),
@@ -204,16 +197,10 @@ impl DiskCache {
         Some(bytes)
     }
 
-    async fn read_file(
-        &self,
-        [name, renamed]: [Name; 2],
-        range: Range<u64>,
-        is_background: bool,
-    ) -> io::Result<Bytes> {
-        let pace = self.pace(!is_background);
-        match self.0.files.read(&name.to_string(), range.clone(), pace.clone()).await {
+    async fn read_file(&self, [name, renamed]: [Name; 2], range: Range<u64>) -> io::Result<Bytes> {
+        match self.0.files.read(&name.to_string(), range.clone()).await {
             Err(error) if is_absent(&error) && name != renamed => {
-                self.0.files.read(&renamed.to_string(), range, pace).await
+                self.0.files.read(&renamed.to_string(), range).await
             }
             read => read,
         }
@@ -239,10 +226,6 @@ impl DiskCache {
         self.state().status.miss_bytes += bytes;
     }
 
-    fn pace(&self, is_urgent: bool) -> Pace {
-        if is_urgent { Pace::Full } else { Pace::Background(Arc::clone(&self.0.pacer)) }
-    }
-
     fn warn(&self, error: &dyn std::fmt::Display) {
         let mut state = self.state();
         if state.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
@@ -250,7 +233,7 @@ impl DiskCache {
             drop(state);
             warn!(
                 %error,
-                "could not use a part of the disk cache, so its records are read from the object store; check the disk of wal.dir"
+                "could not use a part of the disk cache, so its records are read from the object store; check the disk of the directory cache in wal.dir"
             );
         }
     }

@@ -61,7 +61,7 @@ impl DiskCache {
     /// Answers [`Spool::read_other_cache`].
     pub(crate) async fn serve(&self, object: ObjectId, tag: u64, range: Range<u64>) -> Option<Bytes> {
         let _turn = self.0.others.serving.try_acquire().ok()?;
-        self.read_tagged(object, tag, range, false).await
+        self.read_tagged(object, tag, range).await
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::time::Duration;
 
-use aquifer_disk::{FileEntry, Pace};
+use aquifer_disk::{FileEntry, Urgency};
 use aquifer_runtime::boxed;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -63,7 +63,7 @@ impl CacheFiles for SimulatedCache {
         Ok(if self.state().is_full { 0 } else { 1 << 50 })
     }
 
-    async fn append(&self, name: &str, position: u64, parts: Vec<Bytes>, _: Pace) -> io::Result<()> {
+    async fn append(&self, name: &str, position: u64, parts: Vec<Bytes>, _: Urgency) -> io::Result<()> {
         let mut state = self.after_latency().await?;
         if state.is_full {
             return Err(ErrorKind::StorageFull.into());
@@ -77,7 +77,7 @@ impl CacheFiles for SimulatedCache {
         Ok(())
     }
 
-    async fn read(&self, name: &str, range: Range<u64>, _: Pace) -> io::Result<Bytes> {
+    async fn read(&self, name: &str, range: Range<u64>) -> io::Result<Bytes> {
         let state = self.after_latency().await?;
         let file = state.files.get(name).ok_or(ErrorKind::NotFound)?;
         Ok(Bytes::copy_from_slice(file.get(range.start as usize..range.end as usize).unwrap_or_default()))
@@ -90,7 +90,7 @@ impl CacheFiles for SimulatedCache {
         Ok(())
     }
 
-    async fn remove(&self, name: &str, _: Pace) -> io::Result<()> {
+    async fn remove(&self, name: &str, _: Urgency) -> io::Result<()> {
         let mut state = self.after_latency().await?;
         let deleted = state.files.remove_entry(name);
         state.unsynced_deletions.extend(deleted);

@@ -6,16 +6,18 @@ use std::io;
 use std::time::Duration;
 
 use aquifer_client::MetadataClient;
+use aquifer_disk::Urgency;
 use aquifer_image::{Image, Level};
 use aquifer_runtime::OnEnd;
 use aquifer_sizing::cache_room_bytes;
 use aquifer_types::ObjectId;
+use futures::future::join_all;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::info;
 
 use super::directory::or_empty;
 use super::entries::Name;
-use super::{CacheStatus, DiskCache};
+use super::{CacheStatus, DiskCache, WRITERS, urgent_if};
 use crate::{SpoolFiles, SpoolParts};
 
 const ROUND: Duration = Duration::from_millis(500);
@@ -25,8 +27,8 @@ const FILES_PER_ROUND: usize = 1_000;
 const LISTING_INTERVAL: Duration = Duration::from_secs(120);
 /// Writes wait for a listing, so a large cache is listed rarely.
 const LISTING_INTERVAL_PER_FILE: Duration = Duration::from_millis(100);
-/// After this time, the deletions of a round are no longer paced.
-const PACED_DELETIONS: Duration = Duration::from_secs(10);
+/// After this time, the deletions of a round are urgent.
+const PATIENT_DELETIONS: Duration = Duration::from_secs(10);
 /// The same applies if the spool has grown by this much, which excerpts alone do not cause.
 const SPOOL_GROWTH: u64 = 64 << 20;
 /// How long a stopping broker writes the objects that are still in memory.
@@ -43,7 +45,7 @@ impl DiskCache {
         });
         let (cache, metadata, stopping) = handles();
         parts.tasks.spawn("cache-writer", OnEnd::StopGroup, async move {
-            let write = async {
+            let write = async || {
                 loop {
                     let is_stopping = stopping.is_cancelled();
                     match cache.write_next(&metadata.image(), is_stopping).await {
@@ -61,7 +63,7 @@ impl DiskCache {
             };
             tokio::select! {
                 biased;
-                () = write => {}
+                _ = join_all((0..WRITERS).map(|_| write())) => {}
                 () = limit => {}
             }
             Ok::<_, Infallible>(())
@@ -81,7 +83,7 @@ impl DiskCache {
     pub async fn scrub(&self, metadata: &MetadataClient) -> io::Result<()> {
         self.discard_unneeded(metadata, ObjectId(0), usize::MAX);
         for name in self.compare_with_listing().await? {
-            or_empty(self.0.files.remove(&name.to_string(), self.pace(true)).await)?;
+            or_empty(self.0.files.remove(&name.to_string(), Urgency::Urgent).await)?;
         }
         or_empty(self.0.files.sync().await)
     }
@@ -89,7 +91,7 @@ impl DiskCache {
     async fn keep_up(&self, metadata: &MetadataClient, spool: Option<&SpoolFiles>) {
         let mut from = self.discard_unneeded(metadata, ObjectId(0), usize::MAX);
         let mut was_enabled = None;
-        let (mut listed, spooled) = (Instant::now(), || spool.map_or(0, SpoolFiles::used_bytes));
+        let (mut listed, spooled) = (Instant::now(), || spool.map_or(0, SpoolFiles::bytes_taken_from_cache));
         loop {
             let (began, spool_used) = (Instant::now(), spooled());
             from = self.discard_unneeded(metadata, from, FILES_PER_ROUND);
@@ -113,9 +115,9 @@ impl DiskCache {
             }
             // Files that wait for their deletion would count as used space, and the next round would evict more.
             while let Some(name) = self.next_garbage() {
-                let is_late = began.elapsed() > PACED_DELETIONS || spooled() > spool_used + SPOOL_GROWTH;
-                let pace = self.pace(is_short_of_space || is_late);
-                if let Err(error) = or_empty(self.0.files.remove(&name.to_string(), pace).await) {
+                let is_late = began.elapsed() > PATIENT_DELETIONS || spooled() > spool_used + SPOOL_GROWTH;
+                let urgency = urgent_if(is_short_of_space || is_late);
+                if let Err(error) = or_empty(self.0.files.remove(&name.to_string(), urgency).await) {
                     self.warn(&error);
                 }
             }
@@ -159,7 +161,7 @@ impl DiskCache {
     /// Forgets the files that no longer exist, and returns those that have no entry.
     async fn compare_with_listing(&self) -> io::Result<Vec<Name>> {
         // A write or a rename could hide a file from the listing.
-        let _turn = self.0.writing.acquire().await;
+        let _all_writers = self.0.writing.acquire_many(WRITERS).await;
         let listed = or_empty(self.0.files.list().await)?;
         let listed: BTreeSet<_> = listed.iter().filter_map(|file| Name::parse(&file.name)).collect();
         let entries = &mut self.state().entries;

@@ -160,16 +160,20 @@ async fn an_upload_is_written_only_if_it_is_not_merged_within_a_minute() {
     (world.config.log_cache_bytes, world.config.merge_from) = (1_024 * MIB, 2);
     world.wal.capacity_bytes = 256 * MIB;
     let node = world.start().await;
-    let topic = node.create_topic("a", 17).await;
-    let owners = join_all((0..17).map(|partition| node.open(topic, partition))).await;
-    upload(&node, &owners, 2, MIB as usize).await;
+    let topic = node.create_topic("a", 51).await;
+    let owners = join_all((0..51).map(|partition| node.open(topic, partition))).await;
+    let (small, large) = owners.split_at(34);
+    upload(&node, small, 2, MIB as usize / 2).await;
     sleep(90 * SECOND).await;
     let merged_bytes = node.streams.stats().merged_bytes;
-    upload(&node, &owners, 1, MIB as usize).await;
+    upload(&node, small, 1, MIB as usize / 2).await;
     replay(&node, &owners[3]).await;
     assert_eq!((status(&node).written_bytes, status(&node).miss_bytes), (merged_bytes, 0));
     sleep(61 * SECOND).await;
     assert_eq!((status(&node).written_bytes / MIB, status(&node).queued_bytes), (3 * 17, 0));
+    // A final upload waits for no merge.
+    upload(&node, large, 1, MIB as usize).await;
+    assert_eq!((status(&node).written_bytes / MIB, status(&node).queued_bytes), (4 * 17, 0));
     world.stop(node).await;
 }
 
@@ -201,5 +205,19 @@ async fn a_scrub_succeeds_only_when_the_files_of_deleted_records_are_gone() {
     files.state().is_failing = false;
     cache.scrub(&node.metadata).await.unwrap();
     assert!(files.state().files.is_empty());
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn several_objects_are_written_to_a_slow_drive_at_the_same_time() {
+    let (world, _store, cache) = world(64 * MIB).await;
+    let (node, _, owner) = begun(&world).await;
+    sleep(5 * SECOND).await;
+    let written_before = status(&node).written_bytes;
+    cache.state().latency = 10 * SECOND;
+    upload(&node, &[owner], 3, 10_000).await;
+    sleep(10 * SECOND).await;
+    assert!(status(&node).written_bytes - written_before > 3 * 10_000, "{:?}", status(&node));
+    cache.state().latency = Duration::ZERO;
     world.stop(node).await;
 }

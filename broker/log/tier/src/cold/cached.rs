@@ -42,10 +42,10 @@ impl ColdReader {
         self.disk_cache().is_some_and(|cache| cache.has(object))
     }
 
-    /// Reads unverified bytes from the disk cache without delaying the WAL. `None` if the cache lacks them or is slow.
+    /// Reads unverified bytes from the disk cache. `None` if the cache lacks them or is slow.
     pub async fn read_cached_in_background(&self, object: ObjectId, range: Range<u64>) -> Option<Bytes> {
         let image = self.context.metadata.image();
-        timeout(HEAD_START, self.disk_cache()?.read(&image, object, range, true)).await.ok()?
+        timeout(HEAD_START, self.disk_cache()?.read(&image, object, range)).await.ok()?
     }
 
     pub(super) async fn get_from(
@@ -56,7 +56,7 @@ impl ColdReader {
     ) -> Result<Bytes, ReadError> {
         let bytes = match (medium, self.spool.as_ref().zip(self.disk_cache())) {
             (Medium::OwnCache, Some((_, cache))) => {
-                cache.read(&self.context.metadata.image(), place.object, range, false).await
+                cache.read(&self.context.metadata.image(), place.object, range).await
             }
             (Medium::OtherCache, Some((spool, _))) => spool.read_other_cache(place.object, range).await,
             _ => return self.get(place, range).await,

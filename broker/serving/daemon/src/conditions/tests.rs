@@ -62,7 +62,16 @@ fn cluster(brokers: u32, mirrors: &[u32]) -> Image {
     let ranges = vec![range];
     apply(
         &mut image,
-        CommitObject { node, broker_epoch, object, size_bytes: 100, now_ms: 0, ranges, index_bytes: 0 },
+        CommitObject {
+            node,
+            broker_epoch,
+            object,
+            size_bytes: 100,
+            now_ms: 0,
+            ranges,
+            index_bytes: 0,
+            is_final: false,
+        },
     );
     image
 }

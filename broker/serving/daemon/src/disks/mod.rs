@@ -176,9 +176,10 @@ impl DiskWatch {
     }
 
     /// Notes an I/O error in the disk cache. The finding names no file, so that the report stays short.
-    pub(crate) fn cache_failed(&self, error: &std::io::Error) {
+    pub(crate) fn cache_failed(&self, error: &std::io::Error, is_beside_wal: bool) {
+        let cache = if is_beside_wal { "the disk cache" } else { "the separate drive of the disk cache" };
         if let Some(directory) = &self.0.wal_dir {
-            self.found(directory.finding(&format!("an operation on the disk cache failed: {error}")));
+            self.found(directory.finding(&format!("an operation on {cache} failed: {error}")));
         }
     }
 

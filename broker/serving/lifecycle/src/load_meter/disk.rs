@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_disk::{BLOCK, BlockFile, Disk, DiskError, PROBE_FILE};
+use aquifer_disk::{BLOCK, BlockFile, Disk, DiskError, PROBE_FILE, Urgency};
 use aquifer_wal::DiskWrites;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -85,7 +85,7 @@ impl DiskMeter {
         };
         let started = Instant::now();
         self.0.lock().probes.pending_since = Some(started);
-        let written = file.write(0, Arc::new(disk.pool().zeros(BLOCK))).await;
+        let written = file.write_beside_logs(0, Arc::new(disk.pool().zeros(BLOCK)), Urgency::Urgent).await;
         let probes = &mut self.0.lock().probes;
         probes.pending_since = None;
         written?;

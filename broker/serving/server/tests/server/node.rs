@@ -147,7 +147,7 @@ impl Node {
             ShareSessions::new(Shares::start(shares, parts.clone(), share_states.clone(), port, &tasks));
         let transactions =
             Transactions::start(TransactionConfig::default(), parts, groups.clone(), None, &tasks);
-        let (metadata_client, readers) = (metadata.clone(), Pool::none());
+        let metadata_client = metadata.clone();
         let audit = Audit::start(&audit, node.get(), clock.clone(), &tasks).expect("it can be written");
         let services = Services {
             directory: None,
@@ -160,7 +160,8 @@ impl Node {
             loggers: Arc::new(StoredLevels::default()),
             decommissioner: Arc::new(Drainer(metadata.clone())),
             authorizer,
-            readers,
+            readers: Pool::none(),
+            replayers: Pool::none(),
             health: None,
             links: None,
             forwarder,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 use std::{fs, io, mem};
 
-use aquifer_disk::{BufferPool, Pace, Pacer, direct};
+use aquifer_disk::{BufferPool, Drives, Gate, Urgency, direct};
 use aquifer_runtime::{Random, boxed};
 use bytes::Bytes;
 use object_store::local::LocalFileSystem;
@@ -28,36 +28,23 @@ const WINDOW_BYTES: u64 = 1 << 20;
 /// final name, which fails if that name exists. The directory is then synced.
 #[derive(Debug)]
 pub(crate) struct FileBackend {
-    /// Used only for small reads and deletes, because it cannot bypass the page cache.
+    /// Used only for small reads, because it cannot bypass the page cache.
     files: LocalFileSystem,
     root: Arc<Root>,
     random: Random,
     /// Memory that was used before costs neither page faults nor zeroing.
     buffers: BufferPool,
-    /// Present if a WAL is on the same drive.
-    pacer: Option<Arc<Pacer>>,
+    gate: Gate,
 }
 
 impl FileBackend {
     /// Opens the directory, creating it if it is absent.
-    pub(crate) fn open(root: &Path, random: Random, is_paced: bool) -> io::Result<Self> {
+    pub(crate) fn open(root: &Path, random: Random, drives: &Drives) -> io::Result<Self> {
         fs::create_dir_all(root)?;
         let root = root.canonicalize()?;
         let files = LocalFileSystem::new_with_prefix(&root).map_err(io::Error::other)?;
-        let pacer = is_paced.then(Arc::default);
-        Ok(Self { files, root: Arc::new(Root::open(root)?), random, buffers: BufferPool::new(), pacer })
-    }
-
-    fn background_pace(&self) -> Pace {
-        self.pacer.clone().map_or(Pace::Full, Pace::Background)
-    }
-
-    /// Uploads are never slowed down, because a full WAL would block the producers.
-    fn upload_pace(&self, bytes: u64) -> Pace {
-        if let Some(pacer) = &self.pacer {
-            pacer.note_upload(bytes);
-        }
-        Pace::Full
+        let gate = drives.gate(&root);
+        Ok(Self { files, root: Arc::new(Root::open(root)?), random, buffers: BufferPool::new(), gate })
     }
 
     fn place(&self, key: &str) -> PathBuf {
@@ -89,11 +76,10 @@ impl Backend for FileBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         self.check_root().await?;
         let (staged, name) = (self.staged(key), self.place(key));
-        let pace = self.upload_pace(parts.iter().map(|part| part.len() as u64).sum());
-        let (parts, buffers) = (parts.to_vec(), self.buffers.clone());
+        let (parts, buffers, gate) = (parts.to_vec(), self.buffers.clone(), self.gate.clone());
         blocking(move || {
             let written = || {
-                let mut file = Staged::create(staged.clone(), &buffers, pace)?;
+                let mut file = Staged::create(staged.clone(), &buffers, gate, Urgency::Urgent)?;
                 file.write_all(&parts)?;
                 file.seal()?.publish(&name)
             };
@@ -106,20 +92,21 @@ impl Backend for FileBackend {
     async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         self.check_root().await?;
         let (staged, buffers) = (self.staged(key), self.buffers.clone());
-        let path = staged.clone();
-        let pace = match plan.priority {
-            Priority::Foreground => self.upload_pace(plan.expected_bytes),
-            Priority::Background => self.background_pace(),
+        let (path, gate) = (staged.clone(), self.gate.clone());
+        let urgency = match plan.priority {
+            // A full WAL would block the producers.
+            Priority::Foreground => Urgency::Urgent,
+            Priority::Background => Urgency::Patient,
         };
-        let file = blocking(move || Staged::create(path, &buffers, pace)).await?;
+        let file = blocking(move || Staged::create(path, &buffers, gate, urgency)).await?;
         Ok(Arc::new(FileSession { staged, name: self.place(key), state: Mutex::new(State::Open(file)) }))
     }
 
     async fn read(&self, key: &str, range: Option<Range<u64>>) -> Result<Read, AttemptError> {
         let read = match range {
             Some(range) if range.end - range.start >= DIRECT_READ_BYTES => {
-                let (path, buffers) = (self.place(key), self.buffers.clone());
-                let read = blocking(move || direct::read(&path, range, &buffers, &Pace::Full)).await;
+                let (path, buffers, gate) = (self.place(key), self.buffers.clone(), self.gate.clone());
+                let read = blocking(move || direct::read(&path, range, &buffers, &gate)).await;
                 read.map(|(bytes, object_size)| Read { bytes, object_size })
             }
             // Small reads are for indexes, and the adjacent bytes are usually read next.
@@ -130,10 +117,10 @@ impl Backend for FileBackend {
 
     async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
         let object_size = self.head(key).await?.size;
-        let (path, buffers, pace) = (self.place(key), self.buffers.clone(), self.background_pace());
+        let (path, buffers, gate) = (self.place(key), self.buffers.clone(), self.gate.clone());
         let chunks = windows(range, WINDOW_BYTES, move |window| {
-            let (path, buffers, pace) = (path.clone(), buffers.clone(), pace.clone());
-            blocking(move || direct::read(&path, window, &buffers, &pace).map(|(bytes, _)| bytes))
+            let (path, buffers, gate) = (path.clone(), buffers.clone(), gate.clone());
+            blocking(move || direct::read(&path, window, &buffers, &gate).map(|(bytes, _)| bytes))
         });
         Ok(Body { chunks, object_size })
     }
@@ -144,14 +131,13 @@ impl Backend for FileBackend {
 
     async fn delete(&self, key: &str) -> Result<(), AttemptError> {
         self.check_root().await?;
-        object::delete(&self.files, key).await?;
-        let place = self.place(key);
+        let (place, gate) = (self.place(key), self.gate.clone());
         let directory = place.parent().unwrap_or(self.root.path()).to_owned();
-        blocking(move || match staged::sync_directory(&directory) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            synced => synced,
-        })
-        .await
+        let delete = move || {
+            unless_absent(fs::remove_file(place))?;
+            unless_absent(staged::sync_directory(&directory))
+        };
+        blocking(move || gate.run(delete)).await
     }
 
     async fn list(&self, prefix: &str, _after: Option<&str>) -> Result<Page, AttemptError> {
@@ -208,11 +194,8 @@ impl Backend for FileBackend {
 
     async fn remove_orphan(&self, orphan: &Orphan) -> Result<(), AttemptError> {
         let path = self.place(&orphan.handle);
-        blocking(move || match fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        })
-        .await
+        let gate = self.gate.clone();
+        blocking(move || gate.run(|| unless_absent(fs::remove_file(path)))).await
     }
 }
 
@@ -222,6 +205,11 @@ fn key_of_staged(handle: &str) -> Option<&str> {
     let (key, draw) = handle.rsplit_once('#')?;
     let is_draw = draw.len() == 16 && draw.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     (is_draw && !key.contains('#')).then_some(key)
+}
+
+/// Ignores the error about a file that does not exist.
+fn unless_absent(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 fn modified_ms(metadata: &fs::Metadata) -> i64 {
@@ -321,11 +309,7 @@ impl Session for FileSession {
     async fn abort(&self) -> Result<(), AttemptError> {
         drop(self.take());
         let staged = self.staged.clone();
-        blocking(move || match fs::remove_file(staged) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        })
-        .await
+        blocking(move || unless_absent(fs::remove_file(staged))).await
     }
 }
 

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use aquifer_disk::direct::{self, Appender};
-use aquifer_disk::{BufferPool, Pace};
+use aquifer_disk::{BufferPool, Gate, Urgency};
 use bytes::Bytes;
 
 /// A large file is synced in steps of this size. One sync at its end could stall a WAL on the same disk, because the device's cache,
@@ -22,7 +22,12 @@ pub(super) struct Staged {
 
 impl Staged {
     /// Creates `path`, and its directory if need be.
-    pub(super) fn create(path: PathBuf, buffers: &BufferPool, pace: Pace) -> io::Result<Self> {
+    pub(super) fn create(
+        path: PathBuf,
+        buffers: &BufferPool,
+        gate: Gate,
+        urgency: Urgency,
+    ) -> io::Result<Self> {
         let create = || direct::open(OpenOptions::new().write(true).create_new(true), &path);
         let file = match create() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -31,7 +36,7 @@ impl Staged {
             }
             result => result?,
         };
-        Ok(Staged { path, appender: Appender::new(file, 0, buffers, pace), unsynced_bytes: 0 })
+        Ok(Staged { path, appender: Appender::new(file, 0, buffers, gate, urgency), unsynced_bytes: 0 })
     }
 
     /// Appends `part`.
@@ -138,7 +143,7 @@ mod tests {
             let bytes: Vec<u8> = (0..length).map(|i| (i * 31 + n) as u8).collect();
             let staged = directory.path().join(format!("deep/er/{n}#x"));
             let mut file =
-                Staged::create(staged.clone(), &buffers, Pace::Background(Default::default())).unwrap();
+                Staged::create(staged.clone(), &buffers, Gate::default(), Urgency::Patient).unwrap();
             for part in bytes.chunks(70_001) {
                 file.write(part).unwrap();
             }
@@ -155,7 +160,9 @@ mod tests {
         let buffers = BufferPool::new();
         let name = directory.path().join("a");
         for (round, expected) in [None, Some(io::ErrorKind::AlreadyExists)].into_iter().enumerate() {
-            let mut file = Staged::create(directory.path().join("a#1"), &buffers, Pace::Full).unwrap();
+            let mut file =
+                Staged::create(directory.path().join("a#1"), &buffers, Gate::default(), Urgency::Urgent)
+                    .unwrap();
             file.write(&[round as u8]).unwrap();
             let published = file.seal().unwrap().publish(&name);
             assert_eq!(published.err().map(|error| error.kind()), expected);

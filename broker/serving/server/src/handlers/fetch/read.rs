@@ -299,7 +299,7 @@ impl<'a> Reading<'a> {
         if self.cold.is_empty() {
             return Some(Claim::default());
         }
-        self.call.peer.move_to_readers().await;
+        self.call.peer.move_to_replayers().await;
         let reader = self.cold.iter().map(|(_, partition, _)| partition.stream_id()).min()?;
         let (positions, requests) = self.take_cold_in_turn();
         let (until, room) =
