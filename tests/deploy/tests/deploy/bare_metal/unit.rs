@@ -77,4 +77,24 @@ async fn the_unit_outlasts_a_late_disk_and_late_dns_but_not_an_invalid_option() 
     );
     played(&inventory, "site", &moved);
     assert!(std::net::TcpStream::connect(host.kafka()).is_ok());
+
+    let cache = "/var/lib/aquifer/new/cache";
+    let with_cache = [&moved[..], &["-e", r#"{"aquifer_wal_submounts": ["cache"]}"#]].concat();
+    assert!(
+        play(&inventory, "site", &with_cache).expect_err("no mount").contains("no disk is mounted on cache")
+    );
+    let _ = host.shell(&format!(
+        "mkdir -p {cache} && echo tmpfs {cache} tmpfs size=8G,mode=0700 >>/etc/fstab && systemctl daemon-reload \
+         && systemctl start {cache}"
+    ));
+    played(&inventory, "site", &with_cache);
+    let _ = host.shell(&format!(
+        "systemctl stop {cache} && ! systemctl is-active aquifer && systemctl start aquifer"
+    ));
+    assert_eq!(
+        host.shell(&format!("mountpoint -q {cache} && touch {cache}/file && echo mounted")).trim(),
+        "mounted"
+    );
+    played(&inventory, "uninstall", &[&with_cache[..], &["-eaquifer_remove_data=true"]].concat());
+    assert_eq!(host.shell("find /var/lib/aquifer -mindepth 2").trim(), cache);
 }

@@ -146,10 +146,10 @@
     - name: Remove WAL and metadata
       when: aquifer_remove_data | default(false) | bool
       block:
-        - name: Remove the directories
-          ansible.builtin.file:
-            path: "{{ item }}"
-            state: absent
+        - name: Remove the directories, except for mount points
+          ansible.builtin.command:
+            argv: [find, "{{ item }}", -depth, "(", "!", -type, d, -o, -empty, "!", -exec, mountpoint, -q, "{}", ";", ")", -delete]
+            removes: "{{ item }}"
           loop: "{{ aquifer_directories + ['/var/lib/aquifer'] }}"
 
         - name: Remove the user

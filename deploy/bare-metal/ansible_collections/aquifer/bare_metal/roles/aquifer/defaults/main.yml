@@ -25,6 +25,7 @@ aquifer_package: ""
 aquifer_binary: "{{ '/usr/bin/aquifer' if aquifer_package else '' }}"
 aquifer_certs_dir: "{{ inventory_dir }}/certs"
 aquifer_wal_mount: ""
+aquifer_wal_submounts: []
 aquifer_firewalld_zone: ""
 aquifer_user_id: 0
 aquifer_start_limit_seconds: 300

@@ -196,6 +196,13 @@ argument_specs:
           The mount point of the disk that holds C(wal.dir), such as C(/srv/nvme0). If it is set, the node does not start unless
           that disk is mounted. By default the mount point is not checked.
         type: path
+      aquifer_wal_submounts:
+        description: >-
+          The directories in C(wal.dir) on which other disks are mounted. The node does not start unless these disks are mounted.
+        type: list
+        elements: str
+        choices: [cache, spool, mirror]
+        default: []
       aquifer_firewalld_zone:
         description: >-
           The firewalld zone, such as C(internal), in which the node's ports are opened. Ports on a loopback address are not

@@ -109,6 +109,9 @@ aquifer_local_stores: >-
   {{ [aquifer_effective_options['store.url'] | default('', true), aquifer_effective_options['store.secondary.url'] | default('', true)]
      | select('match', 'file://.') | map('regex_replace', '^file://', '') | list }}
 aquifer_directories: "{{ [aquifer_effective_options['metadata.dir']] + ([aquifer_effective_options['wal.dir']] if aquifer_is_broker else []) }}"
+aquifer_submount_points: >-
+  {{ aquifer_wal_submounts | map('regex_replace', '^', aquifer_effective_options['wal.dir'].rstrip('/') ~ '/') | list
+     if aquifer_is_broker else [] }}
 
 aquifer_node_ids: "{{ groups['aquifer'] | map('extract', hostvars, 'aquifer_node_id') | map('default', 'none') }}"
 aquifer_open_secrets: >-

@@ -24,7 +24,7 @@
     group: aquifer
     mode: "0750"
     # A new file system has no SELinux labels. A store may be on a shared file system, whose labels are not ours to change.
-    setype: "{{ 'var_lib_t' if item in aquifer_directories else omit }}"
+    setype: "{{ 'var_lib_t' if item in aquifer_directories + aquifer_submount_points else omit }}"
   loop: "{{ install_directories }}"
   register: install_created
 

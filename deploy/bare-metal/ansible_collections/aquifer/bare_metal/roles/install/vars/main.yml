@@ -1,6 +1,6 @@
 ---
 install_everything: "{{ install_scope == 'everything' }}"
-install_directories: "{{ (['/var/lib/aquifer'] + aquifer_directories + aquifer_local_stores) | unique | list }}"
+install_directories: "{{ (['/var/lib/aquifer'] + aquifer_directories + aquifer_submount_points + aquifer_local_stores) | unique | list }}"
 install_program: "{{ '' if install_scope == 'nothing' else aquifer_paths.package or aquifer_paths.binary }}"
 # Without the lookups, Ansible would evaluate the secrets even for a playbook that installs none.
 install_files: "{{ lookup('ansible.builtin.vars', 'install_own_files') if install_everything else [] }}"

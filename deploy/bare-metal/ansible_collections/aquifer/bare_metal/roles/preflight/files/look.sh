@@ -31,6 +31,7 @@ echo "metadata_exists $([ -e "$2/log" ] && echo yes || echo no)"
 echo "wal_fstype $(echo "$file_system" | awk '{ print $1 }')"
 echo "wal_free $(echo "$file_system" | awk '{ print $2 }')"
 echo "wal_mount $(echo "$file_system" | awk '{ print $3 }')"
+echo "wal_submounts -$(for name in cache spool mirror; do ! mountpoint -q "$1/$name" || printf ' %s' $name; done)"
 echo "state $(systemctl show --property=ActiveState --value aquifer.service)"
 # The ports on which only other programs listen.
 echo "listening $(ss --listening --tcp --numeric --no-header --processes | awk -v own="pid=$(systemctl show --property=MainPID --value aquifer.service)," '

@@ -12,6 +12,7 @@ preflight_wal_sizes: >-
      + ([preflight_options['wal.mirror.size'] | default('2GiB')] if groups['aquifer'] | length > 1 else []) }}
 preflight_wal_bytes: "{{ preflight_wal_sizes | map('regex_replace', '[iB ]', '') | map('human_to_bytes') | sum }}"
 preflight_wal_place: "wal.dir {{ preflight_options['wal.dir'] }} is on {{ preflight_seen.wal_mount }} ({{ preflight_seen.wal_fstype }})"
+preflight_unmounted: "{{ aquifer_wal_submounts | difference(preflight_seen.wal_submounts.split()) }}"
 preflight_ports: >-
   {{ (preflight_options['listeners'].split(',') + [preflight_options['http.listen']])
      | map('regex_search', '[0-9]+ *$') | map('trim') | list }}
@@ -44,6 +45,10 @@ preflight_failures:
       {{ preflight_wal_place }}, not on {{ aquifer_wal_mount }} (aquifer_wal_mount):
       {{ 'mount the device there, with a line in /etc/fstab' if (preflight_options['wal.dir'] ~ '/').startswith(aquifer_wal_mount ~ '/')
          else 'set wal.dir in aquifer_options to a directory below that mount point' }}
+  - when: "{{ aquifer_is_broker and preflight_unmounted | length > 0 }}"
+    say: >-
+      no disk is mounted on {{ preflight_unmounted | join(' and ') }} in {{ preflight_options['wal.dir'] }} (aquifer_wal_submounts):
+      mount the device there, with a line in /etc/fstab
   - when: "{{ aquifer_is_broker and preflight_seen.wal_fstype in preflight_remote_fstypes }}"
     say: "{{ preflight_wal_place }}: use ext4 or XFS on a local NVMe drive"
   # An existing WAL has already reserved its space.

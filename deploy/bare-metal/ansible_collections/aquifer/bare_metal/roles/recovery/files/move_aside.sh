@@ -1,7 +1,8 @@
 #!/bin/sh
 # move_aside.sh DIR WAL_DIR KEPT...
 # Moves the contents of DIR into the new directory DIR.old-TIME, and prints its name. DIR itself stays, because it may be a
-# mount point. Entries that are or contain one of the KEPT directories stay too. The disk cache in WAL_DIR is emptied.
+# mount point, and so do the mount points in it. Entries that are or contain one of the KEPT directories stay too. The disk cache
+# in WAL_DIR is emptied.
 set -eu
 
 dir=${1%/}
@@ -24,6 +25,12 @@ for entry in "$dir"/* "$dir"/.[!.]*; do
     mkdir -m 0700 "$aside"
     echo "moved to $aside"
   fi
-  mv "$entry" "$aside/"
+  if mountpoint -q "$entry"; then
+    mkdir "$aside/${entry##*/}"
+    find "$entry" -mindepth 1 -maxdepth 1 ! -name lost+found -exec mv -t "$aside/${entry##*/}" {} +
+    sync -f "$entry"
+  else
+    mv "$entry" "$aside/"
+  fi
 done
 sync -f "$(dirname "$dir")"
