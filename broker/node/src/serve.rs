@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use aquifer_cli::{Outcome, describe};
-use aquifer_daemon::huge_pages::SmallPages;
+use aquifer_daemon::memory::MemoryPolicy;
 use aquifer_daemon::notify::{READY, STOPPING, is_managed, notify};
 use aquifer_daemon::process::{StopSignals, started, stop, until_stopped};
 use aquifer_daemon::{DuplicateNode, file_modes, fit_defaults, logging, runtime};
@@ -71,21 +71,21 @@ fn is_permanent(error: &(dyn Error + 'static)) -> bool {
 }
 
 fn serve(arguments: &Serve, was_ready: &mut bool) -> Outcome {
-    let pages = SmallPages::begin();
+    let memory = MemoryPolicy::begin();
     file_modes::create_private();
     let log_levels = logging::start("info");
     if arguments.end_with_parent {
         rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::QUIT))?;
     }
     let mut given = given(arguments.config.as_deref(), &arguments.overrides)?;
-    let pages = pages.stay_if(fit_defaults(&mut given));
+    let memory = memory.unless_scarce(fit_defaults(&mut given));
     for notice in given.notices() {
         info!("{notice}");
     }
     let settings = Settings::from_raw(&given)?;
     let runtime = runtime()?;
     let outcome = block_on(&runtime, async {
-        let (node, mut signals) = started(BUILD, settings, pages, log_levels).await?;
+        let (node, mut signals) = started(BUILD, settings, memory, log_levels).await?;
         notify(READY);
         *was_ready = true;
         let how = match until_stopped(&node, &mut signals).await {

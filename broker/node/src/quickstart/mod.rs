@@ -24,8 +24,8 @@ use aquifer_cli::{Outcome, quoted, show};
 use aquifer_daemon::LogLevels;
 use aquifer_daemon::Node;
 use aquifer_daemon::Stop;
-use aquifer_daemon::huge_pages::SmallPages;
 use aquifer_daemon::logging;
+use aquifer_daemon::memory::MemoryPolicy;
 use aquifer_daemon::process::{StopSignals, started, stop, until_stopped};
 use aquifer_daemon::runtime;
 use aquifer_daemon::{fit_defaults, process_use};
@@ -117,7 +117,7 @@ fn cache_option(store: &str) -> (&'static str, String) {
 
 fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     let log_levels = log_to(&dir.join(options_file::LOG))?;
-    let pages = SmallPages::begin();
+    let memory = MemoryPolicy::begin();
     let mut given = given(None, &arguments.overrides)?;
     let below = |name: &str| dir.join(name).display().to_string();
     let store = arguments.store.clone().unwrap_or_else(|| format!("file://{}", below("store")));
@@ -144,11 +144,11 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     if !aquifer_quorum::is_in_use(&dir.join("metadata")) {
         options_file::write(&dir.join(options_file::NAME), &options_file::options(&given))?;
     }
-    let pages = pages.stay_if(fit_defaults(&mut given));
+    let memory = memory.unless_scarce(fit_defaults(&mut given));
     let settings = Settings::from_raw(&given)?;
     block_on(&runtime()?, async {
         let began = Instant::now();
-        let (node, mut signals) = started(BUILD, settings, pages, log_levels).await?;
+        let (node, mut signals) = started(BUILD, settings, memory, log_levels).await?;
         let kafka = node.kafka_address().unwrap_or_default();
         show(&greeting(began.elapsed(), &kafka, node.http_address().as_deref(), &store, dir));
         let result = if arguments.demo {

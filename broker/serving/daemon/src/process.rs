@@ -14,8 +14,8 @@ use tokio::time::{Duration, sleep};
 use tracing::{info, warn};
 
 use crate::file_modes;
-use crate::huge_pages::SmallPages;
 use crate::log_levels::LogLevels;
+use crate::memory::MemoryPolicy;
 use crate::node::Node;
 use crate::resources::raise_file_limit;
 
@@ -44,7 +44,7 @@ pub fn exit(code: ExitCode) -> ! {
 pub async fn started(
     build: BuildInfo,
     settings: Settings,
-    pages: SmallPages,
+    memory: MemoryPolicy,
     log_levels: LogLevels,
 ) -> Result<(Node, StopSignals), Box<dyn Error>> {
     info!(node = %settings.node, version = %build.version, commit = %build.commit, "starting Aquifer");
@@ -57,7 +57,7 @@ pub async fn started(
         node = Node::start(build, settings, log_levels) => {
             let node = node.map_err(|error| error as Box<dyn Error>)?;
             let Layers { broker, tasks, .. } = &node.layers;
-            pages.until_busy(broker.as_ref().map(|broker| broker.streams.clone()), &tasks.serving);
+            memory.follow_load(broker.as_ref().map(|broker| broker.streams.clone()), &tasks.serving);
             Ok((node, stop))
         }
         (name, _) = stop.received() => {

@@ -28,6 +28,8 @@ const SIMULATED_ENTROPY: &str = "tests/sim/src/entropy.rs";
 const KERBEROS_LIBRARY: &str = "broker/security/kerberos/src/library.rs";
 /// Sets a socket option that no library wraps.
 const LOW_WATER_MARK: &str = "storage-backends/runtime/src/low_water.rs";
+/// Sets when the allocator returns memory, which no library wraps.
+const ALLOCATOR: &str = "broker/serving/daemon/src/memory/allocator.rs";
 /// Receives a signal through the logger of the `log` crate, which belongs to the process.
 const HDFS_CORRUPTION: &str = "storage-backends/objects/src/backend/hdfs/corruption.rs";
 
@@ -37,7 +39,7 @@ fn unsafe_lives_where_the_machine_begins() {
     let mut offences = Vec::new();
     let allowed = |path: &str| {
         path.starts_with("storage-backends/disk/")
-            || [SIMULATED_ENTROPY, KERBEROS_LIBRARY, LOW_WATER_MARK].contains(&path)
+            || [SIMULATED_ENTROPY, KERBEROS_LIBRARY, LOW_WATER_MARK, ALLOCATOR].contains(&path)
     };
     for file in rust_files().iter().filter(|file| !allowed(&file.path)) {
         for (number, line) in (1..).zip(file.text.lines()) {
