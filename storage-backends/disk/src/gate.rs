@@ -11,8 +11,9 @@
 //! | An urgent or a small transfer | 256 KiB | Never |
 //! | A patient transfer | 256 KiB | For its turn, for the rest after the previous turn, and briefly for the logs |
 //!
-//! A rest is as long as the piece before it, so patient transfers get at most half of the drive's time. The wait for the logs is
-//! limited, so they also get a share of a drive whose logs write without a pause.
+//! A rest follows a piece only if a log has written since the previous piece, and is as long as the piece. Patient transfers therefore
+//! get half of the drive's time while the logs are busy, and nearly all of it while they write rarely. The wait for the logs is limited,
+//! so patient transfers also get a share of a drive whose logs write without a pause.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -81,6 +82,7 @@ struct Inner {
 struct State {
     log_writes_in_flight: usize,
     last_log_write: Option<Instant>,
+    has_log_written_since_turn: bool,
     credit_bytes: usize,
     /// Patient transfers take numbered turns, in the order of their arrival.
     next_turn: u64,
@@ -100,6 +102,7 @@ impl State {
     fn log_write_ends(&mut self, now: Instant) {
         self.log_writes_in_flight -= 1;
         self.last_log_write = Some(now);
+        self.has_log_written_since_turn = true;
     }
 
     /// The size of the next piece of a transfer with `left_bytes`, or `None` if that piece needs a turn.
@@ -120,7 +123,9 @@ impl State {
 
     fn turn_ends(&mut self, began: Instant, now: Instant) {
         self.last_piece = (now - began).min(LONGEST_PIECE);
-        self.rest_until = Some(now + self.last_piece);
+        let are_logs_busy =
+            std::mem::take(&mut self.has_log_written_since_turn) || self.log_writes_in_flight > 0;
+        self.rest_until = are_logs_busy.then_some(now + self.last_piece);
         self.current_turn += 1;
     }
 

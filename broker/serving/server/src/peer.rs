@@ -178,6 +178,11 @@ impl Peer {
         }
     }
 
+    /// Returns the connection from the threads for replays, because it has a request that must not yield.
+    pub(crate) fn end_replay(&self) {
+        self.activity.fetches_among_replayers.store(0, Ordering::Relaxed);
+    }
+
     /// Records that the client sent an ApiVersions request.
     pub(crate) fn negotiating_versions(&self) {
         self.activity.negotiated_versions.store(true, Ordering::Relaxed);
@@ -248,6 +253,24 @@ impl Activity {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_connection_replays_until_it_has_caught_up_or_sends_another_request() {
+        let activity = Arc::<Activity>::default();
+        let peer = Peer::before_login("A".into(), IpAddr::from([192, 0, 2, 1]), activity.clone());
+        peer.fetching(true);
+        assert_eq!((activity.is_among_readers(), activity.is_replaying()), (true, false));
+        peer.move_to_replayers().await;
+        for _ in 0..CACHED_FETCHES_TO_CATCH_UP {
+            assert!(activity.is_replaying());
+            peer.fetching(true);
+        }
+        assert_eq!((activity.is_among_readers(), activity.is_replaying()), (true, false));
+
+        peer.move_to_replayers().await;
+        peer.end_replay();
+        assert!(!activity.is_replaying());
+    }
 
     #[test]
     fn delegation_token_apis_need_authentication_by_something_other_than_a_token() {

@@ -74,11 +74,24 @@ fn patient_transfers_take_turns() {
 fn the_drive_rests_as_long_as_a_piece_has_taken_unless_that_piece_has_stalled() {
     let (mut state, began) = (State::default(), Instant::now());
     let took = Duration::from_micros(400);
+    state.log_write_begins(BLOCK);
     state.turn_ends(began, began + took);
     assert_eq!(state.rest_until, Some(began + 2 * took));
     let stalled = began + Duration::from_secs(30);
     state.turn_ends(began, stalled);
     assert_eq!(state.rest_until, Some(stalled + LONGEST_PIECE));
+}
+
+#[test]
+fn the_drive_does_not_rest_while_the_logs_pause() {
+    let (mut state, now) = (State::default(), Instant::now());
+    state.log_write_begins(BLOCK);
+    state.log_write_ends(now);
+    let rests = [(); 3].map(|()| {
+        state.turn_ends(now, now);
+        state.rest_until.is_some()
+    });
+    assert_eq!(rests, [true, false, false]);
 }
 
 #[test]

@@ -135,7 +135,8 @@ impl CacheFiles for CacheDirectory {
         let (directory, buffers, gate) = (self.path.clone(), self.buffers.clone(), self.gate.clone());
         let append = move |path: &Path| {
             if position == 0 && !directory.exists() {
-                fs::create_dir(directory)?;
+                // Another writer may have been faster.
+                fs::create_dir(&directory).or_else(|error| directory.is_dir().then_some(()).ok_or(error))?;
             }
             let file = direct::open(
                 OpenOptions::new().write(true).create(position == 0).truncate(position == 0),

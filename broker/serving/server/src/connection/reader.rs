@@ -9,6 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use aquifer_runtime::{CancellationToken, ExpectedBytes};
+use kafka_protocol::messages::ApiKey;
 use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -143,6 +144,9 @@ impl Requests<'_> {
             dispatch::admit(self.apis, context, self.login.peer(), &mut self.client_id, bytes, alone);
         let request = request.map_err(|refusal| info.refused(refusal))?;
         self.login.check_request(info.key)?;
+        if info.key != ApiKey::Fetch as i16 {
+            self.login.peer().end_replay();
+        }
         let decoded = request.decoded_bytes();
         let [memory, turn] = claim;
         let mut claims = [memory, turn, Claim::default()];

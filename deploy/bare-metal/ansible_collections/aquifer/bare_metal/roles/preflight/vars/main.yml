@@ -9,7 +9,8 @@ preflight_format: >-
 # In a cluster, a broker also stores copies of other brokers' WAL segments. The defaults grow only into free space.
 preflight_wal_sizes: >-
   {{ [preflight_options['wal.size'] | default('2GiB')]
-     + ([preflight_options['wal.mirror.size'] | default('2GiB')] if groups['aquifer'] | length > 1 else []) }}
+     + ([preflight_options['wal.mirror.size'] | default('2GiB')]
+        if groups['aquifer'] | length > 1 and 'mirror' not in aquifer_wal_submounts else []) }}
 preflight_wal_bytes: "{{ preflight_wal_sizes | map('regex_replace', '[iB ]', '') | map('human_to_bytes') | sum }}"
 preflight_wal_place: "wal.dir {{ preflight_options['wal.dir'] }} is on {{ preflight_seen.wal_mount }} ({{ preflight_seen.wal_fstype }})"
 preflight_unmounted: "{{ aquifer_wal_submounts | difference(preflight_seen.wal_submounts.split()) }}"
