@@ -64,6 +64,17 @@ impl Pool {
         }))
     }
 
+    /// Like [`background`](Self::background), but a single-threaded runtime keeps the work, because its clock may be simulated.
+    ///
+    /// # Errors
+    /// Threads cannot be made.
+    pub fn background_unless_simulated(name: &str) -> io::Result<Self> {
+        match Self::current().0 {
+            Some(_) => Self::background(name),
+            None => Ok(Self::none()),
+        }
+    }
+
     /// One thread for a task that must not wait for other tasks. On a single-threaded runtime, whose clock may be simulated, the pool
     /// has [none](Self::none).
     ///

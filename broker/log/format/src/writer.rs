@@ -14,7 +14,7 @@ use crate::{BLOCK_TARGET_BYTES, FOOTER_BYTES, StreamKind};
 /// Smaller payloads are copied into a shared buffer, so that a request does not consist of thousands of tiny
 /// parts. Larger payloads are passed by reference.
 const COPY_BELOW_BYTES: usize = 8 * 1024;
-/// A part of copied payloads is closed at this size.
+/// The buffers for copied payloads double up to this size. A buffer is never enlarged, which would copy its bytes again.
 const COPIED_PART_BYTES: usize = 256 * 1024;
 
 /// The batches that no checkpoint covers: for each data stream, the offset at which they begin.
@@ -245,6 +245,8 @@ struct Parts {
     copied: BytesMut,
     /// The checksum of `copied`.
     checksum: Checksum,
+    /// The size of the buffer of which `copied` is the rest.
+    buffer_bytes: usize,
     bytes: usize,
 }
 
@@ -256,11 +258,13 @@ impl Parts {
             self.done.push(part);
             return;
         }
+        if self.copied.len() + part.len() > self.copied.capacity() {
+            self.close_copied();
+            self.buffer_bytes = (2 * self.buffer_bytes).clamp(COPY_BELOW_BYTES, COPIED_PART_BYTES);
+            self.copied = BytesMut::with_capacity(self.buffer_bytes);
+        }
         self.copied.extend_from_slice(&part);
         self.checksum = self.checksum.concat(part.sum());
-        if self.copied.len() >= COPIED_PART_BYTES {
-            self.close_copied();
-        }
     }
 
     fn close_copied(&mut self) {

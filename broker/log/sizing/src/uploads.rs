@@ -41,7 +41,7 @@ impl FinalSizes {
         Self { object_bytes: self.object_bytes.max(objects * FINAL_BYTES_PER_OBJECT), ..self }
     }
 
-    /// The size that counts for a partition whose last range was final. A partition near a limit thus keeps its treatment.
+    /// The size that counts for a partition whose ranges are final. A partition near a limit thus keeps its treatment.
     pub fn favoured(bytes: u64) -> u64 {
         bytes + bytes / 2
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicUsize;
 
 use aquifer_client::MetadataClient;
 use aquifer_image::Image;
-use aquifer_runtime::{Clock, OnEnd, TaskGroup};
+use aquifer_runtime::{Clock, OnEnd, Pool, TaskGroup};
 use aquifer_spool::Spool;
 use aquifer_tier::marker::{StoreCheck, until_answered_or_missed};
 use aquifer_tier::{Context, Tier, UnusableStore, fence};
@@ -172,6 +172,10 @@ impl Streams {
         let shared = Arc::new(Shared {
             tier: Tier::new(Arc::clone(&context), stores, spool),
             readers: Readers::new(context.config.block_cache_bytes),
+            encoders: Pool::background_unless_simulated("aquifer-upload").unwrap_or_else(|error| {
+                warn!(%error, "could not start the threads that encode uploads; the main threads encode them");
+                Pool::none()
+            }),
             context,
             wal,
             segments: Arc::new(Segments::new(segment, members.len() + 1, CopyLimits::of(mirroring.as_ref()))),

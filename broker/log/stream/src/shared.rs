@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use aquifer_runtime::Pool;
 use aquifer_sizing::LOG_CACHE_BYTES;
 use aquifer_tier::{Context, Tier};
 use aquifer_types::StreamId;
@@ -36,6 +37,8 @@ pub(crate) struct Shared {
     /// The WAL segments of this process.
     pub(crate) segments: Arc<Segments>,
     pub(crate) readers: Readers,
+    /// The threads that encode uploads of small batches.
+    pub(crate) encoders: Pool,
     pub(crate) moved_tails: MovedTails,
     pub(crate) streams: Mutex<HashMap<StreamId, Arc<StreamInner>>>,
     /// Streams with batches that are not offloaded. May be locked while a stream's lock is held, never the other way round.

@@ -175,8 +175,8 @@ impl StreamInner {
         self.moved.notify_waiters();
     }
 
-    /// Everything before `end` is in committed objects.
-    pub(crate) fn offloaded(self: &Arc<Self>, end: u64) {
+    /// Everything before `end` is in committed objects. A final range does not count towards the merge backlog.
+    pub(crate) fn offloaded(self: &Arc<Self>, end: u64, is_final: bool) {
         let mut log = self.log.lock();
         if self.removed.load(Ordering::Acquire) {
             return;
@@ -186,7 +186,7 @@ impl StreamInner {
         drop(log);
         self.shared.gauges.unoffloaded_bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.shared.signals.space.notify_waiters();
-        self.shared.tier.note_uploaded(self.data, bytes);
+        self.shared.tier.note_uploaded(self.data, if is_final { 0 } else { bytes });
         self.shared.evictable.lock().push_back((Arc::clone(self), end));
         // Batches that were recovered from the WAL of another mode were durable before.
         if self.shared.context.config.durability == Durability::Store && end > self.committed_end() {

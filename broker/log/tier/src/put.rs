@@ -8,7 +8,7 @@ use aquifer_client::{MetadataClient, ProposeError};
 use aquifer_format::{Batch, Finished, IndexEntry, ObjectWriter, Origin, Replayed, StreamKind, WrittenRange};
 use aquifer_image::{Image, Level, Outcome, PrepareObjects, StreamRange};
 use aquifer_objects::{ErrorKind, Store, StoreError};
-use aquifer_runtime::Backoff;
+use aquifer_runtime::{Backoff, Pool};
 use aquifer_sizing::SINGLE_PUT_BYTES;
 use aquifer_spool::{Excerpt, Filling, ObjectKind, ParkError, Quota, Spool};
 use aquifer_types::{ObjectId, StreamId};
@@ -179,6 +179,8 @@ pub struct Draft<'a> {
     pub quota: Quota,
     /// Whether no merge will replace the object.
     pub is_final: bool,
+    /// The threads that copy small batches into the object. That takes long enough to delay the requests of producers.
+    pub encoders: Pool,
 }
 
 impl<'a> Draft<'a> {
@@ -192,13 +194,15 @@ impl<'a> Draft<'a> {
             replayed,
             quota: Quota::Ordinary,
             is_final: false,
+            encoders: Pool::none(),
         }
     }
 
     /// Writes the object to the store.
     pub async fn put(&self) -> Result<WrittenObject, StoreError> {
         let bytes: u64 = self.batches.iter().map(|(.., batch)| batch.payload.len() as u64).sum();
-        let small = bytes / (self.batches.len() as u64).max(1) < SMALL_BATCH_BYTES;
+        let batch_bytes = (bytes / (self.batches.len() as u64).max(1)).max(1);
+        let small = batch_bytes < SMALL_BATCH_BYTES;
         let limit = if small { SINGLE_PUT_SMALL_BATCHES_BYTES } else { SINGLE_PUT_BYTES };
         let streams = self.batches.chunk_by(|before, next| before.1 == next.1);
         let is_short_lived = !self.is_final
@@ -206,8 +210,14 @@ impl<'a> Draft<'a> {
             && streams.filter(|run| run[0].0 == StreamKind::Data).count() > SHORT_LIVED_ABOVE_STREAMS;
         let kind = if is_short_lived { ObjectKind::ShortLived } else { ObjectKind::Upload };
         let mut object = self.target.begin(bytes, limit, self.replayed.clone(), kind).await?;
-        for (kind, stream, batch) in &self.batches {
-            object.add(*kind, *stream, batch.clone()).await?;
+        let threads = if small { self.encoders.clone() } else { Pool::none() };
+        for portion in self.batches.chunks(PORTION_BYTES.div_ceil(batch_bytes as usize)).map(<[_]>::to_vec) {
+            let encode = async move {
+                portion.into_iter().for_each(|(kind, stream, batch)| object.writer.add(kind, stream, batch));
+                object
+            };
+            object = threads.run(encode, || true).await;
+            object.send_portion().await?;
         }
         object.finish().await
     }
@@ -287,6 +297,11 @@ impl NewObject {
     /// Adds a batch, in the order of the format.
     pub async fn add(&mut self, kind: StreamKind, stream: u64, batch: Batch) -> Result<(), StoreError> {
         self.writer.add(kind, stream, batch);
+        self.send_portion().await
+    }
+
+    /// Passes the encoded bytes on, if they fill a portion.
+    async fn send_portion(&mut self) -> Result<(), StoreError> {
         let Some(portion) = next_portion(&mut self.writer).await else { return Ok(()) };
         fill(self.filling.as_ref(), &portion);
         self.sink.write(portion).await?;

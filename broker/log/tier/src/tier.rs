@@ -57,7 +57,7 @@ impl Tier {
         }
     }
 
-    /// Records that an upload has added a range of this size to a data stream.
+    /// Records that an upload has added a range to a data stream, with this many bytes to merge.
     pub fn note_uploaded(&self, stream: StreamId, bytes: u64) {
         self.merging.note([stream]);
         if bytes > 0 && !self.access.outage.is_on() {

@@ -27,6 +27,20 @@ fn a_commit_moves_the_streams_and_adds_up() {
 }
 
 #[test]
+fn a_final_upload_needs_its_level_and_outlasts_a_snapshot() {
+    let mut cluster = Cluster::new();
+    let (object, ranges) = (cluster.prepare(), vec![range(cluster.data(0), 0, 10)]);
+    let commit = CommitObject { is_final: true, ..cluster.commit_of(object, ranges) };
+    let refusal = Cluster::at_level(Level::INTEGRITY).image.check_level(&commit.clone().into());
+    assert!(matches!(refusal, Err(Rejection::LevelTooLow { .. })), "{refusal:?}");
+
+    cluster.ok(commit);
+    let read = decode_snapshot(&encode_snapshot(&cluster.image)).unwrap();
+    let Some(ObjectState::Committed { commit, .. }) = read.object(object) else { panic!("it is committed") };
+    assert_eq!((commit.is_upload, commit.is_final), (true, true));
+}
+
+#[test]
 fn a_range_that_leaves_a_gap_or_overlaps_refuses_the_whole_object() {
     let mut cluster = Cluster::new();
     let (a, b) = (cluster.data(0), cluster.data(1));

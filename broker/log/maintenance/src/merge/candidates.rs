@@ -10,6 +10,7 @@ use aquifer_tier::{Class, MergePolicy, Period, StreamsConfig};
 use aquifer_types::ObjectId;
 
 use super::Merged;
+use super::plan::GROWTH;
 use crate::seal::{self, SealLimits};
 
 /// A plan examines only each stream's oldest candidates, at most this multiple of `merge_from`, so its cost
@@ -69,6 +70,27 @@ pub(super) struct Candidates {
     pub(super) ranges: Vec<Candidate>,
 }
 
+/// Counts the candidates of a stream towards [`LOOK_AHEAD`]. A short run that cannot grow may never be merged, and must not hide the later
+/// ranges, so it does not count.
+#[derive(Default)]
+struct Window {
+    in_ended_runs: usize,
+    in_open_run: usize,
+}
+
+impl Window {
+    /// Adds a candidate, and returns the count.
+    fn add(&mut self) -> usize {
+        self.in_open_run += 1;
+        self.in_ended_runs + self.in_open_run
+    }
+
+    fn end_run(&mut self) {
+        let run = std::mem::take(&mut self.in_open_run);
+        self.in_ended_runs += if run < GROWTH { 0 } else { run };
+    }
+}
+
 /// The state on which the decisions of one round are based.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Survey<'a> {
@@ -91,10 +113,13 @@ impl Survey<'_> {
         // Without batch headers in objects, a leader needs the records after the checkpoint in an excerpt.
         let lacks_headers = image.level() < Level::THROUGHPUT;
         let is_excerpted = |range: &CommittedRange| lacks_headers && is_replayed(stream, range);
-        let mut ranges = Vec::new();
+        let (mut ranges, mut window) = (Vec::new(), Window::default());
         // Retention deletes ranges in offset order, so a range expires with the newest record up to its end.
         let mut time_ms = i64::MIN;
         for extent in image.extents(stream.id, stream.start) {
+            if self.ends_run(&extent) {
+                window.end_run();
+            }
             let range = match extent {
                 Extent::Listed(range) => range,
                 Extent::Sealed(manifest) => {
@@ -116,7 +141,7 @@ impl Survey<'_> {
                 StreamKind::Meta => MergePolicy::default().period(now_ms, false, now_ms),
             };
             ranges.push(Candidate { range, group: (class, period), committed_ms: commit.at_ms });
-            if ranges.len() >= LOOK_AHEAD * config.merge_from {
+            if window.add() >= LOOK_AHEAD * config.merge_from {
                 break;
             }
         }
@@ -126,6 +151,12 @@ impl Survey<'_> {
             ranges.truncate(ranges.len() - tail);
         }
         Candidates { kind: stream.kind, range_bytes, ranges }
+    }
+
+    /// Whether an extent is sealed or final, so that no later range can join the ranges before it.
+    fn ends_run(&self, extent: &Extent) -> bool {
+        let Extent::Listed(range) = extent else { return true };
+        matches!(self.image.object(range.object), Some(ObjectState::Committed { commit, .. }) if commit.is_final)
     }
 
     /// The commit of a range's object, if the range is to be merged for this reason.
@@ -193,7 +224,8 @@ impl Survey<'_> {
 
     /// The extents of a stream that should become one manifest now.
     ///
-    /// Ranges in small objects are sealed only if no merge is due and their period has ended, because no merge will take them then.
+    /// Ranges in small objects are sealed only if no merge is due and their period or their run has ended, because no merge will take them
+    /// then.
     pub(super) fn sealable(
         &self,
         stream: &Stream,
@@ -205,7 +237,13 @@ impl Survey<'_> {
             return None;
         }
         let range_bytes = policy.range_bytes(config.merged_object_bytes, config.upload_bytes);
-        let old_ms = now_ms.saturating_sub(policy.span_ms().max(2 * config.merge_age.as_millis() as i64));
+        let looked_at = if merging == Merged::Pass { EXTENTS_BETWEEN_PASSES } else { EXTENTS_LOOKED_AT };
+        let extents: Vec<_> = image.extents(stream.id, stream.start).take(looked_at).collect();
+        let open_run_from = extents.iter().rfind(|extent| self.ends_run(extent)).map_or(0, Extent::end);
+        let is_old = |range: &CommittedRange, commit: &Commit| {
+            let period_ms = if range.end <= open_run_from { 0 } else { policy.span_ms() };
+            commit.at_ms < now_ms.saturating_sub(period_ms.max(2 * config.merge_age.as_millis() as i64))
+        };
         let may_be_sealed = |extent: &Extent| match extent {
             Extent::Sealed(manifest) => !unreadable.contains(&manifest.block.object),
             Extent::Listed(range) => {
@@ -215,7 +253,7 @@ impl Survey<'_> {
                     return false;
                 };
                 let stays = self.is_settled(range, commit, *live_ranges, range_bytes)
-                    || (merging == Merged::NothingLeft && commit.at_ms < old_ms);
+                    || (merging == Merged::NothingLeft && is_old(range, commit));
                 stays
                     && !state.is_sparse()
                     && !is_replayed(stream, range)
@@ -223,8 +261,6 @@ impl Survey<'_> {
             }
         };
         let limits = SealLimits { min_ranges: config.seal_from, max_ranges: config.manifest_ranges };
-        let looked_at = if merging == Merged::Pass { EXTENTS_BETWEEN_PASSES } else { EXTENTS_LOOKED_AT };
-        let extents: Vec<_> = image.extents(stream.id, stream.start).take(looked_at).collect();
         // A manifest does not span the compacted offset, so that its summary tells whether it is dirty.
         let (compacted, dirty) =
             extents.split_at(extents.partition_point(|extent| extent.end() <= stream.compacted));

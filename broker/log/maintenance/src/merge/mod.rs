@@ -59,11 +59,7 @@ pub(crate) async fn run(
     streams: Arc<dyn OpenStreams>,
     given_up: watch::Receiver<GivenUp>,
 ) -> io::Result<()> {
-    // A single-threaded runtime keeps the work, because its clock may be simulated.
-    let threads = match Pool::current().handle() {
-        Some(_) => Pool::background("aquifer-merge")?,
-        None => Pool::none(),
-    };
+    let threads = Pool::background_unless_simulated("aquifer-merge")?;
     let (stop, tasks) = (tier.context.stop.clone(), tier.context.tasks.clone());
     let merger = Merger::new(tier, streams, threads.clone(), Eviction::new(given_up));
     let merging: BoxFuture<'static, ()> = Box::pin(merger.run());

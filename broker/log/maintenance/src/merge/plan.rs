@@ -14,7 +14,7 @@ use aquifer_types::ObjectId;
 use super::candidates::{Candidate, Candidates, Group, LOOK_AHEAD, Reason, settled_bytes};
 
 /// The sources of a pass have at least this many times the bytes of the largest one.
-const GROWTH: usize = 4;
+pub(super) const GROWTH: usize = 4;
 /// The number of classes of records that get objects of their own in one pass. Each open object takes memory.
 const MOST_CLASSES: usize = 6;
 /// The number of streams that a plan for the spool tries to follow. Each attempt visits all candidates.

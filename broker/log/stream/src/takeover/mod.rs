@@ -33,7 +33,7 @@ use aquifer_image::{
     Command, CommitRecovered, Image, Outcome, PrepareObjects, RecoveredObject, Rejection, SegmentEnd,
     TakeOver,
 };
-use aquifer_runtime::Clock;
+use aquifer_runtime::{Clock, Pool};
 use aquifer_spool::{Quota, Spool};
 use aquifer_tier::marker::StoreCheck;
 use aquifer_tier::put::{Draft, Target, commit_ranges};
@@ -299,6 +299,7 @@ impl<C: Copies> Recoverer<C> {
             replayed,
             quota: Quota::Reserve,
             is_final: false,
+            encoders: Pool::none(),
         };
         let put_checked = Box::pin(async {
             let written = draft.put().await?;

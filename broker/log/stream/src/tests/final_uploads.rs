@@ -138,6 +138,48 @@ async fn topics_with_different_retention_share_no_final_object_and_compacted_one
 }
 
 #[tokio::test(start_paused = true)]
+async fn brief_bursts_between_trickles_are_merged() {
+    let world = world().await;
+    let node = world.start().await;
+    let bursty = topic(&node, "bursty", 1).await;
+    for _ in 0..20 {
+        upload(&node, 2, &[(&bursty, 10 * LARGE)]).await;
+        upload(&node, 7, &[(&bursty, SMALL)]).await;
+    }
+    until_merged(&world).await;
+    assert_eq!(final_objects(&node), 4, "only the first burst, and two ranges after it");
+    assert!(ranges(&node, &bursty[0]) < 30);
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn ranges_between_final_ones_do_not_hide_later_ranges_and_are_sealed() {
+    let mut world = world().await;
+    (world.config.merge_from, world.config.merge_age) = (4, Duration::from_secs(3_600));
+    let node = world.start().await;
+    let bursty = topic(&node, "bursty", 1).await;
+    for _ in 0..30 {
+        upload(&node, 9, &[(&bursty, 4 * LARGE)]).await;
+        upload(&node, 3, &[(&bursty, SMALL)]).await;
+        sleep(Duration::from_secs(20)).await;
+    }
+    let before = ranges(&node, &bursty[0]);
+    upload(&node, 2 * UPLOADS, &[(&bursty, SMALL)]).await;
+    until_merged(&world).await;
+    let added = ranges(&node, &bursty[0]) - before;
+    assert!(added < UPLOADS, "{added} ranges of the trickle");
+
+    for _ in 0..3 {
+        world.hand.advance(3_600_000);
+        sleep(Duration::from_secs(3_600)).await;
+    }
+    let listed = node.metadata.image().ranges(bursty[0].stream.id(), 0).count();
+    assert!(listed < 20, "{listed} ranges are listed");
+    check_all(&node, &bursty).await;
+    world.stop(node).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn too_few_large_partitions_and_an_earlier_level_have_no_final_objects() {
     for (partitions, level) in [(2, Level::NEWEST), (8, Level::INTEGRITY)] {
         let mut world = world().await;

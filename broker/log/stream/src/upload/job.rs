@@ -77,6 +77,7 @@ impl PlannedObject {
         Draft {
             replayed: replayed.collect(),
             is_final: self.is_final,
+            encoders: shared.encoders.clone(),
             ..Draft::new(&shared.tier.access, object, self.batches())
         }
     }
@@ -145,6 +146,7 @@ pub(crate) struct CommittedObject {
     pub(crate) object_bytes: u64,
     /// Whether the object is in the spool.
     pub(crate) is_parked: bool,
+    pub(crate) is_final: bool,
 }
 
 /// Runs a job whose batches are durable. `turn` resolves when the previous job has committed, and `committed`
@@ -186,7 +188,8 @@ async fn upload(
             Committed::Yes { gone } => {
                 let is_parked = shared.context.metadata.image().parked(object).is_some();
                 let object_bytes = written.object_bytes;
-                return Ok(Some(CommittedObject { cuts: planned.cuts, gone, object_bytes, is_parked }));
+                let PlannedObject { cuts, is_final } = planned;
+                return Ok(Some(CommittedObject { cuts, gone, object_bytes, is_parked, is_final }));
             }
             Committed::GivenUp => {
                 warn!(%object, "the object expired before it was committed; uploading it again");

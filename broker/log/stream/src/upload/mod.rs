@@ -384,7 +384,7 @@ impl Uploader {
                 cut.stream.remove();
                 continue;
             }
-            cut.stream.offloaded(cut.end);
+            cut.stream.offloaded(cut.end, object.is_final);
             cleanup.committed(&self.shared, cut);
             // The object stays in the spool until a checkpoint covers its batches.
             if object.is_parked && cut.checkpoint.is_none() && cut.stream.want_checkpoint(cut.end) {

@@ -17,24 +17,43 @@ use aquifer_tier::{Class, state};
 use crate::shared::Shared;
 use crate::stream::Cut;
 
-/// A new range changes its stream's average by one part in this many.
-const SMOOTHING: u64 = 8;
+/// A stream's ranges become final at this score.
+const FINAL_SCORE: u8 = 8;
+/// They stay final at this score. It allows for the two small cuts of a move, or for that of a restore point.
+const STAYING_SCORE: u8 = FINAL_SCORE - 2;
 
-/// The recent ranges of a stream. A stream whose ranges alternated between final and other objects would leave small ranges without
-/// neighbours to merge with. Uploads therefore judge by an average, which a cut for a move or a restore point hardly changes.
-#[derive(Clone, Copy, Debug, Default)]
+/// The recent ranges of a stream. A small range between final ones has no neighbors to merge with, and a final object is never merged
+/// however small it is. A stream therefore changes its treatment rarely: brief bursts are merged, and brief pauses are not.
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct RangeHistory {
-    average_bytes: Option<u64>,
-    was_final: bool,
+    /// Rises with each range that is large enough to be final, and falls with each other range.
+    score: u8,
+    is_final: bool,
+}
+
+impl Default for RangeHistory {
+    /// The first range of a stream that has just been opened can be final.
+    fn default() -> Self {
+        Self { score: FINAL_SCORE - 1, is_final: false }
+    }
 }
 
 impl RangeHistory {
-    /// Adds a range. Returns the size that is compared with [`FinalSizes`], which favours a stream whose last range was final.
-    fn add(&mut self, bytes: u64) -> u64 {
-        let average =
-            self.average_bytes.map_or(bytes, |average| (average * (SMOOTHING - 1) + bytes) / SMOOTHING);
-        self.average_bytes = Some(average);
-        if std::mem::take(&mut self.was_final) { FinalSizes::favoured(average) } else { average }
+    /// The size of a range that is compared with [`FinalSizes`].
+    fn judged_bytes(self, bytes: u64) -> u64 {
+        if self.is_final { FinalSizes::favoured(bytes) } else { bytes }
+    }
+
+    /// Adds a range, and returns whether it is final.
+    fn add(&mut self, is_large_enough: bool) -> bool {
+        self.score =
+            if is_large_enough { FINAL_SCORE.min(self.score + 1) } else { self.score.saturating_sub(1) };
+        if self.score == FINAL_SCORE {
+            self.is_final = true;
+        } else if self.is_final && self.score < STAYING_SCORE {
+            *self = Self { score: 0, is_final: false };
+        }
+        self.is_final
     }
 }
 
@@ -53,6 +72,14 @@ pub(super) struct Division {
     pub(super) has_large_partitions: bool,
 }
 
+impl Division {
+    fn add(&mut self, cuts: Vec<Cut>, is_final: bool) {
+        if !cuts.is_empty() {
+            self.objects.push(PlannedObject { cuts, is_final });
+        }
+    }
+}
+
 /// The sizes from which ranges and objects are final now. `None` if the cluster's level has no final objects.
 pub(super) fn final_sizes(shared: &Shared, image: &Image) -> Option<FinalSizes> {
     let sizes = shared.context.config.final_sizes.among(image.object_count() as u64);
@@ -61,40 +88,39 @@ pub(super) fn final_sizes(shared: &Shared, image: &Image) -> Option<FinalSizes> 
 
 pub(super) fn divide(shared: &Shared, cuts: Vec<Cut>) -> Division {
     let image = shared.context.metadata.image();
-    let sizes = final_sizes(shared, &image);
-    // The large partitions of each class, with the sum of their judged sizes.
-    let mut classes = BTreeMap::<Class, (Vec<Cut>, u64)>::new();
-    let mut others = Vec::new();
+    let (mut classes, mut others) = (BTreeMap::<Class, Vec<Cut>>::new(), Vec::new());
     for cut in cuts {
-        let bytes = if cut.batches.is_empty() { 0 } else { cut.stream.range_history.lock().add(cut.bytes) };
-        let is_large = sizes.is_some_and(|sizes| bytes >= sizes.range_bytes);
-        match is_large.then(|| final_class(shared, &image, &cut)).flatten() {
-            Some(class) => {
-                let (cuts, total) = classes.entry(class).or_default();
-                cuts.push(cut);
-                *total += bytes;
-            }
+        match final_class(shared, &image, &cut) {
+            Some(class) => classes.entry(class).or_default().push(cut),
             None => others.push(cut),
         }
     }
-    let mut division = Division { objects: Vec::new(), has_large_partitions: !classes.is_empty() };
-    for (cuts, bytes) in classes.into_values() {
-        if sizes.is_some_and(|sizes| bytes >= sizes.object_bytes) {
-            cuts.iter().for_each(|cut| cut.stream.range_history.lock().was_final = true);
-            division.objects.push(PlannedObject { cuts, is_final: true });
-        } else {
-            others.extend(cuts);
-        }
+    let (sizes, mut division) = (final_sizes(shared, &image), Division::default());
+    for cuts in classes.into_values() {
+        let large_bytes = |cut: &Cut| {
+            let bytes = cut.stream.range_history.lock().judged_bytes(cut.bytes);
+            sizes.is_some_and(|sizes| bytes >= sizes.range_bytes).then_some(bytes)
+        };
+        let total_bytes: u64 = cuts.iter().filter_map(large_bytes).sum();
+        let fills_object = sizes.is_some_and(|sizes| total_bytes >= sizes.object_bytes);
+        let (finals, rest): (Vec<_>, Vec<_>) = cuts.into_iter().partition(|cut| {
+            let is_large_enough = fills_object && large_bytes(cut).is_some();
+            cut.stream.range_history.lock().add(is_large_enough)
+        });
+        division.has_large_partitions |= total_bytes > 0;
+        division.add(finals, true);
+        others.extend(rest);
     }
-    if !others.is_empty() {
-        division.objects.push(PlannedObject { cuts: others, is_final: false });
-    }
+    division.add(others, false);
     division
 }
 
-/// The class of a stream whose ranges can be final. The ranges of internal and of compacted topics cannot be sealed as they are, so
+/// The class of a cut whose range can be final. The ranges of internal and of compacted topics cannot be sealed as they are, so
 /// only merges keep their number small.
 fn final_class(shared: &Shared, image: &Image, cut: &Cut) -> Option<Class> {
+    if cut.batches.is_empty() {
+        return None;
+    }
     let stream = image.stream(cut.stream.data).filter(|stream| !state::is_state(image, stream))?;
     let policy = shared.tier.merging.policy(image, stream.topic);
     policy.uncompacted_span_ms.is_none().then(|| policy.class())
@@ -104,34 +130,26 @@ fn final_class(shared: &Shared, image: &Image, cut: &Cut) -> Option<Class> {
 mod tests {
     use super::*;
 
-    const MIB: u64 = 1 << 20;
-
-    /// Whether each of these ranges is large, if every large range becomes final.
-    fn are_large(ranges: &[u64]) -> Vec<bool> {
+    /// `L` is a range that is large enough, and `s` a small one. In the result, `F` is a final range.
+    fn treatment(ranges: &str) -> String {
         let mut history = RangeHistory::default();
-        let is_large = |bytes: &u64| {
-            history.was_final = history.add(*bytes) >= FinalSizes::SMALLEST.range_bytes;
-            history.was_final
-        };
-        ranges.iter().map(is_large).collect()
+        ranges.chars().map(|range| if history.add(range == 'L') { 'F' } else { '-' }).collect()
     }
 
     #[test]
-    fn the_small_cuts_of_a_move_do_not_interrupt_a_large_partition() {
-        assert_eq!(are_large(&[MIB, MIB, 1_000, 1_000, MIB, MIB]), [true; 6]);
+    fn the_small_cuts_of_moves_and_restore_points_do_not_interrupt_a_large_partition() {
+        assert_eq!(treatment("LLssLLsLsLsL"), "FFFFFFFFFFFF");
+        assert_eq!(treatment("sLLL"), "--FF");
     }
 
     #[test]
-    fn a_partition_near_the_limit_does_not_alternate() {
-        let around = [MIB / 10 * 9, MIB / 10 * 12].repeat(50);
-        let large = are_large(&around);
-        assert_eq!(large.windows(2).filter(|pair| pair[0] != pair[1]).count(), 1, "{large:?}");
+    fn a_trickle_leaves_at_most_two_small_final_ranges() {
+        assert_eq!(treatment("LLssssss"), "FFFF----");
     }
 
     #[test]
-    fn one_burst_does_not_make_a_partition_large_and_a_trickle_makes_it_small() {
-        assert_eq!(are_large(&[10_000, 10_000, 4 * MIB, 10_000]), [false; 4]);
-        let after_load = are_large(&[&[3 * MIB][..], &[10_000; 12]].concat());
-        assert_eq!((after_load[1], after_load[12]), (true, false));
+    fn bursts_are_merged_unless_they_last() {
+        assert_eq!(treatment("LsssLLLssssLLLssss"), "FFF---------------");
+        assert_eq!(treatment("LsssLLLLLLLLL"), "FFF--------FF");
     }
 }
