@@ -66,6 +66,7 @@ impl Often {
 struct Rules {
     rules: Vec<Rule>,
     met: usize,
+    last_head: String,
     /// The minimum interval between two requests, and the earliest start of the next one.
     pace: Option<(Duration, Instant)>,
 }
@@ -140,6 +141,11 @@ impl Proxy {
         left.sum()
     }
 
+    /// The request line and the headers of the most recent request.
+    pub fn last_head(&self) -> String {
+        locked(&self.rules).last_head.clone()
+    }
+
     /// The number of requests that a fault has affected.
     pub fn met(&self) -> usize {
         locked(&self.rules).met
@@ -185,6 +191,7 @@ async fn serve(mut client: TcpStream, upstream: u16, rules: &Mutex<Rules>) -> io
     let (head, mut body) = read_request(&mut client).await?;
     let mut words = head.split(' ');
     let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    locked(rules).last_head.clone_from(&head);
     let start = locked(rules).reserve_start(Instant::now());
     if let Some(start) = start {
         sleep_until(start).await;

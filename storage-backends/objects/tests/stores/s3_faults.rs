@@ -285,6 +285,17 @@ async fn the_store_rejects_damaged_uploads_by_their_crc_once_it_has_confirmed_on
 
 #[tokio::test]
 #[ignore = "needs MinIO"]
+async fn whole_objects_have_a_crc32c_after_the_trial() {
+    let site = site().await;
+    site.store.put_new("first", vec![pattern(1, 1000)]).await.expect("the store confirms its CRC");
+    site.store.put_new("second", vec!["1234".into(), "56789".into()]).await.expect("it is signed");
+    // The check value of CRC32C is 0xE3069283.
+    let head = site.proxy.last_head();
+    assert!(head.contains("x-amz-checksum-crc32c: 4waSgw==") && !head.contains("crc64"), "{head}");
+}
+
+#[tokio::test]
+#[ignore = "needs MinIO"]
 async fn a_store_that_rejects_the_crc_receives_signed_payloads() {
     let site = site().await;
     site.proxy.inject(1, "PUT", "/first", Fault::Answer(400, "InvalidArgument"));

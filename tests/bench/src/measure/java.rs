@@ -16,9 +16,8 @@ pub(super) fn stream(
 ) -> Result<Figures, BenchError> {
     let topic = station.topic(name, 300)?;
     let (figures, _) = measure(station, &topic, "stream", rate, settings)?;
-    let records =
-        [settings.ramp(), settings.span()].map(|span| (span.as_secs_f64() * f64::from(rate)) as u64);
-    let counted = count_again(&topic, records.iter().sum())?;
+    let measured_records = (settings.span().as_secs_f64() * f64::from(rate)) as u64;
+    let counted = count_again(&topic, 2 * measured_records)?;
     topic.delete(station.runtime())?;
     Ok(figures.with(Metric::Counted, counted))
 }
@@ -43,7 +42,8 @@ fn measure(
     rate: u32,
     settings: &Settings,
 ) -> Result<(Figures, f64), BenchError> {
-    let numbers = [settings.ramp().as_secs_f64(), settings.span().as_secs_f64(), f64::from(rate)];
+    // The client's JVM needs a longer ramp than other loads, to compile its code.
+    let numbers = [settings.span().as_secs_f64(), settings.span().as_secs_f64(), f64::from(rate)];
     let mut load = JavaLoad::start(topic, load, &numbers)?;
     load.until("begin")?;
     let window = Window::open(station.meters())?;

@@ -165,13 +165,27 @@ fn java_clients_and_replays_are_measured_with_the_stores_cpu_time() {
     let of = |scenario, metric| figure(&medians_of(System::AquiferMirrorMinio, &outcome, scenario), metric);
     assert_eq!(of("cluster-replay-12-cold", Metric::Counted), f64::from(40_000_000_u32.div_ceil(1024)));
     assert!(of("cluster-replay-12-cold", Metric::FromStore) >= 0.0);
-    assert_eq!(of("cluster-java-500", Metric::Counted), 1_200.0);
+    assert_eq!(of("cluster-java-500", Metric::Counted), 2_000.0);
     assert!(
         of("cluster-java-500", Metric::BrokerCores) > 0.0 && of("cluster-commits", Metric::Commits) > 0.0
     );
     assert!(
         of("cluster-replay-300", Metric::StoreCpu) >= 0.0 && of("cluster-replay-300", Metric::Busy) > 0.0
     );
+}
+
+#[test]
+#[ignore = "needs the aquifer binary, librdkafka and MinIO"]
+fn bulk_writes_with_tls_count_their_uploads_and_are_compared_with_a_baseline() {
+    let (directory, binary) = (tempfile::tempdir().expect("a directory"), aquifer_harness::aquifer());
+    let mut arguments = vec!["--quick", "--systems", "aquifer-mirror-minio", "cluster-tls-produce-36"];
+    arguments.extend(["--baseline", binary.to_str().expect("a path in UTF-8")]);
+    arguments.extend(["--set", "wal.size=512MiB", "--set", "wal.mirror.size=512MiB"]);
+    let (outcome, page) = bench(directory.path(), &arguments);
+    let figures = medians_of(System::AquiferMirrorMinio, &outcome, "cluster-tls-produce-36");
+    assert!(figure(&figures, Metric::Uploaded) > 0.5, "{figures:?}");
+    assert!(figure(&figures, Metric::TotalCpu) > figure(&figures, Metric::BrokerCpu), "{figures:?}");
+    assert!(page.contains("Ratio to the baseline"), "{page}");
 }
 
 #[test]
