@@ -90,7 +90,7 @@ const ALLOWED: &str = "
     bench: checksum client controller disk format harness image maintenance objects peer quorum runtime services stream types wal
     model:
     fuzz: admin-apis group-apis guard link messages record server
-    sim: access admin-apis client controller coordinator disk format group-apis group-configs groups heartbeat image kafka-client lifecycle link mirror objects partition peer quorum rebalancing record recovery runtime server share-state shares spool stream tier transactions types wal
+    sim: access admin-apis client controller coordinator disk format group-apis group-configs groups heartbeat image kafka-client lifecycle link mirror objects partition peer quorum rebalancing record recovery runtime server share-state shares sizing spool stream tier transactions types wal
 ";
 
 fn allowed_dependencies(name: &str) -> Option<Vec<&'static str>> {

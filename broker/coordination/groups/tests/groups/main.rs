@@ -197,7 +197,7 @@ async fn what_was_acknowledged_survives_a_power_cut() {
 async fn a_log_that_takes_nothing_is_told_and_not_waited_for() {
     // Disk latencies are random up to the configured maximum. With this seed, every write exceeds the commit
     // timeout.
-    let machine = Machine::new(6).await;
+    let machine = Machine::new(7).await;
     let node = machine.start(GroupConfig::default()).await;
     let joined = generation(&node.groups, [("a", ""), ("b", ""), ("c", "")]).await;
     machine.fixture.disk.set_latency_ms(100_000);

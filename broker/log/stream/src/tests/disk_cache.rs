@@ -217,7 +217,8 @@ async fn several_objects_are_written_to_a_slow_drive_at_the_same_time() {
     cache.state().latency = 10 * SECOND;
     upload(&node, &[owner], 3, 10_000).await;
     sleep(10 * SECOND).await;
-    assert!(status(&node).written_bytes - written_before > 3 * 10_000, "{:?}", status(&node));
+    // The first write of each object has its two whole blocks.
+    assert!(status(&node).written_bytes - written_before >= 3 * 8_192, "{:?}", status(&node));
     cache.state().latency = Duration::ZERO;
     world.stop(node).await;
 }

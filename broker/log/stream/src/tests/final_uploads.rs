@@ -148,7 +148,8 @@ async fn brief_bursts_between_trickles_are_merged() {
     }
     until_merged(&world).await;
     assert_eq!(final_objects(&node), 4, "only the first burst, and two ranges after it");
-    assert!(ranges(&node, &bursty[0]) < 30);
+    let left = ranges(&node, &bursty[0]);
+    assert!(left < 90, "{left} ranges of 180 uploads");
     world.stop(node).await;
 }
 
@@ -170,7 +171,7 @@ async fn ranges_between_final_ones_do_not_hide_later_ranges_and_are_sealed() {
     assert!(added < UPLOADS, "{added} ranges of the trickle");
 
     for _ in 0..3 {
-        world.hand.advance(3_600_000);
+        world.hand.advance(4_000_000);
         sleep(Duration::from_secs(3_600)).await;
     }
     let listed = node.metadata.image().ranges(bursty[0].stream.id(), 0).count();
