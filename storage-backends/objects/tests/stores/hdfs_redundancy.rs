@@ -60,9 +60,11 @@ async fn an_upload_to_hdfs_counts_only_if_it_survives_the_loss_of_a_datanode() {
     assert_rejected(small, "1 of the 2 required data and parity blocks");
     assert_rejected(large, "3 of the 4 required data and parity blocks");
 
+    let removed_before = hdfs.removed_datanodes().await;
     hdfs.kill_datanode(2);
     hdfs.fill_datanode(1).expect("restarted");
     until_datanodes(&hdfs, 1, 2).await;
+    until("the dead DataNode is removed", async || hdfs.removed_datanodes().await > removed_before).await;
     Box::pin(one_datanode_is_too_few(&hdfs, &store)).await;
     let error =
         coded.put_new("none", vec![pattern(1, 100)]).await.expect_err("the NameNode allocates no group");

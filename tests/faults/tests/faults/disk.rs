@@ -218,7 +218,7 @@ async fn a_larger_wal_and_a_start_on_a_full_disk_take_the_space_of_the_disk_cach
     node.stop().await;
     fs::write(&cached, vec![1; 80 << 20]).expect_err("the disk fills up");
     node.start_again().await;
-    assert!(node.log().contains("the file system of wal.dir is full"), "{}", node.log());
+    assert!(node.log().contains("because its file system is full"), "{}", node.log());
     node.stop().await;
 }
 

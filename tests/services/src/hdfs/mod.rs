@@ -394,6 +394,14 @@ impl Hdfs {
         Some((live - full, full))
     }
 
+    /// How many dead DataNodes the NameNode has removed. It assigns blocks to such a DataNode for some seconds after listing it as dead.
+    pub async fn removed_datanodes(&self) -> Option<u64> {
+        let path = "/jmx?get=Hadoop:service=NameNode,name=FSNamesystem::ExpiredHeartbeats";
+        let info = http::get(self.http_port, path).await.ok()?;
+        let (_, rest) = info.body.split_once(r#""ExpiredHeartbeats" :"#)?;
+        rest.split_whitespace().next()?.parse().ok()
+    }
+
     /// Kills the NameNode as a power cut would.
     pub fn kill_namenode(&mut self) {
         self.namenode.kill();
