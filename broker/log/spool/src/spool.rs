@@ -64,8 +64,8 @@ pub struct SpoolParts {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{} is missing {} with acknowledged records that are neither in the object store nor on another \
-     broker; check that the disk is mounted. To accept the loss of these records, start once with \
-     wal.accept.blank=true",
+     broker; check that the disk is mounted, and that its mount hides no files. To accept the loss of these \
+     records, start once with wal.accept.blank=true",
     path.display(), Counted(*objects, "object")
 )]
 pub struct MissingCopies {

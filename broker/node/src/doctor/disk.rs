@@ -21,6 +21,11 @@ const SLOW_US: u64 = 4_000;
 const IO_URING_DISABLED: &str = "/proc/sys/kernel/io_uring_disabled";
 /// The directories that systemd creates when it starts the unit.
 const UNIT_DIRECTORIES: [&str; 2] = ["/var/lib/aquifer", "/var/log/aquifer"];
+/// The directories in `wal.dir` that can have a drive of their own, each with the subject of its findings.
+pub(super) const MOUNTABLE: [(&str, &str); 3] =
+    [("cache", CACHE), ("mirror", "wal.dir/mirror"), ("spool", SPOOL)];
+const CACHE: &str = "wal.dir/cache";
+const SPOOL: &str = "wal.dir/spool";
 
 /// A directory that a node writes.
 pub(super) struct DataDir<'a> {
@@ -156,6 +161,10 @@ fn judge(subject: &str, info: &DeviceInfo, findings: &mut Findings) {
     let commit_us = info.commit_us.unwrap_or(0);
     let device = info.block_device.as_ref().map_or("the disk", |device| device.name.as_str());
     let found = format!("{} on {device}, a durable write takes {commit_us} us", info.filesystem);
+    if subject == CACHE {
+        // The cache need not be durable.
+        return findings.fine(subject, format!("{} on {device}", info.filesystem));
+    }
     match info.filesystem.as_str() {
         "tmpfs" => {
             return findings.problem(
@@ -194,6 +203,7 @@ fn judge(subject: &str, info: &DeviceInfo, findings: &mut Findings) {
             "metadata.dir" => {
                 "this latency delays elections and topic changes: check for other processes that write to the disk"
             }
+            SPOOL => "this latency delays takeovers, and uploads during a store outage: use an SSD",
             _ => {
                 "this latency delays every acknowledgement: use an NVMe disk, or check for other processes \
                  that write to the disk"

@@ -36,6 +36,7 @@ use aquifer_cli::show;
 use aquifer_daemon::fit_defaults;
 use aquifer_daemon::keys;
 use aquifer_daemon::logging;
+use aquifer_disk::{Engine, is_same_file_system};
 use aquifer_settings::{Problems, RawConfig, Settings};
 
 use disk::DataDir;
@@ -181,16 +182,22 @@ fn check(mut given: RawConfig) -> Result<Settings, Problems> {
 
 async fn disks(settings: &Settings, runs: bool, unit: Option<&Unit>, findings: &mut Findings) {
     if let Some(storage) = &settings.storage {
+        let has_own_drive = |name| !is_same_file_system(&storage.wal_dir.join(name), &storage.wal_dir);
         let needed = if runs || storage.wal_dir.join("disk.id").exists() {
             // The WAL has already reserved its space.
             0
         } else {
-            let mirror = if settings.cluster.alone { 0 } else { storage.mirror.capacity_bytes };
+            let is_mirror_here = !settings.cluster.alone && !has_own_drive("mirror");
+            let mirror = if is_mirror_here { storage.mirror.capacity_bytes } else { 0 };
             storage.wal.capacity_bytes + mirror
         };
         DataDir { option: "wal.dir", path: &storage.wal_dir, engine: storage.engine, needed }
             .look(unit, findings)
             .await;
+        for (name, option) in disk::MOUNTABLE.into_iter().filter(|(name, _)| has_own_drive(name)) {
+            let path = &storage.wal_dir.join(name);
+            DataDir { option, path, engine: Engine::Threads, needed: 0 }.look(unit, findings).await;
+        }
     }
     DataDir::metadata(&settings.metadata_dir).look(unit, findings).await;
 }
@@ -219,6 +226,12 @@ fn files(settings: &Settings, missing: fn(&mut Findings, &str, String)) -> Findi
     disk::check_writable("metadata.dir", &settings.metadata_dir, &mut findings);
     if let Some(storage) = &settings.storage {
         disk::check_writable("wal.dir", &storage.wal_dir, &mut findings);
+        for (name, subject) in disk::MOUNTABLE {
+            let path = storage.wal_dir.join(name);
+            if !is_same_file_system(&path, &storage.wal_dir) {
+                disk::check_writable(subject, &path, &mut findings);
+            }
+        }
         missing_for_stores(storage).iter().for_each(|problem| findings.refusal(STORE, problem));
     }
     if let Some(log) = settings.audit.log.as_ref().filter(|log| *log != "journal") {

@@ -31,7 +31,7 @@ pub(crate) const MIRROR: &str = "mirror";
 /// The directory of the spool below `wal.dir`.
 pub(crate) const SPOOL: &str = "spool";
 /// The directory of the disk cache below `wal.dir`.
-const CACHE: &str = "cache";
+pub(crate) const CACHE: &str = "cache";
 /// With less free space, a node may fail before its disk cache can shrink.
 const START_BYTES: u64 = 32 << 20;
 /// The directory below `wal.dir` in which earlier releases kept a damaged mirror log.

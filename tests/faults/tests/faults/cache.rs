@@ -103,7 +103,7 @@ async fn the_cache_of_a_restarted_broker_serves_the_new_leaders_while_the_store_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs MinIO, librdkafka, root and loop devices"]
-async fn a_cache_and_a_spool_on_drives_of_their_own_do_not_count_each_others_space() {
+async fn a_cache_and_a_spool_on_drives_of_their_own_have_their_own_space_and_are_checked() {
     const GIB: u64 = 1 << 30;
     let (minio, temporary) = (start_minio().await, tempfile::tempdir().expect("a temporary directory"));
     let drives = [6 * GIB, 2 * GIB].map(|bytes| SmallDisk::mount(bytes).expect("a drive"));
@@ -131,4 +131,20 @@ async fn a_cache_and_a_spool_on_drives_of_their_own_do_not_count_each_others_spa
     settled(node, LIMIT).await;
     assert_eq!(load.check(dir, Kept::All).await.failed(), 0, "records have failed");
     assert!(!files(drives[0].path()).is_empty());
+
+    let mut doctor = tokio::process::Command::new(aquifer_harness::aquifer());
+    doctor.args(["doctor", "--skip-store", "--config"]).arg(node.dir().join("node.properties"));
+    let report = String::from_utf8(doctor.output().await.expect("it runs").stdout).expect("UTF-8");
+    assert!(report.contains("wal.dir/cache") && report.contains("wal.dir/spool"), "{report}");
+
+    cluster.stop(1).await;
+    for name in ["cache", "spool"] {
+        fs::remove_file(cluster.node(1).dir().join("wal").join(name)).expect("it is a link");
+    }
+    cluster.start_nodes(&[1]).await;
+    let conditions = cluster.until_condition("disk-suspect", Some(1)).await["conditions"].to_string();
+    assert!(
+        conditions.contains("wal/cache and of ") && conditions.contains("wal/spool is not"),
+        "{conditions}"
+    );
 }

@@ -34,7 +34,7 @@ use self::drives::{CHECK_INTERVAL, Drives};
 use self::relay::Relay;
 use crate::conditions::Monitor;
 use crate::disk_id;
-use crate::host::{MIRROR, SPOOL};
+use crate::host::{CACHE, MIRROR, SPOOL};
 
 /// The interval between the attempts to write a report, and between the comparisons with the metadata.
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,19 +66,19 @@ struct DataDirectory {
     path: String,
     /// Whether it was empty, so that earlier findings concern another disk.
     is_new: bool,
-    /// The [locations](mounts) of the directories in it whose content must be durable.
+    /// The [locations](mounts) of the directories in it that may have a drive of their own.
     locations: BTreeMap<String, String>,
     device: Mutex<Option<u64>>,
 }
 
 impl DataDirectory {
     /// Blocks.
-    fn new(path: &Path, is_new: bool, durable: &[PathBuf]) -> Self {
+    fn new(path: &Path, is_new: bool, mountable: &[PathBuf]) -> Self {
         let locate = |path: &PathBuf| Some((text(path), text(&mounts::location(path)?)));
         Self {
             path: text(path),
             is_new,
-            locations: durable.iter().filter_map(locate).collect(),
+            locations: mountable.iter().filter_map(locate).collect(),
             device: Mutex::default(),
         }
     }
@@ -87,14 +87,15 @@ impl DataDirectory {
         DiskFinding { directory: self.path.clone(), text: single_line(text, MAX_FINDING_BYTES) }
     }
 
-    /// The first of its directories that was on a file system of its own, and is not any more.
-    fn lost_mount(&self, recorded: &BTreeMap<String, String>) -> Option<&str> {
+    /// Its directories that were on a file system of their own, and are not any more. The directory itself stands for those in it.
+    fn lost_mounts(&self, recorded: &BTreeMap<String, String>) -> Vec<&str> {
         let has_lost = |(path, now): &(&String, &String)| {
             recorded
                 .get(*path)
                 .is_some_and(|before| mounts::has_lost_mount(Path::new(before), Path::new(now)))
         };
-        self.locations.iter().find(has_lost).map(|(path, _)| path.as_str())
+        let lost: Vec<_> = self.locations.iter().filter(has_lost).map(|(path, _)| path.as_str()).collect();
+        if lost.contains(&self.path.as_str()) { vec![&self.path] } else { lost }
     }
 
     /// Whether its device has changed since the previous call. Blocks.
@@ -189,7 +190,11 @@ impl DiskWatch {
             let Some(recorded) = image.disks(self.0.node) else { return false };
             let mut lacks_mount = false;
             for directory in self.directories() {
-                let Some(path) = directory.lost_mount(&recorded.locations) else { continue };
+                let lost = directory.lost_mounts(&recorded.locations);
+                if lost.is_empty() {
+                    continue;
+                }
+                let path = lost.join(" and of ");
                 lacks_mount = true;
                 self.found(directory.finding(&format!(
                     "the disk of {path} is not mounted, so the node writes to the file system that contains the mount point"
@@ -360,11 +365,11 @@ impl DiskWatch {
 fn examine(settings: &Settings) -> (Option<DataDirectory>, Option<DataDirectory>) {
     let wal_dir = settings.storage.as_ref().map(|storage| {
         let path = &storage.wal_dir;
-        let durable = match storage.mode {
+        let mountable = match storage.mode {
             WalMode::Object => Vec::new(),
-            _ => vec![path.clone(), path.join(MIRROR), path.join(SPOOL)],
+            _ => vec![path.clone(), path.join(CACHE), path.join(MIRROR), path.join(SPOOL)],
         };
-        DataDirectory::new(path, matches!(path.join(disk_id::FILE).try_exists(), Ok(false)), &durable)
+        DataDirectory::new(path, matches!(path.join(disk_id::FILE).try_exists(), Ok(false)), &mountable)
     });
     let path = &settings.metadata_dir;
     let has_log = settings.roles.controller || settings.cluster.internal.is_none();

@@ -173,12 +173,14 @@ fn store(Site { store, .. }: &Site, plan: &Plan) -> String {
         true => format!("the spools bridge {} at the average rate", duration(plan.outage_seconds)),
         false => "none can be bridged, because the WAL drive has no space for a spool".to_owned(),
     };
+    let merges =
+        if flow.rewrites > 0.0 { "including merges" } else { "without merges: each record is written once" };
     let rows = [
         (
             "Capacity",
             format!("{stored} of objects; {raw} raw, with an overhead of {overhead} and {fill} % full"),
         ),
-        ("Traffic", format!("{written} written and {read} read, including merges")),
+        ("Traffic", format!("{written} written and {read} read, {merges}")),
         ("Requests", format!("{writes} writes, {reads} reads and {deletes} deletions per second")),
         (
             "Objects",

@@ -95,6 +95,10 @@ async fn the_unit_outlasts_a_late_disk_and_late_dns_but_not_an_invalid_option() 
         host.shell(&format!("mountpoint -q {cache} && touch {cache}/file && echo mounted")).trim(),
         "mounted"
     );
-    played(&inventory, "uninstall", &[&with_cache[..], &["-eaquifer_remove_data=true"]].concat());
+    played(
+        &inventory,
+        "uninstall",
+        &[&with_cache[..], &["-eaquifer_host=h1", "-eaquifer_remove_data=true"]].concat(),
+    );
     assert_eq!(host.shell("find /var/lib/aquifer -mindepth 2").trim(), cache);
 }
