@@ -29,8 +29,6 @@ const ROWS: &[(&str, &str, Metric, Columns)] = &[
     ("Bulk writes with TLS: CPU-s/GB of the brokers", "cluster-tls-produce-36", BrokerCpu, ENCRYPTED),
     ("The same: CPU-s/GB in all", "cluster-tls-produce-36", TotalCpu, ENCRYPTED),
     ("The same: MB/s", "cluster-tls-produce-36", Throughput, ENCRYPTED),
-    ("Bulk writes to 1 000 partitions: CPU-s/GB in all", "cluster-produce-1000", TotalCpu, CLUSTERS),
-    ("The same: MB/s", "cluster-produce-1000", Throughput, CLUSTERS),
     ("Replay from the disk cache: CPU-s/GB", "cluster-replay-12", TotalCpu, CLUSTERS),
     ("The same: MB/s", "cluster-replay-12", Throughput, CLUSTERS),
     ("The same with an empty page cache: MB/s", "cluster-replay-12-cold", Throughput, CLUSTERS),
