@@ -45,7 +45,17 @@ public final class Site {
     this.topic = topic;
   }
 
-  public static void main(String[] args) throws Exception {
+  public static void main(String[] args) {
+    try {
+      run(args);
+    } catch (Exception error) {
+      // Java's source launcher fails to print Kafka's exceptions, because they have no stack trace.
+      error.printStackTrace();
+      System.exit(1);
+    }
+  }
+
+  private static void run(String[] args) throws Exception {
     new Random(1).nextBytes(VALUE);
     var site = new Site(args[0], args[1]);
     double[] n = Arrays.stream(args).skip(3).mapToDouble(Double::parseDouble).toArray();
