@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aquifer_guard::check_response;
 use aquifer_runtime::boxed;
-use aquifer_tls::{ClientTls, remedy};
+use aquifer_tls::{ClientTls, is_tls_failure, remedy};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::future::try_join;
 use kafka_protocol::messages::{
@@ -133,8 +133,9 @@ impl Connector {
             false => "a broker's advertised.listeners",
         };
         match broken(address, error, CHECK_PROTOCOL) {
-            ClientError::Connection { address, reason } if remedy(error).is_none() => {
-                ClientError::Connection { address, reason: format!("{reason} (the address is from {from})") }
+            ClientError::Connection { address, reason, is_tls_failure } if remedy(error).is_none() => {
+                let reason = format!("{reason} (the address is from {from})");
+                ClientError::Connection { address, reason, is_tls_failure }
             }
             other => other,
         }
@@ -330,5 +331,5 @@ fn broken(address: &str, error: &io::Error, if_closed: &str) -> ClientError {
             None => error.to_string(),
         },
     };
-    ClientError::Connection { address: address.to_owned(), reason }
+    ClientError::Connection { address: address.to_owned(), reason, is_tls_failure: is_tls_failure(error) }
 }

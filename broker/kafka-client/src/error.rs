@@ -18,6 +18,8 @@ pub enum ClientError {
         address: String,
         /// The cause, and a possible remedy.
         reason: String,
+        /// Whether TLS has failed, for example because a certificate was rejected.
+        is_tls_failure: bool,
     },
     /// A request timed out.
     #[error(

@@ -160,8 +160,9 @@ impl Exchange<'_> {
         ClientError::Login { address: self.connection.address().to_owned(), user: self.user.clone(), reason }
     }
 
-    /// The KDC or the identity provider is unavailable. Like a broken connection, this failure is retried.
+    /// The KDC is unavailable. Like a broken connection, this failure is retried.
     fn unavailable(&self, reason: String) -> ClientError {
-        ClientError::Connection { address: self.connection.address().to_owned(), reason }
+        let address = self.connection.address().to_owned();
+        ClientError::Connection { address, reason, is_tls_failure: false }
     }
 }

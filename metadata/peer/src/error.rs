@@ -18,6 +18,8 @@ pub enum CallError {
 
 /// The reason with which every release declines a request on a channel that it does not have. Other nodes match this text.
 pub(crate) const UNKNOWN_CHANNEL: &str = "this channel is not known here";
+/// The same for a channel that the node has, but does not serve in its role.
+pub(crate) const UNSERVED_CHANNEL: &str = "this channel is not served here";
 
 /// Why a typed call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,7 +35,17 @@ pub enum RpcError {
 impl RpcError {
     /// Whether the node runs a release that does not have the channel.
     pub fn is_unknown_channel(&self) -> bool {
-        matches!(self, Self::Call(CallError::NotDelivered(reason)) if reason.ends_with(UNKNOWN_CHANNEL))
+        self.is_declined_with(UNKNOWN_CHANNEL)
+    }
+
+    /// Whether the node has the channel, but no handler for it.
+    pub fn is_unserved_channel(&self) -> bool {
+        self.is_declined_with(UNSERVED_CHANNEL)
+    }
+
+    /// The released protocol has no error codes, so these texts are part of it.
+    fn is_declined_with(&self, text: &str) -> bool {
+        matches!(self, Self::Call(CallError::NotDelivered(reason)) if reason.ends_with(text))
     }
 }
 

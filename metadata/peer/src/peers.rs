@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::addresses::Addresses;
 use crate::channel::{Channel, Class, MAX_PAYLOAD_BYTES};
 use crate::connection::{Closed, Connection, REASON_BYTES, Reader, Writer, text};
-use crate::error::{CallError, DialError};
+use crate::error::{CallError, DialError, UNSERVED_CHANNEL};
 use crate::frame::{Frame, FrameReader, FrameWriter, KNOWS_CHECKED, Kind, invalid};
 use crate::gone::{End, Gone, NEWS, Report};
 use crate::hello::{ConnectionType, HELLO_BYTES, Hello};
@@ -292,7 +292,7 @@ impl Peers {
     ) -> Result<Bytes, CallError> {
         let caller = Caller { node: self.inner.node, instance: self.inner.instance };
         let Some(Served::Calls(handler)) = self.inner.served.lock().get(&channel.id).cloned() else {
-            return Err(CallError::NotDelivered(format!("the channel {channel} is not served here")));
+            return Err(CallError::NotDelivered(format!("{channel}: {UNSERVED_CHANNEL}")));
         };
         match timeout_at(deadline, handler.handle(caller, request)).await {
             Ok(answer) => answer.map_err(|declined| CallError::NotDelivered(declined.0)),

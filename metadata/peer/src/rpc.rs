@@ -158,6 +158,7 @@ mod tests {
         assert!(unknown.unwrap_err().is_unknown_channel());
         let unserved = ADD.call(&client, SERVER, &1, LIMIT).await;
         assert_eq!(unserved, declined("this channel is not served here"));
-        assert!(!unserved.unwrap_err().is_unknown_channel());
+        let unserved = unserved.unwrap_err();
+        assert!(unserved.is_unserved_channel() && !unserved.is_unknown_channel());
     }
 }

@@ -20,7 +20,7 @@ use crate::connection::{
     Budget, ChannelPermit, Closed, Outgoing, QUEUE_FRAMES, Reader, SILENCE_LIMIT, Writer, next, reason,
     write_queue,
 };
-use crate::error::{Declined, SAME_NODE_ID, UNKNOWN_CHANNEL};
+use crate::error::{Declined, SAME_NODE_ID, UNKNOWN_CHANNEL, UNSERVED_CHANNEL};
 use crate::frame::{Frame, FrameReader, FrameWriter, Header, KNOWS_CHECKED, Kind, invalid};
 use crate::gone::{End, Report};
 use crate::hello::{ConnectionType, HELLO_BYTES, Hello};
@@ -271,7 +271,7 @@ impl Inner {
                         match budgets.get(&header.channel).map(|budget| budget.try_room(payload.len())) {
                             Some(Some(room)) => match self.begin(caller, header, payload, room, &replies) {
                                 true => continue,
-                                false => "this channel is not served here",
+                                false => UNSERVED_CHANNEL,
                             },
                             Some(None) => "too many requests are in flight on this channel",
                             None => UNKNOWN_CHANNEL,
@@ -344,7 +344,7 @@ impl Inner {
         let served = self.served.lock().get(&header.channel).cloned();
         let opened = match served {
             Some(Served::Streams(handler)) => handler.open(caller, opening).await,
-            _ => Err(Declined("this channel is not served here".to_owned())),
+            _ => Err(Declined(UNSERVED_CHANNEL.to_owned())),
         };
         let serve = match opened {
             Ok(serve) => serve,

@@ -1,11 +1,14 @@
 //! Errors of startup, proposals and the feed.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aquifer_types::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
+
+const DAMAGE_REMEDY: &str = "a controller can repair itself only from a majority of other voters; without them, keep the files, and use `aquifer quorum force`, or `aquifer restore` if that command cannot read them; see docs/operate/recovery.md#damaged-metadata";
+const READ_TIMED_OUT: &str = "reading it does not finish";
 
 /// Why a quorum member could not start. Nothing runs, and `metadata.dir` can be opened again.
 #[derive(Debug, thiserror::Error)]
@@ -85,15 +88,18 @@ pub enum StartError {
         supported: u32,
     },
     /// A file is damaged, missing or outdated.
-    #[error(
-        "{} is damaged: {reason}; a controller can repair itself only from a majority of other voters; without them, keep the files, and use `aquifer quorum force`, or `aquifer restore` if that command cannot read them; see docs/operate/recovery.md#damaged-metadata",
-        path.display()
-    )]
+    #[error("{} is damaged: {reason}; {DAMAGE_REMEDY}", path.display())]
     Damaged {
         /// The file, or the directory of the log.
         path: PathBuf,
         /// What was found.
         reason: String,
+    },
+    /// The log was not read in time, because it is damaged or its disk has stalled. The thread that reads it cannot be stopped.
+    #[error("{} is damaged: {READ_TIMED_OUT}; {DAMAGE_REMEDY}", path.display())]
+    ReadTimedOut {
+        /// The directory of the log.
+        path: PathBuf,
     },
     /// A file has valid checksums, but this release cannot decode it.
     #[error("{} is intact, but this release cannot read it: {reason}; run the release that wrote it, or a later one", path.display())]
@@ -135,6 +141,18 @@ pub enum StartError {
         /// What was still missing.
         reason: String,
     },
+}
+
+impl StartError {
+    /// The affected path and a description of the damage, if a new copy of the metadata would repair it.
+    pub(crate) fn damage(&self) -> Option<(&Path, String)> {
+        let (path, reason) = match self {
+            Self::Damaged { path, reason } => (path, reason.as_str()),
+            Self::ReadTimedOut { path } => (path, READ_TIMED_OUT),
+            _ => return None,
+        };
+        Some((path, format!("{} is damaged: {reason}", path.display())))
+    }
 }
 
 /// Whether the command may have taken effect although the proposal failed.

@@ -56,6 +56,8 @@ impl Feed {
     }
 
     pub(crate) fn push(&mut self, index: LogIndex, command: Bytes) {
+        let newest = self.entries.back().map_or(self.start, |(newest, _)| *newest);
+        debug_assert!(newest <= index, "the feed has the order of the log");
         self.bytes += command.len();
         self.entries.push_back((index, command));
         while self.entries.len() > FEED_ENTRIES || self.bytes > self.limit_bytes {

@@ -78,14 +78,14 @@ impl Quorum {
         sent: impl IntoIterator<Item = LogId>,
     ) -> Result<(), CallError> {
         let Some(applied) = self.inner().machine.last_applied() else { return Ok(()) };
-        match sent.into_iter().find(|id| contradict(*id, applied)) {
-            // A former leader may lack committed entries.
-            Some(id) if !self.inner().log.position().supersedes(vote) => {
-                self.exclude(Exclusion::diverged_at(id.index.min(applied.index)));
-                Err(CallError::NotDelivered("the controller's metadata differs from the leader's".to_owned()))
-            }
-            _ => Ok(()),
+        let Some(id) = sent.into_iter().find(|id| contradict(*id, applied)) else { return Ok(()) };
+        // A former leader may lack committed entries, and Raft rejects its messages.
+        let is_former_leader = self.inner().log.position().supersedes(vote);
+        if is_former_leader {
+            return Ok(());
         }
+        self.exclude(Exclusion::diverged_at(id.index.min(applied.index)));
+        Err(CallError::NotDelivered("the controller's metadata differs from the leader's".to_owned()))
     }
 
     /// Compares each applied entry with the leader's, until the member stops. A leader of an earlier release declines.
@@ -100,7 +100,11 @@ impl Quorum {
                     all.range(next, next + COMPARED_ENTRIES)
                 });
                 let end = own.end();
-                let Some((leader, _)) = self.followed().filter(|_| end > next) else { continue };
+                let has_new_entries = end > next;
+                if !has_new_entries {
+                    continue;
+                }
+                let Some((leader, _)) = self.followed() else { continue };
                 match inner.network.call(&leader, Request::Compare(own), COMPARE_INTERVAL).await {
                     Ok(Response::Compare(Ok(known))) => next = known.clamp(next, end),
                     Ok(Response::Compare(Err(index))) => return self.exclude(Exclusion::diverged_at(index)),

@@ -134,6 +134,8 @@ impl Machine {
         // Declared first, so that the old image is freed after the lock is released.
         let mut next;
         let mut state = self.state();
+        let previous = state.applied.map(|id| id.index);
+        debug_assert!(previous < Some(entry.log_id.index), "each entry is applied once, in the log's order");
         let reply = match entry.payload {
             EntryPayload::Normal(proposal) => {
                 // A large command takes milliseconds, in which readers would block the runtime's threads. The replay at
@@ -160,6 +162,7 @@ impl Machine {
             }
         };
         state.applied = Some(entry.log_id);
+        debug_assert_eq!(state.image.applied(), index, "a rejected command advances the image too");
         reply
     }
 }
@@ -216,6 +219,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let index = last_index(meta);
         let replaced = {
             let mut state = self.state();
+            debug_assert!(state.applied <= meta.last_log_id, "a snapshot never undoes an applied entry");
             state.applied = meta.last_log_id;
             state.membership = meta.last_membership.clone();
             state.loaded = index;

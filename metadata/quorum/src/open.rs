@@ -24,8 +24,6 @@ use crate::witness::{Position, WITNESS, WitnessFile};
 
 /// sled retries some failed lookups without a limit. The log must be read within this many seconds, plus one for each MiB.
 const READ_SECONDS: u64 = 20;
-/// The reason of [`StartError::Damaged`] after that time. The thread that reads the log cannot be stopped.
-pub(crate) const HUNG: &str = "reading it does not finish";
 
 /// What was found in the storage.
 pub(crate) struct Opened {
@@ -141,7 +139,6 @@ fn load_snapshot(
 impl OpenLog {
     /// Reads the log on another thread, because sled may panic or hang on damaged files.
     async fn on_disk(path: PathBuf) -> Result<Self, StartError> {
-        let damaged = |reason| StartError::Damaged { path: path.clone(), reason };
         let files = [path.clone(), path.join("large")].into_iter().flat_map(fs::read_dir).flatten().flatten();
         let bytes: u64 = files.flat_map(|file| file.metadata()).map(|file| file.len()).sum();
         let dir = path.clone();
@@ -152,10 +149,11 @@ impl OpenLog {
         // A pause of the whole process counts as one second.
         for _ in 0..READ_SECONDS + (bytes >> 20) {
             if let Ok(result) = timeout(Duration::from_secs(1), &mut reading).await {
-                return result.unwrap_or_else(|_| Err(damaged("it cannot be read".to_owned())));
+                let reason = "it cannot be read".to_owned();
+                return result.unwrap_or_else(|_| Err(StartError::Damaged { path, reason }));
             }
         }
-        Err(damaged(HUNG.to_owned()))
+        Err(StartError::ReadTimedOut { path })
     }
 
     fn read(backend: Arc<dyn LogBackend>, path: &Path) -> Result<Self, StartError> {
@@ -206,8 +204,10 @@ fn add_finding(dir: &Path, finding: &str) {
 
 /// Marks the disk as suspect if `error` is damage.
 pub(crate) fn report(storage: &Storage, error: &StartError) {
-    if let (Storage::Directory(dir), StartError::Damaged { path, reason }) = (storage, error) {
-        add_finding(dir, &format!("{} is damaged: {reason}", path.display()));
+    if let Storage::Directory(dir) = storage
+        && let Some((_, finding)) = error.damage()
+    {
+        add_finding(dir, &finding);
     }
 }
 

@@ -161,6 +161,7 @@ impl Quorum {
             (policy.snapshot_is_due(log, stored, bytes, applied), purge)
         });
         if let Some(last) = purge {
+            debug_assert!(last <= known, "only entries of a stored snapshot are purged");
             // A member that has stopped purges nothing.
             let _ = inner.raft.trigger().purge_log(last).await;
         }

@@ -26,24 +26,47 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
-    /// The evidence in `other` against `member`, which has this standing and has not taken part in the quorum since its start.
+    /// The evidence in `other` against `member`, which has this standing and has not taken part in the quorum since its start. The first
+    /// matching row applies:
+    ///
+    /// | `other` shows that | The member |
+    /// |---|---|
+    /// | it does not know the member | is not judged |
+    /// | the member once had an entry beyond its log | has lost that entry |
+    /// | the member was a candidate in a term beyond its vote | has lost its vote |
+    /// | it leads, and its applied entries contradict the member's | has diverged |
     pub(crate) fn check(&self, member: u64, is_only_voter: bool, other: &Self) -> Option<Exclusion> {
         let acknowledged = *other.members.get(&member)?;
-        // A later leader may have truncated what an earlier leader had sent.
-        let acknowledged = acknowledged.filter(|_| self.vote.leader_id <= other.vote.leader_id);
-        // Nothing is committed without the only voter.
-        let required = acknowledged.max(other.applied.filter(|_| is_only_voter));
-        if let Some(lost) = required.filter(|_| required > self.last) {
-            return Some(Exclusion::lost_entry(lost.index));
+        // A later leader may have truncated the entries that an earlier leader had sent.
+        let has_later_leader = self.vote.leader_id > other.vote.leader_id;
+        let mut required = if has_later_leader { None } else { acknowledged };
+        if is_only_voter {
+            // Nothing is committed without the only voter.
+            required = required.max(other.applied);
         }
-        if other.vote.leader_id.node_id == member && other.vote.leader_id > self.vote.leader_id {
+        if let Some(entry) = required
+            && required > self.last
+        {
+            return Some(Exclusion::lost_entry(entry.index));
+        }
+
+        // A candidate stores its own vote before it requests any other.
+        let has_voted_for_member = other.vote.leader_id.node_id == member;
+        let lacks_that_vote = other.vote.leader_id > self.vote.leader_id;
+        if has_voted_for_member && lacks_that_vote {
             return Some(Exclusion::Damaged(format!(
                 "it lacks this controller's own vote in term {}, so it is an older copy or the disk has dropped writes",
                 other.vote.leader_id.term
             )));
         }
-        let (own, theirs) = self.applied.zip(other.applied).filter(|_| other.leads)?;
-        contradict(own, theirs).then(|| Exclusion::diverged_at(own.index.min(theirs.index)))
+
+        if other.leads
+            && let (Some(own), Some(theirs)) = (self.applied, other.applied)
+            && contradict(own, theirs)
+        {
+            return Some(Exclusion::diverged_at(own.index.min(theirs.index)));
+        }
+        None
     }
 }
 
@@ -71,8 +94,9 @@ impl Voting {
 impl Quorum {
     pub(crate) fn standing(&self) -> Standing {
         let inner = self.inner();
-        let (last, applied, is_confirmed) =
-            (inner.log.last(), inner.machine.last_applied(), self.is_confirmed());
+        let last = inner.log.last();
+        let applied = inner.machine.last_applied();
+        let is_confirmed = self.is_confirmed();
         let receiver = inner.raft.metrics();
         let metrics = receiver.borrow_watched();
         let acknowledged = |id| *metrics.replication.as_ref()?.get(id)?;

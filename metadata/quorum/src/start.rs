@@ -169,9 +169,11 @@ impl Quorum {
     ) -> Result<(), StartError> {
         let (inner, path) = (self.inner(), config.storage.path());
         let found = inner.log.last();
-        match survey.filter(|_| found.is_some()) {
-            Some(survey) => self.check_against(survey.await, path).await?,
-            None => self.set_voting(Voting::Confirmed),
+        // A member without a log has acknowledged nothing that it could have lost.
+        let has_log = found.is_some();
+        match survey {
+            Some(survey) if has_log => self.check_against(survey.await, path).await?,
+            _ => self.set_voting(Voting::Confirmed),
         }
         let watch = watch_member(self.clone(), path.to_owned(), tasks.stopping().clone());
         tasks.spawn("metadata-member", OnEnd::StopGroup, watch);

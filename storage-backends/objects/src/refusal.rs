@@ -2,6 +2,16 @@
 //!
 //! Many stores and proxies do not report a lack of space: they respond with 403 or 502, or close the connection. A store therefore also
 //! counts as full if it keeps rejecting writes while it serves reads and deletions.
+//!
+//! The evidence is a *series* of rejections. It changes as follows:
+//!
+//! | Event | Effect on the series |
+//! |---|---|
+//! | A write fails in a way that a lack of space would explain. | It begins or continues. |
+//! | A write fails in another way, or the test of reads and deletions fails. | It ends at the second such sign of an outage within a minute. |
+//! | The test has first passed `patience` before the latest rejection. | The store counts as full. |
+//! | An object is written that is at least as large as the last rejected one. | It ends. |
+//! | No write is rejected for a minute. | It ends. |
 
 use std::time::Duration;
 
@@ -74,7 +84,27 @@ impl Refusals {
 
     /// Ends the series unless this sign of an outage is an isolated one, which a full store can show too.
     fn doubt(&mut self) {
-        self.series.take_if(|series| series.doubted.replace(Instant::now()).is_some_and(is_recent));
+        let Some(series) = &mut self.series else { return };
+        let is_repeated = series.doubted.is_some_and(is_recent);
+        series.doubted = Some(Instant::now());
+        if is_repeated {
+            self.series = None;
+        }
+    }
+
+    /// Ends the series, unless the object is smaller than one that was rejected recently.
+    fn write_succeeded(&mut self, bytes: u64) {
+        self.last = None;
+        self.last_attempt = None;
+        let rejected = self.series.as_ref().and_then(|series| series.rejected);
+        let is_inconclusive = rejected.is_some_and(|(at, size)| is_recent(at) && bytes < size);
+        if !is_inconclusive {
+            self.series = None;
+        }
+    }
+
+    fn is_presumed_full(&mut self) -> bool {
+        self.series().is_some_and(|series| series.is_full)
     }
 
     fn series(&mut self) -> Option<&mut Series> {
@@ -91,8 +121,12 @@ impl Store {
     /// [`ErrorKind::Full`] if the store has reported that, or if [`examine_refusal`](Self::examine_refusal) has concluded it.
     pub fn refusal(&self) -> Option<StoreError> {
         let mut refusals = self.inner.attempts.refusals.lock();
-        let (_, mut error) = refusals.last.clone().filter(|(at, _)| is_recent(*at))?;
-        if error.kind != ErrorKind::Full && refusals.series().is_some_and(|series| series.is_full) {
+        let (at, mut error) = refusals.last.clone()?;
+        if !is_recent(at) {
+            return None;
+        }
+        let is_reported_full = error.kind == ErrorKind::Full;
+        if !is_reported_full && refusals.is_presumed_full() {
             error.kind = ErrorKind::Full;
             error.detail.insert_str(0, "presumably, because only writes fail: ");
         }
@@ -101,7 +135,7 @@ impl Store {
 
     /// Whether [`examine_refusal`](Self::examine_refusal) has concluded that the store is full, although the store does not report that.
     pub fn is_presumed_full(&self) -> bool {
-        self.inner.attempts.refusals.lock().series().is_some_and(|series| series.is_full)
+        self.inner.attempts.refusals.lock().is_presumed_full()
     }
 
     /// The error of the most recent failed attempt, if that was a [rejection](StoreError::is_rejection) and no write has succeeded since.
@@ -131,10 +165,12 @@ impl Store {
                 return refusals.doubt();
             }
             let Some(series) = refusals.series() else { return };
-            let since = *series.responsive_since.get_or_insert_with(Instant::now);
-            if let Some(error) =
-                refusal.filter(|error| error.kind != ErrorKind::Full && series.latest >= since + patience)
-            {
+            let responsive_since = *series.responsive_since.get_or_insert_with(Instant::now);
+            let Some(error) = refusal else { return };
+            // A store that has just recovered from an outage passes the tests before a write is retried.
+            let has_kept_rejecting = series.latest >= responsive_since + patience;
+            let is_known_full = error.kind == ErrorKind::Full;
+            if has_kept_rejecting && !is_known_full {
                 series.is_full = true;
                 warn!(
                     %error,
@@ -154,7 +190,8 @@ impl Store {
     /// Writes and deletes an object, so that a process with nothing else to write learns of a [`refusal`](Self::refusal).
     pub async fn test_write(&self) {
         let written = self.put_new(SCRATCH_KEY, vec![vec![0; TEST_BYTES].into()]).await;
-        if written.err().is_none_or(|error| error.kind == ErrorKind::AlreadyExists) {
+        let exists = written.err().is_none_or(|error| error.kind == ErrorKind::AlreadyExists);
+        if exists {
             // The next test deletes an object that remains.
             let _ = self.delete(SCRATCH_KEY).await;
         }
@@ -169,12 +206,7 @@ impl Store {
     pub(crate) fn noted(&self, written: Result<(), StoreError>, bytes: u64) -> Result<(), StoreError> {
         let mut refusals = self.inner.attempts.refusals.lock();
         match &written {
-            Ok(()) => {
-                (refusals.last, refusals.last_attempt) = (None, None);
-                refusals.series.take_if(|series| {
-                    series.rejected.is_none_or(|(at, size)| bytes >= size || !is_recent(at))
-                });
-            }
+            Ok(()) => refusals.write_succeeded(bytes),
             // An existing key does not show whether the store accepts writes.
             Err(error) if error.kind == ErrorKind::AlreadyExists => {}
             Err(error) => {

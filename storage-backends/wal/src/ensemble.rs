@@ -172,7 +172,9 @@ impl Ensemble {
         let counts = self.replicas.iter().map(|replica| replica.frames);
         let is_reached = |count: &u64| counts.clone().filter(|other| other >= count).count() >= members;
         let durable = counts.clone().filter(is_reached).max().unwrap_or(0);
-        durable + u64::from(self.deferred.is_some() && durable == self.issued)
+        debug_assert!(durable <= self.issued, "only frames that were sent are acknowledged");
+        let includes_deferred = self.deferred.is_some() && durable == self.issued;
+        durable + u64::from(includes_deferred)
     }
 
     /// The copy that a frame waits for, if no other copy is missing or could replace it.
@@ -181,8 +183,10 @@ impl Ensemble {
             return (!is_synced).then_some(Host::Owner);
         }
         let mut missing = self.replicas.iter().filter(|replica| replica.frames <= sequence);
-        let first = missing.next().filter(|_| is_synced && missing.next().is_none())?;
-        Some(Host::Mirror(first.member.node))
+        match (missing.next(), missing.next()) {
+            (Some(only), None) if is_synced => Some(Host::Mirror(only.member.node)),
+            _ => None,
+        }
     }
 
     /// The hosts of all copies.

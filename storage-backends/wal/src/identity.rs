@@ -97,7 +97,8 @@ pub fn recorded_disk(directory: &Path) -> Option<u128> {
 
 /// The identity of the log in a real directory, if it is readable and the directory no longer counts as blank.
 pub fn confirmed_identity(directory: &Path) -> Option<Identity> {
-    recorded(directory).filter(|_| !directory.join(BLANK).exists())
+    let is_blank = directory.join(BLANK).exists();
+    if is_blank { None } else { recorded(directory) }
 }
 
 fn recorded(directory: &Path) -> Option<Identity> {

@@ -72,9 +72,8 @@ async fn scan(
     }
     let reached = Reached::read(disk, &ours, bad).await?;
     // The witness may be the evidence because of which the log was set aside.
-    if let Some(error) =
-        bad.error().filter(|_| bad.is_within(&disk.path().join(witness::FILE), 0..BLOCK as u64))
-    {
+    let is_witness_unreadable = bad.is_within(&disk.path().join(witness::FILE), 0..BLOCK as u64);
+    if is_witness_unreadable && let Some(error) = bad.error() {
         return Err(OpenError::Unreadable(error));
     }
     // The metadata records the progress only of unmirrored segments, and a log with such a segment is never set aside.

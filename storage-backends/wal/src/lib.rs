@@ -13,11 +13,13 @@
 //! Each run of a process writes its own *segments*. With mirrors, a record is *synced* when it is on the local disk, and
 //! *committed* when enough mirrors have stored it too.
 //!
-//! The modules `frame`, `recovery`, `witness` and `repair` describe the format and the rules of recovery.
+//! The modules `commit` and `invariants` state the rules of a running log. The modules `frame`, `recovery`, `witness`, `repair` and `tail`
+//! describe the format and the rules of recovery.
 
 mod ack_timeout;
 mod all_copies;
 mod assembler;
+mod commit;
 mod config;
 mod damaged_start;
 mod delays;
@@ -30,6 +32,7 @@ mod future_set;
 mod identity;
 mod index;
 mod intact;
+mod invariants;
 mod mirror;
 mod needed;
 mod opened;

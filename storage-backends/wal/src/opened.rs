@@ -72,7 +72,9 @@ async fn recover(
     };
     let [ready, zeroing, unusable] = open_files(&disk, &names).await?;
     let reached = Reached::read(&disk, &identity, bad).await?;
-    let expected = Expected::new(disk.path(), reached, config.reached.filter(|_| !blank), bad.clone());
+    // The caller decides whether a blank directory is a loss.
+    let reached_in_metadata = if blank { None } else { config.reached };
+    let expected = Expected::new(disk.path(), reached, reached_in_metadata, bad.clone());
     let masked = masked(&ready, bad);
     let scanned = recovery::scan(&masked, &identity, &expected, &config.needed).await;
     let damage = scanned.as_ref().err().or(bad_identity.as_ref()).map(OpenError::finding);
@@ -92,6 +94,8 @@ async fn recover(
         }
         scanned => scanned?,
     };
+    debug_assert!(trimmed <= next_lsn, "both scans continue the log after its trimmed part");
+    debug_assert!(live.iter().all(|file| file.end <= next_lsn), "a trim of the whole log frees all files");
     for file in live.iter_mut().map(|live| &mut live.file).chain(&mut free) {
         *file = ready.iter().find(|it| it.name == file.name).expect("the scan adds no file").clone();
     }

@@ -300,7 +300,7 @@ impl Scanner<'_> {
             // A scrub leaves a file before it is full.
             let continues =
                 position > run.position && runs.get(at + 1).is_some_and(|next| next.sequence == sequence);
-            if let Some(cause) = cause.filter(|_| !continues) {
+            if !continues && let Some(cause) = cause {
                 return Ok(Stop { sequence, place: Some((run.file.clone(), position)), cause });
             }
         }

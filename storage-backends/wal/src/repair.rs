@@ -18,6 +18,7 @@ use crate::reader::Reader;
 use crate::recovery::Scan;
 use crate::ring::{LiveFile, RingFile};
 use crate::verdict::FrameLocation;
+use crate::witness::Reached;
 use crate::{Corruption, Identity, LossPoint, Lsn, Needed, OpenError, RecoveredSegment, Verdict, WalConfig};
 
 /// A frame whose header is intact.
@@ -67,7 +68,8 @@ struct Contents<'a> {
 
 impl<'a> Contents<'a> {
     async fn add(&mut self, file: &'a RingFile, ours: &Identity) -> Result<(), DiskError> {
-        let (mut reader, known) = (Reader::new(file, 0, u64::MAX), self.frames.len());
+        let mut reader = Reader::new(file, 0, u64::MAX);
+        let known = self.frames.len();
         for position in (0..file.length()).step_by(BLOCK) {
             if let Ok((header, checksum)) = Header::open(reader.block(position).await?)
                 && header.identity == *ours
@@ -103,21 +105,35 @@ struct Chain<'a> {
 }
 
 impl<'a> Chain<'a> {
+    /// Whether no record that is still needed lies between the chain and the frame with this header.
+    ///
+    /// | The frame is | It continues the chain if |
+    /// |---|---|
+    /// | the first one | all records before it are trimmed |
+    /// | in the chain's last segment | it begins with the next LSN |
+    /// | in a later segment | no LSN is missing before it, or it was written after an accepted loss at the end of the chain |
+    fn is_continued_by(&self, header: &Header) -> bool {
+        let Some(last) = self.last else { return header.end_before() <= self.trimmed };
+        let next_lsn = self.assembler.next_lsn();
+        if !self.begins_segment(header) {
+            return header.lsn == next_lsn;
+        }
+        let leaves_no_gap = header.end_before() <= next_lsn;
+        let follows_accepted_loss = header.previous_checksum == last.checksum;
+        leaves_no_gap || follows_accepted_loss
+    }
+
+    fn begins_segment(&self, header: &Header) -> bool {
+        self.last.is_none_or(|last| last.header.segment < header.segment)
+    }
+
     /// Adds the frame if it continues the chain.
     async fn offer(&mut self, frame: &'a Frame<'a>, needed: &Needed) -> Result<(), DiskError> {
-        let (header, next_lsn) = (&frame.header, self.assembler.next_lsn());
-        let begins = self.last.is_none_or(|last| last.header.segment < header.segment);
-        let follows = match self.last {
-            None => header.end_before() <= self.trimmed,
-            Some(last) if begins => {
-                header.end_before() <= next_lsn || header.previous_checksum == last.checksum
-            }
-            Some(_) => header.lsn == next_lsn,
-        };
-        if !follows {
+        let header = &frame.header;
+        if !self.is_continued_by(header) {
             return Ok(());
         }
-        if begins {
+        if self.begins_segment(header) {
             self.begin_segment(header);
         }
         let mut records = Vec::new();
@@ -129,7 +145,9 @@ impl<'a> Chain<'a> {
             for (lsn, record) in records.into_iter().filter(|(lsn, _)| lsn.0 >= self.trimmed) {
                 self.bytes += record.payload.len() as u64;
                 segment.end = Lsn(lsn.0 + 1);
-                segment.records.extend(needed.has(&record).then_some((lsn, record)));
+                if needed.has(&record) {
+                    segment.records.push((lsn, record));
+                }
             }
         }
         Ok(())
@@ -143,20 +161,34 @@ impl<'a> Chain<'a> {
             segment.end = segment.end.min(base);
         }
         self.assembler.begin_at(first.lsn, first.continues);
-        let (id, verdict) = (first.segment, Verdict::DamagedLast);
-        self.segments.push(RecoveredSegment { id, records: Vec::new(), end: Lsn(0), verdict });
+        let verdict = Verdict::DamagedLast;
+        self.segments.push(RecoveredSegment { id: first.segment, records: Vec::new(), end: Lsn(0), verdict });
     }
 
     /// The damage at which the chain ends. That is the `first` damage of the log, unless the chain has passed it.
     fn obstacle(&self, first: Corruption) -> Corruption {
-        match self.last.filter(|last| last.key() >= (first.at.segment, first.at.sequence)) {
-            Some(last) => last.next().corruption("the frame is damaged or missing".to_owned(), Vec::new()),
-            None => first,
+        let Some(last) = self.last else { return first };
+        let has_passed_first = last.key() >= (first.at.segment, first.at.sequence);
+        if !has_passed_first {
+            return first;
         }
+        last.next().corruption("the frame is damaged or missing".to_owned(), Vec::new())
     }
 }
 
 /// Recovers a log in which the ordinary scan has found `damage`.
+///
+/// The *chain* has the records that can be kept. The *evidence* is the position in the witness or the metadata. The first matching row
+/// applies:
+///
+/// | Finding | The loss begins |
+/// |---|---|
+/// | The evidence names a segment of which no frame is left. | at that segment |
+/// | Frames with records follow the end of the chain. | at the damage that ends the chain |
+/// | The files end before the evidence, or the last one was truncated. | at the end of the files |
+/// | The chain ends before the evidence. | at the damage that ends the chain |
+/// | The block after the last frame is unreadable. | at that block |
+/// | None of these | nowhere |
 ///
 /// # Errors
 /// [`OpenError::Corrupt`] if records may be missing, and `config` does not accept their loss.
@@ -172,7 +204,7 @@ pub(crate) async fn scan(
         contents.add(file, ours).await?;
     }
     let newest = contents.frames.last().map_or(0, |frame| frame.header.segment);
-    let reached = Some(expected.reached).filter(|_| expected.applies(newest)).unwrap_or_default();
+    let reached = if expected.applies(newest) { expected.reached } else { Reached::default() };
     contents.trim(reached.offloaded);
     let Contents { frames, used, unused, trimmed } = contents;
     let assembler = Assembler::new(trimmed);
@@ -181,26 +213,35 @@ pub(crate) async fn scan(
         chain.offer(frame, &config.needed).await?;
     }
 
-    let (kept, last) = (chain.assembler.next_lsn().max(trimmed), frames.last());
-    let (written, committed) = last.map_or((0, 0), |it| (it.header.touched_end(), it.header.commit_lsn));
-    let is_cut = written > kept && chain.last.map(Frame::key) != last.map(Frame::key);
+    let kept = chain.assembler.next_lsn().max(trimmed);
+    let last = frames.last();
+    let written = last.map_or(0, |last| last.header.touched_end());
+    let committed = last.map_or(0, |last| last.header.commit_lsn);
+    let reaches_last_frame = chain.last.map(Frame::key) == last.map(Frame::key);
+    let has_records_after_chain = written > kept && !reaches_last_frame;
+    let ends_before_evidence = kept < reached.end;
     let loss = match expected.shortfall(written, last.map(Frame::next), last.map(|last| last.file)) {
-        None if !is_cut && kept >= reached.end => expected.hidden_end(last.map(Frame::next), BLOCK, files),
         // The damage before a missing segment may be one whose loss was accepted already.
-        Some(shortfall) if !is_cut || shortfall.at.segment > newest => Some(shortfall),
-        _ => Some(chain.obstacle(damage)),
+        Some(missing_segment) if missing_segment.at.segment > newest => Some(missing_segment),
+        _ if has_records_after_chain => Some(chain.obstacle(damage)),
+        Some(missing_end) => Some(missing_end),
+        None if ends_before_evidence => Some(chain.obstacle(damage)),
+        None => expected.hidden_end(last.map(Frame::next), BLOCK, files),
     };
     let mut next_lsn = kept;
     if let Some(loss) = loss {
         let batches = committed.max(reached.end).saturating_sub(kept);
-        if config.accept_loss == Some(loss.at) {
+        let is_accepted = config.accept_loss == Some(loss.at);
+        if is_accepted {
             tracing::warn!(path = %loss.path.display(), at = %loss.at, batches, "discarding the rest of the damaged WAL, because wal.accept.loss is set. Remove the option now");
         } else if !config.disposable {
             return Err(OpenError::Corrupt(Box::new(Corruption { unrecoverable: Some(batches), ..loss })));
         }
+        // The LSNs of lost records are not used again.
         next_lsn = kept.max(written).max(reached.end);
         chain.segments.iter_mut().for_each(|segment| segment.verdict = Verdict::LossAccepted);
     }
+    let keeps_records = kept > trimmed;
     Ok(Scan {
         segments: chain.segments,
         // No file is reused before the next segment's first frame has announced the trim.
@@ -208,7 +249,7 @@ pub(crate) async fn scan(
         free: unused.into(),
         next_lsn,
         // If no record is kept, neither is a frame that the next one could refer to.
-        trimmed: if kept == trimmed { next_lsn } else { trimmed },
+        trimmed: if keeps_records { trimmed } else { next_lsn },
         checksum: chain.last.map_or(0, |last| last.checksum),
         newest: Some(newest.max(reached.segment)),
         recovered_bytes: chain.bytes,

@@ -52,7 +52,9 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     pub(crate) fn execute(&mut self, order: Command) {
         match order {
             Command::Freeze(reply) => {
-                if let Some(oldest) = self.in_flight.front().filter(|_| !self.frozen) {
+                if !self.frozen
+                    && let Some(oldest) = self.in_flight.front()
+                {
                     self.end_wait(oldest);
                 }
                 self.frozen = true;
@@ -61,7 +63,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
                 let _ = reply.send(Frozen { segment: self.next_frame.segment, end });
             }
             Command::Resume(segment, ensemble) => {
-                assert!(self.frozen, "a segment goes on in another one only where it froze");
+                assert!(self.frozen, "only a frozen segment is continued in another one");
                 assert!(
                     segment > self.next_frame.segment,
                     "segment {segment} is older than the one before it"
@@ -81,6 +83,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         if self.next_segment.is_none() || !self.local_writes.is_empty() {
             return;
         }
+        debug_assert!(self.oldest_write().is_none(), "no write of the old segment can complete later");
         // Files of segments without commits may be free now.
         self.free_announced();
         let end = self.shared.committed_end();
@@ -100,7 +103,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             return self.file_requests.need_now();
         }
         self.logged_waiting = false;
-        let (segment, ensemble) = self.next_segment.take().expect("looked at above");
+        let (segment, ensemble) = self.next_segment.take().expect("checked above");
         self.requeue_uncommitted();
         // Uncommitted records are written again. Their old files are free once a frame of the new segment announces the trim, as that
         // frame also says where the old segment ends.
@@ -118,6 +121,8 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             copies = self.ensemble.copies(),
             "the WAL continues in a new segment"
         );
+        debug_assert!(self.ring.is_at_file_start(), "a segment begins with a file of its own");
+        debug_assert!(self.in_flight.is_empty(), "no frame of the old segment can be committed later");
         self.issue_empty();
     }
 
@@ -134,9 +139,9 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     /// Frees files in the frozen segment, once all of its frames are on the local disk. A recovery finds the announced trims there.
     pub(crate) fn free_announced(&mut self) {
         if self.local_writes.is_empty()
-            && let Some(told) = self.in_flight.iter().map(|flight| flight.trimmed).max()
+            && let Some(announced) = self.in_flight.iter().map(|flight| flight.trimmed).max()
         {
-            self.free(told);
+            self.free(announced);
         }
     }
 

@@ -73,28 +73,38 @@ impl Log {
         let mut reader = Reader::new(&file, 0, length.min(file.length()) / BLOCK as u64 * BLOCK as u64);
         let mut position = 0;
         while reader.has(position, BLOCK) {
-            if let Ok((header, _)) = Header::open(reader.block(position).await?)
-                && self.notice(&header, wanted)
-                && reader.has(position, header.frame_length())
-                && let Ok(frame) = Frame::check(reader.copy(position, header.frame_length()).await?.into())
-            {
-                position += frame.bytes.len() as u64;
-                self.frames.insert((header.segment, header.sequence), frame);
-            } else {
-                position += BLOCK as u64;
+            match self.needed_frame(&mut reader, position, wanted).await? {
+                Some(frame) => {
+                    position += frame.bytes.len() as u64;
+                    self.frames.insert((frame.header.segment, frame.header.sequence), frame);
+                }
+                None => position += BLOCK as u64,
             }
         }
         Ok(())
     }
 
-    /// Notes what a header shows about the log, and returns whether its frame is needed.
-    fn notice(&mut self, header: &Header, wanted: &[CopyOf]) -> bool {
+    /// The frame at `position`, if it is intact and may belong to a wanted copy. Records what its header shows about the log.
+    async fn needed_frame(
+        &mut self,
+        reader: &mut Reader<'_>,
+        position: u64,
+        wanted: &[CopyOf],
+    ) -> Result<Option<Frame>, DiskError> {
+        let Ok((header, _)) = Header::open(reader.block(position).await?) else { return Ok(None) };
         // A payload can look like a frame, but only the log's own frames have the id of its disk.
-        let Some(copy) = wanted.iter().find(|copy| copy.disk == header.identity.disk) else { return false };
+        let Some(copy) = wanted.iter().find(|copy| copy.disk == header.identity.disk) else { return Ok(None) };
         self.is_mirror = copy.owner != header.identity.owner;
         self.trimmed = self.trimmed.max(header.trim_lsn);
-        header.touched_end() >= self.trimmed
-            && (self.is_mirror || wanted.iter().any(|copy| copy.segment == header.segment))
+
+        let is_trimmed = header.touched_end() < self.trimmed;
+        // Any frame of a mirror log can contain frames of any copy.
+        let is_wanted = self.is_mirror || wanted.iter().any(|copy| copy.segment == header.segment);
+        let is_within_file = reader.has(position, header.frame_length());
+        if is_trimmed || !is_wanted || !is_within_file {
+            return Ok(None);
+        }
+        Ok(Frame::check(reader.copy(position, header.frame_length()).await?.into()).ok())
     }
 
     fn own_copies(self) -> BTreeMap<u64, SalvagedCopy> {
@@ -104,30 +114,45 @@ impl Log {
             remains.trimmed = self.trimmed;
             remains.add(frame);
         }
-        segments.into_iter().map(|(segment, remains)| (segment, remains.copy(false))).collect()
+        // Nothing in an owner's log shows whether the damage has removed the end of a segment.
+        let has_end = false;
+        segments.into_iter().map(|(segment, remains)| (segment, remains.copy(has_end))).collect()
     }
 
-    /// A lost entry of a mirror log may have been the last frame of any copy that ends before it, unless the gaps inside the
-    /// copies account for all lost entries. If no entry is known to be lost, the damage may have removed the log's end.
+    /// The copies in a mirror log, whose entries are the frames of several segments. A lost entry may have been the last frame of a copy:
+    ///
+    /// | Lost entries | The copy has its end |
+    /// |---|---|
+    /// | None is known. | no, because the damage may have removed the end of the log |
+    /// | The gaps inside the copies account for all of them. | yes |
+    /// | All precede the copy's last frame. | yes |
+    /// | Any other case | no |
     fn mirrored_copies(self, wanted: &[CopyOf]) -> BTreeMap<u64, SalvagedCopy> {
         let entries = self.records();
         let end = self.frames.values().map(|frame| frame.header.lsn).max().unwrap_or(0);
         let mut lost = (self.trimmed..end).filter(|place| !entries.contains_key(&Lsn(*place)));
-        let (lost_count, last_lost) = (lost.clone().count() as u64, lost.next_back());
+        let lost_count = lost.clone().count() as u64;
+        let last_lost = lost.next_back();
         let mut segments = BTreeMap::<u64, (Remains, Lsn)>::new();
         for (place, record) in entries {
             if let Ok(Entry::Frame { segment, frame }) = Entry::read(place, record)
                 && wanted.iter().any(|copy| copy.segment == segment)
             {
                 let (remains, last_place) = segments.entry(segment).or_default();
-                if remains.frames.range(frame.header.sequence..).next().is_none() {
+                // The mirror writes old frames again to free its files.
+                let is_newest_frame = remains.frames.range(frame.header.sequence..).next().is_none();
+                if is_newest_frame {
                     *last_place = place;
                 }
                 remains.add(frame);
             }
         }
-        let explained = segments.values().map(|(remains, _)| remains.missing()).sum::<u64>() >= lost_count;
-        let has_end = |last_place: Lsn| last_lost.is_some_and(|lost| explained || lost < last_place.0);
+        let lost_inside_copies: u64 = segments.values().map(|(remains, _)| remains.missing()).sum();
+        let are_all_inside_copies = lost_inside_copies >= lost_count;
+        let has_end = |last_place: Lsn| match last_lost {
+            None => false,
+            Some(last_lost) => are_all_inside_copies || last_lost < last_place.0,
+        };
         segments
             .into_iter()
             .map(|(segment, (remains, last))| (segment, remains.copy(has_end(last))))
@@ -136,13 +161,19 @@ impl Log {
 
     /// The records of which all fragments are intact.
     fn records(&self) -> BTreeMap<Lsn, Record> {
-        let (mut assembler, mut records, mut next) = (Assembler::new(0), Vec::new(), None);
+        let mut assembler = Assembler::new(0);
+        let mut records = Vec::new();
+        let mut expected = None;
         for (&(segment, sequence), Frame { header, bytes, .. }) in &self.frames {
-            if next != Some((segment, sequence)) {
+            let follows_gap = expected != Some((segment, sequence));
+            if follows_gap {
                 assembler.begin_at(header.lsn, header.continues);
             }
             let fragments = header.check_body(bytes.clone()).expect("the frame was checked");
-            next = assembler.add(header, fragments, &mut records).ok().map(|()| (segment, sequence + 1));
+            expected = match assembler.add(header, fragments, &mut records) {
+                Ok(()) => Some((segment, sequence + 1)),
+                Err(_) => None,
+            };
         }
         records.into_iter().collect()
     }
@@ -171,12 +202,15 @@ impl Remains {
     fn copy(self, has_end: bool) -> SalvagedCopy {
         let mut frames: Vec<_> = self.frames.into_values().collect();
         let commit = frames.iter().map(|frame| frame.header.commit_lsn).max().unwrap_or(0);
-        let can_begin =
+        let lacks_nothing_before =
             |frame: &Frame| frame.header.sequence == 0 || frame.header.end_before() <= self.trimmed;
-        frames.drain(..frames.iter().rposition(can_begin).unwrap_or(frames.len()));
+        let first = frames.iter().rposition(lacks_nothing_before).unwrap_or(frames.len());
+        frames.drain(..first);
         let follows = |before: &Frame, after: &Frame| after.header.sequence == before.header.sequence + 1;
         let run = frames.chunk_by(follows).next().unwrap_or_default();
-        let is_whole = has_end && !run.is_empty() && run.len() == frames.len();
+        let has_start = !run.is_empty();
+        let has_gap = run.len() < frames.len();
+        let is_whole = has_start && !has_gap && has_end;
         let tail = SealedTail {
             end: Lsn(run.last().map_or(0, |last| last.whole_end)),
             commit: Lsn(commit),

@@ -350,7 +350,7 @@ impl<T> Shared<T> {
             mirrors_percent: queue.mirrors_percent,
             window_bytes: queue.window_bytes,
             committed: Lsn(self.committed_end()),
-            synced: Lsn(self.synced.end()),
+            synced: Lsn(self.synced_end()),
             appended: Lsn(queue.next_lsn),
             trimmed: Lsn(self.trimmed_end()),
         }
@@ -404,6 +404,10 @@ impl<T> Shared<T> {
         self.committed.end()
     }
 
+    pub(crate) fn synced_end(&self) -> u64 {
+        self.synced.end()
+    }
+
     pub(crate) fn trimmed_end(&self) -> u64 {
         self.trimmed.load(Ordering::Acquire)
     }
@@ -455,6 +459,7 @@ impl<T> Shared<T> {
     pub(crate) fn requeued(&self, bytes: u64, frames: usize) {
         let mut queue = self.queue();
         queue.queued_bytes += bytes;
+        debug_assert!(frames <= queue.marks.len(), "uncommitted frames are never trimmed");
         let kept = queue.marks.len() - frames;
         let void_bytes = queue.marks.drain(kept..).map(|(_, bytes)| bytes).sum::<u64>();
         queue.marked_bytes -= void_bytes;
@@ -467,6 +472,8 @@ impl<T> Shared<T> {
 
     /// Moves the committed end.
     pub(crate) fn commit(&self, end: u64) {
+        debug_assert!(self.committed_end() <= end, "a commit is never revoked");
+        debug_assert!(end <= self.queue().next_lsn, "only appended records are committed");
         self.commits.fetch_add(1, Ordering::Relaxed);
         self.committed.advance(end);
     }

@@ -76,25 +76,43 @@ pub fn longest(answers: &[(Member, SealedTail)]) -> Option<(Member, SealedTail)>
 /// Chooses the longest copy, if enough have answered.
 ///
 /// If `needed` of `copies` copies have all acknowledged records, then one of any `copies - needed + 1` has them too. One
-/// recovered copy may have lost records unnoticed, so a decision that depends on such a copy needs one more answer.
+/// recovered copy may have lost records unnoticed, so a decision that depends on such a copy needs one more answer. With
+/// `need = copies - needed + 1`, the first matching row applies:
+///
+/// | Answers | Result |
+/// |---|---|
+/// | Fewer than `need` copies are undamaged. | [`Undecided::TooFew`] |
+/// | A copy knows of a commit beyond the end of the longest one. | [`Undecided::Short`] |
+/// | `need` copies are [certain](Completeness::Certain). | the longest copy |
+/// | More than `need` copies are undamaged, so one of them may be wrong. | the longest copy |
+/// | All copies have answered. | the longest copy |
+/// | None of these | [`Undecided::Unconfirmed`] |
 pub fn choose(
     copies: usize,
     needed: usize,
     answers: &[(Member, SealedTail)],
 ) -> Result<(Member, SealedTail), Undecided> {
+    debug_assert!(answers.len() <= copies, "each copy answers at most once");
     let count = |least| answers.iter().filter(|(_, tail)| tail.completeness >= least).count();
-    let (have, need) = (count(Completeness::Recovered), copies - needed + 1);
-    let Some((member, tail)) = longest(answers).filter(|_| have >= need) else {
+    let have = count(Completeness::Recovered);
+    let need = copies - needed + 1;
+    if have < need {
         return Err(Undecided::TooFew { have, need });
-    };
+    }
+    let (member, tail) = longest(answers).expect("at least one answer is needed");
     let commit = answers.iter().map(|(_, tail)| tail.commit).max().unwrap_or_default();
     if tail.end < commit {
         return Err(Undecided::Short { end: tail.end, commit });
     }
-    if count(Completeness::Certain) >= need || have > need || answers.len() == copies {
+    let is_certain = count(Completeness::Certain) >= need;
+    let has_spare_copy = have > need;
+    let have_all_answered = answers.len() == copies;
+    if is_certain || has_spare_copy || have_all_answered {
         return Ok((member, tail));
     }
-    Err(Undecided::Unconfirmed { dispensable: answers.len() > need || needed < PROTECTED_COPIES })
+    let is_bad_disk_known = answers.len() > have;
+    let is_protected = needed >= PROTECTED_COPIES;
+    Err(Undecided::Unconfirmed { dispensable: is_bad_disk_known || !is_protected })
 }
 
 /// Reads the records from all frames of a sealed copy, which are in order.

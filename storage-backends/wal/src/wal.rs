@@ -169,6 +169,7 @@ impl<T: Send + 'static> Wal<T> {
 
     /// Notes that the records below `below` are offloaded, so that damage to them is no loss even before they are trimmed.
     pub fn offloaded(&self, below: Lsn) {
+        debug_assert!(below.0 <= self.shared.committed_end(), "only committed records are offloaded");
         self.shared.witness(|reached| reached.offloaded = reached.offloaded.max(below.0));
     }
 

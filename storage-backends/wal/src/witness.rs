@@ -105,6 +105,8 @@ impl Witness {
     /// Records how far the log has come, unless the file has that already.
     pub(crate) async fn write<T>(&mut self, shared: &Shared<T>) -> Result<(), DiskError> {
         let reached = *shared.reached.lock();
+        debug_assert!(self.written.segment <= reached.segment, "the witness never returns to a segment");
+        debug_assert!(self.written.end <= reached.end, "the witness never revokes a commit");
         if reached != self.written {
             let mut block = self.pool.zeros(BLOCK);
             reached.encode(&mut block, self.disk);
@@ -144,5 +146,19 @@ impl Witness {
             }
             before = reached;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fields_and_the_notes_keep_their_released_positions() {
+        let notes = [6, 7, 8, 9, 10, 11, 12, 13, 14, 15];
+        let mut block = [0; BLOCK];
+        Reached { segment: 1, end: 2, offloaded: 3, file: (4, 5), notes }.encode(&mut block, 0);
+        let expected: Vec<u8> = (1..=15).flat_map(u64::to_le_bytes).collect();
+        assert_eq!(block[28..148], expected[..]);
     }
 }

@@ -8,14 +8,13 @@ use std::time::Duration;
 use aquifer_checksum::Checksum;
 use aquifer_disk::{AlignedBuf, BLOCK, BufferPool, DiskError, Pending};
 use bytes::Bytes;
-use futures::FutureExt;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 use crate::ack_timeout::{self, AckTimeout};
 use crate::frame::{FRAGMENT, Fragment, HEADER, Header, MAX_FRAME};
 use crate::future_set::FutureSet;
-use crate::preallocation::{FileRequests, Removal};
+use crate::preallocation::FileRequests;
 use crate::ring::{RESERVE, Ring, RingFile};
 use crate::roll::Command;
 use crate::scrub::Scrub;
@@ -33,13 +32,13 @@ const MIN_PART: usize = 512;
 /// The task that writes the log. It makes frames of queued records, keeps several in flight, and commits them in order.
 pub(crate) struct Writer<T, S> {
     pub(crate) shared: Arc<Shared<T>>,
-    sink: S,
+    pub(crate) sink: S,
     pub(crate) ring: Ring,
     pub(crate) pool: BufferPool,
     pub(crate) next_frame: NextFrame,
     /// The copies of the segment.
     pub(crate) ensemble: Ensemble,
-    ack_timeout: AckTimeout,
+    pub(crate) ack_timeout: AckTimeout,
     commands: mpsc::Receiver<Command>,
     /// Nothing is committed in this segment any more.
     pub(crate) frozen: bool,
@@ -48,7 +47,7 @@ pub(crate) struct Writer<T, S> {
     /// Whether the wait for a file has been logged for this segment.
     pub(crate) logged_waiting: bool,
     frames_in_flight: usize,
-    idle_frame: Duration,
+    pub(crate) idle_frame: Duration,
     /// Files that were zeroed.
     zeroed: mpsc::Receiver<RingFile>,
     pub(crate) file_requests: FileRequests,
@@ -64,7 +63,7 @@ pub(crate) struct Writer<T, S> {
     /// Their writes to the local disk.
     pub(crate) local_writes: FutureSet<LocalWrite>,
     /// Tags of committed records. Reused.
-    durable: Vec<T>,
+    pub(crate) durable: Vec<T>,
     /// Emptied vectors of tags. Reused.
     pub(crate) spare_tags: Vec<Vec<T>>,
     /// Whether frames with records were sent after the last frame without any.
@@ -100,9 +99,9 @@ pub(crate) struct FrameInFlight<T> {
     /// Whether it is synced to the local disk.
     pub(crate) synced: bool,
     /// Whether its wait counts as a [delay](crate::delays).
-    is_judged: bool,
+    pub(crate) is_judged: bool,
     /// The LSN after its last whole record.
-    end: u64,
+    pub(crate) end: u64,
     /// The trimmed end that it announces.
     pub(crate) trimmed: u64,
     /// Bytes that it took from the queue.
@@ -153,7 +152,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         self.local_write_done(synced)
     }
 
-    fn note_reached(&self, end: u64) {
+    pub(crate) fn note_reached(&self, end: u64) {
         let now = (self.next_frame.segment, end, self.ring.current().number_and_length());
         self.shared.witness(|reached| (reached.segment, reached.end, reached.file) = now);
     }
@@ -180,6 +179,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             self.try_roll();
             self.continue_scrub();
             self.issue();
+            self.check_invariants();
             self.shared.set_awaits_commit(self.frozen || !self.in_flight.is_empty());
             *self.shared.writing_since.lock() = self.oldest_write().map(|flight| flight.issued);
             let disk_deadline = self.disk_deadline();
@@ -293,7 +293,10 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         let Some(largest) = self.largest_frame(room) else { return false };
         let mut frame = self.pool.take(self.wanted_bytes(largest));
         frame.extend_zeros(HEADER);
-        let (lsn, continues, mut fragments, mut bytes) = (self.next_frame.lsn, self.cut > 0, 0, 0);
+        let lsn = self.next_frame.lsn;
+        let continues = self.cut > 0;
+        let mut fragments = 0;
+        let mut bytes = 0;
         let mut checksum = Checksum::default();
         let mut tags = self.spare_tags.pop().unwrap_or_default();
         let mut records = Vec::new();
@@ -324,7 +327,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             self.cut = 0;
             bytes += FRAGMENT as u64;
             self.next_frame.lsn += 1;
-            let Entry { record, tag } = self.taken.pop_front().expect("it was looked at");
+            let Entry { record, tag } = self.taken.pop_front().expect("the loop has read the entry");
             tags.push(tag);
             records.push(record);
         }
@@ -381,6 +384,9 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             previous_checksum: self.next_frame.checksum,
             body_checksum: checksum,
         };
+        debug_assert!(!self.frozen || fragments == 0, "a frozen segment receives no records");
+        debug_assert!(header.trim_lsn <= header.commit_lsn, "only committed records are trimmed");
+        debug_assert!(header.commit_lsn <= header.lsn, "a committed record is never written again");
         self.next_frame.touched = header.touched_end();
         self.next_frame.checksum = header.seal(&mut frame);
         self.next_frame.sequence += 1;
@@ -399,14 +405,13 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         self.shared.index.add(&place, shared);
         let write = place.file.write(place.position, frame);
         self.local_writes.push(LocalWrite { sequence, write });
-        let (synced, end) = (false, self.next_frame.lsn);
         let is_judged = self.in_flight.is_empty() && (1..MIN_PIPELINED_BYTES).contains(&bytes);
         self.in_flight.push_back(FrameInFlight {
             sequence,
             issued,
-            synced,
+            synced: false,
             is_judged,
-            end,
+            end: self.next_frame.lsn,
             trimmed,
             bytes,
             tags,
@@ -417,82 +422,6 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     /// The oldest frame that is not synced to the local disk.
     pub(crate) fn oldest_write(&self) -> Option<&FrameInFlight<T>> {
         self.in_flight.iter().find(|flight| !flight.synced)
-    }
-
-    /// Handles a finished write, and all others that have finished by now, then commits.
-    fn local_write_done(&mut self, first: (u64, Result<(), DiskError>)) -> Result<(), DiskError> {
-        let mut synced = Some(first);
-        while let Some((sequence, result)) = synced {
-            result?;
-            let oldest = self.in_flight.front().expect("a landing has its flight").sequence;
-            let flight = &mut self.in_flight[usize::try_from(sequence - oldest).expect("a few in flight")];
-            flight.synced = true;
-            let took = flight.issued.elapsed();
-            self.shared.sync_times.add(took);
-            self.ack_timeout.observe(took, Instant::now());
-            synced = self.local_writes.next().now_or_never().flatten();
-        }
-        self.commit();
-        // After the commit. Without mirrors both ends move together, and the waiters must find the records published.
-        self.shared.advance_synced(self.synced_end());
-        Ok(())
-    }
-
-    /// The end of the records that are synced to the local disk in order, also in a frozen segment.
-    fn synced_end(&self) -> u64 {
-        let synced = self.in_flight.iter().take_while(|flight| flight.synced).last();
-        synced.map_or(self.shared.committed_end(), |flight| flight.end)
-    }
-
-    /// Commits, in order, all frames that are synced to the local disk and to enough mirrors.
-    pub(crate) fn commit(&mut self) {
-        if self.frozen {
-            return self.free_announced();
-        }
-        let needs_all = self.shared.all_copies.reaches(self.shared.committed_end());
-        let mirrored = if needs_all { self.ensemble.durable_on_all() } else { self.ensemble.durable() };
-        let mut committed = None;
-        while self.in_flight.front().is_some_and(|oldest| oldest.synced && oldest.sequence < mirrored) {
-            let mut flight = self.in_flight.pop_front().expect("it is there");
-            committed = Some((flight.end, flight.trimmed));
-            self.end_wait(&flight);
-            self.shared.commit_times.add(flight.issued.elapsed());
-            self.durable.append(&mut flight.tags);
-            self.spare_tags.push(flight.tags);
-        }
-        if let Some(oldest) = self.in_flight.front().filter(|oldest| oldest.is_judged)
-            && let Some(host) = self.ensemble.last_missing(oldest.sequence, oldest.synced)
-        {
-            self.shared.delays.lock().wait_for(host, Instant::now());
-        }
-        let Some((end, trimmed)) = committed else { return };
-        if !self.durable.is_empty() {
-            (self.sink)(&mut self.durable);
-            self.durable.clear();
-        }
-        self.shared.commit(end);
-        self.note_reached(end);
-        self.free(trimmed);
-        if self.in_flight.is_empty() && self.needs_idle_frame {
-            self.idle_frame_at = Some(Instant::now() + self.idle_frame);
-        }
-    }
-
-    /// Counts the oldest frame when it is committed, or when its segment freezes.
-    pub(crate) fn end_wait(&self, flight: &FrameInFlight<T>) {
-        if flight.bytes > 0 && self.ensemble.copies() > 1 {
-            self.shared.delays.lock().end_frame(self.ensemble.hosts(), flight.is_judged, Instant::now());
-        }
-    }
-
-    /// Frees files that only have trimmed records, once a frame on the local disk announces that.
-    pub(crate) fn free(&mut self, trimmed: u64) {
-        if self.ring.frees(trimmed) {
-            for surplus in self.ring.release(trimmed) {
-                self.file_requests.remove(Removal::Surplus(surplus));
-            }
-            self.publish(0);
-        }
     }
 
     /// Publishes how much space is left.

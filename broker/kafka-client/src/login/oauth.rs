@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use aquifer_oauth::{Extensions, OAuthClient, TokenEndpoint, TokenRequestError, TokenSource};
+use aquifer_oauth::{Extensions, OAuthClient, TokenEndpoint, ProviderOutage, TokenRequestError, TokenSource};
 use aquifer_options::{Options as _, Secret};
 use aquifer_runtime::Clock;
 use aquifer_sasl::LoginModule;
@@ -57,7 +57,11 @@ impl OAuthLogin {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<(), ClientError> {
         let token = match self.tokens.token(&Clock::system()).await {
             Ok(token) => token,
-            Err(TokenRequestError::Unavailable(reason)) => return Err(exchange.unavailable(reason)),
+            // Like a broken connection, this failure is retried.
+            Err(TokenRequestError::Unavailable(ProviderOutage { reason, is_tls_failure })) => {
+                let address = exchange.connection.address().to_owned();
+                return Err(ClientError::Connection { address, reason, is_tls_failure });
+            }
             Err(TokenRequestError::Failed(reason)) => return Err(ConfigError::Credentials(reason).into()),
         };
         exchange.handshake(&token.claim("sub").unwrap_or_else(|| "(unknown)".to_owned())).await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aquifer_peer::codec::{Empty, Json, JsonOrEmpty, Raw};
 use aquifer_peer::{
-    CallError, Declined, Listener, Peers, Rpc, RpcError, Serve, StreamReceiver, StreamSender, channels,
+    Declined, Listener, Peers, Rpc, Serve, StreamReceiver, StreamSender, channels,
 };
 use aquifer_types::{NodeId, ObjectId};
 use bytes::Bytes;
@@ -168,9 +168,7 @@ pub(crate) async fn excerpts(peers: &Peers, of: NodeId) -> Result<Option<BTreeSe
         let after = objects.last().copied();
         let page = match EXCERPTS.call(peers, of, &after, ANSWER_LIMIT).await {
             Ok(page) => page,
-            Err(RpcError::Call(CallError::NotDelivered(reason))) if is_unsupported(&reason) => {
-                return Ok(None);
-            }
+            Err(error) if error.is_unknown_channel() || error.is_unserved_channel() => return Ok(None),
             Err(error) => return Err(error.to_string()),
         };
         let before = objects.len();
@@ -184,11 +182,6 @@ pub(crate) async fn excerpts(peers: &Peers, of: NodeId) -> Result<Option<BTreeSe
 /// Asks a broker to keep its cached copies of objects, and returns those that it has. `None` if the broker does not respond.
 pub(crate) async fn keep_cached(peers: &Peers, on: NodeId, suspects: &[Suspect]) -> Option<Vec<ObjectId>> {
     KEEP.call(peers, on, &suspects.to_vec(), STEP_LIMIT).await.ok()
-}
-
-/// Whether a call was declined because the node has no handler for its channel. Released versions report that only as text.
-fn is_unsupported(reason: &str) -> bool {
-    reason.ends_with("is not known here") || reason.ends_with("is not served here")
 }
 
 async fn step<T, E: ToString>(step: impl Future<Output = Result<T, E>>) -> Result<T, String> {

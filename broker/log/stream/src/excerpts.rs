@@ -85,8 +85,11 @@ async fn round(cold: &ColdReader, spool: &Spool, state: &mut StateIndex, pace: D
     let fetch = |object: ObjectId| async move {
         // Earlier fetches may have taken long.
         let image = cold.context.metadata.image();
-        let place = RangeLocation::of_object(&image, object).filter(|_| is_committed(&image, object));
-        let Some(place) = place.map(|place| RangeLocation { is_state: true, ..place }) else { return };
+        if !is_committed(&image, object) {
+            return;
+        }
+        let Some(place) = RangeLocation::of_object(&image, object) else { return };
+        let place = RangeLocation { is_state: true, ..place };
         let kept = match timeout(FETCH_LIMIT, read_excerpt(cold, &image, &place)).await {
             Ok(Ok(excerpt)) => spool.keep_here(object, excerpt).await,
             Ok(Err(error)) => Err(error.to_string()),

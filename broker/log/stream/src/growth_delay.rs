@@ -38,9 +38,9 @@ impl GrowthDelay {
 
     /// Resolves if the `failed` members may return before the end of the delay.
     pub(crate) fn shortcut(&self, responds: Option<Responds>, failed: Vec<Member>) -> BoxFuture<'static, ()> {
-        let responds = responds.filter(|_| self.0 == 1);
+        let is_isolated = self.0 == 1;
         async move {
-            if let Some(responds) = responds {
+            if is_isolated && let Some(responds) = responds {
                 sleep(QUICK).await;
                 if !join_all(failed.into_iter().map(&*responds)).await.contains(&false) {
                     return;

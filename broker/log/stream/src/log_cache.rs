@@ -36,12 +36,16 @@ pub(crate) fn charge(batch: &Batch) -> u64 {
 
 /// The first batch, and as many of the following ones as fit into `max_bytes` together with it.
 pub(crate) fn take_bytes<'a>(batches: impl Iterator<Item = &'a Batch>, max_bytes: usize) -> Vec<Batch> {
+    let mut fitting = Vec::new();
     let mut bytes = 0;
-    let fitting = batches.enumerate().take_while(|(number, batch)| {
+    for batch in batches {
         bytes += batch.payload.len();
-        *number == 0 || bytes <= max_bytes
-    });
-    fitting.map(|(_, batch)| batch.clone()).collect()
+        if bytes > max_bytes && !fitting.is_empty() {
+            break;
+        }
+        fitting.push(batch.clone());
+    }
+    fitting
 }
 
 /// The cached batches of one stream.
@@ -107,6 +111,10 @@ impl LogCache {
     /// Appends a batch, which must continue the stream. Returns the memory it takes.
     pub(crate) fn push(&mut self, batch: Batch, lsn: u64) -> u64 {
         assert!(batch.first == self.end && batch.first < batch.end, "appends are contiguous");
+        debug_assert!(
+            self.entries.back().is_none_or(|newest| newest.lsn < lsn),
+            "the oldest batch has the lowest LSN, up to which the WAL is trimmed"
+        );
         self.end = batch.end;
         self.unoffloaded_bytes += batch.payload.len() as u64;
         let entry = Entry { batch, lsn };
@@ -180,11 +188,12 @@ impl LogCache {
     /// Records that the batches before `to` are in committed objects. Returns the payload bytes that the WAL
     /// no longer has to keep.
     pub(crate) fn offload(&mut self, to: u64) -> u64 {
-        assert!(self.offloaded <= to && to <= self.cut, "only what was cut is offloaded");
+        assert!(self.offloaded <= to && to <= self.cut, "only batches of a cut are offloaded");
         let span = self.position(self.offloaded)..self.position(to);
         let bytes = self.entries.range(span).map(|entry| entry.batch.payload.len() as u64).sum();
         self.offloaded = to;
         self.unoffloaded_bytes -= bytes;
+        self.check_invariants();
         bytes
     }
 
@@ -194,14 +203,22 @@ impl LogCache {
         let to = to.min(self.offloaded);
         let mut freed = 0;
         while freed < wanted && self.entries.front().is_some_and(|entry| entry.batch.end <= to) {
-            let entry = self.entries.pop_front().expect("looked at");
+            let entry = self.entries.pop_front().expect("checked above");
             freed += entry.charge();
         }
         self.cached_bytes -= freed;
         if self.entries.capacity() > 32 && self.entries.len() * 4 < self.entries.capacity() {
             self.entries.shrink_to(self.entries.len() * 2);
         }
+        self.check_invariants();
         freed
+    }
+
+    fn check_invariants(&self) {
+        debug_assert!(self.first() <= self.offloaded, "a batch stays cached until it is offloaded");
+        debug_assert!(self.offloaded <= self.cut && self.cut <= self.end, "offloaded <= cut <= end");
+        debug_assert!(self.offloaded < self.end || self.unoffloaded_bytes == 0, "no offloaded byte is counted");
+        debug_assert_eq!(self.entries.is_empty(), self.cached_bytes == 0, "the size follows the entries");
     }
 
     /// The LSN of the oldest batch that is not offloaded.

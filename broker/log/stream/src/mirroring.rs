@@ -278,7 +278,7 @@ impl Roller {
                     Log::Ended => return Ok(()),
                 }
             }
-            let grow_at = self.next_growth(&image).filter(|_| !delayed);
+            let grow_at = if delayed { None } else { self.next_growth(&image) };
             if grow_at.is_some_and(|at| at <= Instant::now()) {
                 self.failed = FailedMirrors::default();
                 match self.roll(Vec::new(), None).await? {
@@ -491,7 +491,8 @@ impl Roller {
         let pick = |without: &[NodeId]| self.mirroring.pick(&image, node, without);
         let best = pick(&[]);
         let offered_racks = best.as_ref().map_or(0, |best| racks(&image, node, best));
-        let chosen = pick(&all_failed).or_else(|| pick(&nodes)).or(best.filter(|_| !avoided));
+        let last_resort = if avoided { None } else { best };
+        let chosen = pick(&all_failed).or_else(|| pick(&nodes)).or(last_resort);
         if let Some(members) = &chosen {
             warn_if_in_one_rack(&image, node, members);
             (self.available, self.offered_racks) = (available(&image, node), offered_racks);

@@ -18,58 +18,128 @@ use crate::shared::Committed;
 /// The least time between two metadata entries about the WAL.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What the WAL's notes say about the metadata.
-#[derive(Debug, Clone, Copy)]
+/// The facts about the metadata that the WAL keeps in its notes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MetadataNotes {
-    counters: [u64; 8],
     /// The newest segment when an operator accepted older metadata, or 0.
     accepted_segment: u64,
     /// Up to that segment, the ids from this one on belong to streams that the metadata has lost.
     first_lost_stream: u64,
+    /// The counters of the newest image that the WAL's process has seen.
+    seen: Counters,
 }
 
-/// Values that only grow. The index of the metadata log would not do, because each refused start increases it.
-fn counters(image: &Image) -> [u64; 8] {
-    let Changed { brokers, topics, configs, features, security } = image.changed();
-    let (streams, objects) = (image.next_stream().get(), image.next_object_serial());
-    let producers = image.next_producer().get().unsigned_abs();
-    [brokers.0, topics.0, configs.0, features.0, security.0, streams, objects, producers]
+/// Values of an image that only grow. The index of the metadata log would not do, because each refused start increases it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Counters {
+    brokers_changed: u64,
+    topics_changed: u64,
+    configs_changed: u64,
+    features_changed: u64,
+    security_changed: u64,
+    next_stream: u64,
+    next_object: u64,
+    next_producer: u64,
+}
+
+impl Counters {
+    fn of(image: &Image) -> Self {
+        let Changed { brokers, topics, configs, features, security } = image.changed();
+        Self {
+            brokers_changed: brokers.get(),
+            topics_changed: topics.get(),
+            configs_changed: configs.get(),
+            features_changed: features.get(),
+            security_changed: security.get(),
+            next_stream: image.next_stream().get(),
+            next_object: image.next_object_serial(),
+            next_producer: image.next_producer().get().unsigned_abs(),
+        }
+    }
+
+    /// In the order in which they are stored.
+    fn values(self) -> [u64; 8] {
+        [
+            self.brokers_changed,
+            self.topics_changed,
+            self.configs_changed,
+            self.features_changed,
+            self.security_changed,
+            self.next_stream,
+            self.next_object,
+            self.next_producer,
+        ]
+    }
 }
 
 impl MetadataNotes {
     pub(crate) fn of(wal: &Opened) -> Self {
-        let [accepted_segment, first_lost_stream, counters @ ..] = wal.notes;
-        Self { counters, accepted_segment, first_lost_stream }
+        Self::decode(wal.notes)
     }
 
     /// The notes of a WAL that has seen this image.
     pub(crate) fn at(self, image: &Image) -> Notes {
+        Self { seen: Counters::of(image), ..self }.encode()
+    }
+
+    fn decode(notes: Notes) -> Self {
+        let [
+            accepted_segment,
+            first_lost_stream,
+            brokers_changed,
+            topics_changed,
+            configs_changed,
+            features_changed,
+            security_changed,
+            next_stream,
+            next_object,
+            next_producer,
+        ] = notes;
+        let seen = Counters {
+            brokers_changed,
+            topics_changed,
+            configs_changed,
+            features_changed,
+            security_changed,
+            next_stream,
+            next_object,
+            next_producer,
+        };
+        Self { accepted_segment, first_lost_stream, seen }
+    }
+
+    fn encode(self) -> Notes {
         let mut notes = Notes::default();
         notes[..2].copy_from_slice(&[self.accepted_segment, self.first_lost_stream]);
-        notes[2..].copy_from_slice(&counters(image));
+        notes[2..].copy_from_slice(&self.seen.values());
         notes
     }
 
     fn is_ahead_of(self, image: &Image) -> bool {
         // `aquifer quorum force` continues older metadata on purpose.
-        let seen = LogIndex(self.counters[0]);
-        let is_forced = seen < image.applied() && Image::is_recovery_between(seen, image.applied());
-        !is_forced && self.counters.into_iter().zip(counters(image)).any(|(seen, now)| seen > now)
+        let seen_index = LogIndex(self.seen.brokers_changed);
+        let is_forced =
+            seen_index < image.applied() && Image::is_recovery_between(seen_index, image.applied());
+        let current = Counters::of(image).values();
+        let has_higher_counter = self.seen.values().into_iter().zip(current).any(|(seen, now)| seen > now);
+        has_higher_counter && !is_forced
     }
 
     /// Drops the records that depend on metadata whose loss was accepted: those of lost streams, and those after a lost upload.
     pub(crate) fn drop_orphans(self, image: &Image, segments: &mut [RecoveredSegment]) {
         let mut ends = BTreeMap::new();
         for segment in segments.iter_mut().filter(|segment| segment.id <= self.accepted_segment) {
-            segment.records.retain(|(_, record)| {
-                let Some(stream) = image.stream(StreamId(record.stream)) else { return false };
+            for (lsn, record) in std::mem::take(&mut segment.records) {
+                let Some(stream) = image.stream(StreamId(record.stream)) else { continue };
                 let end = ends.entry(record.stream).or_insert(stream.end);
-                let continues = record.stream < self.first_lost_stream && record.first_offset == *end;
-                if continues {
+                // The metadata may have assigned the id of a lost stream again.
+                let is_stream_lost = record.stream >= self.first_lost_stream;
+                let continues_stream = record.first_offset == *end;
+                if continues_stream && !is_stream_lost {
                     *end = record.end_offset;
+                    segment.records.push((lsn, record));
                 }
-                continues
-            });
+            }
         }
     }
 }
@@ -79,8 +149,8 @@ pub fn wal_config(image: &Image, node: NodeId, config: WalConfig) -> WalConfig {
     let unmirrored = || image.segments_of(node).filter(|segment| segment.members.is_empty());
     let reached =
         unmirrored().filter(|it| it.reached_lsn > 0).map(|it| (it.id.get(), Lsn(it.reached_lsn))).max();
-    let (needed, only_copy) = (crate::not_offloaded(image), unmirrored().next().is_some());
-    WalConfig { needed, only_copy, reached, ..config }
+    let only_copy = unmirrored().next().is_some();
+    WalConfig { needed: crate::not_offloaded(image), only_copy, reached, ..config }
 }
 
 /// Checks that the metadata is not older than the WAL. The image must be current, and from before this process has registered.
@@ -92,14 +162,17 @@ pub fn check_metadata_age(
     wal: &mut Opened,
     accepted: Option<LossPoint>,
 ) -> Result<(), OpenError> {
-    let (notes, segment) = (MetadataNotes::of(wal), wal.newest_segment());
-    if segment <= image.applied().get() && !notes.is_ahead_of(image) {
+    let notes = MetadataNotes::of(wal);
+    let segment = wal.newest_segment();
+    // A segment's id is the index of the entry that opened it.
+    let is_segment_ahead = segment > image.applied().get();
+    if !is_segment_ahead && !notes.is_ahead_of(image) {
         return Ok(());
     }
     if image.segment(SegmentId(segment)).is_none() {
         return Err(aquifer_wal::OpenError::StaleSegment { newest: segment }.into());
     }
-    let value = LossPoint { segment, sequence: notes.counters.into_iter().fold(0, u64::wrapping_add) };
+    let value = LossPoint { segment, sequence: notes.seen.values().into_iter().fold(0, u64::wrapping_add) };
     if accepted != Some(value) {
         return Err(OpenError::OlderMetadata { value });
     }
@@ -144,4 +217,26 @@ pub(crate) async fn run(
     };
     stop.run_until_cancelled(futures::future::join(in_wal, in_metadata)).await;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_notes_keep_their_released_order() {
+        let seen = Counters {
+            brokers_changed: 3,
+            topics_changed: 4,
+            configs_changed: 5,
+            features_changed: 6,
+            security_changed: 7,
+            next_stream: 8,
+            next_object: 9,
+            next_producer: 10,
+        };
+        let notes = MetadataNotes { accepted_segment: 1, first_lost_stream: 2, seen };
+        assert_eq!(notes.encode(), [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+        assert_eq!(MetadataNotes::decode(notes.encode()), notes);
+    }
 }

@@ -114,7 +114,10 @@ async fn sample(monitor: &Monitor) {
             frames.sample(monitor.wal.awaited_commit(), now).max(records.sample(awaited_record, now));
         let in_store = objects.sample(awaited_object(monitor), now);
         // Each new segment begins with healthy mirrors, so the last failure is kept for as long as the stall lasts.
-        mirror_failure = failing_mirror(monitor).or(mirror_failure.filter(|_| !in_wal.is_zero()));
+        if in_wal.is_zero() {
+            mirror_failure = None;
+        }
+        mirror_failure = failing_mirror(monitor).or(mirror_failure);
         let cause = if in_store > in_wal {
             "uploads do not complete, and wal.mode=object acknowledges only uploaded records; check the object store"
         } else if monitor.segments.copies() == 0 {

@@ -29,8 +29,12 @@ pub(crate) enum Gaps {
 
 /// Splits recovered records by stream and checks them against what the metadata has committed.
 ///
-/// Records below a stream's committed end are dropped, as are those of deleted streams. The others must continue each stream without a
-/// gap or an overlap.
+/// | The record | Result |
+/// |---|---|
+/// | belongs to a deleted stream, or is in a committed object | dropped |
+/// | continues its stream | kept |
+/// | follows a gap in its stream | [`OpenError::Gap`], or dropped with [`Gaps::GivenUp`] |
+/// | repeats offsets of its stream | [`OpenError::Overlap`] |
 pub(crate) fn split(
     image: &Image,
     records: impl IntoIterator<Item = (Lsn, Record)>,
@@ -39,19 +43,22 @@ pub(crate) fn split(
 ) -> Result<Tails, OpenError> {
     let mut tails = Tails::new();
     let mut ends = BTreeMap::<StreamId, u64>::new();
-    let mut cut = BTreeSet::new();
+    let mut with_gap = BTreeSet::new();
     for (lsn, record) in records {
         let id = StreamId(record.stream);
-        let Some(stream) = image.stream(id).filter(|stream| stream.end < record.end_offset) else {
-            continue;
-        };
+        let Some(stream) = image.stream(id) else { continue };
         let (first, end) = (record.first_offset, record.end_offset);
-        let expected = ends.get(&id).copied().unwrap_or(stream.end);
-        if gaps == Gaps::GivenUp && (first > expected || cut.contains(&id)) {
-            cut.insert(id);
+        let is_offloaded = end <= stream.end;
+        if is_offloaded {
             continue;
         }
-        if first > expected {
+        let expected = ends.get(&id).copied().unwrap_or(stream.end);
+        let follows_gap = first > expected || with_gap.contains(&id);
+        if follows_gap && gaps == Gaps::GivenUp {
+            with_gap.insert(id);
+            continue;
+        }
+        if follows_gap {
             return Err(OpenError::Gap { stream: id, expected, found: first });
         }
         if first < expected || end <= first {

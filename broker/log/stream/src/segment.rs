@@ -95,6 +95,11 @@ impl Segments {
     /// Notes a roll: the present segment ended at `end_lsn`, and `next` has this many copies.
     pub(crate) fn rolled(&self, end_lsn: u64, next: SegmentId, copies: usize) {
         let mut listed = self.listed.lock();
+        debug_assert!(listed.present < next, "the ids of segments grow");
+        debug_assert!(
+            listed.closed.last().is_none_or(|previous| previous.end_lsn <= end_lsn),
+            "a segment begins at the end of the previous one"
+        );
         let closed = ClosedSegment { id: listed.present, end_lsn, copies: listed.present_copies };
         listed.closed.push(closed);
         (listed.present, listed.present_copies) = (next, count(copies));

@@ -168,6 +168,7 @@ impl StreamInner {
 
     /// Moves the high watermark. Called in order, by the WAL's sink or by the uploader.
     pub(crate) fn publish(&self, end: u64) {
+        debug_assert!(self.committed_end() <= end, "the high watermark never goes back");
         self.committed.store(end, Ordering::Release);
         if let Some(owner) = self.owner() {
             owner.high_watermark_advanced(end);
@@ -181,6 +182,8 @@ impl StreamInner {
         if self.removed.load(Ordering::Acquire) {
             return;
         }
+        let is_durable_in_store = self.shared.context.config.durability == Durability::Store;
+        debug_assert!(is_durable_in_store || end <= self.committed_end(), "only durable batches are uploaded");
         let bytes = log.cache.offload(end);
         self.unmark_dirty(&mut log);
         drop(log);
@@ -189,7 +192,7 @@ impl StreamInner {
         self.shared.tier.note_uploaded(self.data, if is_final { 0 } else { bytes });
         self.shared.evictable.lock().push_back((Arc::clone(self), end));
         // Batches that were recovered from the WAL of another mode were durable before.
-        if self.shared.context.config.durability == Durability::Store && end > self.committed_end() {
+        if is_durable_in_store && end > self.committed_end() {
             self.publish(end);
         }
     }

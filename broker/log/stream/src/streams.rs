@@ -271,7 +271,8 @@ impl Streams {
     pub fn spool_status(&self) -> Option<SpoolStatus> {
         let status = self.0.tier.access.spool.as_ref()?.status();
         // Retention makes the backlog shrink too.
-        Some(SpoolStatus { stored_in: status.stored_in.filter(|_| self.outage().is_none()), ..status })
+        let stored_in = if self.outage().is_none() { status.stored_in } else { None };
+        Some(SpoolStatus { stored_in, ..status })
     }
 
     /// Whether enough spools have free space for the contents of this broker's WAL, so that a broker can stop

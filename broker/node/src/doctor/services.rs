@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use aquifer_daemon::keys;
-use aquifer_kafka_client::Client;
+use aquifer_kafka_client::{Client, ClientError};
 use aquifer_link::{ConfigDirectory, SourceConfigs as _};
 use aquifer_runtime::blocking;
 use aquifer_settings::Settings;
@@ -121,9 +121,8 @@ async fn log_in(directory: &Path, link: &str) -> Result<(), SourceError> {
     let client =
         client.await.unwrap_or_else(|error| Err(error.to_string())).map_err(SourceError::Unusable)?;
     client.metadata(Some(&[])).await.map(drop).map_err(|error| {
-        // The client reports a rejected certificate as a failed connection.
-        let is_tls = ["TLS: ", "certificate "].iter().any(|text| error.to_string().contains(text));
-        match error.is_retriable() && !is_tls {
+        let is_tls_failure = matches!(error, ClientError::Connection { is_tls_failure: true, .. });
+        match error.is_retriable() && !is_tls_failure {
             true => SourceError::Unreachable(error.to_string()),
             false => SourceError::Unusable(error.to_string()),
         }

@@ -22,11 +22,20 @@ const MAX_REASON_CHARS: usize = 300;
 #[derive(Debug, thiserror::Error)]
 pub enum TokenRequestError {
     /// The provider cannot be reached or is overloaded. A retry may succeed.
-    #[error("{0}")]
-    Unavailable(String),
+    #[error("{}", .0.reason)]
+    Unavailable(ProviderOutage),
     /// The provider rejects the request, or the token cannot be used.
     #[error("{0}")]
     Failed(String),
+}
+
+/// Why the provider has not answered a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProviderOutage {
+    /// The cause, and a possible remedy.
+    pub reason: String,
+    /// Whether TLS has failed, for example because the provider's certificate is not trusted.
+    pub is_tls_failure: bool,
 }
 
 /// The identity of an application at the provider.
@@ -89,16 +98,16 @@ impl TokenEndpoint {
         let (status, body) = self.post(grant).await.map_err(|error| {
             // The remedy for an untrusted certificate names the option, but only the login module's truststore applies here.
             let option = "ssl.truststore.location";
+            let is_tls_failure = aquifer_tls::is_tls_failure(&error);
             let reason = http_failure(&error.without_url());
             let reason = reason.replace(option, &format!("{option} in sasl.jaas.config"));
-            TokenRequestError::Unavailable(explain(&reason))
+            TokenRequestError::Unavailable(ProviderOutage { reason: explain(&reason), is_tls_failure })
         })?;
         let response: Value = serde_json::from_slice(&body).unwrap_or_default();
         let text = |name: &str| response.get(name).and_then(Value::as_str);
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
-            return Err(TokenRequestError::Unavailable(explain(&format!(
-                "HTTP status {status}; try again later"
-            ))));
+            let reason = explain(&format!("HTTP status {status}; try again later"));
+            return Err(TokenRequestError::Unavailable(ProviderOutage { reason, is_tls_failure: false }));
         }
         if !status.is_success() {
             let details: Vec<_> = ["error", "error_description"].into_iter().filter_map(text).collect();

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use url::Url;
 
 use crate::endpoint::MAX_RESPONSE_BYTES;
-use crate::{AccessToken, TokenEndpoint, TokenRequestError};
+use crate::{AccessToken, TokenEndpoint, ProviderOutage, TokenRequestError};
 
 /// The lifetime that is assumed if neither the provider nor the token states one.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
@@ -47,7 +47,7 @@ struct Cache {
     /// The token and its expiry.
     token: Option<(AccessToken, Instant)>,
     /// Why the last request failed, if the provider was unavailable.
-    outage: Option<String>,
+    outage: Option<ProviderOutage>,
     next_request: Option<Instant>,
 }
 
@@ -117,9 +117,9 @@ impl Renewal {
                     *self.cache.lock() = Cache { token: cached, outage: None, next_request };
                     return Ok(token);
                 }
-                Err(TokenRequestError::Unavailable(reason)) => {
+                Err(TokenRequestError::Unavailable(outage)) => {
                     let mut cache = self.cache.lock();
-                    cache.outage = Some(reason);
+                    cache.outage = Some(outage);
                     cache.next_request = Some(Instant::now() + RETRY_AFTER);
                 }
                 Err(error) => return Err(error),

@@ -31,7 +31,7 @@ pub use java::JAVA_TLS_OPTIONS;
 pub use material::{Certificate, first_certificate, pem_certificate};
 pub use options::TlsOptions;
 pub use overrides::StoreOverrides;
-pub use remedy::remedy;
+pub use remedy::{is_tls_failure, remedy};
 pub use renewal::{Renewable, keep_current};
 pub use store::StoreError;
 pub use tls::Tls;

@@ -2,6 +2,16 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
+/// Whether TLS has caused `error`, for example by rejecting a certificate. Unlike an outage, such a failure needs an operator.
+pub fn is_tls_failure(error: &(dyn std::error::Error + 'static)) -> bool {
+    // `source` skips the error that an I/O error wraps.
+    let cause = match error.downcast_ref::<io::Error>() {
+        Some(error) => error.get_ref().map(|wrapped| wrapped as _),
+        None => error.source(),
+    };
+    error.is::<Error>() || cause.is_some_and(is_tls_failure)
+}
+
 /// Advice for a client whose connection failed with a TLS error; `None` for other errors, or if no remedy is known.
 ///
 /// A [`RejectedCertificate`](crate::RejectedCertificate) states its own remedy.
@@ -33,6 +43,13 @@ pub fn remedy(error: &io::Error) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tls_failure_is_recognised_by_its_type_and_not_by_its_text() {
+        let rejected = Error::InvalidCertificate(CertificateError::UnknownIssuer);
+        assert!(is_tls_failure(&io::Error::other(io::Error::new(io::ErrorKind::InvalidData, rejected))));
+        assert!(!is_tls_failure(&io::Error::other("cannot resolve certificate authority.example.com")));
+    }
 
     #[test]
     fn errors_of_tls_name_the_option_that_helps() {

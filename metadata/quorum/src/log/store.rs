@@ -127,12 +127,15 @@ impl RaftLog {
     /// Why Raft cannot start from this log and a snapshot that ends with `snapshot`.
     pub(crate) fn mismatch_with(&self, snapshot: Option<LogId>) -> Option<String> {
         let State { purged, last, committed, .. } = *self.state();
-        if let Some(purged) = purged.filter(|_| purged > snapshot) {
+        let is_purged_beyond_snapshot = purged > snapshot;
+        if is_purged_beyond_snapshot && let Some(purged) = purged {
             return Some(format!("the snapshot with the entries up to {} is missing", purged.index));
         }
-        let end = last.max(snapshot);
-        let lost = committed.filter(|id| end.is_none_or(|end| end < *id))?;
-        Some(format!("the log lacks the committed entry {}", lost.index))
+        let ends_before_commit = last.max(snapshot) < committed;
+        if ends_before_commit && let Some(committed) = committed {
+            return Some(format!("the log lacks the committed entry {}", committed.index));
+        }
+        None
     }
 
     /// Makes an empty store a log that is committed and purged through `last`. Blocks.
@@ -218,7 +221,27 @@ impl RaftLog {
 impl State {
     /// Call it after the backend has taken a change, and before the change's sync is requested.
     fn publish(&self, progress: &Progress) {
+        if cfg!(debug_assertions) {
+            self.check_invariants();
+        }
         *progress.written.lock() = (Position::new(self.vote, self.last), self.last);
+    }
+
+    /// `purged < first <= first cached entry <= last`, by index.
+    fn check_invariants(&self) {
+        let purged = self.purged.map(|id| id.index);
+        let last = self.last.map(|id| id.index);
+        if self.first.is_none() {
+            assert!(self.cache.is_empty(), "the cache has only entries of the log");
+        } else {
+            assert!(purged < self.first, "a purged entry never returns");
+            assert!(self.first <= last, "the first entry is not beyond the last one");
+        }
+        if let (Some((oldest, _)), Some((newest, _))) = (self.cache.front(), self.cache.back()) {
+            assert!(self.first <= Some(oldest.log_id.index), "the cache has no purged entry");
+            assert_eq!(Some(newest.log_id.index), last, "the cache ends with the last entry");
+        }
+        assert_eq!(self.cache.is_empty(), self.cache_bytes == 0, "the cache's size follows its entries");
     }
 
     fn push(&mut self, entry: Entry, size: usize) {
@@ -276,15 +299,18 @@ impl RaftLogReader<TypeConfig> for RaftLog {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let mut entries = self.read(start..end)?;
         let mut bytes = 0;
-        let fitting = entries.iter().take_while(|entry| {
+        let mut fitting = 0;
+        for entry in &entries {
             bytes += match &entry.payload {
                 EntryPayload::Normal(proposal) => proposal.encoded().len(),
                 EntryPayload::Blank | EntryPayload::Membership(_) => 0,
             };
-            bytes <= MESSAGE_BYTES
-        });
-        let count = fitting.count().max(1);
-        entries.truncate(count);
+            if bytes > MESSAGE_BYTES {
+                break;
+            }
+            fitting += 1;
+        }
+        entries.truncate(fitting.max(1));
         Ok(entries)
     }
 
@@ -308,6 +334,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         {
             let mut state = self.state();
+            let previous = state.vote.map(|previous| previous.leader_id);
+            debug_assert!(previous <= Some(vote.leader_id), "a member never returns to an earlier vote");
             self.shared.term.store(vote.leader_id.term, Ordering::SeqCst);
             self.shared.backend.write(state_write(StateKey::Vote, vote))?;
             state.vote = Some(*vote);

@@ -167,7 +167,10 @@ async fn commands(quorum: &Quorum, reader: NodeId, after: LogIndex, may_read_log
         inner.holds.release(reader);
         return Some(batch);
     }
-    let applied = inner.machine.applied_from_log(after).filter(|_| may_read_log)?;
+    if !may_read_log {
+        return None;
+    }
+    let applied = inner.machine.applied_from_log(after)?;
     match inner.log.commands(after, applied).await {
         Ok(batch) => batch.inspect(|batch| inner.holds.hold_log(reader, batch.through)),
         Err(error) => {

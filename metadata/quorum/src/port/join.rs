@@ -122,7 +122,7 @@ async fn join(
 
 /// The recipients of join requests, with the most likely leader first.
 async fn targets(quorum: &Quorum, peers: &Peers, servers: &[String], hint: Option<Peer>) -> Vec<Peer> {
-    let known = || quorum.leader().filter(|_| quorum.silence() < SILENCE);
+    let known = || if quorum.silence() < SILENCE { quorum.leader() } else { None };
     if let Some(leader) = hint.or_else(known) {
         return vec![leader];
     }

@@ -191,8 +191,9 @@ impl RemoteQuorum {
             }
             loop {
                 let left = deadline.saturating_duration_since(Instant::now());
-                let Some(node) = self.controller().await.filter(|_| !left.is_zero()) else {
-                    return Err(ProposeError::NoLeader { leader: None });
+                let node = match self.controller().await {
+                    Some(node) if !left.is_zero() => node,
+                    _ => return Err(ProposeError::NoLeader { leader: None }),
                 };
                 match PROPOSE.call(&self.inner.peers, node, proposal.encoded(), left).await {
                     Ok(Err(error @ ProposeError::Stopped { .. })) => {

@@ -26,7 +26,8 @@ use super::{FORMATION, READ_INDEX};
 use crate::config::{Formation, QuorumConfig};
 use crate::error::StartError;
 use crate::network::{Network, Peer};
-use crate::open::{HUNG, Unusable};
+use crate::open::Unusable;
+use crate::raft::LogId;
 use crate::quorum::{Quorum, Role};
 use crate::standing::{Standing, Voting};
 use crate::start::draw_directory;
@@ -63,7 +64,7 @@ pub fn start_or_repair<'a>(
         let others = Some(Box::pin(survey(peers, servers)) as _);
         let quorum = match Quorum::start_member(config.clone(), network.clone(), others, random, tasks).await
         {
-            Err(damage @ StartError::Damaged { .. }) => {
+            Err(damage @ (StartError::Damaged { .. } | StartError::ReadTimedOut { .. })) => {
                 config.cluster_id = Some(repair(&config, damage, (peers, listener), servers, random).await?);
                 config.formation = Formation::Join;
                 Quorum::start(config, network, random, tasks).await?
@@ -112,6 +113,12 @@ async fn survey(peers: &Peers, servers: &[String]) -> Vec<(ClusterId, Standing)>
 
 /// Moves the damaged files aside once the other voters have a quorum, which proves that they have every committed entry. Returns the
 /// cluster's id.
+///
+/// | The other controllers | Action |
+/// |---|---|
+/// | do not exist | fail, because this is the only copy |
+/// | have a leader with a majority, in this member's cluster | move the files aside |
+/// | have no such leader | wait; if the disk may only have stalled, fail after [`HUNG_WAIT`] and keep the files |
 async fn repair(
     config: &QuorumConfig,
     damage: StartError,
@@ -119,14 +126,16 @@ async fn repair(
     servers: &[String],
     random: &Random,
 ) -> Result<ClusterId, StartError> {
-    let StartError::Damaged { path, reason } = &damage else { return Err(damage) };
-    let finding = format!("{} is damaged: {reason}", path.display());
+    let Some((path, finding)) = damage.damage() else { return Err(damage) };
+    let is_still_reading = matches!(damage, StartError::ReadTimedOut { .. });
     let storage = aquifer_runtime::in_place(|| Unusable::lock(config))?;
     serve_without_log(listener);
-    let (mut log_at, began) = (Instant::now(), Instant::now());
+    let began = Instant::now();
+    let mut log_at = began;
     let cluster = loop {
         let found = join_all(servers.iter().map(|server| peers.discover(server, LEADER_LIMIT))).await;
-        if found.iter().all(|node| node.as_ref().is_ok_and(|node| *node == peers.node())) {
+        let is_only_controller = found.iter().all(|node| node.as_ref() == Ok(&peers.node()));
+        if is_only_controller {
             return Err(damage);
         }
         let clusters = join_all(found.into_iter().flatten().map(|node| working_cluster(peers, node))).await;
@@ -134,9 +143,9 @@ async fn repair(
         {
             break cluster;
         }
-        if reason == HUNG && began.elapsed() >= HUNG_WAIT {
+        if is_still_reading && began.elapsed() >= HUNG_WAIT {
             let reason = "reading the log has timed out, and the other voters have no majority; check the disk, and start the node again";
-            return Err(StartError::Raft { dir: path.clone(), reason: reason.to_owned() });
+            return Err(StartError::Raft { dir: path.to_owned(), reason: reason.to_owned() });
         }
         if Instant::now() >= log_at {
             log_at = Instant::now() + LOG_INTERVAL;
@@ -151,9 +160,9 @@ async fn repair(
     warn!(
         "{finding}; moved the metadata to damaged/ in metadata.dir, and rejoining the quorum as a new voter; check the disk"
     );
-    if reason == HUNG {
+    if is_still_reading {
         let reason = "a thread is still reading the damaged log; start the node again to complete the repair";
-        return Err(StartError::Raft { dir: path.clone(), reason: reason.to_owned() });
+        return Err(StartError::Raft { dir: path.to_owned(), reason: reason.to_owned() });
     }
     Ok(cluster)
 }
@@ -190,38 +199,76 @@ async fn presence(peers: &Peers, voter: &Peer) -> Presence {
     }
 }
 
-/// Restricts the votes of a restarted member until it leads or has caught up with a leader. If its directory is an older copy, its
-/// vote could otherwise elect a voter that lacks committed entries.
-async fn guard_election(quorum: &Quorum, peers: &Peers) {
-    let (mut majority_since, mut voting_since) = (None, None);
-    while !quorum.is_confirmed() && quorum.role() != Role::Leader {
-        let others: Vec<_> = quorum.voters().into_iter().filter(|it| it.node != quorum.node()).collect();
-        let (mut running, mut confirmed, mut best, mut grace) = (0, 0, None, Duration::ZERO);
-        for presence in join_all(others.iter().map(|voter| presence(peers, voter))).await {
+/// The responses of the other voters in one poll.
+#[derive(Default)]
+struct Poll {
+    /// The number of voters that serve the quorum.
+    running: usize,
+    /// The number of those that follow Raft's rules alone.
+    confirmed: usize,
+    /// The end of the most recent log among them.
+    most_recent: Option<LogId>,
+    /// How long a majority waits for the voters that are not running yet.
+    grace: Duration,
+}
+
+impl Poll {
+    async fn of(peers: &Peers, voters: &[Peer]) -> Self {
+        let mut poll = Self::default();
+        for presence in join_all(voters.iter().map(|voter| presence(peers, voter))).await {
             match presence {
-                Presence::Absent => grace = grace.max(GRACE),
-                Presence::Opening => grace = OPENING_GRACE,
+                Presence::Absent => poll.grace = poll.grace.max(GRACE),
+                Presence::Opening => poll.grace = OPENING_GRACE,
                 Presence::Empty => {}
-                Presence::Running(standing) => {
-                    running += 1;
-                    confirmed += usize::from(standing.as_ref().is_none_or(|it| it.is_confirmed));
-                    best = best.max(standing.and_then(|it| it.last));
+                Presence::Running(None) => {
+                    poll.running += 1;
+                    poll.confirmed += 1;
+                }
+                Presence::Running(Some(standing)) => {
+                    poll.running += 1;
+                    poll.confirmed += usize::from(standing.is_confirmed);
+                    poll.most_recent = poll.most_recent.max(standing.last);
                 }
             }
         }
-        let (needed, now) = (others.len() / 2, Instant::now());
+        poll
+    }
+}
+
+/// Restricts the votes of a restarted member until it leads or has caught up with a leader. If its directory is an older copy, its
+/// vote could otherwise elect a voter that lacks committed entries.
+///
+/// | Phase | The member supports | The phase ends when |
+/// |---|---|---|
+/// | 1 | no candidate | confirmed voters complete a majority with this member, or a majority has waited for its grace |
+/// | 2 | only the most recent log among the running voters | [`PREFERENCE`] has passed |
+/// | 3 | any candidate that Raft's rules allow | the member leads, or has caught up |
+async fn guard_election(quorum: &Quorum, peers: &Peers) {
+    let mut majority_since = None;
+    let mut voting_since = None;
+    while !quorum.is_confirmed() && quorum.role() != Role::Leader {
+        let others: Vec<_> = quorum.voters().into_iter().filter(|it| it.node != quorum.node()).collect();
+        let Poll { running, confirmed, most_recent, grace } = Poll::of(peers, &others).await;
+        let now = Instant::now();
+        let needed_others = others.len() / 2;
         // A candidate may know of voters that this member does not know yet.
-        let has_majority = running >= needed || quorum.inner().has_candidate.load(Ordering::Relaxed);
+        let has_majority = running >= needed_others || quorum.inner().has_candidate.load(Ordering::Relaxed);
         // A grace begins with the majority, and does not end with a single missed response.
-        majority_since = majority_since.or(has_majority.then_some(now));
-        if confirmed >= needed.max(1) || majority_since.is_some_and(|since| now - since >= grace) {
+        let is_majority_new = has_majority && majority_since.is_none();
+        if is_majority_new {
+            majority_since = Some(now);
+        }
+        let has_confirmed_majority = confirmed >= needed_others.max(1);
+        let is_grace_over = majority_since.is_some_and(|since| now - since >= grace);
+        if has_confirmed_majority || is_grace_over {
             voting_since.get_or_insert(now);
-        } else if majority_since == Some(now) {
+        } else if is_majority_new {
             info!(?grace, "waiting for the remaining voters before the first election");
         }
         quorum.set_voting(match voting_since {
             None => Voting::Suspended,
-            Some(since) => Voting::From(best.filter(|_| now - since < PREFERENCE)),
+            Some(since) if now - since < PREFERENCE => Voting::From(most_recent),
+            Some(_) => Voting::From(None),
         });
         sleep(POLL_INTERVAL).await;
     }
@@ -242,7 +289,7 @@ mod tests {
         let peers = Peers::new(NodeId(1), 1, channels::ALL, network.transport(NodeId(1), "1"), &tasks);
         let (listener, servers) = (Listener::start(&peers), ["2".to_owned()]);
         let config = QuorumConfig::new(NodeId(1), Storage::Memory(disk.clone()), Formation::Join);
-        let damage = StartError::Damaged { path: "log".into(), reason: HUNG.to_owned() };
+        let damage = StartError::ReadTimedOut { path: "log".into() };
         let repairing = Box::pin(repair(&config, damage, (&peers, &listener), &servers, &random));
         assert!(matches!(timeout(2 * HUNG_WAIT, repairing).await, Ok(Err(StartError::Raft { .. }))));
         assert_eq!(disk.repairs(), 0);

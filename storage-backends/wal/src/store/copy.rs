@@ -109,6 +109,7 @@ impl Copy {
     /// Adds the next frame, which lies at `place` in the store's log. For `recovered` see [`StoredFrame`].
     pub(crate) fn push(&mut self, frame: &Frame, place: Lsn, recovered: Option<Bytes>) {
         let Frame { bytes, header, checksum, whole_end } = frame;
+        debug_assert!(self.frames.is_empty() || header.sequence == self.next, "a copy has no gaps");
         self.next = header.sequence + 1;
         self.checksum = *checksum;
         self.commit = self.commit.max(header.commit_lsn);
@@ -192,13 +193,16 @@ impl Copy {
 
     /// Stored frames from index `from` on, until they exceed `max_bytes`. At least one, if there is any.
     pub(crate) fn frames(&self, from: usize, max_bytes: usize) -> Vec<StoredFrame> {
+        let mut frames = Vec::new();
         let mut bytes = 0;
-        let fits = |stored: &&StoredFrame| {
-            let first = bytes == 0;
+        for stored in self.frames.iter().skip(from) {
             bytes += stored.length;
-            first || bytes <= max_bytes
-        };
-        self.frames.iter().skip(from).take_while(fits).cloned().collect()
+            if bytes > max_bytes && !frames.is_empty() {
+                break;
+            }
+            frames.push(stored.clone());
+        }
+        frames
     }
 }
 

@@ -125,7 +125,15 @@ impl CopyTable {
         self.copies.values().map(of).sum()
     }
 
-    /// Adds a frame whose checksums are valid. `append` writes it to the log.
+    /// Adds a frame whose checksums are valid. `append` writes it to the log. The first matching row rejects the frame:
+    ///
+    /// | Condition | Error |
+    /// |---|---|
+    /// | A takeover has sealed the copy. | [`MirrorError::Sealed`] |
+    /// | The copy is unknown, closed or damaged. | [`MirrorError::NotOpen`] or [`MirrorError::Abstains`] |
+    /// | The frame does not have the next number. | [`MirrorError::NotNext`] |
+    /// | The frame belongs to another log, or does not follow the last frame. | [`MirrorError::Damaged`] |
+    /// | The frame exceeds the granted window. | [`MirrorError::NoRoom`] |
     pub(crate) fn accept(
         &mut self,
         segment: u64,
@@ -157,6 +165,7 @@ impl CopyTable {
         if taken > granted {
             return Err(MirrorError::NoRoom { segment, owner: copy.owner, taken, limit: granted });
         }
+        debug_assert!(copy.seal.is_none() && copy.damage.is_none(), "a sealed or damaged copy is never open");
         let place = append(Entry::Frame { segment, frame: frame.clone() }, copy)?;
         copy.push(frame, place, None);
         self.needed.insert(place, LogEntry::Frame(segment, header.sequence));
@@ -191,6 +200,7 @@ impl CopyTable {
         }
         let place = append(Entry::Seal { segment, owner, epoch })?;
         if let Some(old) = copy.seal.replace(Seal { epoch, place }) {
+            debug_assert!(old.epoch < epoch, "only a later epoch replaces a seal");
             self.needed.remove(&old.place);
         }
         self.needed.insert(place, LogEntry::Seal(segment));
@@ -204,7 +214,10 @@ impl CopyTable {
             return Err(damage);
         }
         match self.copies.get(&segment) {
-            Some(copy) if copy.seal.is_some() => Ok(copy),
+            Some(copy) if copy.seal.is_some() => {
+                debug_assert!(!copy.open, "the end of a sealed copy never changes");
+                Ok(copy)
+            }
             _ => Err(MirrorError::NotSealed { segment }),
         }
     }

@@ -155,7 +155,10 @@ async fn read_memory(
 
 /// Such a batch is returned only when its stream comes first. Until then, fetching its block would be in vain.
 fn is_known_to_be_oversized(stream: &StreamInner, request: &ReadRequest) -> bool {
-    let oversized = stream.read_ahead.lock().oversized.filter(|_| !request.min_one_batch);
+    if request.min_one_batch {
+        return false;
+    }
+    let oversized = stream.read_ahead.lock().oversized;
     oversized.is_some_and(|(offset, bytes)| offset == request.offset && bytes > request.max_bytes)
 }
 

@@ -246,7 +246,7 @@ struct Wanted<'a> {
 /// Reads ranges of one object. Returns the batches of each block, or an error, together with the number of the scan.
 async fn read_object(tier: &Tier, wanted: Vec<Wanted<'_>>) -> Vec<(usize, Result<Vec<Batch>, ReadError>)> {
     // The index entries from a manifest cover only one range.
-    let own_index = wanted[0].place.index.clone().filter(|_| wanted.len() == 1);
+    let own_index = if wanted.len() == 1 { wanted[0].place.index.clone() } else { None };
     let place = &RangeLocation { index: own_index, ..wanted[0].place.clone() };
     let index = match index(&tier.cold, place).await {
         Ok(index) => index,

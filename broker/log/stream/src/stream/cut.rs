@@ -111,16 +111,19 @@ impl StreamInner {
 
     /// Whether the next cut must have a checkpoint, however few batches it has.
     fn needs_checkpoint(&self, coverage: &Coverage) -> bool {
-        let has_many_ranges = || {
-            let image = self.shared.context.metadata.image();
-            image.ranges(self.data, coverage.cut).nth(MAX_REPLAYED_RANGES).is_some()
+        let access = &self.shared.tier.access;
+        let is_replay_trimmed = self.start() > coverage.cut;
+        let is_shutting_down = self.shared.signals.closed.load(Ordering::Acquire);
+        // A spooled object cannot leave the spool while it has batches that no checkpoint covers.
+        let is_spooling = access.outage.is_on() && access.can_park();
+        let is_replay_long = || {
+            let is_count_due = (coverage.deferrals + 1).is_multiple_of(COUNT_RANGES_EVERY);
+            is_count_due && {
+                let image = self.shared.context.metadata.image();
+                image.ranges(self.data, coverage.cut).nth(MAX_REPLAYED_RANGES).is_some()
+            }
         };
-        coverage.is_wanted()
-            || self.start() > coverage.cut
-            || self.shared.signals.closed.load(Ordering::Acquire)
-            // A spooled object cannot leave the spool while it has batches that no checkpoint covers.
-            || (self.shared.tier.access.outage.is_on() && self.shared.tier.access.can_park())
-            || ((coverage.deferrals + 1).is_multiple_of(COUNT_RANGES_EVERY) && has_many_ranges())
+        coverage.is_wanted() || is_replay_trimmed || is_shutting_down || is_spooling || is_replay_long()
     }
 
     /// Cuts at the last durable batch, without a checkpoint: the next leader replays what follows the last checkpoint. `None` without an
@@ -141,9 +144,13 @@ impl StreamInner {
     }
 
     fn take(self: &Arc<Self>, log: &mut Log, end: u64, checkpoint: Option<CutCheckpoint>) -> Cut {
-        let (begin, before) = (log.cache.cut_end(), log.coverage);
+        let begin = log.cache.cut_end();
+        let before = log.coverage;
+        debug_assert!(before.committed <= before.cut, "a checkpoint is cut before it is committed");
+        debug_assert!(before.cut <= begin, "a checkpoint covers only batches of its own cut or earlier ones");
         log.coverage = match &checkpoint {
             Some(checkpoint) => {
+                debug_assert_eq!(checkpoint.entries[0].first, log.meta_next, "the meta stream has no gaps");
                 log.meta_next = checkpoint.end_entry();
                 Coverage { cut: end, deferrals: 0, ..before }
             }
@@ -157,7 +164,8 @@ impl StreamInner {
 
     /// Notes the commit of a checkpoint at offset `end`. Returns the result of [`super::StreamOwner::checkpoint_committed`].
     pub(crate) fn checkpoint_committed(&self, end: u64, end_entry: u64) -> Vec<u64> {
-        self.log.lock().coverage.committed = end;
+        let previous = std::mem::replace(&mut self.log.lock().coverage.committed, end);
+        debug_assert!(previous <= end, "checkpoints are committed in the order of their cuts");
         self.owner().map(|owner| owner.checkpoint_committed(end_entry)).unwrap_or_default()
     }
 
@@ -167,6 +175,7 @@ impl StreamInner {
         if self.removed.load(Ordering::Acquire) {
             return;
         }
+        debug_assert_eq!(log.cache.cut_end(), cut.end, "cuts are cancelled from the newest to the oldest");
         log.cache.cancel_cut(cut.begin);
         if let Some(checkpoint) = &cut.checkpoint {
             log.meta_next = checkpoint.entries[0].first;

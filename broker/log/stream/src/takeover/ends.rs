@@ -105,20 +105,28 @@ fn epoch(image: &Image, segment: &Segment) -> u64 {
 }
 
 impl CopyResponses {
-    /// Checks that the longest copy has all acknowledged records.
+    /// Checks that the longest copy has all acknowledged records. The first matching row applies:
+    ///
+    /// | Finding | Result |
+    /// |---|---|
+    /// | The metadata has the segment's end, and a copy reaches it. | decided |
+    /// | Too few undamaged copies have responded. | [`Undecided::TooFew`] |
+    /// | The longest copy ends before a known commit. | [`Undecided::Short`], unless the segment may be empty |
+    /// | None of these | the result of [`choose`] |
     fn decide(&self, segment: &Segment) -> Result<(), Undecided> {
         let base = segment.continues.map(|(_, base)| Lsn(base));
         let end = longest(&self.sealed).map(|(_, tail)| tail.end).max(base).unwrap_or_default();
         let commit = self.committed(segment);
-        // The metadata proves where a closed segment ends.
-        if matches!(segment.state, SegmentState::Closed { .. }) && end >= commit {
+        let reaches_commit = end >= commit;
+        let is_end_in_metadata = matches!(segment.state, SegmentState::Closed { .. });
+        if is_end_in_metadata && reaches_commit {
             return Ok(());
         }
         // The metadata does not show where the first segment of a process begins, so it may have ended without a frame.
         let may_be_empty = base.is_none() && end.max(self.commit) == Lsn(0);
         match choose(segment.copies(), segment.needed_copies(), &self.sealed) {
             Err(too_few @ Undecided::TooFew { .. }) => Err(too_few),
-            _ if end < commit && !may_be_empty => Err(Undecided::Short { end, commit }),
+            _ if !reaches_commit && !may_be_empty => Err(Undecided::Short { end, commit }),
             chosen => chosen.map(drop),
         }
     }
@@ -137,7 +145,9 @@ impl CopyResponses {
         let is_short = |(member, tail): &&(Member, SealedTail)| {
             let had_synced =
                 segment.needed_copies() == segment.copies() || member.node == segment.owner.get();
-            had_synced && tail.completeness == Completeness::Recovered && Some(tail.end) <= last
+            let has_restarted = tail.completeness == Completeness::Recovered;
+            let lacks_last = last.is_some_and(|last| tail.end <= last);
+            had_synced && has_restarted && lacks_last
         };
         self.sealed.iter().filter(is_short).map(|(member, _)| *member).collect()
     }
@@ -168,6 +178,7 @@ impl CopyResponses {
                 Some(at) => timeout_at(at + time_limit, asked.next()).await.unwrap_or(None),
             };
             let Some((member, answer)) = answer else { break };
+            debug_assert!(!self.has(&member), "each copy is counted once");
             missing.retain(|other| *other != member);
             match answer {
                 Ok(tail) => {

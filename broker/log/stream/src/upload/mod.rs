@@ -63,7 +63,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const STUCK_AFTER: Duration = Duration::from_secs(2);
 /// During a store outage, batches wait this many times longer for an upload. The spool is no safer than the
 /// WAL, and spooled objects should be large.
-const AWAY_AGE_TIMES: u32 = 10;
+const OUTAGE_AGE_FACTOR: u32 = 10;
 
 /// Segments of earlier processes, which are released once they are fully offloaded.
 #[derive(Debug)]
@@ -191,7 +191,7 @@ impl Uploader {
 
     /// Resolves when the next job can start, if another upload may begin.
     fn next_durable(&self) -> impl Future<Output = Result<(), WalDead>> + use<> {
-        let below = self.queued.front().filter(|_| self.has_place()).map(|job| job.durable_below);
+        let below = if self.has_place() { self.queued.front().map(|job| job.durable_below) } else { None };
         let shared = Arc::clone(&self.shared);
         async move {
             match below.and_then(|below| below.0.checked_sub(1)) {
@@ -242,25 +242,15 @@ impl Uploader {
 
     /// The time of the next check, if nothing else wakes the uploader.
     fn next_check(&self, now: Instant, free: bool) -> Option<Instant> {
-        let age = self.waiting_since.filter(|_| free).map(|since| since + upload_age(&self.shared));
-        let age = age.map(|at| at.max(self.not_before));
+        let age = self.waiting_since.map(|since| (since + upload_age(&self.shared)).max(self.not_before));
+        let next_cut = if free { age.into_iter().chain(self.deadlines.next()).min() } else { None };
         let busy = self.waiting_since.is_some()
             || !self.in_flight.is_empty()
             || !self.queued.is_empty()
             || self.shared.gauges.wal_percent.load(Ordering::Relaxed) >= BUSY_PERCENT;
-        let look = busy.then(|| now + CHECK_INTERVAL);
+        let wal_check = busy.then(|| now + CHECK_INTERVAL);
         let deferred = self.deferred.as_ref().map(|(at, _)| *at);
-        [
-            age,
-            look,
-            deferred,
-            self.recent.next_expiry(),
-            self.trims.next_due(),
-            self.deadlines.next().filter(|_| free),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        [next_cut, wal_check, deferred, self.recent.next_expiry(), self.trims.next_due()].into_iter().flatten().min()
     }
 
     /// Updates the gauge of the WAL's usage, and trims the offloaded parts that are due.
@@ -288,6 +278,7 @@ impl Uploader {
                 usage.window_bytes.map_or(0, |_| usage.unoffloaded_bytes.saturating_sub(MIRRORS_KEEP_BYTES)),
             );
         if let Some(below) = self.trims.take(now, excess) {
+            debug_assert!(below <= self.trim_point, "only offloaded records are trimmed");
             self.shared.wal.trim(Lsn(below));
         }
     }
@@ -403,7 +394,7 @@ impl Uploader {
         let may_grow = image.level() >= Level::THROUGHPUT;
         let brokers = may_grow.then(|| image.brokers().filter(|broker| broker.serves()).count());
         let backlog_bytes = config.unoffloaded_max_bytes.min(wal.usage().window_bytes.unwrap_or(u64::MAX));
-        let final_sizes = objects::final_sizes(&self.shared, &image).filter(|_| done.has_large_partitions);
+        let final_sizes = if done.has_large_partitions { objects::final_sizes(&self.shared, &image) } else { None };
         let is_parked = done.objects.iter().any(|object| object.is_parked);
         // The time limits of the spool assume small objects, and its speed says nothing about the store.
         gauges.set_pace(match is_parked || self.shared.tier.access.outage.is_on() {
@@ -433,6 +424,7 @@ impl Uploader {
     /// Schedules the trim of offloaded records, and releases segments that are fully offloaded.
     fn update_trim_point(&mut self, bytes: u64) {
         let floor = oldest_needed(&self.shared);
+        debug_assert!(self.trim_point <= floor, "a record that could be trimmed is never needed again");
         self.trim_point = floor;
         self.shared.wal.offloaded(Lsn(floor));
         self.trims.push(floor, bytes, Instant::now() + self.shared.context.config.retain_after_offload);
@@ -447,7 +439,7 @@ impl Uploader {
 /// Batches are uploaded when the oldest has waited this long.
 fn upload_age(shared: &Shared) -> Duration {
     let age =
-        shared.context.config.upload_age * if shared.tier.access.outage.is_on() { AWAY_AGE_TIMES } else { 1 };
+        shared.context.config.upload_age * if shared.tier.access.outage.is_on() { OUTAGE_AGE_FACTOR } else { 1 };
     age - age / 100 * shared.gauges.head_start_percent.load(Ordering::Relaxed)
 }
 
