@@ -115,7 +115,10 @@ impl Ring {
 
     fn next_file(&mut self, end: u64) -> bool {
         let Some(next) = self.free.pop_front() else { return false };
-        debug_assert!(self.live.iter().all(|live| live.file.name != next.name), "a live file is never reused");
+        debug_assert!(
+            self.live.iter().all(|live| live.file.name != next.name),
+            "a live file is never reused"
+        );
         debug_assert!(!self.condemned.contains(&next.name), "a condemned file is never reused");
         self.unused.remove(&next.name);
         let file = std::mem::replace(&mut self.current, next);
@@ -126,7 +129,10 @@ impl Ring {
 
     /// Reserves the position of a frame, which must not exceed [`largest_frame`](Self::largest_frame).
     pub(crate) fn place(&mut self, length: usize) -> FramePosition {
-        debug_assert!(length.is_multiple_of(BLOCK), "frames share no block, so a torn write damages one frame");
+        debug_assert!(
+            length.is_multiple_of(BLOCK),
+            "frames share no block, so a torn write damages one frame"
+        );
         let place = FramePosition { file: self.current.file.clone(), position: self.position };
         self.position += length as u64;
         assert!(self.position <= self.current.length(), "a frame lies within its file");

@@ -93,7 +93,9 @@ impl Log {
     ) -> Result<Option<Frame>, DiskError> {
         let Ok((header, _)) = Header::open(reader.block(position).await?) else { return Ok(None) };
         // A payload can look like a frame, but only the log's own frames have the id of its disk.
-        let Some(copy) = wanted.iter().find(|copy| copy.disk == header.identity.disk) else { return Ok(None) };
+        let Some(copy) = wanted.iter().find(|copy| copy.disk == header.identity.disk) else {
+            return Ok(None);
+        };
         self.is_mirror = copy.owner != header.identity.owner;
         self.trimmed = self.trimmed.max(header.trim_lsn);
 

@@ -79,9 +79,11 @@ impl Client {
             let address = || format!("node {leader}");
             match tokio::time::timeout(FETCH_LIMIT, self.at(*leader, &request)).await {
                 Err(_) => failed(&|_| ClientError::Timeout { address: address(), limit: FETCH_LIMIT }),
-                Ok(Err(error)) => {
-                    failed(&|_| ClientError::Connection { address: address(), reason: error.to_string(), is_tls_failure: false })
-                }
+                Ok(Err(error)) => failed(&|_| ClientError::Connection {
+                    address: address(),
+                    reason: error.to_string(),
+                    is_tls_failure: false,
+                }),
                 Ok(Ok(answer)) => match ResponseError::try_from_code(answer.error_code) {
                     Some(code) => failed(&|place| refused(place, code)),
                     None => {

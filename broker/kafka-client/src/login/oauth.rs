@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use aquifer_oauth::{Extensions, OAuthClient, TokenEndpoint, ProviderOutage, TokenRequestError, TokenSource};
+use aquifer_oauth::{Extensions, OAuthClient, ProviderOutage, TokenEndpoint, TokenRequestError, TokenSource};
 use aquifer_options::{Options as _, Secret};
 use aquifer_runtime::Clock;
 use aquifer_sasl::LoginModule;

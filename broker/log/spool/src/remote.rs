@@ -6,9 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use aquifer_peer::codec::{Empty, Json, JsonOrEmpty, Raw};
-use aquifer_peer::{
-    Declined, Listener, Peers, Rpc, Serve, StreamReceiver, StreamSender, channels,
-};
+use aquifer_peer::{Declined, Listener, Peers, Rpc, Serve, StreamReceiver, StreamSender, channels};
 use aquifer_types::{NodeId, ObjectId};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};

@@ -217,7 +217,10 @@ impl LogCache {
     fn check_invariants(&self) {
         debug_assert!(self.first() <= self.offloaded, "a batch stays cached until it is offloaded");
         debug_assert!(self.offloaded <= self.cut && self.cut <= self.end, "offloaded <= cut <= end");
-        debug_assert!(self.offloaded < self.end || self.unoffloaded_bytes == 0, "no offloaded byte is counted");
+        debug_assert!(
+            self.offloaded < self.end || self.unoffloaded_bytes == 0,
+            "no offloaded byte is counted"
+        );
         debug_assert_eq!(self.entries.is_empty(), self.cached_bytes == 0, "the size follows the entries");
     }
 

@@ -183,7 +183,10 @@ impl StreamInner {
             return;
         }
         let is_durable_in_store = self.shared.context.config.durability == Durability::Store;
-        debug_assert!(is_durable_in_store || end <= self.committed_end(), "only durable batches are uploaded");
+        debug_assert!(
+            is_durable_in_store || end <= self.committed_end(),
+            "only durable batches are uploaded"
+        );
         let bytes = log.cache.offload(end);
         self.unmark_dirty(&mut log);
         drop(log);

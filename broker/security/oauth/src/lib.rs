@@ -29,6 +29,6 @@ mod token_source;
 pub use access_token::{AccessToken, Extensions};
 pub use bearer::OAuthBearer;
 pub use code_flow::{CodeFlow, CodeFlowOptions};
-pub use endpoint::{OAuthClient, TokenEndpoint, ProviderOutage, TokenRequestError};
+pub use endpoint::{OAuthClient, ProviderOutage, TokenEndpoint, TokenRequestError};
 pub use options::{InvalidOption, OAuthOptions};
 pub use token_source::TokenSource;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use url::Url;
 
 use crate::endpoint::MAX_RESPONSE_BYTES;
-use crate::{AccessToken, TokenEndpoint, ProviderOutage, TokenRequestError};
+use crate::{AccessToken, ProviderOutage, TokenEndpoint, TokenRequestError};
 
 /// The lifetime that is assumed if neither the provider nor the token states one.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);

@@ -15,12 +15,12 @@ use aquifer_types::{LeaderEpoch, TopicId};
 use kafka_protocol::ResponseError as Code;
 use tokio::time::Instant;
 
-use crate::failover::old_primary::SIZE_LIMIT;
-use crate::progress::PartitionProgress;
-use crate::source::{SourceTopic, View};
-use crate::status::listed;
+use crate::context::Context;
+use crate::fence::SIZE_LIMIT;
+use crate::progress::{PartitionProgress, Reporter};
 use crate::topic_configs::{self, Described, translate};
-use crate::worker::Worker;
+use crate::topics::{check_clashes, clashes, is_first_copy, is_selected, tombstone_lifetime_ms};
+use crate::view::{SourceTopic, View};
 use crate::{ErrorKind, LinkError, Result, other};
 
 /// The distance between a new topic's leader epoch and the source's. The source would need this many elections to reach it.
@@ -30,9 +30,6 @@ const TOPICS_PER_COMMAND: usize = 200;
 const PARTITIONS_PER_COMMAND: usize = 10_000;
 /// A topic counts as deleted after this many rounds without it, because a broker that has just started may know no topics.
 const MISSING_ROUNDS: u32 = 2;
-/// A shorter `delete.retention.ms` would stop every copy that takes more than a few fetches.
-const MIN_TOMBSTONE_LIFETIME_MS: i64 = 60_000;
-
 /// How often the image records that a topic is current. A new leader that cannot reach the source knows only that time.
 const SYNC_INTERVAL_MS: i64 = 300_000;
 const RECENT_MS: i64 = 5_000;
@@ -40,105 +37,43 @@ const RECENT_MS: i64 = 5_000;
 const TASK: &str = "topics";
 const NAMES_TASK: &str = "topic names";
 
-/// Whether the link copies a topic of the source that it does not have yet.
-pub(crate) fn is_selected(link: &Link, name: &str, topic: &SourceTopic) -> bool {
-    !topic.is_internal && selects(link, name)
-}
-
-/// Whether the link would copy a topic of this name.
-pub(crate) fn selects(link: &Link, name: &str) -> bool {
-    !is_internal(name)
-        && link.settings.topics.contains(name)
-        && !link.skipped.contains(name)
-        && link.failover.is_none()
-}
-
-/// Whether Kafka Streams deletes the records of a topic as soon as it has processed them.
-pub(crate) fn is_repartition(name: &str) -> bool {
-    ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"]
-        .iter()
-        .any(|it| name.ends_with(it))
-}
-
-fn selected<'a>(link: &'a Link, view: &'a View) -> impl Iterator<Item = &'a String> {
-    view.topics.iter().filter(|(name, topic)| is_selected(link, name, topic)).map(|(name, _)| name)
-}
-
-/// The number of selected topics that this cluster lacks.
-pub(crate) fn pending(image: &Image, link: &Link, view: &View) -> usize {
-    selected(link, view).filter(|name| image.topic_by_name(name).is_none()).count()
-}
-
-/// The selected topics that cannot be copied, because this cluster has other topics of their names.
-pub(crate) fn clashes(image: &Image, link: &Link, view: &View) -> Vec<String> {
-    uncopied(image, link, view).filter(|name| image.topic_by_name(name).is_some()).cloned().collect()
-}
-
-/// The selected topics that have no copy, for either reason.
-pub(crate) fn uncopied<'a>(
-    image: &'a Image,
-    link: &'a Link,
-    view: &'a View,
-) -> impl Iterator<Item = &'a String> {
-    selected(link, view).filter(|name| {
-        image.topic_by_name(name).and_then(|it| it.link.as_ref()).is_none_or(|it| it.link != link.name)
-    })
-}
-
-/// Fails if there are [`clashes`].
-pub(crate) fn check_clashes(names: &[String]) -> Result<()> {
-    match names {
-        [] => Ok(()),
-        _ => Err(ErrorKind::NameClash.error(format!(
-            "these topics are not copied, because this cluster has other topics of the same names: {}",
-            listed(names)
-        ))),
-    }
-}
-
-/// How long the copy of a compacted topic may be behind before the source may have removed tombstones that it lacks.
-pub(crate) fn tombstone_lifetime_ms(config: &TopicConfig) -> Option<i64> {
-    config.compact.then_some(config.compaction.delete_retention_ms.max(MIN_TOMBSTONE_LIFETIME_MS))
-}
-
-pub(crate) async fn run(worker: Arc<Worker>) {
+pub(crate) async fn run(context: Arc<Context>, reporter: Arc<Reporter>) {
     let mut missing = BTreeMap::new();
-    worker.connected().await;
+    context.source.connected().await;
     loop {
         let began = Instant::now();
-        let result = if worker.broker.supervises(&worker.broker.image()) {
-            round(&worker, &mut missing).await
+        let result = if context.broker.supervises(&context.broker.image()) {
+            round(&context, &reporter, &mut missing).await
         } else {
-            worker.report(NAMES_TASK, Ok(()));
+            context.report(NAMES_TASK, Ok(()));
             Ok(())
         };
-        worker.report(TASK, result);
-        worker.expire_denials();
-        worker.pause_after(began).await;
+        context.report(TASK, result);
+        context.pause_after(began).await;
     }
 }
 
 /// `missing` counts the rounds in which the source has lacked each topic.
-async fn round(worker: &Worker, missing: &mut BTreeMap<TopicId, u32>) -> Result<()> {
-    let (view, image) = (worker.view()?, worker.broker.image());
-    worker.report(NAMES_TASK, check_clashes(&clashes(&image, worker.link(&image)?, &view)));
-    create_offsets_topic(worker).await?;
-    let mut failures = match follow(worker, &view).await {
+async fn round(context: &Context, reporter: &Reporter, missing: &mut BTreeMap<TopicId, u32>) -> Result<()> {
+    let (view, image) = (context.view()?, context.broker.image());
+    context.report(NAMES_TASK, check_clashes(&clashes(&image, context.link(&image)?, &view)));
+    create_offsets_topic(context).await?;
+    let mut failures = match follow(context, &view).await {
         // The request of a client may have created one of the copies first.
-        Err(_) if worker.broker.image().changed().topics != image.changed().topics => {
-            follow(worker, &view).await?
+        Err(_) if context.broker.image().changed().topics != image.changed().topics => {
+            follow(context, &view).await?
         }
         followed => followed?,
     };
-    failures.extend(stop_replaced(worker, &view, missing).await.err());
-    failures.extend(grow_source(worker, &view).await.err());
-    failures.extend(record_current(worker).await.err());
+    failures.extend(stop_replaced(context, &view, missing).await.err());
+    failures.extend(grow_source(context, &view).await.err());
+    failures.extend(record_current(context, reporter).await.err());
     LinkError::join(failures)
 }
 
 /// Groups need their coordinators before a client has asked for one.
-async fn create_offsets_topic(worker: &Worker) -> Result<()> {
-    let (broker, image) = (&worker.broker, worker.broker.image());
+async fn create_offsets_topic(context: &Context) -> Result<()> {
+    let (broker, image) = (&context.broker, context.broker.image());
     if image.topic_by_name(OFFSETS_TOPIC).is_some() {
         return Ok(());
     }
@@ -154,12 +89,13 @@ async fn create_offsets_topic(worker: &Worker) -> Result<()> {
 }
 
 /// Creates and updates the copies of topics. Returns why some of them cannot be.
-pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<LinkError>> {
-    let image = worker.broker.image();
-    let link = worker.link(&image)?;
+pub(crate) async fn follow(context: &Context, view: &View) -> Result<Vec<LinkError>> {
+    let image = context.broker.image();
+    let link = context.link(&image)?;
     let (mut names, mut failures) = (Vec::new(), Vec::new());
     for (name, topic) in &view.topics {
-        match image.topic_by_name(name).map(|local| local.link.as_ref().filter(|it| it.link == worker.name)) {
+        match image.topic_by_name(name).map(|local| local.link.as_ref().filter(|it| it.link == context.name))
+        {
             Some(Some(local)) if local.state.follows() && !topic.replaces(local.source_id) => {
                 names.push(&**name);
             }
@@ -169,15 +105,15 @@ pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<LinkError
     }
     let described = topic_configs::describe(&view.client, ResourceKind::Topic, &names).await?;
     // Each topic is placed with the earlier ones in mind, and one that the quorum would reject is left out.
-    let (mut planned, mut topics) = (Image::clone(&worker.broker.image()), Vec::new());
-    let command = |topics| LinkChange::Follow { topics, now_ms: worker.broker.now_ms() };
+    let (mut planned, mut topics) = (Image::clone(&context.broker.image()), Vec::new());
+    let command = |topics| LinkChange::Follow { topics, now_ms: context.broker.now_ms() };
     for (name, configs) in described {
         let Some(source) = view.topics.get(&name) else { continue };
         let checked =
-            configs.and_then(|configs| plan(worker, &planned, &name, source, &configs)).and_then(|topic| {
+            configs.and_then(|configs| plan(context, &planned, &name, source, &configs)).and_then(|topic| {
                 let Some(topic) = topic else { return Ok(()) };
                 let change =
-                    ChangeLink { name: worker.name.to_string(), change: command(vec![topic.clone()]) };
+                    ChangeLink { name: context.name.to_string(), change: command(vec![topic.clone()]) };
                 planned.apply(planned.applied().next(), &change.into()).map_err(other)?;
                 topics.push(topic);
                 Ok(())
@@ -188,36 +124,36 @@ pub(crate) async fn follow(worker: &Worker, view: &View) -> Result<Vec<LinkError
         if topics.len() >= TOPICS_PER_COMMAND
             || topics.iter().map(|it| it.leaders.len()).sum::<usize>() >= PARTITIONS_PER_COMMAND
         {
-            commit(worker, std::mem::take(&mut topics)).await?;
+            commit(context, std::mem::take(&mut topics)).await?;
         }
     }
     if !topics.is_empty() {
-        commit(worker, topics).await?;
+        commit(context, topics).await?;
     }
     Ok(failures)
 }
 
 /// A new copy begins like a resumed one, so that it skips the records that the source deletes before it is current.
-async fn commit(worker: &Worker, topics: Vec<FollowedTopic>) -> Result<()> {
-    let (image, now_ms) = (worker.broker.image(), worker.broker.now_ms());
+async fn commit(context: &Context, topics: Vec<FollowedTopic>) -> Result<()> {
+    let (image, now_ms) = (context.broker.image(), context.broker.now_ms());
     let new: Vec<_> = topics.iter().map(|it| it.id).filter(|id| image.topic(*id).is_none()).collect();
-    worker.change(LinkChange::Follow { topics, now_ms }).await?;
-    if new.is_empty() { Ok(()) } else { worker.change(LinkChange::Resume(new, now_ms)).await }
+    context.change(LinkChange::Follow { topics, now_ms }).await?;
+    if new.is_empty() { Ok(()) } else { context.change(LinkChange::Resume(new, now_ms)).await }
 }
 
 /// The change that makes a topic equal to the source's, if it is not.
 fn plan(
-    worker: &Worker,
+    context: &Context,
     image: &Image,
     name: &str,
     source: &SourceTopic,
     configs: &Described,
 ) -> Result<Option<FollowedTopic>> {
-    let broker = &worker.broker;
+    let broker = &context.broker;
     let defaults = ConfigSources::new(image, broker.parts.node, &broker.config.options, None);
     let configs = translate(configs, |definition| defaults.value(definition)).configs;
     // The fence of another standby would keep this one from replacing the source.
-    if worker.is_standby() && configs.iter().any(|(name, value)| (&**name, &**value) == SIZE_LIMIT) {
+    if context.is_standby() && configs.iter().any(|(name, value)| (&**name, &**value) == SIZE_LIMIT) {
         return Err(other(
             "max.message.bytes is 1 on the source, so another standby has probably replaced it",
         ));
@@ -252,10 +188,10 @@ fn plan(
 }
 
 /// Stops the topics that the source has deleted or created again. Their copies are never deleted automatically.
-async fn stop_replaced(worker: &Worker, view: &View, missing: &mut BTreeMap<TopicId, u32>) -> Result<()> {
-    let (image, earlier) = (worker.broker.image(), std::mem::take(missing));
+async fn stop_replaced(context: &Context, view: &View, missing: &mut BTreeMap<TopicId, u32>) -> Result<()> {
+    let (image, earlier) = (context.broker.image(), std::mem::take(missing));
     let mut stops = Vec::new();
-    for (topic, link) in image.linked_topics(&worker.name) {
+    for (topic, link) in image.linked_topics(&context.name) {
         if link.state == LinkState::Promoted
             || link.stopped.len() >= topic.partition_count.unsigned_abs() as usize
         {
@@ -279,7 +215,7 @@ async fn stop_replaced(worker: &Worker, view: &View, missing: &mut BTreeMap<Topi
             _ => continue,
         };
         tracing::error!(
-            link = &*worker.name,
+            link = &*context.name,
             topic = &*topic.name,
             ?stop,
             "the source no longer has a linked topic"
@@ -287,15 +223,15 @@ async fn stop_replaced(worker: &Worker, view: &View, missing: &mut BTreeMap<Topi
         stops.extend((0..topic.partition_count).map(|index| ((topic.id, link.since), index, stop)));
     }
     for stops in stops.chunks(PARTITIONS_PER_COMMAND) {
-        worker.change(LinkChange::Stop(stops.to_vec())).await?;
+        context.change(LinkChange::Stop(stops.to_vec())).await?;
     }
     Ok(())
 }
 
 /// Adds the partitions that a promoted topic has gained to the source that is kept current.
-async fn grow_source(worker: &Worker, view: &View) -> Result<()> {
-    let image = worker.broker.image();
-    for (topic, _) in image.linked_topics(&worker.name).filter(|(_, link)| link.state.returns()) {
+async fn grow_source(context: &Context, view: &View) -> Result<()> {
+    let image = context.broker.image();
+    for (topic, _) in image.linked_topics(&context.name).filter(|(_, link)| link.state.returns()) {
         let count = topic.partition_count;
         if view
             .topics
@@ -303,7 +239,7 @@ async fn grow_source(worker: &Worker, view: &View) -> Result<()> {
             .is_some_and(|found| found.leaders.len() < count.unsigned_abs() as usize)
         {
             let grown = view.client.grow_topic(&topic.name, count).await;
-            worker.source.refresh();
+            context.source.refresh();
             grown.or_else(|error| {
                 if error.code() == Some(Code::InvalidPartitions) {
                     Ok(())
@@ -316,15 +252,10 @@ async fn grow_source(worker: &Worker, view: &View) -> Result<()> {
     Ok(())
 }
 
-/// Whether no broker has seen the topic current since it was created or resumed.
-pub(crate) fn is_first_copy(link: &TopicLink) -> bool {
-    link.synced_ms == link.resumed_ms
-}
-
 /// Records that topics are current, so that a later leader knows that their first copy is complete, and how long they have been
 /// behind.
-async fn record_current(worker: &Worker) -> Result<()> {
-    let (broker, image, now_ms) = (&worker.broker, worker.broker.image(), worker.broker.now_ms());
+async fn record_current(context: &Context, reporter: &Reporter) -> Result<()> {
+    let (broker, image, now_ms) = (&context.broker, context.broker.image(), context.broker.now_ms());
     let is_due = |topic: &Topic, synced_ms: i64| {
         let sources =
             ConfigSources::new(&image, broker.parts.node, &broker.config.options, Some(&topic.configs));
@@ -332,7 +263,7 @@ async fn record_current(worker: &Worker) -> Result<()> {
             || tombstone_lifetime_ms(&TopicConfig::new(&sources))
                 .is_some_and(|limit| now_ms - synced_ms > limit / 4)
     };
-    let following = image.linked_topics(&worker.name).filter(|(_, link)| link.state.follows());
+    let following = image.linked_topics(&context.name).filter(|(_, link)| link.state.follows());
     let due: Vec<_> = following
         .filter(|(topic, link)| is_first_copy(link) || is_due(topic, link.synced_ms))
         .map(|it| it.0)
@@ -340,7 +271,7 @@ async fn record_current(worker: &Worker) -> Result<()> {
     if due.is_empty() {
         return Ok(());
     }
-    let progress = worker.gather(Some(due.iter().map(|topic| topic.id).collect()), &image).await;
+    let progress = reporter.gather(Some(due.iter().map(|topic| topic.id).collect()), &image).await;
     // A copy also looks current while a fetch waits for a source that has gone silent.
     let recent_ms = |it: &PartitionProgress| {
         Some(it.complete_ms.unwrap_or(now_ms)).filter(|at_ms| it.is_current && now_ms - at_ms < RECENT_MS)
@@ -349,7 +280,7 @@ async fn record_current(worker: &Worker) -> Result<()> {
     let (topics, times): (Vec<_>, Vec<_>) =
         due.into_iter().filter_map(|it| Some((it.id, complete_ms(it)?))).unzip();
     match times.into_iter().min() {
-        Some(at_ms) => worker.change(LinkChange::Synced(topics, at_ms)).await,
+        Some(at_ms) => context.change(LinkChange::Synced(topics, at_ms)).await,
         None => Ok(()),
     }
 }

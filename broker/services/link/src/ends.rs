@@ -18,14 +18,11 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::ErrorKind;
-use crate::assignment::{Track, Tracked};
-use crate::links::Links;
-use crate::source::{CONNECTION, by_topic};
-use crate::worker::Worker;
+use crate::broker::Broker;
+use crate::context::Context;
+use crate::tracked::{CUT_OFF_AFTER, TrackedPartitions};
+use crate::view::by_topic;
 
-/// A partition is cut off when its copy has failed for this time. That is longer than a failover of the source takes, and shorter than
-/// the clients' default timeout.
-const CUT_OFF_AFTER: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 /// How long a failed query is repeated, and how long the query of a partition that is cut off waits.
@@ -51,16 +48,29 @@ struct Waiter {
     result: oneshot::Sender<SourceOffset>,
 }
 
-/// The queries that wait for the next request, because one that was sent before them may miss records. Each queue has a task.
-#[derive(Default)]
-pub(crate) struct Queues(Mutex<BTreeMap<QueueId, Vec<Waiter>>>);
+/// Queries the offsets of one link's source for clients.
+pub(crate) struct Ends {
+    context: Arc<Context>,
+    partitions: Arc<TrackedPartitions>,
+    /// The queries that wait for the next request, because one that was sent before them may miss records. Each queue has a task.
+    queues: Mutex<BTreeMap<QueueId, Vec<Waiter>>>,
+}
 
-pub(crate) async fn query_all(links: &Links, queries: Vec<OffsetQuery>) -> Vec<SourceOffset> {
-    let workers = &links.workers();
+impl Ends {
+    pub(crate) fn new(context: Arc<Context>, partitions: Arc<TrackedPartitions>) -> Self {
+        Self { context, partitions, queues: Mutex::default() }
+    }
+}
+
+pub(crate) async fn query_all(
+    broker: &Broker,
+    links: &[Arc<Ends>],
+    queries: Vec<OffsetQuery>,
+) -> Vec<SourceOffset> {
     let results = queries.into_iter().map(|query| async move {
         let began = Instant::now();
         loop {
-            match query_once(links, workers, query).await {
+            match query_once(broker, links, query).await {
                 SourceOffset::Unknown if began.elapsed() < SHORT_LIMIT => sleep(RETRY_PAUSE).await,
                 result => return result,
             }
@@ -69,53 +79,53 @@ pub(crate) async fn query_all(links: &Links, queries: Vec<OffsetQuery>) -> Vec<S
     join_all(results).await
 }
 
-async fn query_once(links: &Links, workers: &[Arc<Worker>], query: OffsetQuery) -> SourceOffset {
+async fn query_once(broker: &Broker, links: &[Arc<Ends>], query: OffsetQuery) -> SourceOffset {
     let OffsetQuery { topic, index, timestamp, read_committed } = query;
-    let found = links.broker.image().topic(topic).and_then(|topic| {
+    let found = broker.image().topic(topic).and_then(|topic| {
         let link =
             topic.link.clone().filter(|link| link.state.follows() && link.state != LinkState::FailingOver)?;
-        let worker = workers.iter().find(|worker| worker.name == link.link)?;
-        Some((TopicPartition::new(&*topic.name, index), link, worker))
+        let ends = links.iter().find(|ends| ends.context.name == link.link)?;
+        Some((TopicPartition::new(&*topic.name, index), link, ends))
     });
-    let Some((place, link, worker)) = found else { return SourceOffset::Unknown };
-    let view = worker.view().ok();
+    let Some((place, link, ends)) = found else { return SourceOffset::Unknown };
+    let view = ends.context.view().ok();
     let on_source = view.as_ref().and_then(|view| view.topics.get(&place.topic));
     if link.stopped.contains_key(&index) || on_source.is_some_and(|it| it.replaces(link.source_id)) {
         return SourceOffset::OnlyCopy;
     }
-    let tracked = worker.tracked.lock().get(&(topic, index)).cloned();
+    let tracked = ends.partitions.get((topic, index));
     let is_cut_off = tracked.is_some_and(|tracked| tracked.state.lock().is_cut_off());
     if let Some(address) = view.and_then(|view| Some(view.leader(&place.topic, index).ok()?.0.clone())) {
         let (result, received) = oneshot::channel();
         let id = QueueId { address, read_committed, kind: timestamp.min(0) };
-        enqueue(worker, id, Waiter { place, timestamp, result });
+        enqueue(ends, id, Waiter { place, timestamp, result });
         if let Ok(Ok(result)) = timeout(if is_cut_off { SHORT_LIMIT } else { RESPONSE_LIMIT }, received).await
         {
             if let SourceOffset::Found { offset, .. } = result {
-                worker.note_announced((topic, index), offset);
+                ends.partitions.note_announced((topic, index), offset);
             }
             return result;
         }
     }
-    worker.source.refresh();
+    ends.context.source.refresh();
     if is_cut_off { SourceOffset::OnlyCopy } else { SourceOffset::Unknown }
 }
 
-fn enqueue(worker: &Arc<Worker>, id: QueueId, waiter: Waiter) {
-    let mut queues = worker.offset_queries.0.lock();
+fn enqueue(ends: &Arc<Ends>, id: QueueId, waiter: Waiter) {
+    let mut queues = ends.queues.lock();
     let queue = queues.entry(id).or_insert_with_key(|id| {
-        worker.spawn("link offsets", serve(worker.clone(), id.clone()));
+        ends.context.spawn("link offsets", serve(ends.clone(), id.clone()));
         Vec::new()
     });
     queue.push(waiter);
 }
 
 /// Sends requests until the queue is empty.
-async fn serve(worker: Arc<Worker>, id: QueueId) {
+async fn serve(ends: Arc<Ends>, id: QueueId) {
     loop {
         let mut wanted = BTreeMap::new();
         let waiters: Vec<_> = {
-            let mut queues = worker.offset_queries.0.lock();
+            let mut queues = ends.queues.lock();
             let queue = queues.get_mut(&id).expect("only this task removes the queue");
             queue.retain(|waiter| !waiter.result.is_closed());
             if queue.is_empty() {
@@ -127,7 +137,7 @@ async fn serve(worker: Arc<Worker>, id: QueueId) {
                 .extract_if(.., |it| *wanted.entry(it.place.clone()).or_insert(it.timestamp) == it.timestamp)
                 .collect()
         };
-        let found = timeout(RESPONSE_LIMIT, request(&worker, &id, wanted)).await.unwrap_or_default();
+        let found = timeout(RESPONSE_LIMIT, request(&ends, &id, wanted)).await.unwrap_or_default();
         for waiter in waiters {
             if let Some(result) = found.get(&waiter.place) {
                 // The client may have left.
@@ -140,12 +150,12 @@ async fn serve(worker: Arc<Worker>, id: QueueId) {
 
 /// Queries a timestamp in each partition, and omits the partitions that fail.
 async fn request(
-    worker: &Worker,
+    ends: &Ends,
     id: &QueueId,
     wanted: BTreeMap<TopicPartition, i64>,
 ) -> BTreeMap<TopicPartition, SourceOffset> {
     let mut found = BTreeMap::new();
-    let Ok(view) = worker.view() else { return found };
+    let Ok(view) = ends.context.view() else { return found };
     let partitions = wanted.iter().map(|(place, timestamp)| {
         let partition = ListOffsetsPartition::default().with_partition_index(place.partition);
         (&*place.topic, partition.with_timestamp(*timestamp))
@@ -176,20 +186,21 @@ async fn request(
 }
 
 /// Notices the partitions that are cut off or stopped.
-pub(crate) async fn watch_failures(worker: Arc<Worker>) {
+pub(crate) async fn watch_failures(ends: Arc<Ends>) {
     loop {
         sleep(CHECK_INTERVAL).await;
         // A lane that waits for the rate does not notice the loss of the source.
-        let failure = worker.failures.lock().get(CONNECTION).map(|it| it.kind);
+        let failure = ends.context.failures.of_connection().map(|it| it.kind);
         // A request to a silent source fails only after its timeout.
-        let silent_since = worker
+        let silent_since = ends
+            .context
             .view()
             .ok()
             .map(|it| it.read_at)
             .filter(|at| failure.is_none() && at.elapsed() >= CUT_OFF_AFTER);
         let is_unreachable = failure == Some(ErrorKind::Unreachable) || silent_since.is_some();
-        let waits_for_store = worker.broker.parts.streams.outage().is_some();
-        let mut all: Vec<_> = worker.tracked.lock().values().cloned().collect();
+        let waits_for_store = ends.context.broker.parts.streams.outage().is_some();
+        let mut all = ends.partitions.all();
         // The order in which fetches wake must be reproducible.
         all.sort_unstable_by_key(|tracked| tracked.key);
         for tracked in all {
@@ -198,22 +209,6 @@ pub(crate) async fn watch_failures(worker: Arc<Worker>) {
             state.failing_since =
                 is_failing.then(|| silent_since.or(state.failing_since).unwrap_or_else(Instant::now));
             tracked.announce_ends(&state);
-        }
-    }
-}
-
-impl Track {
-    fn is_cut_off(&self) -> bool {
-        self.failing_since.is_some_and(|since| since.elapsed() >= CUT_OFF_AFTER)
-    }
-}
-
-impl Tracked {
-    /// Sets the ends that fetch responses report.
-    pub(crate) fn announce_ends(&self, state: &Track) {
-        let is_expected = state.is_copied(self.key.1) && !state.is_cut_off();
-        if let Some(end) = if is_expected { state.source_end } else { Some(0) } {
-            self.partition.expect_ends(end, state.source_stable.min(end));
         }
     }
 }

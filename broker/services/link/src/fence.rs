@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aquifer_image::{Image, Link};
 use aquifer_kafka_client::{
     Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResource, Client, ClientError,
     TransactionFilter, accepted,
@@ -11,10 +12,14 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{DescribeAclsRequest, MetadataRequest};
 
-use crate::source::{View, topic_name};
+use crate::problem::Problem;
+use crate::text::listed;
+use crate::view::{View, topic_name};
 use crate::{ErrorKind, Result, other};
 
 const ACLS_PER_REQUEST: usize = 1_000;
+/// The topic config that fences a source without an authorizer. No batch is that small.
+pub(crate) const SIZE_LIMIT: (&str, &str) = ("max.message.bytes", "1");
 
 pub(crate) const NO_SUPER_USER: &str = "the source cannot be kept current, because the link's user is not in its super.users; add the \
     user, or promote without --keep-source-current";
@@ -143,4 +148,30 @@ pub(crate) async fn denied(
         }));
     }
     Ok(denied)
+}
+
+/// An ACL of the source as this cluster stores it.
+pub(crate) fn stored(acl: &Acl) -> aquifer_image::Acl {
+    aquifer_image::Acl {
+        resource_type: acl.resource.code(),
+        resource_name: acl.name.clone(),
+        pattern_type: acl.pattern.code(),
+        principal: acl.principal.clone(),
+        host: acl.host.clone(),
+        operation: acl.operation.code(),
+        permission: acl.permission.code(),
+    }
+}
+
+/// The fences that this cluster still has from its own time as an old primary. The link removes only those that it has copied.
+pub(crate) fn leftover(image: &Image, link: &Link) -> Option<Problem> {
+    let following = image.linked_topics(&link.name).filter(|(_, it)| it.state.follows());
+    let fences = following.map(|(topic, _)| stored(&acl(&topic.name)));
+    let own = fences.filter(|acl| image.security().acls.contains(acl) && !link.acls.contains(acl));
+    Some(Problem {
+        subject: Some(listed(own.map(|acl| acl.resource_name))).filter(|names| !names.is_empty())?,
+        cause: "an ACL of this cluster denies all writes, also after a failover or a promotion".to_owned(),
+        remedy: "run `aquifer acl delete --deny --principal 'User:*' --operation write --topic TOPIC`"
+            .to_owned(),
+    })
 }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aquifer_coordinator::{Forwarded, ForwardedBatch};
@@ -16,16 +16,15 @@ use aquifer_types::TopicId;
 use bytes::Bytes;
 use futures::future::join_all;
 use kafka_protocol::ResponseError as Code;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::failover::lost_source;
-use crate::links::Links;
-use crate::source::{View, by_topic};
-use crate::worker::{Worker, within};
+use crate::context::Context;
+use crate::topics::lost_source;
+use crate::tracked::TrackedPartitions;
+use crate::view::{View, produce_request, within};
 use crate::{ErrorKind, Key};
 
 /// The pause before the source gets another batch of a partition for which it has just accepted none.
@@ -35,11 +34,32 @@ const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
 const TASK: &str = "forwarding";
 const FAILED_OVER: &str = "the topic has failed over";
 
-/// The time and the result of each partition's last attempt, if that attempt must be repeated.
-pub(crate) type Setbacks = Mutex<HashMap<Key, (Instant, Forwarded)>>;
+/// Forwards the batches of one link.
+pub(crate) struct Forwarder {
+    context: Arc<Context>,
+    partitions: Arc<TrackedPartitions>,
+    in_flight: Arc<Forwardings>,
+    /// The time and the result of each partition's last attempt, if that attempt must be repeated.
+    setbacks: Mutex<HashMap<Key, (Instant, Forwarded)>>,
+    bytes: AtomicU64,
+}
+
+impl Forwarder {
+    pub(crate) fn new(
+        context: Arc<Context>,
+        partitions: Arc<TrackedPartitions>,
+        in_flight: Arc<Forwardings>,
+    ) -> Self {
+        Self { context, partitions, in_flight, setbacks: Mutex::default(), bytes: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn forwarded_bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+}
 
 pub(crate) async fn run(
-    links: &Links,
+    forwarders: &[&Forwarder],
     batches: Vec<ForwardedBatch>,
     acks: i16,
     limit: Duration,
@@ -49,21 +69,21 @@ pub(crate) async fn run(
     for (position, batch) in batches.iter().enumerate() {
         positions.entry((batch.topic, batch.index)).or_default().push(position);
     }
-    for worker in links.workers() {
+    for &forwarder in forwarders {
         let (deadline, mut series) = (Instant::now() + limit, Vec::new());
         for (key, positions) in &positions {
-            series.extend(Series::new(&worker, *key, positions.iter().map(|at| &batches[*at].records)));
+            series.extend(Series::new(forwarder, *key, positions.iter().map(|at| &batches[*at].records)));
         }
         let topics: Vec<_> = series.iter().map(|it| it.key.0).collect();
         tokio::select! {
             biased;
-            () = send_all(&worker, &mut series, acks, limit) => {}
-            () = failed_over(&worker, &topics) => {
+            () = send_all(forwarder, &mut series, acks, limit) => {}
+            () = failed_over(forwarder, &topics) => {
                 series.iter_mut().filter(|it| it.awaits_response()).for_each(|it| it.lose(FAILED_OVER));
             }
         }
         let needs_image = series.iter().any(Series::needs_image);
-        let image = if needs_image { current_image(&worker, deadline).await } else { None };
+        let image = if needs_image { current_image(forwarder, deadline).await } else { None };
         for series in series {
             for (position, result) in positions[&series.key].iter().zip(series.finish(image.as_deref())) {
                 results[*position] = result;
@@ -74,22 +94,22 @@ pub(crate) async fn run(
 }
 
 /// Resolves when none of the topics needs the source any more, which may never respond.
-async fn failed_over(worker: &Worker, topics: &[TopicId]) {
-    let mut images = worker.broker.parts.metadata.changes();
+async fn failed_over(forwarder: &Forwarder, topics: &[TopicId]) {
+    let mut images = forwarder.context.broker.parts.metadata.changes();
     // The channel closes only when the broker stops.
     let _ = images.wait_for(|image| topics.iter().all(|id| image.topic(*id).is_some_and(lost_source))).await;
 }
 
 /// An image with all entries that were committed before the call. A producer would send a stored batch again after an error, so the call
 /// outlasts an election.
-async fn current_image(worker: &Worker, deadline: Instant) -> Option<Arc<Image>> {
-    while !worker.broker.parts.partitions.confirm_image().await {
+async fn current_image(forwarder: &Forwarder, deadline: Instant) -> Option<Arc<Image>> {
+    while !forwarder.context.broker.parts.partitions.confirm_image().await {
         if Instant::now() >= deadline {
             return None;
         }
         sleep(CONFIRM_PAUSE).await;
     }
-    Some(worker.broker.image())
+    Some(forwarder.context.broker.image())
 }
 
 /// When each forwarding in flight began, oldest first. A promotion waits until its topic has none.
@@ -133,7 +153,7 @@ impl Drop for InFlight<'_> {
 
 /// The batches of one partition that a round sends.
 struct Series<'a> {
-    worker: &'a Worker,
+    forwarder: &'a Forwarder,
     _in_flight: InFlight<'a>,
     key: Key,
     topic: Arc<str>,
@@ -149,18 +169,25 @@ struct Series<'a> {
 
 impl<'a> Series<'a> {
     /// Takes as many of the waiting batches as may be in flight together. `None` if this link does not forward the topic.
-    fn new<'b>(worker: &'a Worker, key: Key, mut waiting: impl Iterator<Item = &'b Bytes>) -> Option<Self> {
+    fn new<'b>(
+        forwarder: &'a Forwarder,
+        key: Key,
+        mut waiting: impl Iterator<Item = &'b Bytes>,
+    ) -> Option<Self> {
         let forwarded = || {
-            let image = worker.broker.image();
+            let image = forwarder.context.broker.image();
             let topic = image.topic(key.0)?;
-            let link = topic.link.clone().filter(|link| link.link == worker.name && link.state.forwards())?;
+            let link = topic
+                .link
+                .clone()
+                .filter(|link| link.link == forwarder.context.name && link.state.forwards())?;
             Some((topic.name.clone(), link))
         };
         // The state is read again after the topic is counted. A promotion reads the count after it has changed the state.
-        let in_flight = forwarded().map(|_| worker.forwarding.begin(key))?;
+        let in_flight = forwarded().map(|_| forwarder.in_flight.begin(key))?;
         let ((topic, link), (partition, batches, results)) = (forwarded()?, Default::default());
         let mut series = Self {
-            worker,
+            forwarder,
             _in_flight: in_flight,
             key,
             topic,
@@ -170,11 +197,11 @@ impl<'a> Series<'a> {
             results,
             is_denied: false,
         };
-        let setback = worker.setbacks.lock().get(&key).cloned();
+        let setback = forwarder.setbacks.lock().get(&key).cloned();
         // If an obstacle ended between two batches in flight, the second one would overtake the first one.
         let is_probe = setback.is_some() || (series.link.fenced && series.link.state == LinkState::Following);
         let first = match setback {
-            _ if worker.is_standby() => Err(series.refuse_as_standby(waiting.next()?)),
+            _ if forwarder.context.is_standby() => Err(series.refuse_as_standby(waiting.next()?)),
             Some((at, result)) if at.elapsed() < RETRY_PAUSE => Err(result),
             _ => series.push(waiting.next()?),
         };
@@ -188,12 +215,14 @@ impl<'a> Series<'a> {
 
     /// The producer retries, so it continues after a failover.
     fn refuse_as_standby(&self, records: &[u8]) -> Forwarded {
-        if let Ok(partition) = self.worker.broker.parts.partitions.get_for_append(self.key.0, self.key.1) {
+        if let Ok(partition) =
+            self.forwarder.context.broker.parts.partitions.get_for_append(self.key.0, self.key.1)
+        {
             partition.note_refusal(records);
         }
         not_stored(format!(
             "The topic is a read-only copy until the standby link '{}' fails over.",
-            self.worker.name
+            self.forwarder.context.name
         ))
     }
 
@@ -216,7 +245,7 @@ impl<'a> Series<'a> {
     }
 
     fn check_first(&self, header: &BatchHeader, records: &[u8]) -> Result<Arc<Partition>, Forwarded> {
-        let partition = self.worker.broker.parts.partitions.get_for_append(self.key.0, self.key.1);
+        let partition = self.forwarder.context.broker.parts.partitions.get_for_append(self.key.0, self.key.1);
         let partition = partition.map_err(|error| failed(Code::NotLeaderOrFollower, error))?;
         if header.is_transactional() {
             partition.note_refusal(records);
@@ -237,7 +266,7 @@ impl<'a> Series<'a> {
     /// A batch as it is sent, with its topic and partition.
     fn entry(&self, number: usize) -> Option<(&str, i32, Bytes)> {
         let (header, records) = self.batches.get(number)?;
-        let records = match self.worker.ids.alias(header.producer_id, self.link.reverts) {
+        let records = match self.forwarder.context.ids.alias(header.producer_id, self.link.reverts) {
             producer_id if producer_id == header.producer_id => records.clone(),
             producer_id => BatchHeader { producer_id, ..*header }.rewrite(records).freeze(),
         };
@@ -250,15 +279,17 @@ impl<'a> Series<'a> {
 
     /// Records the response to the next batch.
     fn accept(&mut self, response: &PartitionProduceResponse) {
-        let (worker, (header, records)) = (self.worker, &self.batches[self.results.len()]);
+        let (forwarder, (header, records)) = (self.forwarder, &self.batches[self.results.len()]);
         let result = match Code::try_from_code(response.error_code) {
             None => {
                 let PartitionProduceResponse { base_offset, log_append_time_ms, log_start_offset, .. } =
                     *response;
-                worker.note_announced(self.key, BatchHeader { base_offset, ..*header }.end_offset());
-                worker.forwarded_bytes.fetch_add(records.len() as u64, Ordering::Relaxed);
-                if !worker.is_own(header.producer_id) {
-                    let tracked = worker.tracked.lock().get(&self.key).cloned();
+                forwarder
+                    .partitions
+                    .note_announced(self.key, BatchHeader { base_offset, ..*header }.end_offset());
+                forwarder.bytes.fetch_add(records.len() as u64, Ordering::Relaxed);
+                if !forwarder.context.is_own(header.producer_id) {
+                    let tracked = forwarder.partitions.get(self.key);
                     tracked.inspect(|tracked| tracked.state.lock().writers.forwarded(base_offset));
                 }
                 Forwarded::Stored { base_offset, log_append_time_ms, log_start_offset }
@@ -312,7 +343,7 @@ impl<'a> Series<'a> {
         if self.is_denied_without_fence() && link.is_some_and(|link| link.since == self.link.since) {
             // The permission is the link's and not the producer's, for which the source's error would be fatal.
             let reason = format!("the link's user may not write to topic '{}' on the source", self.topic);
-            self.worker.report(TASK, Err(ErrorKind::Permission.error(&reason)));
+            self.forwarder.context.report(TASK, Err(ErrorKind::Permission.error(&reason)));
             self.results
                 .iter_mut()
                 .filter(|it| **it == Forwarded::Held)
@@ -329,7 +360,7 @@ impl<'a> Series<'a> {
         // A promotion includes the stored batches if it drains later, or if it waits for this broker. It waits for no fenced broker.
         let drains_later =
             link.is_some_and(|link| link.state.forwards() && link.reverts == self.link.reverts);
-        let parts = &self.worker.broker.parts;
+        let parts = &self.forwarder.context.broker.parts;
         let broker = image.and_then(|image| image.broker(parts.node));
         let is_awaited = broker.is_some_and(|it| it.is_live() && it.epoch == parts.epoch);
         if !drains_later && !is_awaited {
@@ -359,19 +390,19 @@ impl<'a> Series<'a> {
         }
         match sent.find(|(_, result)| !is_stored(result)) {
             Some((_, result @ (Forwarded::Held | Forwarded::Unavailable(_)))) => {
-                self.worker.setbacks.lock().insert(self.key, (Instant::now(), result.clone()));
+                self.forwarder.setbacks.lock().insert(self.key, (Instant::now(), result.clone()));
                 if *result != Forwarded::Held {
-                    self.worker.source.refresh();
+                    self.forwarder.context.source.refresh();
                 }
             }
-            None if !self.batches.is_empty() => drop(self.worker.setbacks.lock().remove(&self.key)),
+            None if !self.batches.is_empty() => drop(self.forwarder.setbacks.lock().remove(&self.key)),
             _ => {}
         }
     }
 }
 
-async fn send_all(worker: &Worker, all: &mut [Series<'_>], acks: i16, limit: Duration) {
-    let (view, mut by_leader) = (worker.view(), BTreeMap::<_, Vec<_>>::new());
+async fn send_all(forwarder: &Forwarder, all: &mut [Series<'_>], acks: i16, limit: Duration) {
+    let (view, mut by_leader) = (forwarder.context.view(), BTreeMap::<_, Vec<_>>::new());
     for series in all.iter_mut().filter(|series| series.awaits_response()) {
         match view.as_ref().map_err(Clone::clone).and_then(|view| view.leader(&series.topic, series.key.1)) {
             Ok((address, _)) => by_leader.entry(address).or_default().push(series),
@@ -381,7 +412,7 @@ async fn send_all(worker: &Worker, all: &mut [Series<'_>], acks: i16, limit: Dur
     let Some(view) = view.as_ref().ok().filter(|_| !by_leader.is_empty()) else { return };
     join_all(by_leader.into_iter().map(|(address, group)| send(view, address, group, acks, limit))).await;
     if all.iter().flat_map(|series| &series.results).all(is_stored) {
-        worker.report(TASK, Ok(()));
+        forwarder.context.report(TASK, Ok(()));
     }
     // A replaced leader lacks the batches that its successor has stored, and its sequence error would be fatal to the producer.
     let doubtful = all.iter().filter(|series| series.results.iter().any(is_gap));
@@ -417,23 +448,6 @@ async fn send(view: &View, address: &str, mut group: Vec<&mut Series<'_>>, acks:
     if let Err(error) = pipeline.produce(&requests, &mut receive).await {
         group.iter_mut().for_each(|series| series.lose(&error.to_string()));
     }
-}
-
-/// A request with one batch for each partition.
-pub(crate) fn produce_request<'a>(
-    batches: impl Iterator<Item = (&'a str, i32, Bytes)>,
-    acks: i16,
-    limit: Duration,
-) -> ProduceRequest {
-    let data = |index, records| PartitionProduceData::default().with_index(index).with_records(Some(records));
-    let topics = by_topic(batches.map(|(topic, index, records)| (topic, data(index, records))));
-    let topics =
-        topics.map(|(name, data)| TopicProduceData::default().with_name(name).with_partition_data(data));
-    ProduceRequest::default()
-        .with_transactional_id(None)
-        .with_acks(acks)
-        .with_timeout_ms(i32::try_from(limit.as_millis()).unwrap_or(i32::MAX))
-        .with_topic_data(topics.collect())
 }
 
 fn is_stored(result: &Forwarded) -> bool {

@@ -13,9 +13,9 @@ use kafka_protocol::messages::{EndTxnRequest, ProducerId, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::changes::{creation, records};
+use crate::context::Context;
 use crate::links::Links;
-use crate::source::QUERY_LIMIT;
-use crate::worker::{Worker, within};
+use crate::view::{QUERY_LIMIT, within};
 use crate::{Result, ends, forward};
 
 impl LinkGateway for Links {
@@ -25,13 +25,17 @@ impl LinkGateway for Links {
         acks: i16,
         limit: Duration,
     ) -> BoxFuture<'_, Vec<Forwarded>> {
-        Box::pin(forward::run(self, batches, acks, limit))
+        Box::pin(async move {
+            let workers = self.workers();
+            let forwarders: Vec<_> = workers.iter().map(|worker| &worker.forwarder).collect();
+            forward::run(&forwarders, batches, acks, limit).await
+        })
     }
 
     fn admit_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, std::result::Result<(), String>> {
         Box::pin(async move {
             for worker in self.workers() {
-                worker.admit_group(group).await?;
+                worker.groups.admit_group(group).await?;
             }
             Ok(())
         })
@@ -44,7 +48,7 @@ impl LinkGateway for Links {
     ) -> BoxFuture<'a, std::result::Result<(), String>> {
         Box::pin(async move {
             for worker in self.following() {
-                worker.complete_group(group, partitions).await?;
+                worker.groups.complete_group(group, partitions).await?;
             }
             Ok(())
         })
@@ -53,7 +57,7 @@ impl LinkGateway for Links {
     fn refresh_group<'a>(&'a self, group: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             for worker in self.following() {
-                worker.refresh_group(group).await;
+                worker.groups.refresh_group(group).await;
             }
         })
     }
@@ -63,7 +67,11 @@ impl LinkGateway for Links {
         topics: &'a [TopicCreation],
         mode: CreationMode,
     ) -> BoxFuture<'a, SourceCreations> {
-        Box::pin(creation::run(self, topics, mode))
+        Box::pin(async move {
+            let workers = self.workers();
+            let changes: Vec<_> = workers.iter().map(|worker| &worker.changes).collect();
+            creation::run(&changes, topics, mode).await
+        })
     }
 
     fn delete_records<'a>(
@@ -71,11 +79,18 @@ impl LinkGateway for Links {
         partition: &'a Partition,
         offset: i64,
     ) -> BoxFuture<'a, std::result::Result<i64, SourceRefusal>> {
-        Box::pin(records::delete(self, partition, offset))
+        Box::pin(async move {
+            let workers = self.workers();
+            let changes: Vec<_> = workers.iter().map(|worker| &worker.changes).collect();
+            records::delete(&self.broker, &changes, partition, offset).await
+        })
     }
 
     fn source_offsets(&self, queries: Vec<OffsetQuery>) -> BoxFuture<'_, Vec<SourceOffset>> {
-        Box::pin(ends::query_all(self, queries))
+        Box::pin(async move {
+            let ends: Vec<_> = self.workers().iter().map(|worker| worker.ends.clone()).collect();
+            ends::query_all(&self.broker, &ends, queries).await
+        })
     }
 
     fn end_transaction<'a>(
@@ -83,8 +98,8 @@ impl LinkGateway for Links {
         transaction: SourceTransaction<'a>,
     ) -> BoxFuture<'a, Option<(i16, i64, i16)>> {
         Box::pin(async move {
-            for worker in self.following().into_iter().filter(|worker| !worker.is_standby()) {
-                let ended = within(QUERY_LIMIT, end_transaction(&worker, transaction)).await;
+            for worker in self.following().into_iter().filter(|worker| !worker.context.is_standby()) {
+                let ended = within(QUERY_LIMIT, end_transaction(&worker.context, transaction)).await;
                 match ended.unwrap_or((Code::CoordinatorNotAvailable.code(), -1, -1)) {
                     (code, ..) if code == Code::InvalidProducerIdMapping.code() => {}
                     ended => return Some(ended),
@@ -95,17 +110,17 @@ impl LinkGateway for Links {
     }
 }
 
-async fn end_transaction(worker: &Worker, transaction: SourceTransaction<'_>) -> Result<(i16, i64, i16)> {
+async fn end_transaction(context: &Context, transaction: SourceTransaction<'_>) -> Result<(i16, i64, i16)> {
     let SourceTransaction { id, producer_id, producer_epoch, commit, version } = transaction;
-    let client = &worker.view()?.client;
+    let client = &context.view()?.client;
     // The request has the link's permissions, so it must not decide a transaction of other topics. Kafka 2.8 cannot describe one.
     let partitions = match client.describe_transaction(id).await {
         Err(error) if error.is_retriable() => return Err(error.into()),
         described => described.map(|found| found.partitions).unwrap_or_default(),
     };
-    let image = worker.broker.image();
+    let image = context.broker.image();
     let is_linked = |topic: &str| {
-        image.topic_by_name(topic).and_then(|it| it.link.as_ref()).is_some_and(|it| it.link == worker.name)
+        image.topic_by_name(topic).and_then(|it| it.link.as_ref()).is_some_and(|it| it.link == context.name)
     };
     if !partitions.is_empty() && !partitions.iter().any(|place| is_linked(&place.topic)) {
         return Ok((Code::InvalidProducerIdMapping.code(), -1, -1));

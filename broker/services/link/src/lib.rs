@@ -16,43 +16,62 @@
 //!     failover    the fence of a source that was lost       ──────> CreateAcls
 //! ```
 //!
+//! Each task receives a `Context` with the link's name, the broker, the source and the failure report, and keeps its own state in its
+//! module. `Worker` only creates these parts and starts the tasks. No two modules depend on each other.
+//!
 //! All durable state is in the metadata image and in the two logs, so every task continues on any broker after a crash. The [`tools`]
 //! run in the command line, and need no broker.
 
 mod access;
 mod assignment;
+mod broker;
 mod catalog;
 mod changes;
+mod context;
 mod copy;
 mod delay;
 mod ends;
 mod error;
 mod failover;
+mod failures;
 mod fence;
 mod forward;
 mod gateway;
 mod give_back;
 mod groups;
 mod links;
+mod metrics;
 mod operations;
+mod problem;
 mod producer_ids;
 mod progress;
+mod reply;
 mod source;
+mod source_config;
 mod status;
+mod stops;
+mod text;
 pub mod tools;
 mod topic_configs;
+mod topics;
+mod tracked;
 mod transitions;
-mod witnesses;
+mod view;
 mod worker;
 mod writers;
 
 pub use access::export::{EXPORT_USERS, ExportPage, ExportRequest};
+pub use broker::{LinkConfig, LinkParts};
 pub use error::{ErrorKind, LinkError};
-pub use failover::{DoubtfulTransaction, FailoverReport, MAX_OFFSET_GAP, PartitionLoss, PositionAhead};
-pub use links::{LinkConfig, LinkMetrics, LinkParts, Links};
-pub use operations::{Operation, Reply, ScramUser};
-pub use source::{ConfigDirectory, SourceConfigs};
-pub use status::{GroupState, GroupStatus, LinkStatus, Problem, TopicStatus};
+pub use failover::MAX_OFFSET_GAP;
+pub use groups::{GroupState, GroupStatus};
+pub use links::Links;
+pub use metrics::LinkMetrics;
+pub use operations::{Operation, ScramUser};
+pub use problem::Problem;
+pub use reply::{DoubtfulTransaction, FailoverReport, PartitionLoss, PositionAhead, Reply};
+pub use source_config::{ConfigDirectory, SourceConfigs};
+pub use status::{LinkStatus, TopicStatus};
 pub use writers::Writer;
 
 use crate::error::other;

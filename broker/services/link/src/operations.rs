@@ -6,23 +6,22 @@ use std::time::Duration;
 
 use aquifer_image::{
     AlterScram, Image, LINK_PRODUCER_IDS, LinkChange, LinkSettings, LinkState, ScramChange, ScramKeys,
-    Selection, Topic, TopicLink, TopicStep, check_topic_name,
+    Selection, TopicLink, check_topic_name,
 };
 use aquifer_runtime::boxed;
 use kafka_protocol::messages::InitProducerIdRequest;
 use serde::{Deserialize, Serialize};
 
-use crate::failover::{FailoverReport, check_level};
+use crate::access::export::{self, ExportPage, ExportRequest};
+use crate::failover::check_level;
 use crate::links::Links;
-use crate::source::{QUERY_LIMIT, View, connect};
+use crate::reply::{NOT_KEPT, Reply, reply};
 use crate::status::LinkStatus;
-use crate::worker::within;
-use crate::{Result, fence, other};
+use crate::text::refuse;
+use crate::topics::{Linked, step};
+use crate::view::{QUERY_LIMIT, View, connect, within};
+use crate::{Result, fence, other, status};
 
-/// The reasons that one refusal lists.
-const MAX_REASONS: usize = 20;
-pub(crate) const NOT_KEPT: &str =
-    "was promoted without --keep-source-current, and cannot return to the source";
 const USERS_PER_COMMAND: usize = 1_000;
 /// The attempts to get a producer id from a source that is still starting.
 const PROBES: u32 = 10;
@@ -77,18 +76,6 @@ pub enum Operation {
     },
 }
 
-/// The result of an [`Operation`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reply {
-    /// The topics that the operation concerns.
-    pub topics: Vec<String>,
-    /// What the operator should know.
-    pub warnings: Vec<String>,
-    /// The effects of making topics writable without the source.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failover: Option<FailoverReport>,
-}
-
 /// One SCRAM credential of a user of the source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScramUser {
@@ -99,8 +86,6 @@ pub struct ScramUser {
     /// The keys.
     pub keys: ScramKeys,
 }
-
-pub(crate) type Linked<'a> = (&'a Topic, &'a TopicLink);
 
 impl Links {
     /// The status of every link.
@@ -113,7 +98,7 @@ impl Links {
         self.broker.parts.metadata.catch_up(QUERY_LIMIT).await.map_err(other)?;
         let mut all = Vec::new();
         for worker in self.workers() {
-            all.push(worker.status().await?);
+            all.push(status::collect(&worker.reporter).await?);
         }
         Ok(all)
     }
@@ -134,7 +119,7 @@ impl Links {
         let ids = |topics: &[Linked<'_>]| topics.iter().map(|(topic, _)| topic.id).collect();
         let advance =
             |topics: &[Linked<'_>], to| LinkChange::Advance(topics.iter().map(|it| step(*it, to)).collect());
-        let link = worker.link(&image)?;
+        let link = worker.context.link(&image)?;
         let (topics, change) = match operation {
             Operation::Create(_) => unreachable!("handled above"),
             Operation::Promote { .. } | Operation::Revert(_) if link.failover.is_some() => {
@@ -149,7 +134,7 @@ impl Links {
                 )));
             }
             Operation::Failover { offset_gap, force, dry_run } => {
-                return worker.fail_over(offset_gap, force, dry_run).await;
+                return worker.failovers.fail_over(offset_gap, force, dry_run).await;
             }
             Operation::Promote { topics, keeps_current, quiet_ms } => {
                 let mut selected = select(&topics, |it| {
@@ -161,10 +146,11 @@ impl Links {
                     refuse("promoted", names.collect())?;
                 }
                 selected.retain(|(_, it)| it.state.follows());
-                return worker.promote(&selected, keeps_current, quiet_ms).await;
+                return worker.transitions.promote(&selected, keeps_current, quiet_ms).await;
             }
             Operation::Revert(patterns) => {
                 return worker
+                    .transitions
                     .revert(&select(&patterns, |it| it.state != LinkState::Following || it.fenced)?)
                     .await;
             }
@@ -196,11 +182,11 @@ impl Links {
         };
         let reply = match change {
             LinkChange::Delete { force: true } | LinkChange::Detach { force: true, .. } => {
-                worker.repair(&topics).await?
+                worker.failovers.repair(&topics).await?
             }
             _ => reply(&topics, Vec::new()),
         };
-        worker.change(change).await.map(|()| reply)
+        worker.context.change(change).await.map(|()| reply)
     }
 
     /// Stores the SCRAM credentials of the source's users. Returns the users who have other credentials here, which are kept unless
@@ -235,6 +221,15 @@ impl Links {
                 .map_err(other)?;
         }
         Ok(Vec::from_iter(kept))
+    }
+
+    /// Returns credentials to a standby. They include every change that was committed before the call.
+    ///
+    /// # Errors
+    /// The quorum is unavailable, the request is for another cluster, or this cluster follows the standby's users.
+    #[boxed]
+    pub async fn export_users(&self, request: ExportRequest) -> Result<ExportPage> {
+        export::respond(&self.broker, request).await
     }
 
     async fn create(&self, name: &str, settings: LinkSettings) -> Result<Reply> {
@@ -315,31 +310,4 @@ fn select<'a>(
         .linked_topics(link)
         .filter(|(topic, link)| selection.contains(&topic.name) && filter(link))
         .collect())
-}
-
-pub(crate) fn step((topic, link): Linked<'_>, to: LinkState) -> TopicStep {
-    TopicStep { keeps_current: link.keeps_current, ..TopicStep::new((topic.id, link.since), to) }
-}
-
-pub(crate) fn reply(topics: &[Linked<'_>], warnings: Vec<String>) -> Reply {
-    Reply {
-        topics: topics.iter().map(|(topic, _)| topic.name.to_string()).collect(),
-        warnings,
-        failover: None,
-    }
-}
-
-pub(crate) fn shortened(mut reasons: Vec<String>) -> Vec<String> {
-    if reasons.len() > MAX_REASONS {
-        let more = reasons.split_off(MAX_REASONS).len();
-        reasons.push(format!("and {more} more"));
-    }
-    reasons
-}
-
-pub(crate) fn refuse(action: &str, reasons: Vec<String>) -> Result<()> {
-    match reasons.is_empty() {
-        true => Ok(()),
-        false => Err(other(format!("no topic was {action}:\n  {}", shortened(reasons).join("\n  ")))),
-    }
 }

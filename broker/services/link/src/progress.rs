@@ -2,55 +2,54 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_image::{Image, LinkState, LinkStop, Topic};
+use aquifer_image::{Image, LinkState, Topic};
 use aquifer_peer::codec::PackedMap;
-use aquifer_peer::{Declined, Listener, Rpc, channels};
+use aquifer_peer::{Rpc, channels};
 use aquifer_types::{LogIndex, NodeId, TopicId};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
+use tokio::sync::watch;
 
-use crate::assignment::Tracked;
-use crate::failover::{self, old_primary};
-use crate::links::{LinkMetrics, Links};
-use crate::source::CONNECTION;
-use crate::status::{GroupState, GroupStatus, STANDBY_BEHIND_SECONDS};
-use crate::worker::Worker;
+use crate::context::Context;
+use crate::failures::{CONNECTION, FAILOVER, FENCE};
+use crate::forward::Forwardings;
+use crate::groups::{GroupStatus, LinkedGroups};
+use crate::tracked::{Tracked, TrackedPartitions};
 use crate::writers::Writer;
 use crate::{ErrorKind, Key, LinkError, Result, other};
 
-const PROGRESS: Rpc<PackedMap<Query>, PackedMap<BrokerProgress>> = Rpc::on(&channels::LINK_PROGRESS);
+pub(crate) const PROGRESS: Rpc<PackedMap<Query>, PackedMap<BrokerProgress>> =
+    Rpc::on(&channels::LINK_PROGRESS);
 
-const QUERY_LIMIT: Duration = Duration::from_secs(5);
+pub(crate) const PROGRESS_LIMIT: Duration = Duration::from_secs(5);
 /// A copy that reached the source's end this recently is current, although it may lack the newest records.
 const CURRENT_MS: i64 = 2_000;
 /// After this time, a new leader that has not caught up relies on the time in the image.
 const CATCH_UP_TIME: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Query {
-    link: String,
+pub(crate) struct Query {
+    pub(crate) link: String,
     /// `None` also asks for the groups.
-    topics: Option<BTreeSet<TopicId>>,
+    pub(crate) topics: Option<BTreeSet<TopicId>>,
     /// The broker responds when it has applied this entry.
-    after: LogIndex,
+    pub(crate) after: LogIndex,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct BrokerProgress {
-    partitions: Vec<(Key, PartitionProgress)>,
+pub(crate) struct BrokerProgress {
+    pub(crate) partitions: Vec<(Key, PartitionProgress)>,
     /// The topics with forwarded batches that the source has not answered.
     forwarding: BTreeSet<TopicId>,
-    groups: Vec<GroupStatus>,
+    pub(crate) groups: Vec<GroupStatus>,
     #[serde(default)]
     notices: Vec<String>,
-    failures: Vec<(String, String)>,
+    pub(crate) failures: Vec<(String, String)>,
     /// The kind of each task's failure. Aquifer 0.4 sends no kinds.
     #[serde(default)]
-    failure_kinds: BTreeMap<String, ErrorKind>,
+    pub(crate) failure_kinds: BTreeMap<String, ErrorKind>,
 }
 
 /// A partition as its leader reports it.
@@ -126,32 +125,20 @@ impl Progress {
     }
 }
 
-impl Links {
-    pub(crate) fn serve_progress(&self, listener: &Listener) {
-        PROGRESS.serve(listener, self.clone(), |links, _, query: Query| async move {
-            Ok(links.worker_after(&query.link, query.after).await?.progress(query.topics.as_ref()))
-        });
-    }
-
-    /// The worker for a request of another broker, which has applied the entry `after`.
-    pub(crate) async fn worker_after(
-        &self,
-        link: &str,
-        after: LogIndex,
-    ) -> std::result::Result<Arc<Worker>, Declined> {
-        let mut images = self.broker.parts.metadata.changes();
-        let applied = timeout(QUERY_LIMIT, images.wait_for(|image| image.applied() >= after)).await;
-        if !applied.is_ok_and(|applied| applied.is_ok()) {
-            return Err(Declined("the broker's metadata is behind".to_owned()));
-        }
-        self.worker(link).map_err(|error| Declined(error.message))
-    }
+/// Reports the progress of one link on this broker, and collects that of the others.
+pub(crate) struct Reporter {
+    pub(crate) context: Arc<Context>,
+    pub(crate) partitions: Arc<TrackedPartitions>,
+    pub(crate) forwardings: Arc<Forwardings>,
+    pub(crate) groups: Arc<LinkedGroups>,
+    /// The changes of the source that the link does not apply.
+    pub(crate) notices: watch::Receiver<Vec<String>>,
 }
 
-impl Worker {
+impl Reporter {
     /// Collects the progress of these topics, or of the whole link, from brokers that have at least `image`.
     pub(crate) async fn gather(&self, topics: Option<BTreeSet<TopicId>>, image: &Image) -> Progress {
-        let query = Query { link: self.name.to_string(), topics, after: image.applied() };
+        let query = Query { link: self.context.name.to_string(), topics, after: image.applied() };
         // A broker that is starting has forwarded nothing yet.
         let nodes = image.brokers().filter(|broker| broker.serves()).map(|broker| broker.node);
         let mut all = Progress::default();
@@ -177,85 +164,49 @@ impl Worker {
     }
 
     async fn query(&self, node: NodeId, query: &Query) -> (NodeId, Result<BrokerProgress>) {
-        let report = match self.broker.peers.as_ref().filter(|_| node != self.broker.parts.node) {
-            Some(peers) => PROGRESS.call(peers, node, query, QUERY_LIMIT).await.map_err(other),
+        let report = match self.context.broker.peers_for(node) {
+            Some(peers) => PROGRESS.call(peers, node, query, PROGRESS_LIMIT).await.map_err(other),
             None => Ok(self.progress(query.topics.as_ref())),
         };
         (node, report)
     }
 
-    fn progress(&self, topics: Option<&BTreeSet<TopicId>>) -> BrokerProgress {
-        let forwarding = self.forwarding.topics();
-        let is_wanted = |it: &&Arc<Tracked>| {
-            topics.is_none_or(|ids| ids.contains(&it.key.0)) && !it.partition.is_closed()
-        };
-        let tracked: Vec<_> = self.tracked.lock().values().filter(is_wanted).cloned().collect();
-        let now_ms = self.broker.now_ms();
+    /// This broker's report of these topics, or of the whole link.
+    pub(crate) fn progress(&self, topics: Option<&BTreeSet<TopicId>>) -> BrokerProgress {
+        let forwarding = self.forwardings.topics();
+        let is_wanted =
+            |it: &Arc<Tracked>| topics.is_none_or(|ids| ids.contains(&it.key.0)) && !it.partition.is_closed();
+        let tracked: Vec<_> = self.partitions.all().into_iter().filter(is_wanted).collect();
+        let now_ms = self.context.broker.now_ms();
         let describe = |(task, error): (&&str, &LinkError)| {
             (((*task).to_owned(), error.to_string()), ((*task).to_owned(), error.kind))
         };
-        let (mut failures, follows) = (self.failures.lock().clone(), !self.following.is_cancelled());
+        let mut failures = self.context.failures.all();
+        let follows = !self.context.following.is_cancelled();
         if !follows {
             // After a failover, a source that is down is no problem. One that rejects the login cannot be fenced.
             let connection = failures.remove(CONNECTION);
-            failures.extend(connection.clone().map(|error| (old_primary::TASK, error)));
+            failures.extend(connection.clone().map(|error| (FENCE, error)));
             let is_down = connection.is_some_and(|error| error.kind == ErrorKind::Unreachable);
-            failures.retain(|task, _| *task == failover::TASK || (*task == old_primary::TASK && !is_down));
+            failures.retain(|task, _| *task == FAILOVER || (*task == FENCE && !is_down));
         }
         let (failures, failure_kinds) = failures.iter().map(describe).unzip();
         BrokerProgress {
-            partitions: tracked.iter().map(|tracked| (tracked.key, tracked.progress(self, now_ms))).collect(),
+            partitions: tracked
+                .iter()
+                .map(|tracked| (tracked.key, tracked.progress(&self.forwardings, now_ms)))
+                .collect(),
             forwarding,
             groups: if follows && topics.is_none() { self.groups.status() } else { Vec::new() },
-            notices: if follows { self.notices.lock().clone() } else { Vec::new() },
+            notices: if follows { self.notices.borrow().clone() } else { Vec::new() },
             failures,
             failure_kinds,
         }
     }
-
-    pub(crate) fn metrics(&self) -> LinkMetrics {
-        let (image, progress, now_ms) = (self.broker.image(), self.progress(None), self.broker.now_ms());
-        let mut metrics = LinkMetrics {
-            link: self.name.to_string(),
-            groups_on_both: progress.groups.iter().filter(|it| it.state == GroupState::OnBoth).count() as u64,
-            copied_bytes: self.copied_bytes.load(Ordering::Relaxed),
-            forwarded_bytes: self.forwarded_bytes.load(Ordering::Relaxed),
-            returned_bytes: self.returned_bytes.load(Ordering::Relaxed),
-            is_source_unfenced: progress.failure_kinds.contains_key(old_primary::TASK),
-            ..LinkMetrics::default()
-        };
-        if crate::status::needs_source(&image, &self.name) {
-            metrics.failures = (progress.failures.len()
-                + progress.groups.iter().filter(|it| it.failure.is_some()).count())
-                as u64;
-        }
-        for (key, partition) in &progress.partitions {
-            let Some(link) = image.topic(key.0).and_then(|topic| topic.link.as_ref()) else { continue };
-            let is_stopped = link.stopped.contains_key(&key.1);
-            metrics.return_lag_seconds =
-                metrics.return_lag_seconds.max(partition.return_lag_ms.unsigned_abs() / 1000);
-            let is_deleted = link.stopped.get(&key.1) == Some(&LinkStop::Deleted);
-            let lag_seconds = partition.lag_seconds(now_ms).filter(|_| !is_deleted).unwrap_or(0);
-            metrics.copy_lag_seconds = metrics.copy_lag_seconds.max(lag_seconds);
-            metrics.stopped_partitions += u64::from(is_stopped);
-            metrics.failures +=
-                u64::from(partition.failure.is_some() && !is_stopped && link.state != LinkState::Promoted);
-            *(if link.state.follows() { &mut metrics.copy_lag } else { &mut metrics.return_lag }) +=
-                partition.lag().unwrap_or(0);
-        }
-        // Topics, positions or ACLs that are not copied at all add nothing to the lag.
-        let of_groups = progress.groups.iter().filter_map(|it| it.failure_kind);
-        let is_incomplete =
-            progress.failure_kinds.into_values().chain(of_groups).any(|kind| kind != ErrorKind::Unreachable);
-        metrics.is_standby_behind = self.is_standby()
-            && (metrics.copy_lag_seconds >= STANDBY_BEHIND_SECONDS
-                || (is_incomplete && !self.following.is_cancelled()));
-        metrics
-    }
 }
 
 impl Tracked {
-    fn progress(&self, worker: &Worker, now_ms: i64) -> PartitionProgress {
+    fn progress(&self, forwardings: &Forwardings, now_ms: i64) -> PartitionProgress {
         let (mut track, log) = (self.state.lock(), self.partition.linked_log());
         // The partition may already have a state for which nothing has been tracked yet.
         let source_end = track
@@ -287,7 +238,7 @@ impl Tracked {
             return_lag_ms: returned.map_or(0, |end| track.return_delay.measure(end, stable, now_ms)),
             failure: track.failure.as_ref().map(ToString::to_string),
             failure_kind: track.failure.as_ref().map_or(ErrorKind::Other, |error| error.kind),
-            writers: track.writers.known(worker.forwarding.horizon(self.key)),
+            writers: track.writers.known(forwardings.horizon(self.key)),
             undecided_ms: track.writers.undecided_for().as_millis() as i64,
         }
     }

@@ -27,8 +27,8 @@ use crate::config::{Formation, QuorumConfig};
 use crate::error::StartError;
 use crate::network::{Network, Peer};
 use crate::open::Unusable;
-use crate::raft::LogId;
 use crate::quorum::{Quorum, Role};
+use crate::raft::LogId;
 use crate::standing::{Standing, Voting};
 use crate::start::draw_directory;
 

@@ -250,7 +250,10 @@ impl Uploader {
             || self.shared.gauges.wal_percent.load(Ordering::Relaxed) >= BUSY_PERCENT;
         let wal_check = busy.then(|| now + CHECK_INTERVAL);
         let deferred = self.deferred.as_ref().map(|(at, _)| *at);
-        [next_cut, wal_check, deferred, self.recent.next_expiry(), self.trims.next_due()].into_iter().flatten().min()
+        [next_cut, wal_check, deferred, self.recent.next_expiry(), self.trims.next_due()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Updates the gauge of the WAL's usage, and trims the offloaded parts that are due.
@@ -394,7 +397,8 @@ impl Uploader {
         let may_grow = image.level() >= Level::THROUGHPUT;
         let brokers = may_grow.then(|| image.brokers().filter(|broker| broker.serves()).count());
         let backlog_bytes = config.unoffloaded_max_bytes.min(wal.usage().window_bytes.unwrap_or(u64::MAX));
-        let final_sizes = if done.has_large_partitions { objects::final_sizes(&self.shared, &image) } else { None };
+        let final_sizes =
+            if done.has_large_partitions { objects::final_sizes(&self.shared, &image) } else { None };
         let is_parked = done.objects.iter().any(|object| object.is_parked);
         // The time limits of the spool assume small objects, and its speed says nothing about the store.
         gauges.set_pace(match is_parked || self.shared.tier.access.outage.is_on() {
@@ -438,8 +442,8 @@ impl Uploader {
 
 /// Batches are uploaded when the oldest has waited this long.
 fn upload_age(shared: &Shared) -> Duration {
-    let age =
-        shared.context.config.upload_age * if shared.tier.access.outage.is_on() { OUTAGE_AGE_FACTOR } else { 1 };
+    let age = shared.context.config.upload_age
+        * if shared.tier.access.outage.is_on() { OUTAGE_AGE_FACTOR } else { 1 };
     age - age / 100 * shared.gauges.head_start_percent.load(Ordering::Relaxed)
 }
 

@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use aquifer_image::ScramKeys;
 use aquifer_kafka_client::{AclOperation, RemoteRequest, RemoteResponse};
-use aquifer_runtime::boxed;
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 use super::users::follows_users;
-use crate::source::View;
-use crate::{ErrorKind, Links, Result, other};
+use crate::broker::Broker;
+use crate::view::View;
+use crate::{ErrorKind, Result, other};
 
-/// The admin route of [`Links::export_users`].
+/// The admin route of [`Links::export_users`](crate::Links::export_users).
 pub const EXPORT_USERS: &str = "/v1/users/export";
 const CREDENTIALS_PER_PAGE: usize = 2_000;
 /// Short, because the standby's ACLs and quotas wait for the same round.
@@ -50,28 +50,19 @@ pub struct ExportPage {
     end: Option<CredentialId>,
 }
 
-impl Links {
-    /// Returns credentials to a standby. They include every change that was committed before the call.
-    ///
-    /// # Errors
-    /// The quorum is unavailable, the request is for another cluster, or this cluster follows the standby's users.
-    #[boxed]
-    pub async fn export_users(&self, request: ExportRequest) -> Result<ExportPage> {
-        self.broker.parts.metadata.catch_up(QUORUM_LIMIT).await.map_err(other)?;
-        let image = self.broker.image();
-        if image.cluster_id().is_none_or(|own| own.to_string() != request.source) {
-            return Err(other("the broker belongs to another cluster"));
-        }
-        if image.links().any(|link| follows_users(link) && link.source == request.standby) {
-            return Err(other(
-                "each cluster is a standby of the other, and would undo its changes; set --no-access on one of the two links",
-            ));
-        }
-        Ok(page(
-            image.security().scram.range::<_, CredentialId>((request.start(), Unbounded)),
-            &request.digest,
-        ))
+/// Answers the request of a standby.
+pub(crate) async fn respond(broker: &Broker, request: ExportRequest) -> Result<ExportPage> {
+    broker.parts.metadata.catch_up(QUORUM_LIMIT).await.map_err(other)?;
+    let image = broker.image();
+    if image.cluster_id().is_none_or(|own| own.to_string() != request.source) {
+        return Err(other("the broker belongs to another cluster"));
     }
+    if image.links().any(|link| follows_users(link) && link.source == request.standby) {
+        return Err(other(
+            "each cluster is a standby of the other, and would undo its changes; set --no-access on one of the two links",
+        ));
+    }
+    Ok(page(image.security().scram.range::<_, CredentialId>((request.start(), Unbounded)), &request.digest))
 }
 
 impl ExportRequest {

@@ -9,22 +9,24 @@ use std::sync::Arc;
 
 use aquifer_group_configs::GroupKey;
 use aquifer_image::{
-    AccessChanges, Acl, ConfigResource, Configs, Image, LINK_PRODUCER_IDS, Link, LinkChange, LinkState,
-    Named, QuotaEntity, is_internal,
+    AccessChanges, Acl, ConfigResource, Configs, Image, Link, LinkChange, LinkState, Named, QuotaEntity,
+    is_internal,
 };
 use aquifer_kafka_client::{
     self as client, AclFilter, AclOperation, AclPermission, AclResource, Client, ResourceKind,
 };
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::ApiKey;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use self::plan::{MAX_SPLIT_ACLS, Ownership, prefix};
-use crate::catalog::is_selected;
-use crate::source::{View, newest_version};
-use crate::status::{list_first, listed};
-use crate::worker::{ROUND_INTERVAL, Worker};
+use crate::context::Context;
+use crate::fence::stored;
+use crate::text::{list_first, listed};
+use crate::topics::{had_earlier_link, is_selected};
+use crate::view::{ROUND_INTERVAL, View, newest_version};
 use crate::{Result, fence, other, topic_configs};
 
 /// An operator works through a notice, so it lists more than a sample.
@@ -33,39 +35,35 @@ const CHANGES_PER_COMMAND: usize = 500;
 /// Kafka 4.0 added this version of Produce, and the configs of groups.
 const GROUP_CONFIGS_PRODUCE_VERSION: i16 = 12;
 
-pub(crate) async fn run(worker: Arc<Worker>) {
-    worker.connected().await;
+/// Publishes the changes of the source that the link does not apply to `published`.
+pub(crate) async fn run(context: Arc<Context>, published: watch::Sender<Vec<String>>) {
+    context.source.connected().await;
     let mut credentials = export::Credentials::new();
     loop {
-        let (began, image, mut notices) = (Instant::now(), worker.broker.image(), Vec::new());
-        let (link, view) = (worker.link(&image), worker.view());
+        let (began, image, mut notices) = (Instant::now(), context.broker.image(), Vec::new());
+        let (link, view) = (context.link(&image), context.view());
         let (mut acls, mut quotas, mut groups, mut users) = (Ok(()), Ok(()), Ok(()), Ok(()));
-        if let (Ok(link), Ok(view), true) = (link, view, worker.broker.supervises(&image)) {
+        if let (Ok(link), Ok(view), true) = (link, view, context.broker.supervises(&image)) {
             if link.settings.copies_access {
-                acls = follow_acls(&worker, &view, &mut notices).await;
-                quotas = follow_quotas(&worker, &view, &mut notices).await;
+                acls = follow_acls(&context, &view, &mut notices).await;
+                quotas = follow_quotas(&context, &view, &mut notices).await;
             }
-            groups = follow_group_configs(&worker, link, &view, &mut notices).await;
+            groups = follow_group_configs(&context, link, &view, &mut notices).await;
             if users::follows_users(link) {
-                users = users::follow(&worker, &view, &mut credentials, &mut notices).await;
+                users = users::follow(&context, &view, &mut credentials, &mut notices).await;
             }
         }
         drop(image);
-        worker.report("ACLs", acls);
-        worker.report("quotas", quotas);
-        worker.report("group configs", groups);
-        worker.report("users", users);
-        let earlier = std::mem::replace(&mut *worker.notices.lock(), notices.clone());
+        context.report("ACLs", acls);
+        context.report("quotas", quotas);
+        context.report("group configs", groups);
+        context.report("users", users);
+        let earlier = published.send_replace(notices.clone());
         for notice in notices.iter().filter(|notice| !earlier.contains(notice)) {
-            warn!(link = &*worker.name, notice, "the link does not apply a change of the source");
+            warn!(link = &*context.name, notice, "the link does not apply a change of the source");
         }
-        worker.pause_after(began).await;
+        context.pause_after(began).await;
     }
-}
-
-/// Whether this cluster had another link before this one. Only a link moves the counter of producer ids that far.
-pub(crate) fn had_earlier_link(link: &Link) -> bool {
-    link.earlier_producers >= LINK_PRODUCER_IDS
 }
 
 fn ownership<'a>(image: &'a Image, link: &'a Link, view: &'a View) -> Ownership<'a> {
@@ -111,11 +109,11 @@ fn is_void_fence(image: &Image, link: &Link, acl: &Acl) -> bool {
 }
 
 /// Removes copied fences without waiting for the source, because the link may be deleted right after a promotion.
-pub(crate) async fn remove_fences(worker: Arc<Worker>) {
-    let mut images = worker.broker.parts.metadata.changes();
+pub(crate) async fn remove_fences(context: Arc<Context>) {
+    let mut images = context.broker.parts.metadata.changes();
     loop {
         let image = images.borrow_and_update().clone();
-        let link = image.link(&worker.name).filter(|_| worker.broker.supervises(&image));
+        let link = image.link(&context.name).filter(|_| context.broker.supervises(&image));
         let fences =
             link.iter().flat_map(|link| link.acls.iter().filter(|acl| is_void_fence(&image, link, acl)));
         let fences: Vec<_> = fences.cloned().collect();
@@ -126,11 +124,11 @@ pub(crate) async fn remove_fences(worker: Arc<Worker>) {
         if !fences.is_empty() {
             let topics = listed(fences.iter().map(|acl| &acl.resource_name));
             warn!(
-                link = &*worker.name,
+                link = &*context.name,
                 topics, "removing the copied ACLs that deny all writes to moved topics"
             );
         }
-        if apply(&worker, &fences, |it| &mut it.removed).await.is_err() {
+        if apply(&context, &fences, |it| &mut it.removed).await.is_err() {
             sleep(ROUND_INTERVAL).await;
         } else if images.wait_for(|image| version(image) != seen).await.is_err() {
             return;
@@ -139,26 +137,26 @@ pub(crate) async fn remove_fences(worker: Arc<Worker>) {
 }
 
 async fn apply<T: Clone>(
-    worker: &Worker,
+    context: &Context,
     all: &[T],
     field: fn(&mut AccessChanges) -> &mut Vec<T>,
 ) -> Result<()> {
     for chunk in all.chunks(CHANGES_PER_COMMAND) {
         let mut changes = AccessChanges::default();
         field(&mut changes).extend_from_slice(chunk);
-        worker.change(LinkChange::Access(changes)).await?;
+        context.change(LinkChange::Access(changes)).await?;
     }
     Ok(())
 }
 
-async fn follow_acls(worker: &Worker, view: &View, notices: &mut Vec<String>) -> Result<()> {
-    let before = worker.broker.image();
+async fn follow_acls(context: &Context, view: &View, notices: &mut Vec<String>) -> Result<()> {
+    let before = context.broker.image();
     let found = match view.client.acls(&AclFilter::default()).await {
         Err(error) if error.code() == Some(Code::SecurityDisabled) => return Ok(()),
         found => found?,
     };
-    let image = worker.broker.image();
-    let link = worker.link(&image)?;
+    let image = context.broker.image();
+    let link = context.link(&image)?;
     // A fence may have been raised or lifted during the query.
     let is_void = |acl: &Acl| is_void_fence(&before, link, acl) || is_void_fence(&image, link, acl);
     let (fences, theirs): (BTreeSet<_>, _) = found.iter().map(stored).partition(is_void);
@@ -176,8 +174,8 @@ async fn follow_acls(worker: &Worker, view: &View, notices: &mut Vec<String>) ->
     notices.extend(notice(&ownership, withheld, plan.withheld.iter().map(describe)));
     let kept = "these ACLs remain although the source lacks them; delete them here to revoke them";
     notices.extend(notice(&ownership, kept, plan.kept.iter().map(describe)));
-    apply(worker, &plan.added, |it| &mut it.added).await?;
-    apply(worker, &plan.removed, |it| &mut it.removed).await?;
+    apply(context, &plan.added, |it| &mut it.added).await?;
+    apply(context, &plan.removed, |it| &mut it.removed).await?;
     if plan.unsplit.is_empty() {
         return Ok(());
     }
@@ -208,27 +206,15 @@ fn describe_entity(QuotaEntity { user, client_id, ip }: &QuotaEntity) -> String 
     Vec::from_iter(parts.into_iter().flatten()).join(" with ")
 }
 
-pub(crate) fn stored(acl: &client::Acl) -> Acl {
-    Acl {
-        resource_type: acl.resource.code(),
-        resource_name: acl.name.clone(),
-        pattern_type: acl.pattern.code(),
-        principal: acl.principal.clone(),
-        host: acl.host.clone(),
-        operation: acl.operation.code(),
-        permission: acl.permission.code(),
-    }
-}
-
-async fn follow_quotas(worker: &Worker, view: &View, notices: &mut Vec<String>) -> Result<()> {
+async fn follow_quotas(context: &Context, view: &View, notices: &mut Vec<String>) -> Result<()> {
     let theirs = view.client.quotas().await?.into_iter().map(|quota| {
         let part =
             |kind: &str| quota.entity.get(kind).map(|name| name.clone().map_or(Named::Default, Named::Name));
         let values = quota.values.iter().map(|(name, value)| (name.clone(), value.to_string()));
         (QuotaEntity { user: part("user"), client_id: part("client-id"), ip: part("ip") }, values.collect())
     });
-    let image = worker.broker.image();
-    let link = worker.link(&image)?;
+    let image = context.broker.image();
+    let link = context.link(&image)?;
     let ownership = ownership(&image, link, view);
     let (changed, withheld): (Vec<_>, Vec<_>) =
         differences(link.quotas.iter(), theirs.collect()).into_iter().partition(|(entity, values)| {
@@ -236,7 +222,7 @@ async fn follow_quotas(worker: &Worker, view: &View, notices: &mut Vec<String>) 
         });
     let withheld = withheld.iter().map(|(entity, _)| describe_entity(entity));
     notices.extend(notice(&ownership, "the source's changes of these quotas are not applied", withheld));
-    apply(worker, &changed, |it| &mut it.quotas).await
+    apply(context, &changed, |it| &mut it.quotas).await
 }
 
 fn is_equal(present: Option<&Configs>, values: &Configs) -> bool {
@@ -248,7 +234,7 @@ pub(crate) async fn has_group_configs(client: &Client) -> Result<bool> {
 }
 
 async fn follow_group_configs(
-    worker: &Worker,
+    context: &Context,
     link: &Link,
     view: &View,
     notices: &mut Vec<String>,
@@ -275,8 +261,8 @@ async fn follow_group_configs(
         };
         theirs.insert(group, own.filter(is_valid).collect());
     }
-    let image = worker.broker.image();
-    let link = worker.link(&image)?;
+    let image = context.broker.image();
+    let link = context.link(&image)?;
     let ownership = ownership(&image, link, view);
     let (changed, withheld): (Vec<_>, Vec<_>) =
         differences(link.group_configs.iter(), theirs).into_iter().partition(|(group, values)| {
@@ -292,7 +278,7 @@ async fn follow_group_configs(
         "the source's changes of the configs of these groups are not applied",
         withheld,
     ));
-    apply(worker, &changed, |it| &mut it.group_configs).await
+    apply(context, &changed, |it| &mut it.group_configs).await
 }
 
 /// The entries whose values differ from the `copied` ones. An entry that the source lacks has no values.

@@ -8,9 +8,9 @@ use tracing::info;
 
 use super::export::{CredentialId, Credentials, refresh};
 use super::{CHANGES_PER_COMMAND, NAMES_PER_NOTICE};
-use crate::source::View;
-use crate::status::{list_first, listed};
-use crate::worker::Worker;
+use crate::context::Context;
+use crate::text::{list_first, listed};
+use crate::view::View;
 use crate::{Result, other};
 
 pub(super) fn follows_users(link: &Link) -> bool {
@@ -19,14 +19,14 @@ pub(super) fn follows_users(link: &Link) -> bool {
 
 /// `theirs` keeps the source's credentials between rounds.
 pub(super) async fn follow(
-    worker: &Worker,
+    context: &Context,
     view: &View,
     theirs: &mut Credentials,
     notices: &mut Vec<String>,
 ) -> Result<()> {
-    let image = worker.broker.image();
+    let image = context.broker.image();
     // Whether a source without users would export them does not matter.
-    if theirs.is_empty() && worker.link(&image)?.users.is_empty() && !has_users(view).await? {
+    if theirs.is_empty() && context.link(&image)?.users.is_empty() && !has_users(view).await? {
         return Ok(());
     }
     let cluster = image.cluster_id().map(|id| id.to_string()).unwrap_or_default();
@@ -34,10 +34,10 @@ pub(super) async fn follow(
         notices.push(format!("the SCRAM users do not follow, because {reason}"));
         return Ok(());
     }
-    let image = worker.broker.image();
-    let others = image.links().filter(|link| link.name != worker.name && follows_users(link));
+    let image = context.broker.image();
+    let others = image.links().filter(|link| link.name != context.name && follows_users(link));
     let foreign = others.flat_map(|link| &link.users).map(|(user, _)| &**user).collect();
-    let plan = plan(theirs, image.security(), &worker.link(&image)?.users.iter().collect(), foreign);
+    let plan = plan(theirs, image.security(), &context.link(&image)?.users.iter().collect(), foreign);
     notices.extend((!plan.kept.is_empty()).then(|| format!(
         "these users keep a password that was set on this cluster or by another link; to let one follow the source, delete it \
          here with `aquifer user delete`, after which only the source's password works: {}",
@@ -49,12 +49,12 @@ pub(super) async fn follow(
         tokens.filter(|(_, it)| plan.deleted.contains(&*it.owner) || plan.deleted.contains(&*it.requester));
     let changes: Vec<_> = tokens.map(|(id, _)| TokenChange::Remove { id: id.clone() }).collect();
     if !changes.is_empty() {
-        worker.broker.parts.metadata.propose(AlterTokens { changes }).await.map_err(other)?;
+        context.broker.parts.metadata.propose(AlterTokens { changes }).await.map_err(other)?;
     }
     for changes in plan.changed.chunks(CHANGES_PER_COMMAND).chain(plan.added.chunks(CHANGES_PER_COMMAND)) {
-        worker.change(LinkChange::Users(changes.to_vec())).await?;
+        context.change(LinkChange::Users(changes.to_vec())).await?;
         let users = listed(changes.iter().map(|it| &it.user).collect::<BTreeSet<_>>());
-        info!(link = &*worker.name, users, "applied the source's changes of SCRAM users");
+        info!(link = &*context.name, users, "applied the source's changes of SCRAM users");
     }
     Ok(())
 }

@@ -11,11 +11,10 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use tokio::time::{Instant, sleep};
 
-use super::{Change, Outcome};
-use crate::links::Links;
-use crate::source::{QUERY_LIMIT, View, metadata_request, topic_name};
-use crate::status::listed;
-use crate::worker::{Worker, within};
+use super::{Change, Changes, Outcome};
+use crate::text::listed;
+use crate::topics::{pending, selects};
+use crate::view::{QUERY_LIMIT, View, metadata_request, topic_name, within};
 use crate::{ErrorKind, LinkError, Result, catalog, other};
 
 const CREATION: Change = Change { task: "creation of topics", permission: "Create" };
@@ -37,16 +36,15 @@ enum Claim {
 
 /// What a link knows about the names of one request.
 struct Survey<'a> {
-    worker: &'a Worker,
+    changes: &'a Changes,
     claims: BTreeMap<&'a str, Claim>,
     /// Those of the topics that the source has.
     found: Result<View>,
 }
 
-pub(crate) async fn run(links: &Links, topics: &[TopicCreation], mode: CreationMode) -> SourceCreations {
-    let workers = links.workers();
+pub(crate) async fn run(links: &[&Changes], topics: &[TopicCreation], mode: CreationMode) -> SourceCreations {
     let limit = if mode == CreationMode::Automatic { SHORT_LIMIT } else { QUERY_LIMIT };
-    let surveys = join_all(workers.iter().map(|worker| survey(worker, topics, limit))).await;
+    let surveys = join_all(links.iter().map(|changes| survey(changes, topics, limit))).await;
     let mut surveys: Vec<_> = surveys.into_iter().flatten().collect();
     let (mut results, mut shares) = (SourceCreations::new(), vec![Vec::new(); surveys.len()]);
     for topic in topics {
@@ -58,7 +56,7 @@ pub(crate) async fn run(links: &Links, topics: &[TopicCreation], mode: CreationM
                 let message = format!(
                     "Several links select the topic: {}. Create it on one of their sources, or exclude it from the other links \
                      with `aquifer link alter --exclude-topics`.",
-                    listed(several.iter().map(|at| &surveys[*at].worker.name))
+                    listed(several.iter().map(|at| &surveys[*at].changes.context.name))
                 );
                 let refusal = SourceRefusal { code: Code::PolicyViolation.code(), message };
                 results.insert(topic.name.clone(), Err(refusal));
@@ -72,7 +70,7 @@ pub(crate) async fn run(links: &Links, topics: &[TopicCreation], mode: CreationM
                 created.get(name).cloned().ok_or_else(|| other("the source's response lacks the topic"))
             });
             results
-                .insert(name.clone(), result.unwrap_or_else(|error| Err(survey.worker.unavailable(&error))));
+                .insert(name.clone(), result.unwrap_or_else(|error| Err(survey.changes.unavailable(&error))));
         }
     }
     results
@@ -86,19 +84,23 @@ fn owners(claims: &[Option<Claim>]) -> Vec<usize> {
 }
 
 /// `None` if the link selects none of the topics.
-async fn survey<'a>(worker: &'a Worker, topics: &'a [TopicCreation], limit: Duration) -> Option<Survey<'a>> {
-    let image = worker.broker.image();
-    let link = worker.link(&image).ok()?;
-    let names: Vec<_> = topics.iter().map(|it| &*it.name).filter(|it| catalog::selects(link, it)).collect();
+async fn survey<'a>(
+    changes: &'a Changes,
+    topics: &'a [TopicCreation],
+    limit: Duration,
+) -> Option<Survey<'a>> {
+    let image = changes.context.broker.image();
+    let link = changes.context.link(&image).ok()?;
+    let names: Vec<_> = topics.iter().map(|it| &*it.name).filter(|it| selects(link, it)).collect();
     if names.is_empty() {
         return None;
     }
     let follows =
         link.skipped.is_empty() || image.linked_topics(&link.name).any(|(_, it)| it.state.follows());
-    let found = within(if follows { limit } else { SHORT_LIMIT }, look_up(worker, &names)).await;
-    let last = worker.view().ok();
+    let found = within(if follows { limit } else { SHORT_LIMIT }, look_up(changes, &names)).await;
+    let last = changes.context.view().ok();
     // The topics that `aquifer link alter` has added are not in the image before the next round.
-    let has_pending = || last.as_ref().is_some_and(|view| catalog::pending(&image, link, view) > 0);
+    let has_pending = || last.as_ref().is_some_and(|view| pending(&image, link, view) > 0);
     let otherwise = match found {
         Ok(_) => (follows || has_pending()).then_some(Claim::Follows),
         Err(_) => follows.then_some(Claim::Unreachable),
@@ -108,12 +110,12 @@ async fn survey<'a>(worker: &'a Worker, topics: &'a [TopicCreation], limit: Dura
         Some(topic) => (!topic.is_internal).then_some((name, Claim::Exists)),
         None => Some((name, otherwise?)),
     });
-    Some(Survey { worker, claims: claims.collect(), found })
+    Some(Survey { changes, claims: claims.collect(), found })
 }
 
 /// A current view that has only these topics.
-async fn look_up(worker: &Worker, names: &[&str]) -> Result<View> {
-    let client = worker.reachable_view().await?.client.clone();
+async fn look_up(changes: &Changes, names: &[&str]) -> Result<View> {
+    let client = changes.reachable_view().await?.client.clone();
     let response = client.any(&metadata_request(names, false)).await?;
     View::new(client, response)
 }
@@ -132,23 +134,23 @@ impl Survey<'_> {
                 }
                 result => return result,
             }
-            self.found = look_up(self.worker, &Vec::from_iter(self.claims.keys().copied())).await;
+            self.found = look_up(self.changes, &Vec::from_iter(self.claims.keys().copied())).await;
         }
     }
 
     async fn create(&self, topics: &[&TopicCreation], mode: CreationMode) -> Result<SourceCreations> {
-        let (worker, view) = (self.worker, self.found.as_ref().map_err(Clone::clone)?);
-        let turn = worker.changes.creations.try_acquire();
+        let (changes, view) = (self.changes, self.found.as_ref().map_err(Clone::clone)?);
+        let turn = changes.creations.try_acquire();
         let _turn = turn.map_err(|_| other("too many creations of topics are in progress"))?;
         let (existing, new): (Vec<&TopicCreation>, Vec<_>) =
             topics.iter().partition(|it| view.topics.contains_key(&it.name));
         let mut results = match mode {
             _ if new.is_empty() => SourceCreations::new(),
-            _ if worker.is_standby() => {
-                new.iter().map(|it| (it.name.clone(), Err(standby_refusal(worker)))).collect()
+            _ if changes.context.is_standby() => {
+                new.iter().map(|it| (it.name.clone(), Err(standby_refusal(changes)))).collect()
             }
-            CreationMode::Automatic => create_automatically(worker, view, &new).await?,
-            _ => create_explicitly(worker, view, &new, mode == CreationMode::ValidateOnly).await?,
+            CreationMode::Automatic => create_automatically(changes, view, &new).await?,
+            _ => create_explicitly(changes, view, &new, mode == CreationMode::ValidateOnly).await?,
         };
         let code = Code::TopicAlreadyExists.code();
         for TopicCreation { name, .. } in existing {
@@ -163,25 +165,25 @@ impl Survey<'_> {
         let exists = |result: &Outcome<_>| result.as_ref().err().is_none_or(|it| it.code == code);
         let names = topics.iter().map(|it| &*it.name).filter(|name| results.get(*name).is_some_and(exists));
         let mut missing = names.collect();
-        if let Err(error) = copy(worker, &mut missing, patience).await {
-            let refusal = worker.unavailable(&error.about("it exists there, but has no copy here yet"));
+        if let Err(error) = copy(changes, &mut missing, patience).await {
+            let refusal = changes.unavailable(&error.about("it exists there, but has no copy here yet"));
             results.extend(missing.into_iter().map(|name| (name.to_owned(), Err(refusal.clone()))));
         }
         Ok(results)
     }
 }
 
-fn standby_refusal(worker: &Worker) -> SourceRefusal {
+fn standby_refusal(changes: &Changes) -> SourceRefusal {
     let message = format!(
         "The standby link '{0}' selects the topic. Create it on the source, or exclude it with `aquifer link alter {0} --exclude-topics`.",
-        worker.name
+        changes.context.name
     );
     SourceRefusal { code: Code::PolicyViolation.code(), message }
 }
 
 /// Kafka reports an unknown topic both while it creates the topic and if it never will. The client's next request finds the topic.
 async fn create_automatically(
-    worker: &Worker,
+    changes: &Changes,
     view: &View,
     topics: &[&TopicCreation],
 ) -> Result<SourceCreations> {
@@ -189,14 +191,14 @@ async fn create_automatically(
     let response = view.client.any(&metadata_request(&names, true)).await?;
     let results = response.topics.into_iter().filter_map(|it| {
         let name = it.name?.to_string();
-        let outcome = worker.outcome(CREATION, &name, it.error_code, None);
+        let outcome = changes.outcome(CREATION, &name, it.error_code, None);
         Some((name, outcome.map(|()| (-1, -1))))
     });
     Ok(results.collect())
 }
 
 async fn create_explicitly(
-    worker: &Worker,
+    changes: &Changes,
     view: &View,
     topics: &[&TopicCreation],
     validate_only: bool,
@@ -221,19 +223,19 @@ async fn create_explicitly(
     let controller = nodes.iter().find(|node| node.id == cluster.controller_id.0);
     let controller = controller.ok_or_else(|| other("the source has no controller"))?;
     let results = view.client.to(&controller.address, &request).await?.topics.into_iter().map(|it| {
-        let outcome = worker.outcome(CREATION, &it.name, it.error_code, it.error_message.as_deref());
+        let outcome = changes.outcome(CREATION, &it.name, it.error_code, it.error_message.as_deref());
         (it.name.to_string(), outcome.map(|()| (it.num_partitions, it.replication_factor)))
     });
     Ok(results.collect())
 }
 
 /// Creates the copies of topics, and leaves those that still have none in `missing`. Another broker may create them first.
-async fn copy(worker: &Worker, missing: &mut Vec<&str>, patience: Duration) -> Result<()> {
+async fn copy(changes: &Changes, missing: &mut Vec<&str>, patience: Duration) -> Result<()> {
     let began = Instant::now();
     while !missing.is_empty() {
-        let view = look_up(worker, missing).await?;
-        let followed = catalog::follow(worker, &view).await.and_then(LinkError::join);
-        let image = worker.broker.image();
+        let view = look_up(changes, missing).await?;
+        let followed = catalog::follow(&changes.context, &view).await.and_then(LinkError::join);
+        let image = changes.context.broker.image();
         missing.retain(|name| image.topic_by_name(name).is_none());
         if missing.is_empty() {
             break;

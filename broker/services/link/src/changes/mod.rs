@@ -3,18 +3,15 @@
 pub(crate) mod creation;
 pub(crate) mod records;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_coordinator::SourceRefusal;
 use kafka_protocol::ResponseError as Code;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
-use crate::source::{CONNECTION, View};
-use crate::worker::Worker;
+use crate::context::Context;
+use crate::view::View;
 use crate::{ErrorKind, LinkError, Result};
 
 /// How long the status reports a missing permission after a client last needed it.
@@ -37,33 +34,26 @@ struct Change {
 
 /// The changes of one link on this broker.
 pub(crate) struct Changes {
+    context: Arc<Context>,
     creations: Semaphore,
     deletions: Semaphore,
-    /// When the source last denied each task.
-    denials: Mutex<BTreeMap<&'static str, Instant>>,
 }
 
-impl Default for Changes {
-    fn default() -> Self {
-        Self {
-            creations: Semaphore::new(MAX_CREATIONS),
-            deletions: Semaphore::new(MAX_DELETIONS),
-            denials: Mutex::default(),
-        }
+impl Changes {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
+        Self { context, creations: Semaphore::new(MAX_CREATIONS), deletions: Semaphore::new(MAX_DELETIONS) }
     }
-}
 
-impl Worker {
     /// Fails immediately while the source is known to be unreachable, because the client's other requests wait behind this one.
     async fn reachable_view(&self) -> Result<Arc<View>> {
-        self.failures.lock().get(CONNECTION).cloned().map_or(Ok(()), Err)?;
-        self.connected().await;
-        self.view()
+        self.context.failures.of_connection().map_or(Ok(()), Err)?;
+        self.context.source.connected().await;
+        self.context.view()
     }
 
     /// Kafka Streams repeats a creation only after a timeout, so every failure that can pass has that code.
     fn unavailable(&self, error: &LinkError) -> SourceRefusal {
-        let message = format!("The topic belongs to the source of link '{}': {error}.", self.name);
+        let message = format!("The topic belongs to the source of link '{}': {error}.", self.context.name);
         SourceRefusal { code: Code::RequestTimedOut.code(), message }
     }
 
@@ -72,14 +62,13 @@ impl Worker {
         let Change { task, permission } = change;
         let (code, reason) = match Code::try_from_code(code) {
             None => {
-                self.report(task, Ok(()));
+                self.context.report(task, Ok(()));
                 return Ok(());
             }
             // The source's code would tell the client that its own permission is missing.
             Some(Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed) => {
                 let reason = format!("the link's user lacks the {permission} permission for topic '{topic}'");
-                self.changes.denials.lock().insert(task, Instant::now());
-                self.report(task, Err(ErrorKind::Permission.error(&reason)));
+                self.context.failures.report_for(task, ErrorKind::Permission.error(&reason), DENIAL_MEMORY);
                 (Code::PolicyViolation, reason)
             }
             Some(code) => {
@@ -88,14 +77,8 @@ impl Worker {
                 (if can_pass { Code::RequestTimedOut } else { code }, reason)
             }
         };
-        let message = format!("The source of link '{}' has rejected the request: {reason}", self.name);
+        let message =
+            format!("The source of link '{}' has rejected the request: {reason}", self.context.name);
         Err(SourceRefusal { code: code.code(), message })
-    }
-
-    /// The link does not repeat a denied change, so no success may ever end its problem.
-    pub(crate) fn expire_denials(&self) {
-        for (task, _) in self.changes.denials.lock().iter().filter(|(_, at)| at.elapsed() > DENIAL_MEMORY) {
-            self.failures.lock().remove(task);
-        }
     }
 }

@@ -12,44 +12,50 @@ use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use tokio::time::sleep;
 
-use super::{Change, Outcome};
-use crate::catalog::is_repartition;
-use crate::links::Links;
-use crate::source::{Bound, QUERY_LIMIT, topic_name};
-use crate::worker::{Worker, within};
+use super::{Change, Changes, Outcome};
+use crate::broker::Broker;
+use crate::topics::is_repartition;
+use crate::view::{Bound, QUERY_LIMIT, topic_name, within};
 use crate::{Result, other};
 
 const DELETION: Change = Change { task: "deletion of records", permission: "Delete" };
 const COPY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the offset before which the source has deleted the records.
-pub(crate) async fn delete(links: &Links, partition: &Partition, offset: i64) -> Outcome<i64> {
-    let (id, image) = (partition.id(), links.broker.image());
+pub(crate) async fn delete(
+    broker: &Broker,
+    links: &[&Changes],
+    partition: &Partition,
+    offset: i64,
+) -> Outcome<i64> {
+    let (id, image) = (partition.id(), broker.image());
     let link = image.topic(id.topic_id).and_then(|it| it.link.as_ref()).filter(|it| it.state.follows());
-    let Some((link, worker)) = link.and_then(|link| Some((link, links.worker(&link.link).ok()?))) else {
+    let changes = link.and_then(|link| links.iter().find(|changes| changes.context.name == link.link));
+    let (Some(link), Some(changes)) = (link, changes) else {
         return refuse(Code::NotLeaderOrFollower, "The topic no longer follows the source of a link.");
     };
-    if !is_repartition(&id.topic) || worker.is_standby() || link.state == LinkState::FailingOver {
+    if !is_repartition(&id.topic) || changes.context.is_standby() || link.state == LinkState::FailingOver {
         return refuse(Code::PolicyViolation, &DeleteError::Linked.to_string());
     }
-    let is_replaced = worker
+    let is_replaced = changes
+        .context
         .view()
         .is_ok_and(|view| view.topics.get(&*id.topic).is_some_and(|it| it.replaces(link.source_id)));
     // The source may have other records at these offsets.
     if is_replaced || link.stopped.contains_key(&id.index) {
         return refuse(Code::PolicyViolation, "The link has stopped copying the partition.");
     }
-    let deleted = within(QUERY_LIMIT, delete_copied(&worker, partition, offset)).await;
-    deleted.map_err(|error| worker.unavailable(&error))?
+    let deleted = within(QUERY_LIMIT, delete_copied(changes, partition, offset)).await;
+    deleted.map_err(|error| changes.unavailable(&error))?
 }
 
 fn refuse(code: Code, message: &str) -> Outcome<i64> {
     Err(SourceRefusal { code: code.code(), message: message.to_owned() })
 }
 
-async fn delete_copied(worker: &Worker, partition: &Partition, mut offset: i64) -> Result<Outcome<i64>> {
-    let _turn = worker.changes.deletions.acquire().await;
-    let (id, view) = (partition.id(), worker.reachable_view().await?);
+async fn delete_copied(changes: &Changes, partition: &Partition, mut offset: i64) -> Result<Outcome<i64>> {
+    let _turn = changes.deletions.acquire().await;
+    let (id, view) = (partition.id(), changes.reachable_view().await?);
     if offset == -1 || offset > partition.high_watermark() {
         let places = [TopicPartition::new(&*id.topic, id.index)];
         let mut ends = view.offsets(&places, Bound::HighWatermark).await;
@@ -71,5 +77,5 @@ async fn delete_copied(worker: &Worker, partition: &Partition, mut offset: i64) 
     let response = view.client.to(view.leader(&id.topic, id.index)?.0, &request).await?;
     let result = response.topics.first().and_then(|topic| topic.partitions.first());
     let code = result.ok_or_else(|| other("the source's response lacks the partition"))?.error_code;
-    Ok(worker.outcome(DELETION, &id.topic, code, None).map(|()| offset))
+    Ok(changes.outcome(DELETION, &id.topic, code, None).map(|()| offset))
 }

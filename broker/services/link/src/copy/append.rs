@@ -12,12 +12,11 @@ use kafka_protocol::ResponseError as Code;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::priority::Priority;
+use super::Copier;
 use super::session::Fetched;
-use crate::assignment::Tracked;
-use crate::catalog::{is_first_copy, is_repartition, tombstone_lifetime_ms};
-use crate::source::{Bound, View};
-use crate::worker::Worker;
+use crate::topics::{is_first_copy, is_repartition, tombstone_lifetime_ms};
+use crate::tracked::{Priority, Tracked};
+use crate::view::{Bound, View};
 use crate::writers::Writer;
 use crate::{LinkError, other};
 
@@ -35,11 +34,11 @@ enum Interruption {
 }
 
 /// `buffer_bytes` is the size of the response that the records are slices of.
-pub(super) async fn all(worker: &Worker, view: &View, fetched: Vec<Fetched>, buffer_bytes: usize) {
+pub(super) async fn all(copier: &Copier, view: &View, fetched: Vec<Fetched>, buffer_bytes: usize) {
     let mut out_of_range = Vec::new();
     for Fetched { tracked, offset, data } in fetched {
         let end = tracked.partition.log_end_offset();
-        let copy = Copy { worker, tracked: &tracked, buffer_bytes };
+        let copy = Copy { copier, tracked: &tracked, buffer_bytes };
         let result = match accepted("the source", data.error_code, None) {
             // Another lane has appended meanwhile, because the source's leader has changed.
             _ if end > offset => Ok(()),
@@ -48,7 +47,7 @@ pub(super) async fn all(worker: &Worker, view: &View, fetched: Vec<Fetched>, buf
                 continue;
             }
             Err(error) if error.is_retriable() => {
-                worker.source.refresh();
+                copier.context.source.refresh();
                 Err(Interruption::Failure(error.into(), SHORT_PAUSE))
             }
             Err(error) => Err(Interruption::Failure(error.into(), LONG_PAUSE)),
@@ -64,16 +63,16 @@ pub(super) async fn all(worker: &Worker, view: &View, fetched: Vec<Fetched>, buf
         copy.conclude(result);
     }
     if !out_of_range.is_empty() {
-        Box::pin(explain_range(worker, view, out_of_range)).await;
+        Box::pin(explain_range(copier, view, out_of_range)).await;
     }
 }
 
 /// Finds out why the source has rejected these offsets.
-async fn explain_range(worker: &Worker, view: &View, rejected: Vec<(Arc<Tracked>, i64)>) {
+async fn explain_range(copier: &Copier, view: &View, rejected: Vec<(Arc<Tracked>, i64)>) {
     let places: Vec<_> = rejected.iter().map(|(tracked, _)| tracked.place.clone()).collect();
     let mut starts = view.offsets(&places, Bound::Start).await;
     for (tracked, offset) in rejected {
-        let copy = Copy { worker, tracked: &tracked, buffer_bytes: 0 };
+        let copy = Copy { copier, tracked: &tracked, buffer_bytes: 0 };
         copy.conclude(match starts.remove(&tracked.place).expect("each partition has a result") {
             Ok(start) if start > offset => copy.skip_deleted(offset, start),
             // The offset is beyond the source's end, or the source lacks the epoch of the last batch.
@@ -84,7 +83,7 @@ async fn explain_range(worker: &Worker, view: &View, rejected: Vec<(Arc<Tracked>
 }
 
 struct Copy<'a> {
-    worker: &'a Worker,
+    copier: &'a Copier,
     tracked: &'a Tracked,
     buffer_bytes: usize,
 }
@@ -93,7 +92,7 @@ impl Copy<'_> {
     fn conclude(&self, result: Result<(), Interruption>) {
         match result {
             Ok(()) => self.tracked.state.lock().failure = None,
-            Err(Interruption::Stop(stop)) => self.tracked.stop(self.worker, stop),
+            Err(Interruption::Stop(stop)) => self.copier.stops.add(self.tracked, stop),
             Err(Interruption::Failure(reason, pause)) => self.tracked.fail(reason, pause),
             Err(Interruption::Elsewhere) => {
                 self.tracked.state.lock().not_before = Instant::now() + SHORT_PAUSE;
@@ -114,7 +113,7 @@ impl Copy<'_> {
             // The log's first batch may begin before its start, so the gap is filled only when that batch arrives.
             partition.abort_copied(start).map_err(|error| rejected(&error, offset))?;
             (state.skipped_to, state.last_epoch) = (start, None);
-            warn!(link = &*self.worker.name, partition = %self.tracked.place, offset, start, "skipped offsets that the source has deleted");
+            warn!(link = &*self.copier.context.name, partition = %self.tracked.place, offset, start, "skipped offsets that the source has deleted");
         }
         state.source_start = start;
         Ok(())
@@ -122,11 +121,11 @@ impl Copy<'_> {
 
     /// Appends the records of a fetch from `offset`. `bounds` are the source's log start and high watermark.
     async fn append(&self, offset: i64, records: Bytes, bounds: (i64, i64)) -> Result<(), Interruption> {
-        let (partition, partitions) = (&self.tracked.partition, &self.worker.broker.parts.partitions);
+        let (partition, partitions) = (&self.tracked.partition, &self.copier.context.broker.parts.partitions);
         let known_end = self.tracked.state.lock().source_end.replace(bounds.1);
         self.tracked.announce_ends(&self.tracked.state.lock());
         if partition.linked_log().open_producer.is_none() {
-            self.tracked.state.lock().decided_ms = self.worker.broker.now_ms();
+            self.tracked.state.lock().decided_ms = self.copier.context.broker.now_ms();
         }
         let mut batches = FetchedBatches::new(records, offset).peekable();
         let (mut next, mut total_bytes) = (offset, 0);
@@ -153,18 +152,18 @@ impl Copy<'_> {
             partition.skip_copy(offset).map_err(|error| rejected(&error, offset))?;
         }
         let mut state = self.tracked.state.lock();
-        state.writers.settle(self.worker.forwarding.horizon(self.tracked.key));
+        state.writers.settle(self.copier.forwardings.horizon(self.tracked.key));
         state.source_start = state.source_start.max(bounds.0);
         partition.set_source_start(state.source_start);
         state.offset_bytes =
             total_bytes.checked_div(next.abs_diff(offset)).map(|it| it.max(1)).or(state.offset_bytes);
         if partition.log_end_offset() >= bounds.1 {
-            (state.current_ms, state.behind_since) = (Some(self.worker.broker.now_ms()), None);
+            (state.current_ms, state.behind_since) = (Some(self.copier.context.broker.now_ms()), None);
         } else {
             state.behind_since.get_or_insert_with(Instant::now);
         }
         if state.priority != Priority::Current || state.behind_since.is_some() {
-            self.worker.backlog_changed.notify_one();
+            self.copier.backlog_changed.notify_one();
         }
         Ok(())
     }
@@ -177,7 +176,7 @@ impl Copy<'_> {
         next: i64,
         known_end: Option<i64>,
     ) -> Result<(), Interruption> {
-        let (partition, ids) = (&self.tracked.partition, self.worker.ids);
+        let (partition, ids) = (&self.tracked.partition, self.copier.context.ids);
         header.verify(&batch).map_err(|_| Interruption::Stop(LinkStop::Unreadable(next)))?;
         let end = partition.log_end_offset();
         if header.end_offset() <= end {
@@ -187,7 +186,7 @@ impl Copy<'_> {
             (header, batch) =
                 rest_of(&header, &batch, end).ok_or(Interruption::Stop(LinkStop::Truncated(end)))?;
         }
-        let (mut state, now_ms) = (self.tracked.state.lock(), self.worker.broker.now_ms());
+        let (mut state, now_ms) = (self.tracked.state.lock(), self.copier.context.broker.now_ms());
         if end == 0 {
             // Tombstones matter only for the records that the copy already has.
             state.began_ms = now_ms;
@@ -211,7 +210,7 @@ impl Copy<'_> {
         }
         partition.append_copy(header, batch, self.buffer_bytes).map_err(|error| rejected(&error, next))?;
         state.last_epoch = Some(epoch).filter(|epoch| *epoch >= 0);
-        if !self.worker.is_own(producer_id) && !header.is_control() && header.records_count > 0 {
+        if !self.copier.context.is_own(producer_id) && !header.is_control() && header.records_count > 0 {
             // The producer's timestamp is only the best guess for a batch that is older than this lane.
             let is_new = known_end.is_some_and(|end| header.base_offset >= end);
             let last_write_ms = if is_new { now_ms } else { header.max_timestamp.min(now_ms) };

@@ -10,7 +10,7 @@ use aquifer_runtime::RateLimiter;
 use aquifer_types::TopicId;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::assignment::Tracked;
+use crate::tracked::{Priority, Tracked};
 
 /// How much unused time the rate limit saves. One fetch takes at most this much of the rate.
 const BURST: Duration = Duration::from_millis(250);
@@ -23,19 +23,9 @@ const ASSUMED_OFFSET_BYTES: u64 = 100;
 /// How long a lane of history yields to the higher priorities. Its fetches also measure the lag.
 const MAX_YIELD: Duration = Duration::from_secs(10);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Priority {
-    Current,
-    /// The topics that will be current within moments, and the partitions whose backlog is unknown.
-    SmallBacklog,
-    /// The smallest of the other backlogs, so that its topic catches up however many partitions have history.
-    NextBacklog,
-    History,
-}
-
 /// A broker's share of the link's rate.
-pub(crate) struct Rate {
-    pub(crate) bytes_per_second: u64,
+pub(super) struct Rate {
+    pub(super) bytes_per_second: u64,
     /// Each limiter counts the bytes of its own and of all higher priorities.
     current: RateLimiter,
     small: RateLimiter,
@@ -43,7 +33,7 @@ pub(crate) struct Rate {
 }
 
 impl Rate {
-    pub(crate) fn new(bytes_per_second: u64) -> Self {
+    pub(super) fn new(bytes_per_second: u64) -> Self {
         let limiter = || RateLimiter::new(bytes_per_second as f64).with_burst(BURST);
         Self { bytes_per_second, current: limiter(), small: limiter(), all: limiter() }
     }
@@ -85,7 +75,7 @@ struct Backlog<'a> {
 }
 
 /// Updates the priorities of the partitions that are copied.
-pub(crate) fn update<'a>(partitions: impl Iterator<Item = &'a Arc<Tracked>>, rate: &Rate) {
+pub(super) fn update<'a>(partitions: impl Iterator<Item = &'a Arc<Tracked>>, rate: &Rate) {
     let mut topics = BTreeMap::<TopicId, Backlog<'_>>::new();
     for tracked in partitions {
         let mut state = tracked.state.lock();

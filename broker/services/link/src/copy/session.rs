@@ -10,11 +10,10 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 use tokio::time::Instant;
 
-use super::priority::Priority;
 use super::{LARGE_FETCH_BYTES, WAIT};
-use crate::assignment::Tracked;
-use crate::source::topic_name;
-use crate::worker::Worker;
+use crate::broker::Broker;
+use crate::tracked::{Priority, Tracked};
+use crate::view::topic_name;
 use crate::{Key, LinkError, other};
 
 /// This version reports a diverging epoch, and the next one names topics by id.
@@ -116,7 +115,7 @@ impl Session {
     /// The next request, and the versions that it may have. `None` if no partition may be fetched now.
     pub(super) fn request(
         &mut self,
-        worker: &Worker,
+        broker: &Broker,
         max_bytes: usize,
     ) -> Option<(FetchRequest, RangeInclusive<i16>)> {
         let mut request = FetchRequest::default()
@@ -134,7 +133,7 @@ impl Session {
         }
         for key in keys {
             let Some(member) = self.members.get_mut(&key) else { continue };
-            match position(worker, &member.tracked) {
+            match position(broker, &member.tracked) {
                 Some(partition) => {
                     member.sent = Some(partition.fetch_offset);
                     member.add_to(&mut request, partition);
@@ -199,15 +198,15 @@ impl Member {
 }
 
 /// Where a partition continues, unless it must wait.
-fn position(worker: &Worker, tracked: &Tracked) -> Option<FetchPartition> {
+fn position(broker: &Broker, tracked: &Tracked) -> Option<FetchPartition> {
     let mut state = tracked.state.lock();
     if state.is_stopped || state.not_before > Instant::now() {
         return None;
     }
     let end = tracked.partition.log_end_offset();
     let is_history = state.source_end.is_some_and(|source| source > end)
-        && state.current_ms.is_none_or(|at_ms| worker.broker.now_ms() - at_ms > HISTORY_MS);
-    if is_history && worker.broker.parts.streams.outage().is_some() {
+        && state.current_ms.is_none_or(|at_ms| broker.now_ms() - at_ms > HISTORY_MS);
+    if is_history && broker.parts.streams.outage().is_some() {
         // The spool is left to the records that producers write now.
         state.failure = Some(other("the copy of old records waits for the object store"));
         return None;

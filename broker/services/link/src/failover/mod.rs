@@ -10,28 +10,28 @@
 
 pub(crate) mod old_primary;
 mod report;
-mod survey;
+pub(crate) mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_image::{Failover, Image, Level, LinkChange, LinkState, LinkStop, Topic};
+use aquifer_image::{Failover, Image, Level, LinkChange, LinkState, LinkStop};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-pub use self::report::{DoubtfulTransaction, FailoverReport, MAX_OFFSET_GAP, PartitionLoss, PositionAhead};
-pub(crate) use self::survey::Position;
+pub use self::report::MAX_OFFSET_GAP;
 use self::survey::Query;
-use crate::catalog::{is_first_copy, uncopied};
-use crate::operations::{Linked, Reply, reply, step};
-use crate::source::{CONNECTION, connect};
-use crate::status::listed;
-use crate::worker::{Worker, within};
-use crate::{ErrorKind, Key, Result, other};
+use crate::context::Context;
+use crate::failures::FAILOVER;
+use crate::groups::LinkedGroups;
+use crate::progress::Reporter;
+use crate::reply::{FailoverReport, PartitionLoss, Reply, reply};
+use crate::text::listed;
+use crate::topics::{Linked, failing, is_first_copy, step, uncopied};
+use crate::view::{connect, within};
+use crate::{ErrorKind, Key, Result, fence, other};
 
-pub(crate) const TASK: &str = "failover";
 /// How long a command waits for the brokers. Its client waits for 30 s.
 const COMMAND_LIMIT: Duration = Duration::from_secs(20);
 const PROBE_LIMIT: Duration = Duration::from_secs(2);
@@ -47,21 +47,19 @@ const ENTRIES_PER_COMMAND: usize = 20_000;
 const LEVEL_ADVICE: &str =
     "need aquifer.version 12; upgrade all nodes, and run `aquifer feature upgrade --all`";
 
+/// Performs the failovers of one link.
+pub(crate) struct Failovers {
+    pub(crate) context: Arc<Context>,
+    pub(crate) reporter: Arc<Reporter>,
+    pub(crate) groups: Arc<LinkedGroups>,
+}
+
 pub(crate) fn check_level(image: &Image) -> Result<()> {
     if image.level() >= Level::FAILOVER {
         Ok(())
     } else {
         Err(other(format!("standby links and failovers {LEVEL_ADVICE}")))
     }
-}
-
-/// Whether a topic is failing over, or has done so.
-pub(crate) fn lost_source(topic: &Topic) -> bool {
-    topic.link_state() == Some(LinkState::FailingOver) || !topic.failover_offsets.is_empty()
-}
-
-fn failing<'a>(image: &'a Image, link: &'a str) -> Vec<Linked<'a>> {
-    image.linked_topics(link).filter(|(_, it)| it.state == LinkState::FailingOver).collect()
 }
 
 /// The commands that make these partitions writable.
@@ -77,16 +75,17 @@ fn completions(partitions: &BTreeMap<Key, PartitionLoss>) -> Vec<LinkChange> {
 }
 
 /// Completes the failovers whose commands were interrupted.
-pub(crate) async fn run(worker: Arc<Worker>) {
+pub(crate) async fn run(failovers: Arc<Failovers>) {
     let mut was_due = false;
     loop {
         sleep(TAKEOVER_PAUSE).await;
-        let image = worker.broker.image();
-        let is_due = worker.broker.supervises(&image) && !failing(&image, &worker.name).is_empty();
+        let image = failovers.context.broker.image();
+        let is_due = failovers.context.broker.supervises(&image)
+            && !failing(&image, &failovers.context.name).is_empty();
         drop(image);
-        worker.report(
-            TASK,
-            if was_due && is_due { worker.complete_failover().await.map(drop) } else { Ok(()) },
+        failovers.context.report(
+            FAILOVER,
+            if was_due && is_due { failovers.complete_failover().await.map(drop) } else { Ok(()) },
         );
         was_due = is_due;
     }
@@ -110,15 +109,15 @@ async fn patiently<T, F: Future<Output = Result<T>>>(step: impl Fn() -> F) -> Re
     })
 }
 
-impl Worker {
+impl Failovers {
     /// Replaces the source for the whole link.
     pub(crate) async fn fail_over(&self, offset_gap: i64, force: bool, dry_run: bool) -> Result<Reply> {
-        let image = self.broker.image();
+        let image = self.context.broker.image();
         check_level(&image)?;
         if !(0..=MAX_OFFSET_GAP).contains(&offset_gap) {
             return Err(other(format!("the offset gap must be between 0 and {MAX_OFFSET_GAP}")));
         }
-        let (link, mut warnings) = (self.link(&image)?, Vec::new());
+        let (link, mut warnings) = (self.context.link(&image)?, Vec::new());
         let offset_gap = match link.failover.map(|it| it.offset_gap) {
             Some(chosen) if ![0, chosen].contains(&offset_gap) => {
                 return Err(other(format!(
@@ -140,14 +139,17 @@ impl Worker {
             }
             warnings.push(reason);
         }
-        warnings.extend(old_primary::leftover(&image, link).map(String::from));
-        let missing = self.view().map(|view| listed(uncopied(&image, link, &view))).unwrap_or_default();
+        warnings.extend(fence::leftover(&image, link).map(String::from));
+        let missing =
+            self.context.view().map(|view| listed(uncopied(&image, link, &view))).unwrap_or_default();
         warnings.extend(
             (!missing.is_empty())
                 .then(|| format!("these selected topics of the source have no copy: {missing}")),
         );
-        let topics: Vec<_> =
-            image.linked_topics(&self.name).filter(|(_, it)| it.state != LinkState::Promoted).collect();
+        let topics: Vec<_> = image
+            .linked_topics(&self.context.name)
+            .filter(|(_, it)| it.state != LinkState::Promoted)
+            .collect();
         let kept = listed(topics.iter().filter(|(_, it)| it.state.returns()).map(|(topic, _)| &topic.name));
         warnings.extend(
             (!kept.is_empty()).then(|| {
@@ -157,8 +159,9 @@ impl Worker {
         let failover = if dry_run {
             patiently(|| self.preview(offset_gap)).await?
         } else {
-            let at_ms = self.broker.now_ms();
-            self.change(LinkChange::BeginFailover(Failover { at_ms, offset_gap, is_source_fenced: false }))
+            let at_ms = self.context.broker.now_ms();
+            self.context
+                .change(LinkChange::BeginFailover(Failover { at_ms, offset_gap, is_source_fenced: false }))
                 .await?;
             self.await_failover().await?
         };
@@ -171,7 +174,7 @@ impl Worker {
         if following().next().is_none() {
             return Ok(reply(topics, Vec::new()));
         }
-        if self.broker.image().level() < Level::FAILOVER {
+        if self.context.broker.image().level() < Level::FAILOVER {
             let warning = format!(
                 "abort the open transactions with `aquifer transaction abort`, reset the groups that are beyond the copy, and restart \
                  the producers. Automatic repairs {LEVEL_ADVICE}"
@@ -182,37 +185,28 @@ impl Worker {
             .filter(|(_, it)| it.state != LinkState::FailingOver)
             .map(|it| step(*it, LinkState::FailingOver));
         for steps in Vec::from_iter(steps).chunks(ENTRIES_PER_COMMAND) {
-            self.change(LinkChange::Advance(steps.to_vec())).await?;
+            self.context.change(LinkChange::Advance(steps.to_vec())).await?;
         }
         Ok(Reply { failover: self.await_failover().await?, ..reply(topics, Vec::new()) })
     }
 
     /// Why the source may still be running. A rejected login, for example, does not show that it is lost.
     async fn sign_of_life(&self) -> Option<String> {
-        let probe =
-            async { Ok(connect(self.broker.source_config(&self.name)?.0)?.metadata(Some(&[])).await?) };
+        let probe = async {
+            Ok(connect(self.context.broker.source_config(&self.context.name)?.0)?.metadata(Some(&[])).await?)
+        };
         let error = within(PROBE_LIMIT, Box::pin(probe)).await.err();
-        let known = self.failures.lock().get(CONNECTION).cloned();
+        let known = self.context.failures.of_connection();
         match error.iter().chain(&known).find(|error| error.kind != ErrorKind::Unreachable) {
             Some(error) => Some(format!("the source may still be running: {error}")),
             None => error.is_none().then(|| "the source still responds".to_owned()),
         }
     }
 
-    /// Whether a link that has begun to fail over admits groups. It does so when their positions are limited.
-    pub(crate) fn check_failed_over(&self) -> Result<()> {
-        if !self.has_failed_over.load(Ordering::Relaxed)
-            && !failing(&self.broker.image(), &self.name).is_empty()
-        {
-            return Err(other(format!("link '{}' is failing over", self.name)));
-        }
-        self.has_failed_over.store(true, Ordering::Relaxed);
-        Ok(())
-    }
-
     async fn preview(&self, offset_gap: i64) -> Result<Option<FailoverReport>> {
-        let image = self.broker.image();
-        let topics: Vec<_> = image.linked_topics(&self.name).filter(|(_, it)| it.state.follows()).collect();
+        let image = self.context.broker.image();
+        let topics: Vec<_> =
+            image.linked_topics(&self.context.name).filter(|(_, it)| it.state.follows()).collect();
         Ok(if topics.is_empty() { None } else { Some(self.plan(&image, &topics, offset_gap).await?.0) })
     }
 
@@ -227,23 +221,23 @@ impl Worker {
 
     /// `None` if no topic is failing over.
     async fn complete_failover(&self) -> Result<Option<FailoverReport>> {
-        let image = self.broker.image();
-        let topics = failing(&image, &self.name);
+        let image = self.context.broker.image();
+        let topics = failing(&image, &self.context.name);
         if topics.is_empty() {
             return Ok(None);
         }
-        let offset_gap = self.link(&image)?.failover.map_or(0, |it| it.offset_gap);
+        let offset_gap = self.context.link(&image)?.failover.map_or(0, |it| it.offset_gap);
         let (report, partitions) = self.plan(&image, &topics, offset_gap).await?;
         let (starts, ends) =
             partitions.iter().map(|(key, it)| ((*key, it.start_offset), (*key, it.next_offset))).unzip();
         self.survey(Query { ends, starts: Some(starts), since_ms: i64::MAX }).await?;
         for change in completions(&partitions) {
-            self.change(change).await?;
+            self.context.change(change).await?;
         }
         let producers = listed(report.transactions.iter().map(|it| it.producer_id));
         let (topics, positions_ahead) = (topics.len(), report.groups.len());
         warn!(
-            link = &*self.name,
+            link = &*self.context.name,
             topics, report.complete_ms, positions_ahead, producers, "linked topics have failed over"
         );
         Ok(Some(report))
@@ -255,8 +249,9 @@ impl Worker {
         topics: &[Linked<'_>],
         offset_gap: i64,
     ) -> Result<(FailoverReport, BTreeMap<Key, PartitionLoss>)> {
-        let progress = self.gather(Some(topics.iter().map(|(topic, _)| topic.id).collect()), image).await;
-        let (mut partitions, mut complete_ms) = (BTreeMap::new(), self.broker.now_ms());
+        let progress =
+            self.reporter.gather(Some(topics.iter().map(|(topic, _)| topic.id).collect()), image).await;
+        let (mut partitions, mut complete_ms) = (BTreeMap::new(), self.context.broker.now_ms());
         let mut incomplete_topics = BTreeSet::new();
         for (topic, link) in topics {
             for (partition, found) in progress.of(topic) {

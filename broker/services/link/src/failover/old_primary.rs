@@ -2,55 +2,39 @@
 
 use std::sync::Arc;
 
-use aquifer_image::{Image, Link, LinkChange, is_internal};
+use aquifer_image::{LinkChange, is_internal};
 use aquifer_kafka_client::{Resource, ResourceKind};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tracing::warn;
 
-use crate::access::stored;
-use crate::source::View;
-use crate::status::{Problem, listed};
-use crate::worker::Worker;
+use crate::context::Context;
+use crate::failures::FENCE;
+use crate::fence::SIZE_LIMIT;
+use crate::view::View;
 use crate::{ErrorKind, Result, fence, topic_configs};
 
-pub(crate) const TASK: &str = "fence";
-/// The topic config that fences a source without an authorizer. No batch is that small.
-pub(crate) const SIZE_LIMIT: (&str, &str) = ("max.message.bytes", "1");
 const CONCURRENT_TOPICS: usize = 16;
 
-/// The fences that this cluster still has from its own time as an old primary. The link removes only those that it has copied.
-pub(crate) fn leftover(image: &Image, link: &Link) -> Option<Problem> {
-    let following = image.linked_topics(&link.name).filter(|(_, it)| it.state.follows());
-    let fences = following.map(|(topic, _)| stored(&fence::acl(&topic.name)));
-    let own = fences.filter(|acl| image.security().acls.contains(acl) && !link.acls.contains(acl));
-    Some(Problem {
-        subject: Some(listed(own.map(|acl| acl.resource_name))).filter(|names| !names.is_empty())?,
-        cause: "an ACL of this cluster denies all writes, also after a failover or a promotion".to_owned(),
-        remedy: "run `aquifer acl delete --deny --principal 'User:*' --operation write --topic TOPIC`"
-            .to_owned(),
-    })
-}
-
 /// Checks the fence after each contact, because the source may return from a backup that lacks it.
-pub(crate) async fn run(worker: Arc<Worker>) {
-    worker.following.cancelled().await;
+pub(crate) async fn run(context: Arc<Context>) {
+    context.following.cancelled().await;
 
-    let mut views = worker.source.views.subscribe();
+    let mut views = context.source.changes();
     views.mark_changed();
-    worker.source.refresh();
+    context.source.refresh();
     while views.changed().await.is_ok() {
-        let view = worker.view().ok().filter(|_| worker.broker.supervises(&worker.broker.image()));
-        let result = if let Some(view) = view { fence_source(&worker, &view).await } else { Ok(()) };
+        let view = context.view().ok().filter(|_| context.broker.supervises(&context.broker.image()));
+        let result = if let Some(view) = view { fence_source(&context, &view).await } else { Ok(()) };
         if result.as_ref().is_err_and(|error| error.kind != ErrorKind::Permission) {
-            worker.source.refresh();
+            context.source.refresh();
         }
-        worker.report(TASK, result);
+        context.report(FENCE, result);
     }
 }
 
-async fn fence_source(worker: &Worker, view: &View) -> Result<()> {
-    let image = worker.broker.image();
-    let link = worker.link(&image)?;
+async fn fence_source(context: &Context, view: &View) -> Result<()> {
+    let image = context.broker.image();
+    let link = context.link(&image)?;
     let selected =
         view.topics.keys().filter(|name| !is_internal(name) && link.settings.topics.contains(name));
     let mut topics: Vec<_> = image.linked_topics(&link.name).map(|(topic, _)| &*topic.name).collect();
@@ -66,9 +50,9 @@ async fn fence_source(worker: &Worker, view: &View) -> Result<()> {
         limit_size(view, &topics).await?
     };
     if !is_fenced {
-        worker.source.refresh();
+        context.source.refresh();
     } else if link.failover.is_some_and(|it| !it.is_source_fenced) {
-        worker.change(LinkChange::SourceFenced).await?;
+        context.change(LinkChange::SourceFenced).await?;
         warn!(link = &*link.name, topics = topics.len(), "the source of the failed-over link is fenced");
     }
     Ok(())

@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use aquifer_groups::OFFSETS_TOPIC;
 use aquifer_image::{Broker, Image};
 use aquifer_peer::codec::PackedMap;
-use aquifer_peer::{Declined, Listener, Rpc, channels};
+use aquifer_peer::{Rpc, channels};
 use aquifer_types::{LogIndex, NodeId};
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::links::Links;
-use crate::source::QUERY_LIMIT;
-use crate::worker::Worker;
+use super::Failovers;
+use crate::groups::Position;
+use crate::view::QUERY_LIMIT;
 use crate::{Key, Result, other};
 
-const SURVEY: Rpc<PackedMap<(String, LogIndex, Query)>, PackedMap<Survey>> =
+pub(crate) const SURVEY: Rpc<PackedMap<(String, LogIndex, Query)>, PackedMap<Survey>> =
     Rpc::on(&channels::LINK_FAILOVER);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Query {
+pub(crate) struct Query {
     /// The positions beyond these offsets are reported.
     pub(super) ends: BTreeMap<Key, i64>,
     /// If these starts of the logs are given, the positions are also limited to the offsets between the two.
@@ -29,32 +29,10 @@ pub(super) struct Query {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Survey {
+pub(crate) struct Survey {
     pub(super) positions: Vec<Position>,
     /// A partition, a producer, and the first offset of its open transaction.
     pub(super) transactions: Vec<(Key, i64, Option<i64>)>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Position {
-    pub(crate) group: String,
-    pub(crate) key: Key,
-    pub(crate) offset: i64,
-    /// Whether a running consumer of this cluster may have the position.
-    pub(crate) consumes_here: bool,
-}
-
-impl Links {
-    pub(crate) fn serve_surveys(&self, listener: &Listener) {
-        SURVEY.serve(
-            listener,
-            self.clone(),
-            |links, _, (link, after, query): (String, LogIndex, Query)| async move {
-                let worker = links.worker_after(&link, after).await?;
-                worker.survey_here(&query).await.map_err(|error| Declined(error.message))
-            },
-        );
-    }
 }
 
 /// The leader and the leader epoch of each group coordinator.
@@ -70,14 +48,15 @@ fn coordinators(image: &Image) -> Result<Vec<(NodeId, i32)>> {
     leaders.collect()
 }
 
-impl Worker {
+impl Failovers {
     /// Fails unless the result covers every group.
     pub(super) async fn survey(&self, query: Query) -> Result<Survey> {
-        let (broker, image) = (&self.broker, self.broker.image());
-        let (before, request) = (coordinators(&image)?, &(self.name.to_string(), image.applied(), query));
+        let (broker, image) = (&self.context.broker, self.context.broker.image());
+        let (before, request) =
+            (coordinators(&image)?, &(self.context.name.to_string(), image.applied(), query));
         let nodes = image.brokers().filter(|it| it.serves()).map(|it| it.node);
         let parts = nodes.map(|node| async move {
-            let part = match broker.peers.as_ref().filter(|_| node != broker.parts.node) {
+            let part = match broker.peers_for(node) {
                 Some(peers) => SURVEY.call(peers, node, request, QUERY_LIMIT).await.map_err(other),
                 None => self.survey_here(&request.2).await,
             };
@@ -92,13 +71,28 @@ impl Worker {
         if is_whole { Ok(all) } else { Err(other("a group coordinator has moved")) }
     }
 
-    async fn survey_here(&self, Query { ends, starts, since_ms }: &Query) -> Result<Survey> {
+    pub(crate) async fn survey_here(&self, Query { ends, starts, since_ms }: &Query) -> Result<Survey> {
         let mut transactions = Vec::new();
-        for key in self.broker.image().led_by(self.broker.parts.node).filter(|key| ends.contains_key(key)) {
-            let found =
-                self.broker.parts.partitions.get(key.0, key.1).map_err(other)?.transactions_since(*since_ms);
+        for key in self
+            .context
+            .broker
+            .image()
+            .led_by(self.context.broker.parts.node)
+            .filter(|key| ends.contains_key(key))
+        {
+            let found = self
+                .context
+                .broker
+                .parts
+                .partitions
+                .get(key.0, key.1)
+                .map_err(other)?
+                .transactions_since(*since_ms);
             transactions.extend(found.into_iter().map(|(producer_id, first)| (key, producer_id, first)));
         }
-        Ok(Survey { transactions, positions: Box::pin(self.positions_beyond(ends, starts.as_ref())).await? })
+        Ok(Survey {
+            transactions,
+            positions: Box::pin(self.groups.positions_beyond(ends, starts.as_ref())).await?,
+        })
     }
 }

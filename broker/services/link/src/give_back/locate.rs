@@ -15,8 +15,8 @@ use tracing::warn;
 
 use super::step::{self, Step};
 use super::{Lane, ROUND_BYTES};
-use crate::assignment::Tracked;
-use crate::source::{Bound, by_topic, settled};
+use crate::tracked::Tracked;
+use crate::view::{Bound, by_topic, settled};
 use crate::{LinkError, Result, other};
 
 /// A partition's results by its place on the source.
@@ -38,7 +38,7 @@ impl Lane<'_> {
         let ends = self.view.offsets(&places, Bound::HighWatermark).await;
         for (tracked, expected) in known {
             match &ends[&tracked.place] {
-                Ok(end) if *end > expected => tracked.stop(self.worker, LinkStop::Diverged(expected)),
+                Ok(end) if *end > expected => self.returner.stops.add(tracked, LinkStop::Diverged(expected)),
                 Ok(end) if *end == expected => tracked.state.lock().failure = None,
                 Ok(_) => self.lose(tracked, other("the source lacks records that it had acknowledged")),
                 Err(reason) => self.lose(tracked, reason.clone()),
@@ -84,7 +84,7 @@ impl Lane<'_> {
                     tracked.partition.set_source_end(end);
                 }
                 Ok((Some(false), end, _)) => {
-                    tracked.stop(self.worker, LinkStop::Diverged(promoted_end(tracked).min(end)));
+                    self.returner.stops.add(tracked, LinkStop::Diverged(promoted_end(tracked).min(end)));
                 }
                 Ok((None, ..)) => {}
                 Err(reason) => self.lose(tracked, reason),
@@ -109,7 +109,7 @@ impl Lane<'_> {
             Tail::Deleted => return Ok(Some(true)),
             Tail::Omitted => return Ok(None),
         };
-        if !self.worker.ids.is_returned(header.producer_id) {
+        if !self.returner.context.ids.is_returned(header.producer_id) {
             let (offset, producer_id) = (header.base_offset, header.producer_id);
             warn!(partition = %tracked.place, offset, producer_id, "another producer has written to the source");
             return Ok(Some(false));
@@ -138,8 +138,10 @@ impl Lane<'_> {
         let mut sequences = BTreeMap::new();
         for topic in self.view.client.to(self.address, &request).await?.topics {
             for found in topic.partitions {
-                let own =
-                    found.active_producers.iter().find(|it| it.producer_id.0 == self.worker.ids.returner());
+                let own = found
+                    .active_producers
+                    .iter()
+                    .find(|it| it.producer_id.0 == self.returner.context.ids.returner());
                 let next = own.map_or(0, |own| own.last_sequence.checked_add(1).unwrap_or(0));
                 let result =
                     accepted("the source", found.error_code, found.error_message.as_deref()).map(|()| next);

@@ -9,9 +9,9 @@
 mod locate;
 mod step;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aquifer_image::LinkStop;
@@ -21,14 +21,15 @@ use futures::future::join;
 use futures::{StreamExt as _, stream};
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use kafka_protocol::messages::{ProducerId, WriteTxnMarkersRequest};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use self::step::Step;
-use crate::assignment::{Assigned, Tracked};
-use crate::forward::produce_request;
-use crate::source::{QUERY_LIMIT, View, topic_name};
-use crate::worker::Worker;
-use crate::{LinkError, Result, other};
+use crate::context::Context;
+use crate::stops::Stops;
+use crate::tracked::{Assigned, Tracked};
+use crate::view::{QUERY_LIMIT, View, produce_request, topic_name};
+use crate::{Key, LinkError, Result, other};
 
 /// How long a request that is in doubt may take to reach the source's log. The source's end is read only after this time.
 pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(1);
@@ -40,17 +41,36 @@ const ROUND_BYTES: usize = 16 << 20;
 const ROUND_MARKERS: i64 = 5_000;
 const CONCURRENT_READS: usize = 16;
 
-pub(crate) async fn run(worker: Arc<Worker>, address: Arc<str>, assigned: Assigned) {
+/// The state that the returning lanes of one link share.
+pub(crate) struct Returner {
+    context: Arc<Context>,
+    stops: Arc<Stops>,
+    /// The partitions that a lane is appending to on the source.
+    claimed: Mutex<BTreeSet<Key>>,
+    bytes: AtomicU64,
+}
+
+impl Returner {
+    pub(crate) fn new(context: Arc<Context>, stops: Arc<Stops>) -> Self {
+        Self { context, stops, claimed: Mutex::default(), bytes: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn returned_bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+}
+
+pub(crate) async fn run(returner: Arc<Returner>, address: Arc<str>, assigned: Assigned) {
     let (mut next_check, mut turn) = (Instant::now(), 0);
     while assigned.has_changed().is_ok() {
         let is_due = next_check <= Instant::now();
-        let mut claim = Claim::of(&worker, &assigned.borrow(), is_due);
-        let (Ok(view), false) = (worker.view(), claim.partitions.is_empty()) else {
+        let mut claim = Claim::of(&returner, &assigned.borrow(), is_due);
+        let (Ok(view), false) = (returner.context.view(), claim.partitions.is_empty()) else {
             drop(claim);
             sleep(IDLE_PAUSE).await;
             continue;
         };
-        let lane = Lane { worker: &worker, view: &view, address: &address };
+        let lane = Lane { returner: &returner, view: &view, address: &address };
         if is_due {
             lane.check_ends(&claim.partitions).await;
             next_check = Instant::now() + CHECK_INTERVAL;
@@ -69,14 +89,15 @@ pub(crate) async fn run(worker: Arc<Worker>, address: Arc<str>, assigned: Assign
 
 /// The partitions of a round. While the source's leader changes, two lanes can have the same partition, but only one may work on it.
 struct Claim<'a> {
-    worker: &'a Worker,
+    returner: &'a Returner,
     partitions: Vec<Arc<Tracked>>,
 }
 
 impl<'a> Claim<'a> {
     /// Claims the partitions that have work, or `all` that are not waiting.
-    fn of(worker: &'a Worker, assigned: &[Arc<Tracked>], all: bool) -> Self {
-        let (now, mut returning) = (Instant::now(), worker.returning.lock());
+    fn of(returner: &'a Returner, assigned: &[Arc<Tracked>], all: bool) -> Self {
+        let now = Instant::now();
+        let mut claimed = returner.claimed.lock();
         let has_work = |tracked: &&Arc<Tracked>| {
             let state = tracked.state.lock();
             let is_behind =
@@ -84,22 +105,28 @@ impl<'a> Claim<'a> {
             let has_work = state.link.state.returns() && (state.next_sequence.is_none() || is_behind());
             (all || has_work) && !state.is_stopped && state.not_before <= now
         };
-        let partitions = assigned.iter().filter(has_work).filter(|tracked| returning.insert(tracked.key));
-        Self { worker, partitions: partitions.cloned().collect() }
+        let mut partitions = Vec::new();
+        for tracked in assigned.iter().filter(has_work) {
+            let was_free = claimed.insert(tracked.key);
+            if was_free {
+                partitions.push(tracked.clone());
+            }
+        }
+        Self { returner, partitions }
     }
 }
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        let mut returning = self.worker.returning.lock();
+        let mut claimed = self.returner.claimed.lock();
         for tracked in &self.partitions {
-            returning.remove(&tracked.key);
+            claimed.remove(&tracked.key);
         }
     }
 }
 
 struct Lane<'a> {
-    worker: &'a Worker,
+    returner: &'a Returner,
     view: &'a View,
     address: &'a str,
 }
@@ -144,7 +171,7 @@ impl Lane<'_> {
             let state = tracked.state.lock();
             state.source_end.zip(state.next_sequence).filter(|_| !state.is_stopped)?
         };
-        match step::at(&tracked.partition, offset, (self.worker.ids.returner(), sequence)).await {
+        match step::at(&tracked.partition, offset, (self.returner.context.ids.returner(), sequence)).await {
             Ok(step) => step.map(|step| (tracked, offset, step)),
             Err(reason) => {
                 tracked.fail(reason.about("the records for the source cannot be read"), SETTLE_TIME);
@@ -177,10 +204,12 @@ impl Lane<'_> {
             });
             match stored.unwrap_or_else(|| Err(missing(&response))) {
                 Ok(offset) if offset == write.offset => {
-                    self.worker.returned_bytes.fetch_add(write.content.len() as u64, Ordering::Relaxed);
+                    self.returner.bytes.fetch_add(write.content.len() as u64, Ordering::Relaxed);
                     advance(write, write.count);
                 }
-                Ok(offset) => write.tracked.stop(self.worker, LinkStop::Diverged(offset.min(write.offset))),
+                Ok(offset) => {
+                    self.returner.stops.add(write.tracked, LinkStop::Diverged(offset.min(write.offset)))
+                }
                 Err(reason) => self.lose(write.tracked, reason),
             }
         }
@@ -191,7 +220,7 @@ impl Lane<'_> {
             return;
         }
         let producers = |write: &Write<'_, ()>| {
-            let (ids, stream) = (self.worker.ids, write.tracked.partition.stream_id());
+            let (ids, stream) = (self.returner.context.ids, write.tracked.partition.stream_id());
             (0..write.count).map(move |number| ids.marker(stream, number))
         };
         let mut request = WriteTxnMarkersRequest::default();
@@ -227,7 +256,7 @@ impl Lane<'_> {
     fn lose(&self, tracked: &Tracked, reason: LinkError) {
         tracked.state.lock().next_sequence = None;
         tracked.fail(reason, SETTLE_TIME);
-        self.worker.source.refresh();
+        self.returner.context.source.refresh();
     }
 }
 

@@ -7,10 +7,12 @@
 mod limits;
 mod ownership;
 mod positions;
+mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aquifer_groups::{GroupKind as LocalKind, GroupPhase, ListedGroup as LocalGroup};
@@ -22,12 +24,13 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
+pub(crate) use self::limits::Position;
 use self::ownership::{Comparison, Members, Stage};
 use self::positions::{Group, Positions};
-use crate::catalog::is_first_copy;
-use crate::source::QUERY_LIMIT;
-use crate::status::{GroupState, GroupStatus};
-use crate::worker::{ROUND_INTERVAL, Worker, within};
+pub use self::status::{GroupState, GroupStatus};
+use crate::context::Context;
+use crate::topics::{failing, is_first_copy};
+use crate::view::{QUERY_LIMIT, ROUND_INTERVAL, within};
 use crate::{ErrorKind, LinkError, Result, other};
 
 /// How often the positions of moved groups are copied to the source.
@@ -42,8 +45,16 @@ const CONCURRENT_GROUPS: usize = 8;
 const LOCKS: usize = 256;
 const TASK: &str = "groups";
 
+/// Admits the groups of one link, and copies their positions.
+pub(crate) struct LinkedGroups {
+    context: Arc<Context>,
+    table: GroupTable,
+    /// Whether the link's failover has been seen to be complete.
+    has_failed_over: AtomicBool,
+}
+
 /// The groups that this broker coordinates.
-pub(crate) struct GroupTable {
+struct GroupTable {
     known: Mutex<BTreeMap<String, Known>>,
     /// The source's groups at the last listing.
     listed: Mutex<Option<Arc<BTreeMap<String, ListedGroup>>>>,
@@ -92,7 +103,7 @@ impl GroupTable {
         self.listed.lock().as_ref().is_some_and(|listed| !listed.contains_key(group))
     }
 
-    pub(crate) fn status(&self) -> Vec<GroupStatus> {
+    fn status(&self) -> Vec<GroupStatus> {
         let known = self.known.lock();
         let status = known.iter().map(|(group, known)| {
             let refused = known.refused.as_ref().filter(|(at, _)| at.elapsed() < WAITING_TIME);
@@ -109,41 +120,61 @@ impl GroupTable {
     }
 }
 
-impl Worker {
+impl LinkedGroups {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
+        Self { context, table: GroupTable::default(), has_failed_over: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn status(&self) -> Vec<GroupStatus> {
+        self.table.status()
+    }
+
+    /// Whether a link that has begun to fail over admits groups. It does so when their positions are limited.
+    fn check_failed_over(&self) -> Result<()> {
+        if !self.has_failed_over.load(Ordering::Relaxed)
+            && !failing(&self.context.broker.image(), &self.context.name).is_empty()
+        {
+            return Err(other(format!("link '{}' is failing over", self.context.name)));
+        }
+        self.has_failed_over.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
     fn coordinates(&self, group: &str) -> bool {
-        self.broker.parts.groups.leader_of(group) == Some(self.broker.parts.node)
+        self.context.broker.parts.groups.leader_of(group) == Some(self.context.broker.parts.node)
     }
 
     /// Whether the link selects the group, and it has not moved.
     fn group_follows(&self, group: &str) -> bool {
-        let image = self.broker.image();
-        self.link(&image)
+        let image = self.context.broker.image();
+        self.context
+            .link(&image)
             .is_ok_and(|link| link.settings.groups.contains(group) && !link.moved_groups.contains(group))
     }
 
     async fn local_groups(&self) -> Result<BTreeMap<String, LocalGroup>> {
-        let listed = self.broker.parts.groups.list().await.map_err(other)?;
+        let listed = self.context.broker.parts.groups.list().await.map_err(other)?;
         Ok(listed.into_iter().map(|group| (group.group_id.clone(), group)).collect())
     }
 
     pub(crate) async fn admit_group(&self, group: &str) -> Result<()> {
-        if self.following.is_cancelled() {
+        if self.context.following.is_cancelled() {
             return if self.group_follows(group) { self.check_failed_over() } else { Ok(()) };
         }
         // Another broker's group is rejected by the coordinator.
         if !self.coordinates(group) {
             return Ok(());
         }
-        let _lock = self.groups.lock(group).await;
+        let _lock = self.table.lock(group).await;
         if !self.group_follows(group) {
             return Ok(());
         }
-        let recent = self.groups.update(group, |known| known.refused.clone());
+        let recent = self.table.update(group, |known| known.refused.clone());
         if let Some((_, reason)) = recent.filter(|(at, _)| at.elapsed() < REFUSAL_TIME) {
             return Err(reason);
         }
         let admitted = self.move_group(group).await;
-        self.groups.update(group, |known| {
+        self.table.update(group, |known| {
             known.refused = admitted.as_ref().err().map(|reason| (Instant::now(), reason.clone()));
             admitted.map(|()| known.state = GroupState::Moved)
         })
@@ -152,8 +183,10 @@ impl Worker {
     /// Whether a group consumed here before the link selected it, so that it has nothing to wait for.
     async fn is_already_here(&self, id: &str, local: Option<&LocalGroup>) -> bool {
         // On a standby, earlier members were those of a rehearsal, or of its own time as the primary.
-        let Some(local) = local.filter(|it| has_members(it) || !self.is_standby()) else { return false };
-        let group = Group { worker: self, id, is_share: local.kind == LocalKind::Share };
+        let Some(local) = local.filter(|it| has_members(it) || !self.context.is_standby()) else {
+            return false;
+        };
+        let group = Group { groups: self, id, is_share: local.kind == LocalKind::Share };
         // Copied positions create a share group, or a group without a protocol.
         let had_members = !group.is_share && !local.protocol_type.is_empty();
         has_members(local) || within(REFRESH_LIMIT, group.has_moved_before(had_members)).await == Ok(true)
@@ -166,25 +199,25 @@ impl Worker {
                     return Err(other(format!(
                         "the group still has {} member(s) on the source of link '{}'",
                         found.members.len(),
-                        self.name
+                        self.context.name
                     )));
                 }
                 Ok(Some(found)) => {
-                    let group = Group { worker: self, id, is_share: found.kind == GroupKind::Share };
-                    if self.is_standby() && within(QUERY_LIMIT / 2, group.reads_source()).await? {
+                    let group = Group { groups: self, id, is_share: found.kind == GroupKind::Share };
+                    if self.context.is_standby() && within(QUERY_LIMIT / 2, group.reads_source()).await? {
                         return Err(other(format!(
                             "the group belongs to the source until the standby link '{}' fails over",
-                            self.name
+                            self.context.name
                         )));
                     }
                     within(QUERY_LIMIT / 2, group.follow(true)).await?;
                 }
                 Ok(None) => {}
-                Err(_) if self.groups.is_unlisted(id) || self.is_final() => {}
+                Err(_) if self.table.is_unlisted(id) || self.is_final() => {}
                 Err(reason) => {
                     return Err(other(format!(
                         "the source of link '{}' cannot be queried, and --exclude-groups does not exclude the group: {reason}",
-                        self.name
+                        self.context.name
                     )));
                 }
             }
@@ -193,21 +226,21 @@ impl Worker {
     }
 
     async fn record_move(&self, id: &str) -> Result<()> {
-        self.change(LinkChange::Groups { moved: vec![id.to_owned()], returned: Vec::new() }).await?;
-        info!(link = &*self.name, group = id, "the group consumes from this cluster from now on");
+        self.context.change(LinkChange::Groups { moved: vec![id.to_owned()], returned: Vec::new() }).await?;
+        info!(link = &*self.context.name, group = id, "the group consumes from this cluster from now on");
         Ok(())
     }
 
     /// Whether all topics are finally promoted or detached.
     fn is_final(&self) -> bool {
-        let image = self.broker.image();
-        self.link(&image).is_ok_and(|link| !link.skipped.is_empty())
-            && image.linked_topics(&self.name).all(|(_, link)| link.state == LinkState::Promoted)
+        let image = self.context.broker.image();
+        self.context.link(&image).is_ok_and(|link| !link.skipped.is_empty())
+            && image.linked_topics(&self.context.name).all(|(_, link)| link.state == LinkState::Promoted)
     }
 
     /// `None` if the source lacks the group.
     async fn describe(&self, group: &str) -> Result<Option<SourceGroup>> {
-        match self.view()?.client.group(group).await {
+        match self.context.view()?.client.group(group).await {
             Ok(found) => Ok(Some(found)),
             Err(error) if error.code() == Some(Code::GroupIdNotFound) => Ok(None),
             Err(error) => Err(error.into()),
@@ -217,8 +250,8 @@ impl Worker {
     /// A consumer without membership reads its positions once, so they must be current. After a failure, it gets the last copy.
     pub(crate) async fn refresh_group(&self, id: &str) {
         let refresh = async {
-            let _lock = self.groups.lock(id).await;
-            let group = Group { worker: self, id, is_share: false };
+            let _lock = self.table.lock(id).await;
+            let group = Group { groups: self, id, is_share: false };
             // The first attempt may only find out that a connection is dead.
             if self.group_follows(id) && group.follow(false).await.is_err() {
                 group.follow(false).await?;
@@ -232,14 +265,14 @@ impl Worker {
 
     /// The result of a step for which a client waits, if the source responds soon.
     async fn if_prompt<T>(&self, step: impl Future<Output = Result<T>>) -> Option<T> {
-        let is_connected = !self.failures.lock().contains_key(crate::source::CONNECTION);
+        let is_connected = self.context.failures.of_connection().is_none();
         if is_connected { within(REFRESH_LIMIT, step).await.ok() } else { None }
     }
 
     /// Takes the source's changes of the positions of a moved group that was idle in the last round. Once it runs, they are overruled.
     async fn take_resets(&self, group: &Group<'_>) {
         let agreed = self
-            .groups
+            .table
             .update(group.id, |known| (known.state == GroupState::MovedIdle).then(|| known.agreed.clone()));
         let Some(agreed) = agreed.filter(|agreed| !agreed.is_empty()) else { return };
         let take = async {
@@ -256,12 +289,13 @@ impl Worker {
     /// a round holds the group's lock while it waits for an unreachable source.
     pub(crate) async fn complete_group(&self, id: &str, partitions: Option<&[(&str, i32)]>) -> Result<()> {
         let has_moved = self
-            .link(&self.broker.image())
+            .context
+            .link(&self.context.broker.image())
             .is_ok_and(|link| link.moved_groups.contains(id) && link.settings.groups.contains(id));
-        if !has_moved || !self.coordinates(id) || self.groups.is_unlisted(id) {
+        if !has_moved || !self.coordinates(id) || self.table.is_unlisted(id) {
             return Ok(());
         }
-        let group = Group { worker: self, id, is_share: partitions.is_none() };
+        let group = Group { groups: self, id, is_share: partitions.is_none() };
         let stage = group.stages();
         let wanted =
             partitions.into_iter().flatten().map(|(topic, index)| TopicPartition::new(*topic, *index));
@@ -270,7 +304,7 @@ impl Worker {
         }
         let mut wanted: Vec<_> =
             wanted.filter(|it| matches!(stage(it), Stage::Coming | Stage::Following)).collect();
-        let known = self.groups.update(id, |known| {
+        let known = self.table.update(id, |known| {
             let is_new = |place| !known.agreed.contains_key(place) && stage(place) == Stage::Following;
             let may_lack = group.is_share && known.theirs.as_ref().is_none_or(|it| it.keys().any(is_new));
             (may_lack || !wanted.is_empty())
@@ -283,7 +317,7 @@ impl Worker {
             return Ok(());
         }
         let theirs = self.if_prompt(group.on_source(false)).await.or_else(|| {
-            let mut earlier = self.groups.update(id, |known| known.theirs.clone())?;
+            let mut earlier = self.table.update(id, |known| known.theirs.clone())?;
             earlier.retain(|place, _| !ours.contains_key(place));
             Some(earlier)
         });
@@ -295,15 +329,15 @@ impl Worker {
         } else {
             // A position in another partition shows that the topic's positions were copied, and so does the end of its first copy.
             let copied: BTreeSet<_> = ours.keys().map(|place| &place.topic).collect();
-            let image = self.broker.image();
+            let image = self.context.broker.image();
             let is_new =
                 |name| image.topic_by_name(name).and_then(|it| it.link.as_deref()).is_none_or(is_first_copy);
             wanted.iter().find(|place| !copied.contains(&place.topic) && is_new(&place.topic))
         };
         let reason = awaited.map(|place| other(format!(
-            "link '{}' has not copied the group's position in {place} yet, and --exclude-groups does not exclude the group", self.name
+            "link '{}' has not copied the group's position in {place} yet, and --exclude-groups does not exclude the group", self.context.name
         )));
-        self.groups.update(id, |known| known.refused = reason.clone().map(|reason| (Instant::now(), reason)));
+        self.table.update(id, |known| known.refused = reason.clone().map(|reason| (Instant::now(), reason)));
         reason.map_or(Ok(()), Err)
     }
 }
@@ -325,53 +359,60 @@ fn has_source_members(group: &ListedGroup) -> bool {
     group.state.as_deref().is_some_and(|state| !["Empty", "Dead"].contains(&state))
 }
 
-pub(crate) async fn run(worker: Arc<Worker>) {
+pub(crate) async fn run(groups: Arc<LinkedGroups>) {
     let (mut next_listing, mut partitions) = (Instant::now(), 0);
-    worker.connected().await;
+    groups.context.source.connected().await;
     loop {
         // Moved groups must get their positions in new partitions before these are promoted.
-        let count: i32 =
-            worker.broker.image().linked_topics(&worker.name).map(|it| it.0.partition_count).sum();
+        let count: i32 = groups
+            .context
+            .broker
+            .image()
+            .linked_topics(&groups.context.name)
+            .map(|it| it.0.partition_count)
+            .sum();
         let has_grown = std::mem::replace(&mut partitions, count) < count;
         let (began, lists) = (Instant::now(), has_grown || next_listing <= Instant::now());
-        let result = round(&worker, lists).await;
+        let result = round(&groups, lists).await;
         if lists {
             // Until the link has created the topic of offsets, no broker coordinates any group.
-            let pause = if worker.broker.parts.groups.leader_of("").is_some() {
+            let pause = if groups.context.broker.parts.groups.leader_of("").is_some() {
                 ROUND_INTERVAL
             } else {
                 Duration::ZERO
             };
             let longest = if result.is_ok() { 6 * ROUND_INTERVAL } else { ROUND_INTERVAL };
             next_listing = Instant::now() + (4 * began.elapsed()).min(longest).max(pause);
-            worker.report(TASK, result);
+            groups.context.report(TASK, result);
         }
         sleep(RETURN_INTERVAL).await;
     }
 }
 
 /// Only a round that `lists` the source's groups reads the positions of all of them.
-async fn round(worker: &Worker, lists: bool) -> Result<()> {
+async fn round(groups: &LinkedGroups, lists: bool) -> Result<()> {
     if lists {
-        let listed = worker.view()?.client.groups().await?;
-        *worker.groups.listed.lock() =
+        let listed = groups.context.view()?.client.groups().await?;
+        *groups.table.listed.lock() =
             Some(Arc::new(listed.into_iter().map(|it| (it.id.clone(), it)).collect()));
     }
-    let Some(listed) = worker.groups.listed.lock().clone() else { return Ok(()) };
+    let Some(listed) = groups.table.listed.lock().clone() else { return Ok(()) };
     // A coordinator that is loading is not a failure of the link.
-    let (image, Ok(local)) = (worker.broker.image(), worker.local_groups().await) else { return Ok(()) };
-    let link = worker.link(&image)?;
+    let (image, Ok(local)) = (groups.context.broker.image(), groups.local_groups().await) else {
+        return Ok(());
+    };
+    let link = groups.context.link(&image)?;
     let selected = listed.keys().filter(|id| link.settings.groups.contains(id));
     let ids: BTreeSet<&String> =
-        selected.chain(&link.moved_groups).filter(|id| worker.coordinates(id)).collect();
+        selected.chain(&link.moved_groups).filter(|id| groups.coordinates(id)).collect();
     let is_waiting =
         |known: &Known| known.refused.as_ref().is_some_and(|(at, _)| at.elapsed() < WAITING_TIME);
-    worker.groups.known.lock().retain(|id, known| ids.contains(id) || is_waiting(known));
+    groups.table.known.lock().retain(|id, known| ids.contains(id) || is_waiting(known));
     let steps = ids.into_iter().map(|id| {
-        let step = Round { worker, id, source: listed.get(id), local: local.get(id), lists };
+        let step = Round { groups, id, source: listed.get(id), local: local.get(id), lists };
         async move {
             let result = within(QUERY_LIMIT, Box::pin(step.run())).await;
-            worker.groups.update(id, |known| match result {
+            groups.table.update(id, |known| match result {
                 Ok(Some(state)) => (known.state, known.failure) = (state, None),
                 Ok(None) => {}
                 Err(reason) => {
@@ -390,7 +431,7 @@ async fn round(worker: &Worker, lists: bool) -> Result<()> {
 
 /// One group in one round.
 struct Round<'a> {
-    worker: &'a Worker,
+    groups: &'a LinkedGroups,
     id: &'a str,
     source: Option<&'a ListedGroup>,
     local: Option<&'a LocalGroup>,
@@ -400,23 +441,23 @@ struct Round<'a> {
 impl Round<'_> {
     /// Returns the group's state, if this round has determined it.
     async fn run(&self) -> Result<Option<GroupState>> {
-        let Self { worker, id, source, local, lists } = *self;
+        let Self { groups, id, source, local, lists } = *self;
         let is_share = match local {
             Some(local) => local.kind == LocalKind::Share,
             None => source.is_some_and(|source| source.kind == Some(GroupKind::Share)),
         };
-        let group = Group { worker, id, is_share };
-        let _lock = worker.groups.lock(id).await;
-        if !worker.link(&worker.broker.image())?.moved_groups.contains(id) {
+        let group = Group { groups, id, is_share };
+        let _lock = groups.table.lock(id).await;
+        if !groups.context.link(&groups.context.broker.image())?.moved_groups.contains(id) {
             if !lists {
                 return Ok(None);
             }
-            if !worker.is_already_here(id, local).await {
+            if !groups.is_already_here(id, local).await {
                 group.follow(false).await?;
                 let is_active = source.is_some_and(has_source_members);
                 return Ok(Some(if is_active { GroupState::OnSource } else { GroupState::Idle }));
             }
-            worker.record_move(id).await?;
+            groups.record_move(id).await?;
         }
         if local.is_none() && source.is_none() && lists {
             return self.release(GroupState::Idle).await;
@@ -425,9 +466,9 @@ impl Round<'_> {
     }
 
     async fn run_moved(&self, group: &Group<'_>) -> Result<Option<GroupState>> {
-        let Self { worker, id, source, local, lists } = *self;
+        let Self { groups, id, source, local, lists } = *self;
         // The listing may be older than the admission.
-        let there = if source.is_some_and(has_source_members) { worker.describe(id).await? } else { None };
+        let there = if source.is_some_and(has_source_members) { groups.describe(id).await? } else { None };
         let there = there.filter(|found| !found.members.is_empty());
         let members = Members { here: local.is_some_and(has_members), on_source: there.is_some() };
         let state = match members {
@@ -435,7 +476,7 @@ impl Round<'_> {
             Members { here: true, .. } => GroupState::Moved,
             Members { .. } => GroupState::MovedIdle,
         };
-        if worker.is_standby() {
+        if groups.context.is_standby() {
             return match members {
                 Members { here: true, .. } => Ok(Some(state)),
                 Members { on_source: true, .. } => self.release(GroupState::OnSource).await,
@@ -447,10 +488,10 @@ impl Round<'_> {
         }
         // The first members may not have read their positions yet.
         if members.here {
-            worker.take_resets(group).await;
+            groups.take_resets(group).await;
         }
         // In this order, a position that `complete_group` copies meanwhile does not look like a change here.
-        let agreed = worker.groups.update(id, |known| known.agreed.clone());
+        let agreed = groups.table.update(id, |known| known.agreed.clone());
         let (ours, stage) = (group.here().await?, group.stages());
         if !lists && !members.on_source && ours.iter().filter(|it| stage(it.0).is_shared()).eq(&agreed) {
             return Ok(Some(state));
@@ -467,7 +508,7 @@ impl Round<'_> {
             || members.here
             || both.is_settled()
             || there.iter().flat_map(assigned).any(|place| stage(&place).is_final())
-            || worker.is_final();
+            || groups.is_final();
         if stays {
             return Ok(Some(state));
         }
@@ -477,13 +518,14 @@ impl Round<'_> {
     /// Lets the group follow the source again.
     async fn release(&self, state: GroupState) -> Result<Option<GroupState>> {
         // A member may have joined since the round began.
-        if self.worker.local_groups().await?.get(self.id).is_some_and(has_members) {
+        if self.groups.local_groups().await?.get(self.id).is_some_and(has_members) {
             return Ok(None);
         }
-        self.worker
+        self.groups
+            .context
             .change(LinkChange::Groups { moved: Vec::new(), returned: vec![self.id.to_owned()] })
             .await?;
-        self.worker.groups.update(self.id, |known| (known.agreed, known.theirs) = (Positions::new(), None));
+        self.groups.table.update(self.id, |known| (known.agreed, known.theirs) = (Positions::new(), None));
         Ok(Some(state))
     }
 }

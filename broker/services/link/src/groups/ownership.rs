@@ -4,9 +4,8 @@ use aquifer_image::{Image, Link, LinkState};
 use aquifer_kafka_client::TopicPartition;
 
 use super::positions::Positions;
-use crate::access::had_earlier_link;
-use crate::catalog::is_selected;
-use crate::source::View;
+use crate::topics::{had_earlier_link, is_selected};
+use crate::view::View;
 
 /// How far a partition has moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

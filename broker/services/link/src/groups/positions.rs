@@ -15,18 +15,18 @@ use kafka_protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest}
 use kafka_protocol::protocol::StrBytes;
 use tracing::warn;
 
+use super::LinkedGroups;
 use super::ownership::{Comparison, Members, Merge, Stage};
-use crate::failover::lost_source;
-use crate::source::by_topic;
-use crate::status::listed;
-use crate::worker::Worker;
+use crate::text::listed;
+use crate::topics::lost_source;
+use crate::view::by_topic;
 use crate::{LinkError, Result, other};
 
 /// The committed offset and its metadata, or the start offset of a share group, for each partition.
 pub(super) type Positions = BTreeMap<TopicPartition, (i64, String)>;
 
 pub(super) struct Group<'a> {
-    pub(super) worker: &'a Worker,
+    pub(super) groups: &'a LinkedGroups,
     pub(super) id: &'a str,
     pub(super) is_share: bool,
 }
@@ -34,9 +34,9 @@ pub(super) struct Group<'a> {
 impl Group<'_> {
     /// The stage of each partition in the current image.
     pub(super) fn stages(&self) -> impl Fn(&TopicPartition) -> Stage + Sync {
-        let (image, view) = (self.worker.broker.image(), self.worker.view().ok());
+        let (image, view) = (self.groups.context.broker.image(), self.groups.context.view().ok());
         move |place| {
-            let link = image.link(&self.worker.name);
+            let link = image.link(&self.groups.context.name);
             link.map_or(Stage::Unrelated, |link| Stage::of(&image, link, view.as_deref(), place))
         }
     }
@@ -44,7 +44,7 @@ impl Group<'_> {
     /// Copies the positions from the source. The `last` copy waits for open transactions, and for topics that are not copied yet.
     pub(super) async fn follow(&self, last: bool) -> Result<()> {
         let (mut theirs, ours, stage) = (self.on_source(last).await?, self.here().await?, self.stages());
-        let image = self.worker.broker.image();
+        let image = self.groups.context.broker.image();
         // After a final promotion, the later offsets of the two clusters have different records.
         for (place, (offset, _)) in theirs.iter_mut().filter(|it| stage(it.0) == Stage::Promoted) {
             let link = image.topic_by_name(&place.topic).and_then(|topic| topic.link.as_ref());
@@ -58,7 +58,7 @@ impl Group<'_> {
         if last {
             let mut agreed = theirs.clone();
             agreed.retain(|place, _| stage(place).is_shared());
-            self.worker.groups.update(self.id, |known| (known.agreed, known.theirs) = (agreed, Some(theirs)));
+            self.groups.table.update(self.id, |known| (known.agreed, known.theirs) = (agreed, Some(theirs)));
         }
         Ok(())
     }
@@ -87,7 +87,7 @@ impl Group<'_> {
         members: Members,
     ) -> Result<bool> {
         let Merge { take, give, overruled } = both.merge(agreed, members);
-        let (table, replaces) = (&self.worker.groups, take.keys().any(|place| both.ours.contains_key(place)));
+        let (table, replaces) = (&self.groups.table, take.keys().any(|place| both.ours.contains_key(place)));
         table.update(self.id, |known| {
             let equal = both.ours.iter().filter(|(place, ours)| both.theirs.get(place) == Some(ours));
             known.agreed.extend(equal.map(|(place, ours)| (place.clone(), ours.clone())));
@@ -102,7 +102,7 @@ impl Group<'_> {
         if !overruled.is_empty() {
             let replaced =
                 listed(overruled.iter().map(|place| format!("{place} at {}", both.theirs[place].0)));
-            let (link, group) = (&*self.worker.name, self.id);
+            let (link, group) = (&*self.groups.context.name, self.id);
             warn!(
                 link,
                 group, replaced, "the positions of a moved group have replaced unexpected ones on the source"
@@ -116,7 +116,7 @@ impl Group<'_> {
         // The state of a share group can be replaced only while it has no members.
         theirs.retain(|place, _| !(self.is_share && members.here && ours.contains_key(place)));
         self.copy_here(theirs.clone(), (members.here || !self.is_share).then_some(ours)).await?;
-        self.worker.groups.update(self.id, |known| known.agreed.extend(theirs));
+        self.groups.table.update(self.id, |known| known.agreed.extend(theirs));
         Ok(())
     }
 
@@ -125,7 +125,7 @@ impl Group<'_> {
     }
 
     pub(super) async fn on_source(&self, stable: bool) -> Result<Positions> {
-        let client = &self.worker.view()?.client;
+        let client = &self.groups.context.view()?.client;
         if self.is_share {
             let offsets = client.group_offsets(self.id, true).await?.offsets;
             return Ok(offsets.into_iter().map(|(place, offset)| (place, (offset, String::new()))).collect());
@@ -149,7 +149,7 @@ impl Group<'_> {
     }
 
     async fn commit_on_source(&self, positions: Positions) -> Result<()> {
-        let client = &self.worker.view()?.client;
+        let client = &self.groups.context.view()?.client;
         if self.is_share {
             let offsets = positions.into_iter().map(|(place, (offset, _))| (place, offset)).collect();
             return client.reset_offsets(self.id, true, &offsets).await.map_err(LinkError::from);
@@ -172,12 +172,12 @@ impl Group<'_> {
     }
 
     pub(super) async fn here(&self) -> Result<Positions> {
-        let groups = &self.worker.broker.parts.groups;
+        let groups = &self.groups.context.broker.parts.groups;
         let mut positions = Positions::new();
         if self.is_share {
             let partitions =
                 groups.share_partitions(self.id).await.map_err(|failure| other(failure.message))?;
-            let image = self.worker.broker.image();
+            let image = self.groups.context.broker.image();
             for found in groups.share_offsets(self.id, &partitions).await {
                 let start = found.progress.map_err(other)?.start_offset;
                 let topic = image.topic(found.partition.topic_id);
@@ -203,7 +203,7 @@ impl Group<'_> {
 
     /// Commits positions of the source, except in topics whose offsets no longer correspond to the source's.
     async fn copy_here(&self, mut positions: Positions, expected: Option<&Positions>) -> Result<()> {
-        let (_copying, image) = (self.worker.groups.copies.read().await, self.worker.broker.image());
+        let (_copying, image) = (self.groups.table.copies.read().await, self.groups.context.broker.image());
         positions.retain(|place, _| !image.topic_by_name(&place.topic).is_some_and(lost_source));
         self.commit_here(positions, expected).await
     }
@@ -213,7 +213,7 @@ impl Group<'_> {
         if positions.is_empty() {
             return Ok(());
         }
-        let (groups, image) = (&self.worker.broker.parts.groups, self.worker.broker.image());
+        let (groups, image) = (&self.groups.context.broker.parts.groups, self.groups.context.broker.image());
         let positions = positions
             .into_iter()
             .filter_map(|(place, it)| Some((image.topic_by_name(&place.topic)?.id, place, it)));

@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use aquifer_image::{Failover, Image, Link, LinkSettings, LinkState, LinkStop, Topic, TopicLink};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{check_clashes, clashes, is_first_copy, pending};
-use crate::failover::old_primary;
-use crate::progress::Progress;
-use crate::worker::Worker;
+use crate::groups::{GroupState, GroupStatus};
+use crate::problem::{Problem, explain};
+use crate::progress::{Progress, Reporter};
+use crate::text::listed;
+use crate::topics::{check_clashes, clashes, is_first_copy, needs_source, pending};
 use crate::writers::Writer;
-use crate::{ErrorKind, LinkError, Result};
+use crate::{ErrorKind, LinkError, Result, fence};
 
 /// A producer that has written to the source within this time still counts as using it.
 pub(crate) const QUIET_MS: i64 = 30_000;
@@ -28,9 +29,6 @@ pub(crate) const BEHIND_SECONDS: u64 = 10;
 pub(crate) const STANDBY_BEHIND_SECONDS: u64 = 30;
 pub(crate) const END_TRANSACTIONS: &str = "wait until they time out, or end them on the source with `aquifer transaction terminate`; \
     `aquifer transaction find-hanging` finds those that never time out";
-/// The names that one sentence lists.
-const MAX_NAMES: usize = 5;
-
 /// The status of a link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkStatus {
@@ -116,210 +114,60 @@ pub struct TopicStatus {
     pub promoted_ends: Vec<i64>,
 }
 
-/// On which cluster a group consumes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum GroupState {
-    /// It has members on the source, and its positions are copied from there.
-    OnSource,
-    /// It has no members, and its positions are copied from the source.
-    #[default]
-    Idle,
-    /// It has members here.
-    Moved,
-    /// It has moved here and has no members. The source has its positions.
-    MovedIdle,
-    /// It has members on the source, although it has members here or can no longer return.
-    OnBoth,
-}
-
-/// A group of a link.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupStatus {
-    /// Its id.
-    pub group: String,
-    /// Where it consumes.
-    pub state: GroupState,
-    /// Why the members that try to join here must wait.
-    pub waits_for: Option<String>,
-    /// Why its positions could not be copied.
-    pub failure: Option<String>,
-    /// The kind of that failure.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failure_kind: Option<ErrorKind>,
-}
-
-impl GroupStatus {
-    /// The state in words.
-    pub fn describe(&self) -> String {
-        let state = match self.state {
-            GroupState::Idle | GroupState::MovedIdle if self.failure.is_some() => "unknown",
-            GroupState::OnSource => "members on the source",
-            GroupState::Idle => "no members; follows the source",
-            GroupState::Moved => "members here",
-            GroupState::MovedIdle => "moved; no members, and the source has its positions",
-            GroupState::OnBoth => "moved, but has members on the source",
-        };
-        self.waits_for.as_ref().map_or(state.to_owned(), |reason| format!("waiting to move here: {reason}"))
-    }
-}
-
-/// Something that keeps a link from working.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Problem {
-    /// The partitions, the group or the task that it concerns.
-    pub subject: String,
-    /// What has happened.
-    pub cause: String,
-    /// What the operator can do.
-    pub remedy: String,
-}
-
-impl Problem {
-    /// A failure that the link retries.
-    fn of(subject: String, error: &LinkError) -> Self {
-        Self { subject, cause: error.to_string(), remedy: error.kind.remedy().to_owned() }
-    }
-}
-
-impl From<Problem> for String {
-    fn from(Problem { subject, cause, remedy }: Problem) -> Self {
-        format!("{subject}: {cause}; {remedy}")
-    }
-}
-
-/// The cause and the remedy of a stop.
-pub(crate) fn explain(link: &str, topic: &str, stop: LinkStop) -> (String, String) {
-    let again =
-        format!("delete the topic here with `aquifer topic delete {topic}`, and the link copies it again");
-    let keep = format!("keep the copy with `aquifer link detach {link} --topics {topic} --force`");
-    let resume = format!("`aquifer link resume {link} --topics {topic}`");
-    match stop {
-        LinkStop::Deleted => {
-            ("the topic was deleted on the source".to_owned(), format!("delete it here too, or {keep}"))
-        }
-        LinkStop::Recreated => (
-            "the topic was deleted and created again on the source".to_owned(),
-            format!("{again}, or {keep}"),
-        ),
-        LinkStop::Truncated(end) => (
-            format!(
-                "the source has lost or replaced records before offset {end}, for example in an unclean leader election"
-            ),
-            format!("{again}, or {keep}"),
-        ),
-        LinkStop::Outrun(first, end) => (
-            format!("the source deleted the offsets {first} to {} before they were copied", end - 1),
-            format!("continue after them with {resume}, and raise the link's rate or the source's retention"),
-        ),
-        LinkStop::Overdue => (
-            "the copy was behind for longer than delete.retention.ms, so it may lack tombstones".to_owned(),
-            format!(
-                "{again}; or continue with {resume}, and then compare the clusters with `aquifer link verify`"
-            ),
-        ),
-        LinkStop::Undecided(end) => (
-            format!(
-                "the copy was behind for longer than delete.retention.ms, so the marker of a transaction before offset {end} may be gone"
-            ),
-            format!("{again}, or {keep}"),
-        ),
-        LinkStop::Unreadable(offset) => (
-            format!("the source's batch at offset {offset} is damaged"),
-            format!(
-                "repair the partition on the source, for example by moving its leader, and then run {resume}"
-            ),
-        ),
-        LinkStop::Diverged(offset) => (
-            format!(
-                "the source's log differs from offset {offset} or later: another client has written to it since the promotion, or it \
-                 has lost records"
-            ),
-            format!(
-                "stop any producer that still uses the source, and keep the ACL that denies its writes. This cluster lacks the records \
-                 that it has written there, so save them; \
-                 then run `aquifer link detach {link} --topics {topic}`. The topic can return to the source only with MirrorMaker"
-            ),
-        ),
-    }
-}
-
-/// Whether the failures of the link's tasks matter. The source may be switched off once all topics are promoted.
-pub(crate) fn needs_source(image: &Image, link: &str) -> bool {
-    let mut topics = image.linked_topics(link).peekable();
-    image.link(link).is_some_and(|it| it.failover.is_some())
-        || topics.peek().is_none()
-        || topics.any(|(_, link)| link.state != LinkState::Promoted)
-}
-
-/// Joins the first few names.
-pub(crate) fn listed<T: ToString>(names: impl IntoIterator<Item = T>) -> String {
-    list_first(MAX_NAMES, names)
-}
-
-pub(crate) fn list_first<T: ToString>(count: usize, names: impl IntoIterator<Item = T>) -> String {
-    let mut names: Vec<String> = names.into_iter().map(|name| name.to_string()).collect();
-    let more = names.len().saturating_sub(count);
-    names.truncate(count);
-    if more == 0 { names.join(", ") } else { format!("{} and {more} more", names.join(", ")) }
-}
-
-impl Worker {
-    pub(crate) async fn status(&self) -> Result<LinkStatus> {
-        let image = self.broker.image();
-        let (link, mut progress) = (self.link(&image)?, self.gather(None, &image).await);
-        let view = self.view().ok();
-        let pending_topics = view.as_ref().map(|view| pending(&image, link, view));
-        let clashing_topics = view.map(|view| clashes(&image, link, &view)).unwrap_or_default();
-        // The clashes of the last round may be outdated, and a clash also matters when all other topics are promoted.
-        progress.failures.retain(|(_, error), _| error.kind != ErrorKind::NameClash);
-        let mut problems =
-            task_problems(&progress, needs_source(&image, &self.name) || pending_topics > Some(0));
-        problems
-            .extend(check_clashes(&clashing_topics).err().map(|it| Problem::of("topics".to_owned(), &it)));
-        let mut failures = BTreeMap::<LinkError, Vec<String>>::new();
-        let mut topics = Vec::new();
-        for (topic, linked) in image.linked_topics(&self.name) {
-            topics.push(topic_status(topic, linked, &progress, self.broker.now_ms()));
-            problems.extend(stop_problems(link, topic, linked));
-            for (index, report) in progress.of(topic).filter(|it| {
-                !matches!(linked.state, LinkState::Promoted | LinkState::FailingOver)
-                    && !linked.stopped.contains_key(&it.0)
-            }) {
-                if let Some(reason) = report.and_then(|it| Some(it.failure_kind.error(it.failure.as_ref()?)))
-                {
-                    failures.entry(reason).or_default().push(format!("{}-{index}", topic.name));
-                }
+/// Collects the status of a link from all brokers.
+pub(crate) async fn collect(reporter: &Reporter) -> Result<LinkStatus> {
+    let context = &reporter.context;
+    let image = context.broker.image();
+    let (link, mut progress) = (context.link(&image)?, reporter.gather(None, &image).await);
+    let view = context.view().ok();
+    let pending_topics = view.as_ref().map(|view| pending(&image, link, view));
+    let clashing_topics = view.map(|view| clashes(&image, link, &view)).unwrap_or_default();
+    // The clashes of the last round may be outdated, and a clash also matters when all other topics are promoted.
+    progress.failures.retain(|(_, error), _| error.kind != ErrorKind::NameClash);
+    let mut problems =
+        task_problems(&progress, needs_source(&image, &context.name) || pending_topics > Some(0));
+    problems.extend(check_clashes(&clashing_topics).err().map(|it| Problem::of("topics".to_owned(), &it)));
+    let mut failures = BTreeMap::<LinkError, Vec<String>>::new();
+    let mut topics = Vec::new();
+    for (topic, linked) in image.linked_topics(&context.name) {
+        topics.push(topic_status(topic, linked, &progress, context.broker.now_ms()));
+        problems.extend(stop_problems(link, topic, linked));
+        for (index, report) in progress.of(topic).filter(|it| {
+            !matches!(linked.state, LinkState::Promoted | LinkState::FailingOver)
+                && !linked.stopped.contains_key(&it.0)
+        }) {
+            if let Some(reason) = report.and_then(|it| Some(it.failure_kind.error(it.failure.as_ref()?))) {
+                failures.entry(reason).or_default().push(format!("{}-{index}", topic.name));
             }
         }
-        problems.extend(failures.into_iter().map(|(error, places)| Problem::of(listed(places), &error)));
-        problems.extend(delay_problems(&topics));
-        problems.extend(standby_problem(link, &image, &topics));
-        problems.extend(old_primary::leftover(&image, link).filter(|_| link.settings.standby));
-        progress.groups.sort_by(|one, other| one.group.cmp(&other.group));
-        progress.groups.dedup_by(|one, other| one.group == other.group);
-        problems.extend(group_problems(&progress.groups, needs_source(&image, &self.name)));
-        // Every task, partition and group reports a source that is down.
-        let mut causes = BTreeSet::new();
-        problems.retain(|it| it.remedy != ErrorKind::Unreachable.remedy() || causes.insert(it.cause.clone()));
-        let mut status = LinkStatus {
-            name: link.name.to_string(),
-            source: link.source.clone(),
-            settings: link.settings.clone(),
-            failover: link.failover,
-            topics,
-            pending_topics,
-            clashing_topics,
-            skipped_topics: Some(link.skipped.iter().cloned().collect()),
-            groups: progress.groups,
-            problems,
-            notices: Vec::from_iter(progress.notices),
-            next_step: String::new(),
-            now_ms: self.broker.now_ms(),
-        };
-        status.next_step = status.next_step();
-        Ok(status)
     }
+    problems.extend(failures.into_iter().map(|(error, places)| Problem::of(listed(places), &error)));
+    problems.extend(delay_problems(&topics));
+    problems.extend(standby_problem(link, &image, &topics));
+    problems.extend(fence::leftover(&image, link).filter(|_| link.settings.standby));
+    progress.groups.sort_by(|one, other| one.group.cmp(&other.group));
+    progress.groups.dedup_by(|one, other| one.group == other.group);
+    problems.extend(group_problems(&progress.groups, needs_source(&image, &context.name)));
+    // Every task, partition and group reports a source that is down.
+    let mut causes = BTreeSet::new();
+    problems.retain(|it| it.remedy != ErrorKind::Unreachable.remedy() || causes.insert(it.cause.clone()));
+    let mut status = LinkStatus {
+        name: link.name.to_string(),
+        source: link.source.clone(),
+        settings: link.settings.clone(),
+        failover: link.failover,
+        topics,
+        pending_topics,
+        clashing_topics,
+        skipped_topics: Some(link.skipped.iter().cloned().collect()),
+        groups: progress.groups,
+        problems,
+        notices: Vec::from_iter(progress.notices),
+        next_step: String::new(),
+        now_ms: context.broker.now_ms(),
+    };
+    status.next_step = status.next_step();
+    Ok(status)
 }
 
 fn task_problems(progress: &Progress, needs_source: bool) -> Vec<Problem> {

@@ -17,10 +17,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::access::{export, has_group_configs};
 use crate::assignment::COPY_LANES;
-use crate::catalog::is_repartition;
-use crate::source::{Bound, View, newest_version};
-use crate::status::listed;
+use crate::text::listed;
 use crate::topic_configs::{self, Described, translate};
+use crate::topics::is_repartition;
+use crate::view::{Bound, View, newest_version};
 use crate::{LinkError, Result, fence, other};
 
 /// How long the source's write rate is observed.

@@ -21,8 +21,8 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest};
 use serde::Serialize;
 
-use crate::source::{SourceTopic, View, topic_name};
 use crate::status::{LinkStatus, TopicStatus};
+use crate::view::{SourceTopic, View, topic_name};
 use crate::{Result, other, topic_configs};
 
 const CONCURRENT_PARTITIONS: usize = 8;

@@ -7,14 +7,13 @@ use aquifer_image::{LinkChange, LinkState, TopicStep};
 use aquifer_kafka_client::{AclFilter, AclOperation, AclPermission, AclResource, TransactionFilter};
 use tokio::time::{Instant, sleep};
 
-use super::LONG_PAUSE;
-use crate::catalog::check_clashes;
-use crate::failover::old_primary;
-use crate::operations::{Linked, NOT_KEPT, Reply, refuse, reply, shortened, step};
-use crate::source::{QUERY_LIMIT, View};
-use crate::status::{END_TRANSACTIONS, LASTING_MS, LinkStatus, TopicStatus, listed};
-use crate::worker::{Worker, within};
-use crate::{LinkError, Result, fence, other};
+use super::{LONG_PAUSE, Transitions};
+use crate::reply::{NOT_KEPT, Reply, reply};
+use crate::status::{END_TRANSACTIONS, LASTING_MS, LinkStatus, TopicStatus};
+use crate::text::{listed, refuse, shortened};
+use crate::topics::{Linked, check_clashes, step};
+use crate::view::{QUERY_LIMIT, View, within};
+use crate::{LinkError, Result, fence, other, status};
 
 /// A promotion names the producers that have written within this time, which covers a weekly job.
 const OCCASIONAL_MS: i64 = 8 * 86_400_000;
@@ -26,7 +25,7 @@ fn statuses<'a>(status: &'a LinkStatus, topics: &[Linked<'_>]) -> Vec<&'a TopicS
     status.topics.iter().filter(|topic| names.contains(&*topic.topic)).collect()
 }
 
-impl Worker {
+impl Transitions {
     /// Topics that are already being promoted are only listed in the reply, so that the command can be repeated.
     pub(crate) async fn promote(
         &self,
@@ -48,7 +47,7 @@ impl Worker {
         if topics.is_empty() {
             return Ok(reply(selected, Vec::new()));
         }
-        let (view, mut status) = (self.view()?, self.decided_status(&topics).await?);
+        let (view, mut status) = (self.context.view()?, self.decided_status(&topics).await?);
         if statuses(&status, &topics)
             .iter()
             .any(|it| !it.open_transactions.is_empty() && !it.has_lasting_transaction())
@@ -70,14 +69,14 @@ impl Worker {
                     .to_owned(),
             );
         }
-        let image = self.broker.image();
-        warnings.extend(old_primary::leftover(&image, self.link(&image)?).map(String::from));
+        let image = self.context.broker.image();
+        warnings.extend(fence::leftover(&image, self.context.link(&image)?).map(String::from));
         let steps = topics.iter().map(|it| {
             // The fence of a cancelled promotion may be lifted before this step is applied.
             let fences = it.1.fenced || fences.as_ref().is_some_and(|present| !present.contains(&*it.0.name));
             TopicStep { keeps_current, fences, ..step(*it, LinkState::Fencing) }
         });
-        self.change(LinkChange::Advance(steps.collect())).await?;
+        self.context.change(LinkChange::Advance(steps.collect())).await?;
         warnings.extend(check_clashes(&status.clashing_topics).err().map(String::from));
         if fences.is_none() {
             warnings.push(
@@ -98,7 +97,8 @@ impl Worker {
     async fn decided_status(&self, topics: &[Linked<'_>]) -> Result<LinkStatus> {
         let began = Instant::now();
         loop {
-            let (waited_ms, status) = (began.elapsed().as_millis() as i64, self.status().await?);
+            let (waited_ms, status) =
+                (began.elapsed().as_millis() as i64, status::collect(&self.reporter).await?);
             if waited_ms > UNDECIDED_MS
                 || statuses(&status, topics).iter().all(|it| it.undecided_ms <= waited_ms)
             {
@@ -110,8 +110,8 @@ impl Worker {
 
     /// The topics that every broker of the source has fenced. A change cannot complete unless all of them respond.
     async fn ask_for_fences(&self, done: &str) -> Result<Option<BTreeSet<String>>> {
-        fence::applied(&*self.view()?).await.map_err(|error| {
-            self.source.refresh();
+        fence::applied(&*self.context.view()?).await.map_err(|error| {
+            self.context.source.refresh();
             error.about(format_args!("no topic was {done}"))
         })
     }
@@ -124,7 +124,7 @@ impl Worker {
         now_ms: i64,
         quiet_ms: i64,
     ) -> Vec<String> {
-        let see = format!("see `aquifer link status {}`", self.name);
+        let see = format!("see `aquifer link status {}`", self.context.name);
         let obstacle = |topic: &&TopicStatus| {
             let name = &topic.topic;
             if topic.stopped > 0 {
@@ -155,7 +155,7 @@ impl Worker {
 
     pub(crate) async fn revert(&self, selected: &[Linked<'_>]) -> Result<Reply> {
         let topics: Vec<_> = selected.iter().copied().filter(|(_, link)| link.state.is_writable()).collect();
-        let (status, mut reasons) = (self.status().await?, Vec::new());
+        let (status, mut reasons) = (status::collect(&self.reporter).await?, Vec::new());
         for topic in statuses(&status, selected) {
             let name = &topic.topic;
             reasons.extend(match topic.state {
@@ -169,7 +169,7 @@ impl Worker {
                 LinkState::Following | LinkState::Reverting => None,
                 _ if topic.stopped > 0 => Some(format!(
                     "topic '{name}' has stopped partitions; see `aquifer link status {}`",
-                    self.name
+                    self.context.name
                 )),
                 _ if !topic.open_transactions.is_empty() => Some(format!(
                     "{}; stop the transactional applications first",
@@ -184,10 +184,11 @@ impl Worker {
         if !topics.is_empty() {
             // Producers are held from now on, so the source must be able to take the remaining records.
             self.ask_for_fences("reverted").await?;
-            self.change(LinkChange::Advance(
-                topics.iter().map(|it| step(*it, LinkState::Reverting)).collect(),
-            ))
-            .await?;
+            self.context
+                .change(LinkChange::Advance(
+                    topics.iter().map(|it| step(*it, LinkState::Reverting)).collect(),
+                ))
+                .await?;
         }
         let warning = "the topics get the source's configs again, so changes since the promotion are undone";
         Ok(reply(selected, Vec::from_iter((!topics.is_empty()).then(|| warning.to_owned()))))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aquifer_image::{LinkState, TopicLink};
 
 use crate::progress::PartitionProgress;
-use crate::source::SourceTopic;
+use crate::view::SourceTopic;
 
 /// After this time, the producers of a topic that is still draining are forwarded again until the next attempt.
 const DRAIN_LIMIT: Duration = Duration::from_secs(10);

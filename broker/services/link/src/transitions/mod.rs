@@ -15,10 +15,10 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use self::decide::{Facts, Wait};
-use crate::operations::{Linked, step};
-use crate::progress::Progress;
-use crate::source::{QUERY_LIMIT, View};
-use crate::worker::{Worker, within};
+use crate::context::Context;
+use crate::progress::{Progress, Reporter};
+use crate::topics::{Linked, step};
+use crate::view::{QUERY_LIMIT, View, within};
 use crate::{ErrorKind, LinkError, Result, fence, other};
 
 /// The pause between attempts while producers are held, and while they are not.
@@ -31,8 +31,14 @@ const FENCE_GRACE: Duration = Duration::from_secs(1);
 const TASK: &str = "promotion";
 const CANCELLED: &str = "cancelled change";
 
-pub(crate) async fn run(worker: Arc<Worker>) {
-    let mut images = worker.broker.parts.metadata.changes();
+/// Promotes and reverts the topics of one link.
+pub(crate) struct Transitions {
+    pub(crate) context: Arc<Context>,
+    pub(crate) reporter: Arc<Reporter>,
+}
+
+pub(crate) async fn run(transitions: Arc<Transitions>) {
+    let mut images = transitions.context.broker.parts.metadata.changes();
     let mut attempts = BTreeMap::new();
     loop {
         let image = images.borrow_and_update().clone();
@@ -41,9 +47,9 @@ pub(crate) async fn run(worker: Arc<Worker>) {
             LinkState::FailingOver => false,
             state => !state.is_writable(),
         };
-        let topics: Vec<_> = image.linked_topics(&worker.name).filter(is_changing).collect();
-        if topics.is_empty() || !worker.broker.supervises(&image) {
-            worker.report(TASK, Ok(()));
+        let topics: Vec<_> = image.linked_topics(&transitions.context.name).filter(is_changing).collect();
+        if topics.is_empty() || !transitions.context.broker.supervises(&image) {
+            transitions.context.report(TASK, Ok(()));
             attempts.clear();
             let seen = (image.changed().topics, image.changed().brokers);
             drop(topics);
@@ -57,14 +63,15 @@ pub(crate) async fn run(worker: Arc<Worker>) {
             }
             continue;
         }
-        let result = Round { worker: &worker, image: &image, attempts: &mut attempts }.run(&topics).await;
-        let has_changed = worker.broker.image().changed().topics != image.changed().topics;
+        let result =
+            Round { transitions: &transitions, image: &image, attempts: &mut attempts }.run(&topics).await;
+        let has_changed = transitions.context.broker.image().changed().topics != image.changed().topics;
         let holds = topics.iter().any(|(_, link)| !link.state.forwards());
         let pause = if result.is_ok() && holds { SHORT_PAUSE } else { LONG_PAUSE };
         if result.is_err() {
-            worker.source.refresh();
+            transitions.context.source.refresh();
         }
-        worker.report(TASK, result);
+        transitions.context.report(TASK, result);
         if !has_changed {
             sleep(pause).await;
         }
@@ -98,7 +105,7 @@ impl Attempt {
 }
 
 struct Round<'a> {
-    worker: &'a Arc<Worker>,
+    transitions: &'a Transitions,
     image: &'a Image,
     attempts: &'a mut BTreeMap<TopicId, Attempt>,
 }
@@ -144,7 +151,7 @@ impl Round<'_> {
                 Some(known) if known.since == link.since => known,
                 Some(Attempt { began, waits_for, .. }) => Attempt { began, waits_for, ..Attempt::new(link) },
                 None => {
-                    self.worker.report(CANCELLED, Ok(()));
+                    self.transitions.context.report(CANCELLED, Ok(()));
                     Attempt::new(link)
                 }
             };
@@ -159,14 +166,22 @@ impl Round<'_> {
     async fn advance(&self, steps: Vec<TopicStep>) -> Result<()> {
         let Some(first) = steps.first() else { return Ok(()) };
         let (topics, state) = (steps.len(), first.to);
-        self.worker.change(LinkChange::Advance(steps)).await?;
-        info!(link = &*self.worker.name, topics, ?state, "linked topics have changed their state");
+        self.transitions.context.change(LinkChange::Advance(steps)).await?;
+        info!(
+            link = &*self.transitions.context.name,
+            topics,
+            ?state,
+            "linked topics have changed their state"
+        );
         Ok(())
     }
 
     async fn gather(&self, topics: &[Linked<'_>]) -> Result<Progress> {
-        let progress =
-            self.worker.gather(Some(topics.iter().map(|(topic, _)| topic.id).collect()), self.image).await;
+        let progress = self
+            .transitions
+            .reporter
+            .gather(Some(topics.iter().map(|(topic, _)| topic.id).collect()), self.image)
+            .await;
         match progress.silent.first() {
             Some((node, reason)) => {
                 Err(other(format!("broker {node} does not report its progress: {reason}")))
@@ -180,7 +195,7 @@ impl Round<'_> {
         if topics.is_empty() {
             return Ok(());
         }
-        let view = self.worker.view()?;
+        let view = self.transitions.context.view()?;
         let fenced = fence::raise(&view, &names(&topics)).await?;
         topics.retain(|topic| {
             let is_fenced = fenced.as_ref().is_none_or(|fenced| fenced.contains(&*topic.0.name));
@@ -227,7 +242,7 @@ impl Round<'_> {
         if topics.is_empty() {
             return Ok(());
         }
-        let (view, progress) = (self.worker.view()?, self.gather(topics).await?);
+        let (view, progress) = (self.transitions.context.view()?, self.gather(topics).await?);
         let quiet = topics.iter().filter(|topic| facts(**topic, &view, &progress).final_ends().is_ok());
         let places = quiet.flat_map(|(topic, _)| {
             (0..topic.partition_count).map(|index| TopicPartition::new(&*topic.name, index))
@@ -271,12 +286,7 @@ impl Round<'_> {
     }
 
     fn report_cancelled(&self, reason: LinkError) {
-        self.worker.report(CANCELLED, Err(reason));
-        let worker = self.worker.clone();
-        self.worker.spawn("link cancellation", async move {
-            sleep(CANCELLED_TIME).await;
-            worker.report(CANCELLED, Ok(()));
-        });
+        self.transitions.context.failures.report_for(CANCELLED, reason, CANCELLED_TIME);
     }
 
     /// Lets producers write to the source again, after a revert or a cancelled promotion.
@@ -284,11 +294,15 @@ impl Round<'_> {
         if topics.is_empty() {
             return Ok(());
         }
-        let view = self.worker.view()?;
+        let view = self.transitions.context.view()?;
         fence::lift(&view.client, &names(topics)).await?;
         let fenced = fence::of_brokers(&view).await?;
         let open = topics.iter().filter(|(topic, _)| !fenced.iter().any(|it| it.contains(&*topic.name)));
         let open: Vec<_> = open.map(|(topic, link)| (topic.id, link.since)).collect();
-        if open.is_empty() { Ok(()) } else { self.worker.change(LinkChange::Unfenced(open)).await }
+        if open.is_empty() {
+            Ok(())
+        } else {
+            self.transitions.context.change(LinkChange::Unfenced(open)).await
+        }
     }
 }

@@ -9,17 +9,16 @@ use std::time::Duration;
 
 use aquifer_kafka_client::Api;
 use futures::StreamExt;
-use futures::future::{join, try_join_all};
+use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
 use kafka_protocol::messages::MetadataRequest;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use crate::source::{QUERY_LIMIT, SourceTopic, View, all_topics_request, metadata_request};
-use crate::worker::{ROUND_INTERVAL, Worker};
+use super::{QUERY_LIMIT, SourceTopic, View, all_topics_request, metadata_request};
 use crate::{ErrorKind, LinkError, Result, other};
 
 /// How long a broker that does not respond delays a new view.
-const WITNESS_LIMIT: Duration = Duration::from_secs(3);
+const CROSS_CHECK_LIMIT: Duration = Duration::from_secs(3);
 
 impl SourceTopic {
     /// The partitions and leader epochs of a topic that was created again are not comparable.
@@ -66,7 +65,7 @@ impl View {
         }
         let (this, no_topics) = (&self, &metadata_request(&[], false));
         let disagrees = |address: Arc<str>| async move {
-            let theirs = timeout(WITNESS_LIMIT, this.view_at(&address, no_topics)).await.ok()?.ok()?;
+            let theirs = timeout(CROSS_CHECK_LIMIT, this.view_at(&address, no_topics)).await.ok()?.ok()?;
             theirs.omits_brokers(&address, this).then_some(address)
         };
         let mut answers: FuturesUnordered<_> = self.brokers.iter().cloned().map(disagrees).collect();
@@ -86,7 +85,7 @@ impl View {
     }
 
     /// The view of the broker at `address`, if it is newer. The next view is then read from that broker.
-    async fn newer_at(&self, address: &str, request: &MetadataRequest) -> Result<Option<Self>> {
+    pub(crate) async fn newer_at(&self, address: &str, request: &MetadataRequest) -> Result<Option<Self>> {
         let newer = Some(self.view_at(address, request).await?).filter(|it| it.supersedes(address, self));
         Ok(newer.inspect(|_| self.client.prefer(address.to_owned())))
     }
@@ -107,26 +106,6 @@ impl View {
     fn omits_brokers(&self, address: &str, other: &Self) -> bool {
         self.brokers.iter().any(|it| **it == *address)
             && other.brokers.iter().any(|it| !self.brokers.contains(it))
-    }
-}
-
-impl Worker {
-    /// Compares the view with each broker's in turn.
-    pub(crate) async fn cross_check_source(self: Arc<Self>) {
-        for turn in 0_usize.. {
-            let check = async {
-                let view = self.view().ok().filter(|view| view.brokers.len() > 1)?;
-                let address = &view.brokers[turn % view.brokers.len()];
-                let newer = view.newer_at(address, &all_topics_request()).await.transpose()?;
-                self.source.refresh();
-                // The regular request may be waiting for a broker that hangs.
-                let newer = Arc::new(newer.ok()?);
-                Some(self.source.views.send_if_modified(|current| {
-                    current.as_mut().filter(|it| Arc::ptr_eq(it, &view)).map(|it| *it = newer).is_some()
-                }))
-            };
-            join(check, sleep(ROUND_INTERVAL)).await;
-        }
     }
 }
 
