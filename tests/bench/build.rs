@@ -2,11 +2,11 @@
 
 fn main() {
     #[cfg(feature = "librdkafka")]
-    load_from_where_it_was_found();
+    set_rpath();
 }
 
 #[cfg(feature = "librdkafka")]
-fn load_from_where_it_was_found() {
+fn set_rpath() {
     let found = pkg_config::Config::new().cargo_metadata(false).probe("rdkafka");
     let library = found.unwrap_or_else(|error| {
         panic!("run `tests/bench/run`, which installs librdkafka and sets PKG_CONFIG_PATH ({error})")

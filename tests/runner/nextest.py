@@ -53,7 +53,7 @@ def fresh_seeds(step: Step) -> None:
     # Only a property test has arguments.
     pattern = re.compile(r"#\[test\]\s+fn (\w+)\(\s*[^\s)]")
     names = [name for file in files for name in pattern.findall(Path(file).read_text())]
-    names += ["faults_at_random", "random_moments", "power_cuts", "^recovery::(bank|majority|undelete)::"]
+    names += ["under_random_faults", "random_moments", "power_cuts", "^recovery::(bank|majority|undelete)::"]
     seeds = [f"{name}={fresh_seed()}" for name in ["PROPTEST_RNG_SEED", "AQUIFER_FAULTS_SEED"]]
     step.notes.append(" ".join(seeds))
     run_tests(f"test(/{'|'.join(names)}/)", step, "env", "AQUIFER_FAULTS=short", *seeds)

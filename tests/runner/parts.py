@@ -102,8 +102,8 @@ EXTENDED = [
         tests=matching(
             "compat",
             "^(balance_commands|doctor|incidents|kafka_configuration|quotas)::",
-            "commands_work_with_kafka|commands_do_the_same_to_kafka|apache_kafka_is_recognised",
-            "kafkas_tools_query_a_follower|the_group_tool_lists|the_log_is_found_and",
+            "commands_work_with_kafka|the_command_line_works_with_kafka|apache_kafka_is_recognised",
+            "kafkas_tools_query_a_follower|the_group_tool_lists|a_bundle_includes_the_log",
             "a_directory_and_minio_are_probed|minio_is_found_by|temporary_keys_are_shown",
         ),
         installs=f"{NEXTEST} system openssl kafka minio mc",
@@ -118,7 +118,7 @@ EXTENDED = [
         tests=matching(
             "compat",
             "^(monitoring|group_tools)::",
-            "the_http_port_tells_life|any_node_lists_the_legacy_clients",
+            "the_http_port_serves_liveness|any_node_lists_the_legacy_clients",
         ),
         installs=f"{NEXTEST} system prometheus kafka",
         covers=f"{COMPAT} deploy/bare-metal/monitoring broker/serving/daemon broker/tools",

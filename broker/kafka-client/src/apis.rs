@@ -156,7 +156,7 @@ mod tests {
 
     /// Default messages have empty lists, so this test covers a list with several entries.
     #[test]
-    fn several_brokers_are_read_past() {
+    fn the_response_check_consumes_a_list_of_several_brokers() {
         use kafka_protocol::protocol::Encodable;
         let brokers = vec![m::describe_cluster_response::DescribeClusterBroker::default(); 3];
         let response = m::DescribeClusterResponse::default().with_brokers(brokers);

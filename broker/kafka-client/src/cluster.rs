@@ -122,7 +122,7 @@ impl Client {
     /// # Errors
     /// No broker responds, or the broker does not report the operations.
     #[boxed]
-    pub async fn cluster_rights(&self) -> Result<Vec<AclOperation>, ClientError> {
+    pub async fn cluster_permissions(&self) -> Result<Vec<AclOperation>, ClientError> {
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
         self.with_retries(|| async {
             let answer: DescribeClusterResponse =

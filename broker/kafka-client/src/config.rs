@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_for_a_login_is_told() {
+    fn missing_and_invalid_login_options_are_reported() {
         assert!(config(&[]).login().expect("none is needed").is_none());
         let secured = ("security.protocol", "SASL_SSL");
         let plain = ("sasl.mechanism", "PLAIN");
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_algorithm_means_that_names_are_not_looked_at() {
+    fn an_empty_algorithm_disables_host_name_verification() {
         let name = "ssl.endpoint.identification.algorithm";
         assert!(config(&[]).options.verify_name.is_some());
         assert!(config(&[(name, "")]).options.verify_name.is_none());

@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_has_the_brokers_words_and_kafkas_name() {
+    fn an_error_has_the_brokers_message_and_kafkas_error_name() {
         let refused = |code, message| accepted("topic 'a'", code, message).expect_err("refused").to_string();
         assert_eq!(refused(36, None), "topic 'a': the topic already exists (TOPIC_ALREADY_EXISTS)");
         assert_eq!(refused(36, Some("It is there.")), "topic 'a': It is there (TOPIC_ALREADY_EXISTS)");

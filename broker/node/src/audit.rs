@@ -11,7 +11,7 @@ use aquifer_cli::OutputFormat;
 use aquifer_types::Counted;
 use clap::{Args, Subcommand};
 
-use crate::admin::say;
+use crate::admin::print_result;
 
 /// The exit code if the log is not intact.
 const TAMPERED: u8 = 3;
@@ -72,7 +72,7 @@ pub(crate) fn run(AuditCommand::Verify(arguments): &AuditCommand) -> Result<Exit
         }
     }
     let found = verifier.finish(arguments.from, arguments.until);
-    say(arguments.format, &found, &text(&found, arguments));
+    print_result(arguments.format, &found, &text(&found, arguments));
     Ok(if found.intact { ExitCode::SUCCESS } else { ExitCode::from(TAMPERED) })
 }
 

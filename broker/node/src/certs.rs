@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_made_opens_the_internal_port_of_its_node_and_of_no_other() {
+    async fn a_generated_certificate_is_valid_only_for_its_own_node() {
         let dir = tempfile::tempdir().expect("a directory");
         make(dir.path(), &[1]).expect("made");
         make(dir.path(), &[2]).expect("made with the same CA");
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_right_is_refused_with_a_remedy_and_leaves_nothing() {
+    fn invalid_input_is_rejected_with_its_reason_and_creates_no_files() {
         let dir = tempfile::tempdir().expect("a directory");
         let refused = |nodes: &[u32]| make(dir.path(), nodes).expect_err("refused").to_string();
         assert_eq!(refused(&[3, 4, 3]), "node 3 is listed twice in --nodes");

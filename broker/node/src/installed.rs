@@ -18,7 +18,7 @@ const SECRETS: &str = "secrets.env";
 const OF_UNIT: &str = "INVOCATION_ID";
 
 /// The default configuration file: that of the installed node, or else that of a quickstart in the current directory.
-pub(crate) fn usual() -> Option<PathBuf> {
+pub(crate) fn default_config_path() -> Option<PathBuf> {
     let quickstart = |node: &str| Path::new(QUICKSTART_DIR).join(node).join(options_file::NAME);
     let places = [PathBuf::from(CONFIG), quickstart(""), quickstart("node-1")];
     // A path that cannot be checked, for example without permission, counts as existing.
@@ -26,13 +26,13 @@ pub(crate) fn usual() -> Option<PathBuf> {
 }
 
 /// The message that lists where no configuration file was found.
-pub(crate) fn nowhere() -> String {
+pub(crate) fn no_config_message() -> String {
     format!("found neither {CONFIG} nor a quickstart in ./{QUICKSTART_DIR}")
 }
 
 /// The configuration file to read.
 pub(crate) fn file(of: &Installed) -> Option<PathBuf> {
-    of.config.clone().or_else(usual)
+    of.config.clone().or_else(default_config_path)
 }
 
 /// Reads the options. Without a file, only the environment and the command line apply. A unit that may not read the secrets file

@@ -21,7 +21,7 @@ const RETRY: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(2
 /// Backoff for retrying a proposal whose outcome is unknown.
 const ASK_AGAIN: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
 /// Interval between log messages about a proposal that is still being retried.
-const TELL_INTERVAL: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The lag below which a starting broker counts as current.
 const CURRENT_WITHIN: Duration = Duration::from_secs(2);
@@ -204,7 +204,7 @@ impl MetadataClient {
                     Err(ProposeError::Rejected(rejection)) => return Err(rejection),
                     Err(error @ (ProposeError::Unavailable { .. } | ProposeError::Unknown { .. })) => error,
                 };
-                if told.is_none_or(|told| told.elapsed() >= TELL_INTERVAL) {
+                if told.is_none_or(|told| told.elapsed() >= LOG_INTERVAL) {
                     told = Some(Instant::now());
                     warn!(%error, waited_s = began.elapsed().as_secs(), "could not confirm {what}; proposing it again");
                 }
@@ -336,7 +336,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_to_the_longest_and_differ() {
+    fn the_backoff_grows_to_its_maximum_and_has_jitter() {
         let (random, mut backoff) = (Random::seeded(1), JitteredBackoff::new(ASK_AGAIN));
         let drawn: Vec<u128> = (0..40).map(|_| backoff.next(&random).as_millis()).collect();
         assert!((10..=20).contains(&drawn[0]), "{drawn:?}");

@@ -59,7 +59,7 @@ impl Lab {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_proposed_is_in_the_image_when_the_proposal_returns() {
+async fn a_change_is_in_the_image_when_its_proposal_returns() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
     let client = lab.client(&quorum).await;
@@ -73,7 +73,7 @@ async fn what_was_proposed_is_in_the_image_when_the_proposal_returns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_catches_up_has_what_others_have_proposed() {
+async fn catching_up_makes_the_changes_of_other_clients_visible() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
     let (writer, reader) = (lab.client(&quorum).await, lab.client(&quorum).await);
@@ -88,7 +88,7 @@ async fn who_catches_up_has_what_others_have_proposed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rejection_is_told_as_such_and_the_image_covers_it() {
+async fn a_rejection_is_returned_and_the_image_includes_its_entry() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
     let client = lab.client(&quorum).await;
@@ -118,7 +118,7 @@ async fn changes_wake_readers_and_skip_to_the_latest_state() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_clients_image_is_the_quorums_byte_for_byte() {
+async fn the_images_of_the_client_and_the_quorum_are_byte_identical() {
     let lab = Lab::new();
     let quorum = lab.member(1, 1).await;
     let (early, mut proposals) = (lab.client(&quorum).await, Vec::new());

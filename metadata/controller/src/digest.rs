@@ -47,7 +47,8 @@ impl LoadDigest {
                 mirrored.entry(member.node).or_default().insert(segment.owner);
             }
         }
-        let roomiest = self.roomiest_first(image).into_iter().map(|(node, _)| node).take(LISTED_BROKERS);
+        let roomiest =
+            self.least_loaded_receivers(image).into_iter().map(|(node, _)| node).take(LISTED_BROKERS);
         let unstable = self.brokers.keys().copied().filter(|node| self.is_unstable(*node));
         let listed: Vec<NodeId> = roomiest.chain(unstable).collect();
 
@@ -66,7 +67,7 @@ impl LoadDigest {
     }
 
     /// The listed brokers that can receive partitions, with their load per weight.
-    fn roomiest_first(&self, image: &Image) -> Vec<(NodeId, f64)> {
+    fn least_loaded_receivers(&self, image: &Image) -> Vec<(NodeId, f64)> {
         let able = image.brokers().filter(|it| is_healthy_taker(image, it) && !self.is_unstable(it.node));
         let fills =
             able.filter_map(|it| Some((it.node, self.brokers.get(&it.node)? / f64::from(it.weight()))));
@@ -77,7 +78,7 @@ impl LoadDigest {
 
     /// Estimates the load of each broker. One that has partitions and is not listed has no more room than the listed ones.
     pub(crate) fn broker_loads(&self, image: &Image) -> impl Fn(&Broker) -> f64 {
-        let listed = self.roomiest_first(image);
+        let listed = self.least_loaded_receivers(image);
         let fill = listed.iter().take(LISTED_BROKERS).next_back().map_or(0.0, |(_, fill)| *fill);
         move |broker| match self.brokers.get(&broker.node) {
             Some(load) if *load >= 0.0 => *load,

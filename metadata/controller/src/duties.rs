@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_that_was_never_committed_goes_all_the_way() {
+    fn an_uncommitted_object_is_expired_deleted_and_removed_from_the_image() {
         let mut image = image_with_prepared_objects(1, 2);
         assert_eq!(next_due_ms(&image, &POLICY), Some(1_050));
         assert_eq!(due(&image, &POLICY, NODE, 1_049), []);

@@ -22,7 +22,7 @@ pub(crate) fn evacuate(
     let is_healthy = |node: &NodeId| image.broker(*node).is_some_and(|it| is_healthy_taker(image, it));
     let stays = |&(topic, index): &PartitionKey| {
         let moving = image.partition(topic, index).and_then(|partition| partition.moving);
-        moving.is_none_or(|moving| !image.broker(moving.to).is_some_and(Broker::takes_more))
+        moving.is_none_or(|moving| !image.broker(moving.to).is_some_and(Broker::accepts_partitions))
     };
     let may_leave = |&(topic, index): &PartitionKey| {
         must_leave || image.assigned_replicas(topic, index).is_none_or(|nodes| nodes.iter().any(is_healthy))
@@ -81,7 +81,7 @@ fn receivers<'a>(image: &'a Image, owner: NodeId, digest: &LoadDigest) -> Receiv
 /// The first assigned replica that is healthy, or else the first that is in service.
 fn pinned_leader(image: &Image, owner: NodeId, (topic, index): PartitionKey) -> Option<NodeId> {
     let replicas = image.assigned_replicas(topic, index)?.iter().filter(|node| **node != owner);
-    let able = replicas.filter_map(|node| image.broker(*node)).filter(|broker| broker.takes_more());
+    let able = replicas.filter_map(|node| image.broker(*node)).filter(|broker| broker.accepts_partitions());
     able.min_by_key(|broker| image.degraded(broker.node).is_some()).map(|broker| broker.node)
 }
 
@@ -117,14 +117,14 @@ mod tests {
     }
 
     #[test]
-    fn what_one_broker_leads_is_spread_over_the_others() {
+    fn the_partitions_of_a_draining_broker_are_spread_over_the_others() {
         let (mut image, _) = with_topic(3, &[1, 1, 1, 1, 1, 2]);
         assert_eq!(drain(&mut image), [3, 2, 3, 2, 3], "broker 2 leads one already");
         assert_eq!(drain(&mut image), [0; 0], "all of it moves already");
     }
 
     #[test]
-    fn what_was_on_its_way_to_a_broker_that_died_goes_elsewhere() {
+    fn moves_to_a_broker_that_has_died_get_another_target() {
         let (mut image, _) = with_topic(3, &[1, 1, 3, 3]);
         assert_eq!(drain(&mut image), [2, 2]);
         fence(&mut image, 2);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn assigned_replicas_come_first_and_who_leaves_does_not_come() {
+    fn assigned_replicas_are_preferred_and_leaving_brokers_are_excluded() {
         let (mut image, topic) = with_topic(4, &[1, 1, 1]);
         pin(&mut image, topic, 0..2, &[1, 4, 3]);
         apply(&mut image, DrainBroker { node: NodeId(2), for_good: false });
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_takes_over_for_a_fenced_or_missing_broker() {
+    fn nothing_moves_if_the_only_other_broker_is_fenced() {
         let (mut image, _) = with_topic(2, &[1]);
         fence(&mut image, 2);
         assert_eq!(drain(&mut image), [0; 0]);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_of_a_dead_broker_go_round() {
+    fn partitions_of_a_dead_broker_are_spread_over_the_live_brokers() {
         let (mut image, topic) = with_topic(3, &[1, 1, 2, 1]);
         let unknown = LoadDigest::default();
         fence(&mut image, 1);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_takeover_gives_the_busy_partitions_to_the_brokers_with_room() {
+    fn a_takeover_gives_the_busy_partitions_to_the_least_loaded_brokers() {
         let (mut image, topic) = with_topic(3, &[1, 1, 1, 1, 2, 3, 3, 3, 3]);
         fence(&mut image, 1);
         let digest = LoadDigest {

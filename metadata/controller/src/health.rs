@@ -133,10 +133,10 @@ impl Health {
             return Some(MarkDegraded { node, symptom: None });
         }
         let marked = self.brokers.values().filter(|health| health.mark.is_some()).count();
-        let in_service = image.brokers().filter(|broker| broker.takes_more()).count();
+        let in_service = image.brokers().filter(|broker| broker.accepts_partitions()).count();
         let candidates = || {
             current().filter(|(node, health)| {
-                health.mark.is_none() && image.broker(**node).is_some_and(Broker::takes_more)
+                health.mark.is_none() && image.broker(**node).is_some_and(Broker::accepts_partitions)
             })
         };
         if marked >= (in_service / BROKERS_PER_MARK).max(1)
@@ -254,7 +254,7 @@ impl Health {
 impl BrokerHealth {
     /// Discards the evidence that a restart or a changed mark has outdated.
     fn follow_image(&mut self, broker: &Broker, mark: Option<Symptom>, now_ms: u64) {
-        self.in_service = broker.takes_more();
+        self.in_service = broker.accepts_partitions();
         let was_cleared = self.mark.is_some() && mark.is_none();
         if was_cleared || self.epoch != Some(broker.epoch) {
             (self.samples, self.suspect, self.normal_ms) = (Samples::default(), None, 0);

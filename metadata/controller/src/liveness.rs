@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_silent_for_a_session_is_fenced_and_who_is_heard_is_not() {
+    fn only_a_broker_without_heartbeats_for_a_session_timeout_is_fenced() {
         let (image, [one, _]) = cluster();
         let mut liveness = Liveness::new(SESSION_MS);
         assert_eq!(watch(&mut liveness, &image, one, 10_000), Some((SESSION_MS, NodeId(2))));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_that_was_away_fences_nobody_for_it() {
+    fn a_pause_of_the_controller_fences_no_broker() {
         let (image, [one, two]) = cluster();
         let mut liveness = Liveness::new(SESSION_MS);
         liveness.due(&image, 0);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_certainly_ended_is_fenced_at_once_and_its_successor_is_not() {
+    fn a_process_that_has_exited_is_fenced_immediately_and_its_successor_is_not() {
         let (mut image, [_, two]) = cluster();
         let ended = Liveness::ended(&image, NodeId(2), 22);
         assert_eq!(ended, Some(FenceBroker { node: NodeId(2), broker_epoch: two }));

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn who_mirrors_least_comes_first_and_who_is_dead_or_leaves_does_not_come() {
+    fn the_least_used_mirror_is_preferred_and_dead_or_draining_brokers_are_excluded() {
         let mut image = cluster_of(&["a", "a", "a", "a"]);
         let (node, members) = (NodeId(1), mirrors(&image, NodeId(1), 1, &[]));
         let broker_epoch = image.broker_epoch(node).expect("registered");

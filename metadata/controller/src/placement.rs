@@ -74,7 +74,7 @@ fn place_beside(image: &Image, leaders: &[NodeId], count: usize) -> Result<Vec<N
 
 /// Whether a broker is in service and is not degraded.
 pub(crate) fn is_healthy_taker(image: &Image, broker: &Broker) -> bool {
-    broker.takes_more() && image.degraded(broker.node).is_none()
+    broker.accepts_partitions() && image.degraded(broker.node).is_none()
 }
 
 /// The brokers that are in service and are not degraded, by node id.
@@ -84,7 +84,7 @@ pub(crate) fn healthy_takers(image: &Image) -> impl Iterator<Item = &Broker> {
 
 /// The brokers that partitions are given to, by node id: the healthy ones, or the degraded ones if there are no others.
 pub(crate) fn takers(image: &Image, without: Option<NodeId>) -> Vec<&Broker> {
-    let able = image.brokers().filter(|broker| broker.takes_more() && Some(broker.node) != without);
+    let able = image.brokers().filter(|broker| broker.accepts_partitions() && Some(broker.node) != without);
     let (healthy, degraded): (Vec<_>, Vec<_>) =
         able.partition(|broker| image.degraded(broker.node).is_none());
     if healthy.is_empty() { degraded } else { healthy }
@@ -178,18 +178,18 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_cannot_be_placed_is_refused() {
+    fn placement_fails_without_brokers_or_with_too_many_partitions() {
         assert_eq!(place(&cluster_of(0), 1), Err(PlaceError::NoBroker));
         assert_eq!(place(&cluster_of(1), usize::MAX), Err(PlaceError::TooMany { count: usize::MAX }));
     }
 
     #[test]
-    fn partitions_go_round_over_equal_brokers() {
+    fn partitions_are_placed_round_robin_on_equal_brokers() {
         assert_eq!(nodes(place(&cluster_of(3), 7)), [1, 2, 3, 1, 2, 3, 1]);
     }
 
     #[test]
-    fn a_broker_that_is_fenced_or_leaves_gets_nothing() {
+    fn a_fenced_or_leaving_broker_gets_no_partitions() {
         let mut image = cluster_of(3);
         fence(&mut image, 2);
         assert_eq!(nodes(place(&image, 4)), [1, 3, 1, 3]);

@@ -69,7 +69,7 @@ impl<'a> Receivers<'a> {
         let mut best = None;
         for (at, broker) in self.brokers.iter().enumerate() {
             let fill = broker.fill_with(is_internal, load);
-            if best.is_none_or(|(_, least)| fill < least) && self.spread.has_room(at, topic) {
+            if best.is_none_or(|(_, least)| fill < least) && self.spread.has_capacity(at, topic) {
                 best = Some((broker.node, fill));
             }
         }

@@ -51,7 +51,7 @@ impl<'a> Spread<'a> {
     }
 
     /// Whether the broker may lead one more partition of the topic.
-    pub(crate) fn has_room(&self, at: usize, topic: TopicId) -> bool {
+    pub(crate) fn has_capacity(&self, at: usize, topic: TopicId) -> bool {
         let led = self.led(at, topic);
         led == 0 || led < self.limit(at, topic)
     }

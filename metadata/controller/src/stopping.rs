@@ -47,7 +47,7 @@ pub enum Hazard {
     /// The quorum would lose its majority.
     #[error(
         "the metadata quorum of {all} voters needs a majority of {}, but without node {node} only {left} would be available: {}",
-        majority(*all), away(absent)
+        majority(*all), absent_voters_text(absent)
     )]
     NoMajority {
         /// The node.
@@ -123,7 +123,7 @@ pub enum Hazard {
     },
 }
 
-fn away(absent: &[NodeId]) -> String {
+fn absent_voters_text(absent: &[NodeId]) -> String {
     match absent {
         [] => "all other voters are responding".to_owned(),
         [node] => format!("node {node} is unreachable or lagging"),
@@ -181,7 +181,8 @@ pub fn stop_hazards(image: &Image, node: NodeId, voters: &Voters, min_copies: us
         if objects > 0 {
             hazards.push(Hazard::LastHolder { objects });
         }
-        let left = image.brokers().filter(|broker| broker.node != node && broker.takes_more()).count();
+        let left =
+            image.brokers().filter(|broker| broker.node != node && broker.accepts_partitions()).count();
         let needed = min_copies.max(1);
         if left < needed {
             hazards.push(Hazard::TooFewBrokers { left, needed });
@@ -275,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_three_may_stop_while_all_is_well() {
+    fn one_of_three_healthy_brokers_may_stop_if_enough_brokers_remain() {
         let mut image = cluster();
         for owner in [ONE, TWO, THREE] {
             open(&mut image, owner, &[]);
@@ -306,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn one_after_the_other() {
+    fn a_stop_is_unsafe_while_a_stopping_or_fenced_broker_still_has_partitions() {
         let mut image = cluster();
         let broker_epoch = image.broker_epoch(TWO).expect("registered");
         apply(&mut image, StopBroker { node: TWO, broker_epoch });
@@ -344,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_live_holder_of_a_parked_object_stays() {
+    fn stopping_the_last_live_spool_replica_of_an_object_is_unsafe() {
         let mut image = cluster_of(4);
         let (node, broker_epoch, now_ms) = (ONE, image.broker_epoch(ONE).expect("registered"), 0);
         let (object, size_bytes, seen) = (image.next_object(), 100, image.applied());
@@ -388,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_process_left_is_a_takeover() {
+    fn a_stop_is_unsafe_while_segments_of_an_earlier_process_await_recovery() {
         let mut image = cluster_of(3);
         let segment = open(&mut image, ONE, &[TWO, THREE]);
         let endpoints = image.broker(ONE).expect("registered").endpoints.clone();
@@ -399,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn reasons_are_sentences_of_one_and_of_many() {
+    fn hazards_are_described_in_the_singular_and_in_the_plural() {
         let no_majority = |all, absent: &[NodeId]| {
             Hazard::NoMajority { node: ONE, all, left: 1, absent: absent.to_vec() }.to_string()
         };

@@ -126,7 +126,7 @@ impl Controller {
                 // A new leader checks immediately: the former leader may have died with its broker.
                 other = self.quorum.other_role(role) => {
                     role = other;
-                    self.look();
+                    self.check_sessions();
                 }
                 Some((node, epoch)) = beats.recv() => {
                     let now_ms = self.now_ms();
@@ -136,11 +136,11 @@ impl Controller {
                 }
                 gone = gone.recv() => match gone {
                     Ok(Gone { end: End::Goodbye, .. }) => {}
-                    Ok(Gone { node, .. }) => self.look_after(node),
-                    Err(RecvError::Lagged(_)) => self.look_after_all(),
+                    Ok(Gone { node, .. }) => self.probe_broker(node),
+                    Err(RecvError::Lagged(_)) => self.probe_all_brokers(),
                     Err(RecvError::Closed) => return Ok(()),
                 },
-                _ = looks.tick() => self.look(),
+                _ = looks.tick() => self.check_sessions(),
             }
         }
     }
@@ -149,7 +149,7 @@ impl Controller {
         u64::try_from(self.began.elapsed().as_millis()).expect("no process runs for so long")
     }
 
-    fn look(&mut self) {
+    fn check_sessions(&mut self) {
         if self.quorum.role() != Role::Leader {
             self.active = None;
             self.pending = PendingFences::default();
@@ -168,18 +168,18 @@ impl Controller {
         }
         if fresh {
             // The former leader may have died with its broker, without this node being notified.
-            self.look_after_all();
+            self.probe_all_brokers();
         }
     }
 
-    fn look_after_all(&self) {
+    fn probe_all_brokers(&self) {
         let image = self.quorum.image();
         let others = image.brokers().filter(|broker| broker.is_live() && broker.node != self.quorum.node());
-        others.for_each(|broker| self.look_after(broker.node));
+        others.for_each(|broker| self.probe_broker(broker.node));
     }
 
     /// Probes a broker's registered process, and fences the broker if the process has certainly exited.
-    fn look_after(&self, node: NodeId) {
+    fn probe_broker(&self, node: NodeId) {
         let image = self.quorum.image();
         let Some(broker) = image.broker(node).filter(|broker| broker.is_live() && self.active.is_some())
         else {
@@ -189,7 +189,7 @@ impl Controller {
         let Some(address) = broker.endpoint(&self.listener).map(address) else { return };
         let (peers, quorum) = (self.peers.clone(), self.quorum.clone());
         let registered = instance(broker.incarnation);
-        self.look_into("probe", async move {
+        self.spawn_check("probe", async move {
             let ended = match peers.probe(node, &address, PROBE_LIMIT).await {
                 Probe::Alive { instance } => instance != registered,
                 Probe::Refused => true,
@@ -204,7 +204,7 @@ impl Controller {
 
     fn fence(&self, attempt: FenceAttempt) {
         let quorum = self.quorum.clone();
-        self.look_into("fence", async move {
+        self.spawn_check("fence", async move {
             // The next check proposes the fencing again.
             let broker = attempt.fence.node;
             match propose(&quorum, &attempt.fence).await {
@@ -218,7 +218,7 @@ impl Controller {
     }
 
     /// Runs `work` concurrently with the session checks until this node stops. The next leader checks again.
-    fn look_into(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
+    fn spawn_check(&self, name: &'static str, work: impl Future<Output = ()> + Send + 'static) {
         let stopping = self.tasks.stopping().clone();
         self.tasks.spawn(name, OnEnd::Continue, async move {
             stopping.run_until_cancelled(work).await;
@@ -288,7 +288,7 @@ impl Heart {
                     // The feed ends only with the node.
                     std::future::pending::<()>().await;
                 },
-                _ = beats.tick() => match self.tell(hint, misses).await {
+                _ = beats.tick() => match self.send_heartbeat(hint, misses).await {
                     Ok(controller) => (hint, misses) = (Some(controller), 0),
                     Err(leader) => {
                         (hint, misses) = (leader, misses + 1);
@@ -314,7 +314,7 @@ impl Heart {
 
     /// Sends one heartbeat to the presumed active controller. The error carries the recipient's hint at the
     /// active controller, if any.
-    async fn tell(&self, hint: Option<NodeId>, misses: usize) -> Result<NodeId, Option<NodeId>> {
+    async fn send_heartbeat(&self, hint: Option<NodeId>, misses: usize) -> Result<NodeId, Option<NodeId>> {
         let controller = hint.or_else(|| self.likely(misses)).ok_or(None)?;
         let beat = HeartbeatRequest { epoch: self.epoch };
         match HEARTBEAT.call(&self.port.peers, controller, &beat, self.interval * 2).await {

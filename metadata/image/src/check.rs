@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn facts_that_belong_to_nothing_are_found() {
+    fn orphaned_ranges_and_inconsistent_objects_are_detected() {
         let (stream, object) = (StreamId(1), ObjectId(1));
         let range =
             CommittedRange { stream, first: 0, end: 5, object, records: 5, bytes: 5, max_timestamp_ms: 0 };
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_that_lies_is_found() {
+    fn an_inconsistent_index_is_detected() {
         let text = violation(|image| _ = image.topic_names.insert("ghost".into(), TopicId::ZERO));
         assert!(text.ends_with("the index of topic names is wrong"), "{text}");
         let text = violation(|image| _ = image.marked.insert((0, ObjectId(1))));
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_went_back_is_found() {
+    fn a_regression_of_the_applied_index_is_detected() {
         let (mut older, newer) = (Image::new(), Image::new());
         older.advance(LogIndex(3));
         assert_eq!(older.check_follows(&newer), Ok(()));

@@ -110,7 +110,7 @@ impl Broker {
     }
 
     /// Whether the broker may receive new partitions.
-    pub fn takes_more(&self) -> bool {
+    pub fn accepts_partitions(&self) -> bool {
         self.serves() && self.leaving.is_none()
     }
 

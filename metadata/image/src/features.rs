@@ -176,7 +176,7 @@ impl Command {
     }
 
     /// The level that this command itself puts in force.
-    fn brings(&self) -> Option<Level> {
+    fn activated_level(&self) -> Option<Level> {
         let level = match self {
             Self::Bootstrap(Bootstrap { features, .. }) => {
                 features.iter().find(|(feature, _)| feature == AQUIFER_VERSION).map(|(_, level)| *level)
@@ -279,7 +279,7 @@ impl Image {
     /// [`Rejection::LevelTooLow`], with what to do.
     pub fn check_level(&self, command: &Command) -> Result<(), Rejection> {
         let (needed, present) = (command.level(), self.level());
-        match needed <= present || command.brings() >= Some(needed) {
+        match needed <= present || command.activated_level() >= Some(needed) {
             true => Ok(()),
             false => Err(Rejection::LevelTooLow { command: command.name().to_owned(), needed, present }),
         }

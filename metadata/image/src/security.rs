@@ -91,7 +91,7 @@ impl AclFilter {
     }
 
     /// Whether the filter requires a scan of all ACLs.
-    pub(crate) fn looks_at_all(&self) -> bool {
+    pub(crate) fn needs_full_scan(&self) -> bool {
         self.first().is_none()
     }
 

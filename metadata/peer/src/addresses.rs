@@ -16,7 +16,7 @@ impl Addresses {
     }
 
     /// Records a reported address, and returns whether it is new.
-    pub(crate) fn said(&mut self, address: &str) -> bool {
+    pub(crate) fn note_reported(&mut self, address: &str) -> bool {
         !self.0.iter().any(|known| known == address) && self.found(address)
     }
 
@@ -47,8 +47,8 @@ mod tests {
     fn an_old_address_that_is_named_again_does_not_hide_the_new_one() {
         let mut addresses = Addresses::default();
         assert_eq!(addresses.likeliest(), None);
-        assert!(addresses.said("old") && addresses.said("new"));
-        assert!(!addresses.said("old"));
+        assert!(addresses.note_reported("old") && addresses.note_reported("new"));
+        assert!(!addresses.note_reported("old"));
         assert_eq!(addresses.likeliest(), Some("new"));
         addresses.missed("old");
         assert_eq!(addresses.likeliest(), Some("new"), "nobody looked for it there");
@@ -57,7 +57,7 @@ mod tests {
     #[test]
     fn a_node_that_moves_back_is_found_again() {
         let mut addresses = Addresses::default();
-        assert!(addresses.said("first") && addresses.said("second"));
+        assert!(addresses.note_reported("first") && addresses.note_reported("second"));
         addresses.missed("second");
         assert_eq!(addresses.likeliest(), Some("first"));
         assert!(addresses.found("second") && !addresses.found("second"));

@@ -67,14 +67,14 @@ impl Budget {
         u32::try_from(bytes.clamp(1, self.most)).expect("the budget was clamped to 32 bits")
     }
 
-    pub(crate) async fn room(&self, bytes: usize) -> ChannelPermit {
+    pub(crate) async fn acquire(&self, bytes: usize) -> ChannelPermit {
         let open = "a budget is never closed";
         let call = self.calls.clone().acquire_owned().await.expect(open);
         let bytes = self.bytes.clone().acquire_many_owned(self.share(bytes)).await.expect(open);
         ChannelPermit { _call: call, _bytes: bytes }
     }
 
-    pub(crate) fn try_room(&self, bytes: usize) -> Option<ChannelPermit> {
+    pub(crate) fn try_acquire(&self, bytes: usize) -> Option<ChannelPermit> {
         let call = self.calls.clone().try_acquire_owned().ok()?;
         let bytes = self.bytes.clone().try_acquire_many_owned(self.share(bytes)).ok()?;
         Some(ChannelPermit { _call: call, _bytes: bytes })
@@ -158,7 +158,7 @@ impl Connection {
         let lost =
             || CallError::NotDelivered("the connection was lost before the request was sent".to_owned());
         let budget = &self.budgets[&channel.id];
-        let room = timeout_at(deadline, budget.room(request.len())).await.map_err(|_| full())?;
+        let room = timeout_at(deadline, budget.acquire(request.len())).await.map_err(|_| full())?;
         let room = Arc::new(room);
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (sender, answer) = oneshot::channel();

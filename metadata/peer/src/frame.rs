@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_come_back_whole_and_in_order() {
+    async fn frames_round_trip_in_order() {
         for sealed in [false, true] {
             let bytes = written(vec![data(&[b"ab", b"", b"cde"]), Frame::bare(Kind::Ping)], sealed).await;
             let mut reader = FrameReader::new(&*bytes, sealed);
@@ -346,7 +346,7 @@ mod tests {
 
     /// Uses sizes around the threshold above which a piece is split for TLS.
     #[tokio::test]
-    async fn a_large_piece_comes_back_whole() {
+    async fn a_large_piece_round_trips() {
         for length in [TLS_RECORD - 1, TLS_RECORD, TLS_RECORD + 1, 3 * TLS_RECORD + 7] {
             let piece = Bytes::from_iter((0..length).map(|at| (at % 251) as u8));
             let payload = Payload::Many(vec![Bytes::from_static(b"before"), piece.clone(), piece.clone()]);
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_payload_with_its_own_checksum_is_not_summed_again() {
+    async fn a_payload_with_its_own_checksum_is_not_checksummed_again() {
         let frame = Frame { kind: Kind::Checked, ..data(&[b"payload"]) };
         let bytes = written(vec![frame], false).await;
         for bit in 0..bytes.len() * 8 {
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_frame_cut_short_is_not_the_end() {
+    async fn a_truncated_frame_is_an_unexpected_eof() {
         let bytes = written(vec![data(&[b"payload"])], false).await;
         let error = FrameReader::new(&bytes[..bytes.len() - 1], false).read(|_| 64).await.expect_err("cut");
         assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);

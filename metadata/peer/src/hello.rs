@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hello_comes_back() {
+    fn a_hello_round_trips() {
         for wanted in [None, Some(NodeId(0)), Some(NodeId(7))] {
             let hello = Hello {
                 class: Class::Bulk,
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_hello_is_told() {
+    fn a_malformed_hello_is_rejected() {
         let kafka = Bytes::from_static(&[0; HELLO_BYTES]);
         assert!(Hello::decode(kafka).is_err());
         assert!(Hello::decode(Bytes::from_static(b"AQPR")).is_err());

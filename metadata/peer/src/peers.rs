@@ -124,7 +124,7 @@ impl Peers {
     /// Records an address (`host:port`) of `node`. A new address is tried first, and earlier addresses are
     /// the fallback. Open connections are unaffected.
     pub fn set_address(&self, node: NodeId, address: &str) {
-        self.learn(node, |addresses| addresses.said(address));
+        self.learn(node, |addresses| addresses.note_reported(address));
     }
 
     /// Updates a node's addresses. `tell` returns whether the preferred address changed.

@@ -149,7 +149,7 @@ async fn accept(inner: Arc<Inner>) -> io::Result<()> {
             let peer = address.map(tracing::field::display);
             let welcomed = tokio::select! {
                 biased;
-                welcomed = timeout(DIAL_LIMIT, inner.welcome(arrival)) => welcomed,
+                welcomed = timeout(DIAL_LIMIT, inner.exchange_hellos(arrival)) => welcomed,
                 () = slot.evicted() => {
                     tracing::info!(peer, "closed a connection to the internal port: too many handshakes are in progress");
                     return Ok(());
@@ -159,7 +159,7 @@ async fn accept(inner: Arc<Inner>) -> io::Result<()> {
             };
             drop(slot);
             match welcomed {
-                Ok(Ok(welcomed)) => inner.converse(welcomed).await,
+                Ok(Ok(welcomed)) => inner.serve_connection(welcomed).await,
                 // Unknown clients and port scans are not errors of this node.
                 Ok(Err(error)) => tracing::info!(peer, %error, "rejected a connection to the internal port"),
                 Err(_) => tracing::info!(peer, "closed a connection to the internal port: the handshake timed out"),
@@ -177,7 +177,7 @@ struct AcceptedConnection {
 }
 
 impl Inner {
-    async fn welcome(&self, arrival: Arrival) -> io::Result<AcceptedConnection> {
+    async fn exchange_hellos(&self, arrival: Arrival) -> io::Result<AcceptedConnection> {
         let wire = arrival.await?;
         let (read, write) = tokio::io::split(wire.io);
         let (mut reader, mut writer) =
@@ -214,7 +214,7 @@ impl Inner {
         Ok(AcceptedConnection { hello, reader, writer })
     }
 
-    async fn converse(self: Arc<Self>, welcomed: AcceptedConnection) {
+    async fn serve_connection(self: Arc<Self>, welcomed: AcceptedConnection) {
         let AcceptedConnection { hello, reader, writer } = welcomed;
         let caller = Caller { node: hello.node, instance: hello.instance };
         let report = Report { news: self.news.clone(), node: caller.node, instance: caller.instance };
@@ -268,7 +268,7 @@ impl Inner {
             match header.kind {
                 Kind::Request => {
                     let refusal =
-                        match budgets.get(&header.channel).map(|budget| budget.try_room(payload.len())) {
+                        match budgets.get(&header.channel).map(|budget| budget.try_acquire(payload.len())) {
                             Some(Some(room)) => match self.begin(caller, header, payload, room, &replies) {
                                 true => continue,
                                 false => UNSERVED_CHANNEL,

@@ -29,7 +29,7 @@ const UNACKNOWLEDGED_MS: u32 = 5_000;
 /// How long to wait for a port that is in use. A killed process keeps its ports until the kernel has cleaned
 /// it up.
 const FREE_WITHIN: Duration = Duration::from_secs(3);
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const BIND_RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 1_024;
 /// TLS encrypts this much before it writes to the socket.
@@ -66,7 +66,7 @@ pub async fn reserve(address: impl ToSocketAddrs) -> io::Result<Reserved> {
         if refused.kind() != io::ErrorKind::AddrInUse || Instant::now() >= deadline {
             return Err(refused);
         }
-        sleep(LOOK_AGAIN_AFTER).await;
+        sleep(BIND_RETRY_PAUSE).await;
     }
 }
 
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_port_is_had_when_its_last_process_has_let_go_of_it_and_refused_if_it_does_not() {
+    async fn binding_waits_a_limited_time_for_a_port_that_is_in_use() {
         let held = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = held.local_addr().expect("it is bound");
         let refused = listen_on(address).await.expect_err("it is in use");

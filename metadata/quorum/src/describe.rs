@@ -86,11 +86,11 @@ impl Quorum {
 
     pub(crate) async fn describe_here(&self) -> Result<Described, ReadIndexError> {
         let mut described = self.describe_logs()?;
-        join_all(described.members.iter_mut().map(|member| self.ask_what_is_supported(member))).await;
+        join_all(described.members.iter_mut().map(|member| self.query_supported_features(member))).await;
         Ok(described)
     }
 
-    async fn ask_what_is_supported(&self, member: &mut DescribedMember) {
+    async fn query_supported_features(&self, member: &mut DescribedMember) {
         let DescribedMember { node, directory, ref address, .. } = *member;
         if node == self.node() {
             member.supported = Some(Supported::here());

@@ -22,7 +22,7 @@ impl Quorum {
             // Rejecting the entries makes this member unavailable, which is better than crashing on a full
             // disk.
             if let Err(full) = self.check_space() {
-                self.tell_full(&full);
+                self.warn_of_full_disk(&full);
                 return Err(CallError::NotDelivered(full.to_string()));
             }
         }

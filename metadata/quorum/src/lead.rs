@@ -18,7 +18,7 @@ use crate::transport::{node_id, peer};
 const HEIR_SILENCE: Duration = Duration::from_secs(1);
 const HEIR_LAG: u64 = 100;
 /// How often a member checks that it has enough free space to lead.
-const LOOK_FOR_ROOM: Duration = Duration::from_secs(2);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Quorum {
     /// Requests a leadership transfer to `node`, if this member leads and `node` is another voter.
@@ -75,11 +75,11 @@ impl Quorum {
 
     /// Resigns whenever this member leads with a full disk. It would otherwise reject every proposal, while
     /// its heartbeats prevent an election.
-    pub(crate) async fn lead_with_room_only(self) -> Result<(), Infallible> {
+    pub(crate) async fn resign_on_full_disk(self) -> Result<(), Infallible> {
         let stopped = self.inner().stopped.clone();
         let watch = async {
             loop {
-                sleep(LOOK_FOR_ROOM).await;
+                sleep(SPACE_CHECK_INTERVAL).await;
                 let Err(full) = self.check_space() else { continue };
                 for heir in self.current_voters(HEIR_SILENCE, HEIR_LAG) {
                     if self.role() != Role::Leader {

@@ -62,7 +62,7 @@ impl Quorum {
         })
     }
 
-    /// Such a voter must remain a learner, as after [`Self::take_vote`], because it learns from the log that it may stop.
+    /// Such a voter must remain a learner, as after [`Self::demote_voter`], because it learns from the log that it may stop.
     fn excludes_a_decommissioned_voter(&self, next_voters: &BTreeSet<u64>) -> bool {
         let image = self.image();
         let membership = self.inner().raft.metrics().borrow_watched().membership_config.clone();
@@ -88,7 +88,7 @@ impl Quorum {
     ///
     /// # Errors
     /// With raft's reason, or when it is not committed within `limit`.
-    pub fn take_vote(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, Result<(), MembershipError>> {
+    pub fn demote_voter(&self, node: NodeId, limit: Duration) -> BoxFuture<'_, Result<(), MembershipError>> {
         Box::pin(async move {
             let change = ChangeMembers::RemoveVoters(self.ids_of(node));
             self.changed(self.inner().raft.change_membership(change, true), limit).await

@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn releases_with_and_without_features_understand_each_others_wish_to_join() {
+    fn join_requests_are_compatible_between_releases_with_and_without_features() {
         let peer = Peer { node: NodeId(3), directory: 7, address: "a:1".to_owned() };
         let joining = Joining { peer: peer.clone(), supported: Supported::here(), origin: None };
         let bytes = rmp_serde::to_vec_named(&joining).expect("encodes");

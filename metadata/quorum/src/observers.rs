@@ -44,7 +44,7 @@ struct LastFetch {
 
 impl Observers {
     /// Records that `node` has fetched the entries after `end`.
-    pub(crate) fn asks(&self, node: NodeId, end: LogIndex) {
+    pub(crate) fn record_fetch(&self, node: NodeId, end: LogIndex) {
         let mut observers = self.lock();
         observers.insert(node, LastFetch { end, at: Instant::now() });
         if observers.len() > MOST {
@@ -105,11 +105,11 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn an_observer_is_forgotten_when_it_has_not_asked_for_long() {
+    async fn an_observer_expires_when_it_stops_fetching() {
         let observers = Observers::default();
-        observers.asks(NodeId(7), LogIndex(3));
+        observers.record_fetch(NodeId(7), LogIndex(3));
         tokio::time::sleep(FORGET_AFTER / 2).await;
-        observers.asks(NodeId(8), LogIndex(4));
+        observers.record_fetch(NodeId(8), LogIndex(4));
         let silent = FORGET_AFTER / 2;
         let seven = Observer { node: NodeId(7), end: LogIndex(3), silent };
         let eight = Observer { node: NodeId(8), end: LogIndex(4), silent: Duration::ZERO };
@@ -119,10 +119,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn there_are_never_more_than_the_limit() {
+    async fn the_number_of_observers_is_limited() {
         let observers = Observers::default();
         for node in 0..=u32::try_from(MOST).expect("small") {
-            observers.asks(NodeId(node), LogIndex(1));
+            observers.record_fetch(NodeId(node), LogIndex(1));
             tokio::time::advance(Duration::from_millis(1)).await;
         }
         let known = observers.list();
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_broker_that_two_controllers_know_the_last_word_counts() {
+    fn the_most_recent_report_about_an_observer_wins() {
         let seen = |end, silent| Observer {
             node: NodeId(7),
             end: LogIndex(end),

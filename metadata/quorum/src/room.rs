@@ -11,7 +11,7 @@ use crate::error::ProposeError;
 use crate::quorum::Quorum;
 
 /// How often a member logs that it cannot follow.
-const TELL_INTERVAL: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Quorum {
     /// Checks that there is enough free space for entries, and for a previously rejected snapshot.
@@ -30,9 +30,9 @@ impl Quorum {
         Err(ProposeError::DiskFull { node: self.inner().node, dir, free, needed })
     }
 
-    pub(crate) fn tell_full(&self, full: &ProposeError) {
+    pub(crate) fn warn_of_full_disk(&self, full: &ProposeError) {
         let mut told = self.inner().full_told.lock();
-        if told.is_none_or(|told| told.elapsed() >= TELL_INTERVAL) {
+        if told.is_none_or(|told| told.elapsed() >= LOG_INTERVAL) {
             *told = Some(Instant::now());
             tracing::warn!(node = %self.inner().node, reason = %full, "this quorum member cannot replicate the metadata log from the leader");
         }

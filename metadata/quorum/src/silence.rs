@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// Shorter silences, such as a restart, are not logged.
-const TOLD_AFTER: Duration = Duration::from_secs(3);
+const LOG_AFTER: Duration = Duration::from_secs(3);
 
 /// The members, by raft's id, whose last call had no answer.
 #[derive(Clone, Debug, Default)]
@@ -22,11 +22,11 @@ struct Silence {
 
 impl Silences {
     /// Records a failed call to `member`. Returns the duration of its silence if that should be logged now.
-    pub(crate) fn goes_on(&self, member: u64) -> Option<Duration> {
+    pub(crate) fn record_failure(&self, member: u64) -> Option<Duration> {
         let mut silences = self.lock();
         let silence = silences.entry(member).or_insert(Silence { since: Instant::now(), told: false });
         let lasted = silence.since.elapsed();
-        if silence.told || lasted < TOLD_AFTER {
+        if silence.told || lasted < LOG_AFTER {
             return None;
         }
         silence.told = true;
@@ -49,26 +49,26 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn is_told_once_when_it_lasts_and_once_when_it_is_over() {
+    async fn a_long_silence_is_reported_once_and_so_is_its_end() {
         let silences = Silences::default();
         let heartbeat = Duration::from_millis(500);
         let mut told = Vec::new();
         for _ in 0..20 {
-            told.extend(silences.goes_on(1));
+            told.extend(silences.record_failure(1));
             tokio::time::sleep(heartbeat).await;
         }
-        assert_eq!(told, [TOLD_AFTER]);
+        assert_eq!(told, [LOG_AFTER]);
         assert_eq!(silences.ends(1), Some(20 * heartbeat));
         assert_eq!(silences.ends(1), None);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn is_not_told_when_it_is_short_or_another_members() {
+    async fn short_silences_are_not_reported_and_members_are_tracked_separately() {
         let silences = Silences::default();
         for _ in 0..10 {
-            assert_eq!(silences.goes_on(1), None);
-            tokio::time::sleep(TOLD_AFTER / 2).await;
-            assert_eq!(silences.goes_on(2), None);
+            assert_eq!(silences.record_failure(1), None);
+            tokio::time::sleep(LOG_AFTER / 2).await;
+            assert_eq!(silences.record_failure(2), None);
             assert_eq!(silences.ends(1), None);
             assert_eq!(silences.ends(2), None);
         }

@@ -34,7 +34,7 @@ use crate::transport::{Transports, raft_id};
 /// If there are other voters, a member stops when a write hangs for this long. It would otherwise appear
 /// healthy without replicating.
 const SILENT_DISK: Duration = Duration::from_secs(20);
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of checks that must find the disk hung. One is not enough, because the whole process may have
 /// been paused.
 const LOOKS: u32 = 3;
@@ -190,7 +190,7 @@ impl Quorum {
         self.form(config, path, LogIndex(found.map_or(0, |last| last.index))).await?;
         if let Some(directory) = &inner.directory {
             directory.founded(config.node)?;
-            inner.tasks.spawn("metadata-room", OnEnd::Continue, self.clone().lead_with_room_only());
+            inner.tasks.spawn("metadata-room", OnEnd::Continue, self.clone().resign_on_full_disk());
         }
         Ok(())
     }
@@ -321,7 +321,7 @@ async fn bootstrap(quorum: Quorum, mine: Bootstrap) -> Result<(), String> {
 async fn watch_member(quorum: Quorum, dir: PathBuf, stopping: CancellationToken) -> Result<(), String> {
     let inner = quorum.inner();
     let mut metrics = inner.raft.metrics();
-    let (mut looks, mut silent) = (interval(LOOK_INTERVAL), 0);
+    let (mut looks, mut silent) = (interval(CHECK_INTERVAL), 0);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let failure = loop {
         if let Some(failure) = failure_of(&metrics.borrow_and_update().running_state) {
@@ -351,7 +351,7 @@ async fn watch_member(quorum: Quorum, dir: PathBuf, stopping: CancellationToken)
     };
     inner.stopped.cancel();
     // With a hung disk, the member would otherwise keep leading until the process exits.
-    let _ = timeout(LOOK_INTERVAL, inner.raft.shutdown()).await;
+    let _ = timeout(CHECK_INTERVAL, inner.raft.shutdown()).await;
     Err(format!("the metadata quorum member on node {} has stopped: {failure}", inner.node))
 }
 

@@ -269,7 +269,7 @@ impl Quorum {
     async fn reserve_space(&self, bytes: u64) -> Result<(), CallError> {
         self.inner().snapshot_bytes.store(bytes, Ordering::Relaxed);
         let Err(full) = self.check_space() else { return Ok(()) };
-        self.tell_full(&full);
+        self.warn_of_full_disk(&full);
         sleep(REFUSED_PAUSE).await;
         Err(CallError::NotDelivered(full.to_string()))
     }

@@ -114,7 +114,7 @@ impl Transport {
                 }
             }
             Err(error) => {
-                if let Some(lasted) = self.silences.goes_on(self.id) {
+                if let Some(lasted) = self.silences.record_failure(self.id) {
                     warn!(controller = %node, %address, ?lasted, %error, "the quorum leader cannot reach a controller");
                 }
             }
@@ -255,7 +255,7 @@ mod tests {
     use crate::Router;
 
     #[tokio::test]
-    async fn nothing_is_sent_for_a_lead_that_has_ended() {
+    async fn a_former_leader_sends_no_requests_of_its_old_term() {
         let term = Arc::new(AtomicU64::new(3));
         let snapshots = SnapshotSender::new(Default::default(), 1);
         let mut transports =

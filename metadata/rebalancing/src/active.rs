@@ -112,7 +112,7 @@ impl Rebalancer {
             let voters = voters(&self.quorum);
             if voters.all.contains(&node) {
                 if voters.lose(node) {
-                    self.take_vote(node).await;
+                    self.demote_voter(node).await;
                 }
             } else if image.broker(node).is_some() {
                 if image.left_of(node).is_empty() && self.has_handed_over(image, node).await {
@@ -137,13 +137,13 @@ impl Rebalancer {
             .is_ok()
     }
 
-    async fn take_vote(&self, node: NodeId) {
+    async fn demote_voter(&self, node: NodeId) {
         if node == self.quorum.node() {
             info!(%node, "this node is being decommissioned; resigning as the leader of the metadata quorum");
             self.quorum.resign(RESIGN_LIMIT).await;
             return;
         }
-        match self.quorum.take_vote(node, REMOVE_LIMIT).await {
+        match self.quorum.demote_voter(node, REMOVE_LIMIT).await {
             Ok(()) => info!(%node, "removed the node from the voters"),
             Err(error) => warn!(%node, %error, "could not remove the node from the voters yet"),
         }

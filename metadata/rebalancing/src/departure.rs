@@ -22,7 +22,7 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(60);
 /// How long the broker waits for other brokers that are also stopping.
 const TOGETHER_LIMIT: Duration = Duration::from_secs(30);
 /// How long the broker keeps responding, so that clients learn the new leaders from it.
-const FAREWELL: Duration = Duration::from_secs(1);
+const LINGER_AFTER_HANDOVER: Duration = Duration::from_secs(1);
 /// How long after the last forwarded request the broker assumes that its clients have found the new leaders.
 const FORWARDING_SILENCE: Duration = Duration::from_secs(3);
 /// How long the broker stays at most to forward requests. It covers clients that refresh their metadata on a short timer.
@@ -118,7 +118,7 @@ pub fn depart<'a>(
             0 if began_with == 0 => {}
             0 => {
                 info!(partitions = began_with, "handed over all partitions to other brokers");
-                sleep(FAREWELL).await;
+                sleep(LINGER_AFTER_HANDOVER).await;
             }
             stayed if !has_takers(&image, node) => {
                 warn!(stayed, "no other broker is in service; partitions remain assigned to this broker");
@@ -154,5 +154,5 @@ pub fn until_others_have_stopped(metadata: &MetadataClient, node: NodeId) -> Box
 }
 
 fn has_takers(image: &Image, node: NodeId) -> bool {
-    image.brokers().any(|broker| broker.node != node && broker.takes_more())
+    image.brokers().any(|broker| broker.node != node && broker.accepts_partitions())
 }

@@ -103,13 +103,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_parses_back() {
+    fn an_id_round_trips_through_its_text() {
         let id = ClusterId(Uuid::from_u128(0xfedc_ba98_7654_3210_0123_4567_89ab_cdef));
         assert_eq!(id.to_string().parse::<ClusterId>(), Ok(id));
     }
 
     #[test]
-    fn a_wrong_text_says_what_was_expected() {
+    fn a_parse_error_names_the_expected_format() {
         let error = "not-an-id".parse::<ClusterId>().unwrap_err();
         assert!(
             error.to_string().starts_with("`not-an-id` is not a valid cluster id: expected 22"),

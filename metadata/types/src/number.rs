@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_negative_node_is_no_node() {
+    fn node_ids_convert_to_and_from_kafka_only_within_its_range() {
         assert_eq!(NodeId::from_kafka(-1), None);
         assert_eq!(NodeId::from_kafka(3), Some(NodeId(3)));
         assert_eq!(NodeId::MAX.to_kafka(), Some(i32::MAX));

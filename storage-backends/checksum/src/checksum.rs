@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zeros_need_not_be_there_to_be_summed() {
+    fn the_checksum_of_zeros_is_computed_without_a_buffer() {
         for length in [0, 1, 255, 256, 4_095, 65_536, 70_001] {
             assert_eq!(Checksum::of_zeros(length), Checksum::of(&vec![0; length]), "{length} zeros");
         }
@@ -114,7 +114,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_parts_tell_the_whole_and_the_whole_tells_the_parts(
+        fn checksums_can_be_concatenated_and_split(
             front in prop::collection::vec(any::<u8>(), 0..5_000),
             back in prop::collection::vec(any::<u8>(), 0..5_000),
         ) {

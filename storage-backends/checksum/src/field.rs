@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fast_product_is_the_slow_one() {
+    fn the_fast_multiplication_agrees_with_the_reference() {
         let mut number = 1_u32;
         let mut next = || {
             number = number.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);

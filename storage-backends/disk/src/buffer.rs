@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_never_reaches_into_what_nobody_wrote() {
+    fn set_len_never_exposes_uninitialized_bytes() {
         let pool = BufferPool::new();
         let mut first = pool.take(BLOCK);
         first.extend_from_slice(&[7; 10]);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_behind_what_is_there() {
+    fn a_read_from_a_file_appends_to_the_buffer() {
         let mut file = tempfile::tempfile().expect("a file");
         std::io::Write::write_all(&mut file, b"0123456789").expect("written");
         let mut buffer = BufferPool::new().take(BLOCK);
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pool_keeps_only_so_much() {
+    fn the_pool_retains_a_limited_number_of_bytes() {
         let pool = BufferPool::new();
         let buffers: Vec<_> = (0..40).map(|_| pool.take(1 << 20)).collect();
         drop(buffers);

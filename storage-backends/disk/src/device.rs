@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_class_follows_what_was_measured() {
+    fn the_device_class_depends_on_the_measured_latency() {
         let nvme = |write_back| BlockDevice {
             name: "nvme0n1".to_owned(),
             sector: 512,

@@ -126,7 +126,7 @@ mod tests {
 
     /// Around the alignment, at the file's end and past it.
     #[test]
-    fn a_range_is_read_wherever_it_lies() {
+    fn ranges_are_read_at_any_alignment_and_beyond_the_end() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a");
         let bytes: Vec<u8> = (0..20_000_u32).map(|i| (i % 251) as u8).collect();

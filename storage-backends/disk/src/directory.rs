@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs a file system with sparse files and without compression"]
-    fn a_file_is_reserved_once_it_has_its_place() {
+    fn a_file_counts_as_reserved_once_its_blocks_are_allocated() {
         const LENGTH: u64 = 1 << 20;
         let place = tempfile::tempdir().expect("a directory");
         let path = place.path().join("file");

@@ -27,7 +27,7 @@ const ENDING: Duration = Duration::from_secs(2);
 /// How long opening a file waits for the writes of a killed process to complete.
 const LANDING: Duration = Duration::from_secs(10);
 /// The polling interval for that wait. The kernel has no way to wait for the lock with a timeout.
-const LANDING_LOOK: Duration = Duration::from_millis(5);
+const LANDING_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A real directory with a thread that does its I/O.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl IoThread {
             // Dropped last, to signal that the thread has finished.
             let _running = running;
             let attended = MailboxGuard(mailbox);
-            let real_time = sys::ask_for_real_time();
+            let real_time = sys::request_real_time_scheduling();
             tracing::debug!(real_time, "started the I/O thread");
             serve(&attended.0);
         };
@@ -278,7 +278,7 @@ impl Disk for RealDisk {
             if start.elapsed() > LANDING {
                 return Err(DiskError::Locked { path: self.info.path.join(name), holder: None });
             }
-            tokio::time::sleep(LANDING_LOOK).await;
+            tokio::time::sleep(LANDING_POLL_INTERVAL).await;
         }
     }
 

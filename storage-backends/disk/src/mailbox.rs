@@ -110,7 +110,7 @@ impl Mailbox {
         drop(posted);
         // The thread drains the whole mailbox, so it needs a wake-up only for the first operation.
         if was_empty {
-            self.ring_the_bell();
+            self.wake_io_thread();
         }
     }
 
@@ -135,7 +135,7 @@ impl Mailbox {
     /// Asks the thread to end once everything posted is done.
     pub(crate) fn close(&self) {
         self.posted().closed = true;
-        self.ring_the_bell();
+        self.wake_io_thread();
     }
 
     /// Moves all queued operations to `into`, and returns whether the mailbox is closed.
@@ -166,7 +166,7 @@ impl Mailbox {
         })
     }
 
-    fn ring_the_bell(&self) {
+    fn wake_io_thread(&self) {
         match &self.wake {
             Wake::Condition(condition) => _ = condition.notify_one(),
             Wake::Event(event) => {

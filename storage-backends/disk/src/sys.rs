@@ -62,7 +62,7 @@ pub(crate) fn eventfd() -> io::Result<OwnedFd> {
 /// Requests real-time scheduling for the calling thread, and returns whether it was granted.
 ///
 /// An I/O thread runs for microseconds at a time, but on a busy machine an ordinary one waits milliseconds for its turn.
-pub(crate) fn ask_for_real_time() -> bool {
+pub(crate) fn request_real_time_scheduling() -> bool {
     let lowest = libc::sched_param { sched_priority: 1 };
     // SAFETY: thread 0 is the calling one; the parameter outlives the call.
     unsafe {

@@ -313,7 +313,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs io_uring"]
-    fn whoever_waits_for_a_ring_that_is_gone_is_told() {
+    fn dropping_a_ring_fails_its_pending_operations() {
         let file = File::open("/dev/zero").expect("it is there");
         let file = Arc::new(RawFile { file, path: "/dev/zero".into(), length: BLOCK as u64 });
         let mut ring = Ring::new(crate::sys::eventfd().expect("an eventfd").into()).expect("a ring");
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_mailbox_that_is_not_served() {
+    fn an_abandoned_mailbox_fails_pending_and_new_operations() {
         let mailbox = Mailbox::with_condition();
         let read = || {
             let file = File::open("/dev/zero").expect("it is there");
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_write_is_told_and_its_failure_kills_the_device() {
+    fn a_plain_write_returns_its_result_and_its_failure_kills_the_device() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("file");
         fs::write(&path, vec![7; BLOCK]).expect("written");

@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_says_what_where_effect_and_remedy() {
+    fn an_error_names_the_operation_the_store_the_effect_and_the_remedy() {
         let error = StoreError {
             kind: ErrorKind::Timeout,
             effect: Effect::Unknown,

@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn enums_index_their_tables() {
+    fn enum_discriminants_match_their_table_positions() {
         assert!(Operation::ALL.iter().enumerate().all(|(i, &operation)| operation as usize == i));
         assert!(ErrorKind::ALL.iter().enumerate().all(|(i, &kind)| kind as usize == i));
     }

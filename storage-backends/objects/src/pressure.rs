@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_503_holds_everybody_back_and_the_next_one_for_longer() {
+    async fn a_503_pauses_all_requests_and_the_next_one_pauses_them_longer() {
         let pressure = Pressure::new(Random::seeded(1));
         let start = Instant::now();
         pressure.wait().await;
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_in_flight_are_bounded_and_a_giant_goes_alone() {
+    async fn bytes_in_flight_are_bounded_and_an_oversized_request_runs_alone() {
         let limit = ByteLimit::new(10 * 1024);
         let small = limit.claim(4 * 1024).await;
         assert_eq!(limit.in_flight(), 4 * 1024);

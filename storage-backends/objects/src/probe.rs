@@ -473,7 +473,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_had_to_be_repeated_is_told_with_its_kinds() {
+    fn retries_are_reported_by_error_kind() {
         assert_eq!(
             RetrySummary { retries: 0, reduced_writes: 0, kinds: Vec::new() }.outcome(),
             Outcome::Works
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_told_with_its_end_and_what_to_do() {
+    fn a_ticket_is_reported_with_its_expiry_and_the_remedy() {
         let at = |now_ms| TicketLifetime { end_ms: 1_700_000_000_000, now_ms }.outcome();
         let Outcome::Limited(told) = at(1_699_999_000_000) else { panic!("it lasts") };
         assert!(told.starts_with("the ticket expires at 2023-11-14T22:13:20Z, in 16m 40s,"), "{told}");

@@ -231,7 +231,7 @@ mod tests {
         Call { operation: Operation::PutNew, key: "k", bytes: 0, repeat: RetryPolicy::Idempotent };
 
     #[tokio::test(start_paused = true)]
-    async fn a_passing_failure_is_retried_until_it_succeeds() {
+    async fn a_transient_failure_is_retried_until_it_succeeds() {
         let attempts = attempts();
         let value = attempts.run(READ, |before| {
             ready(if before.attempts < 3 {

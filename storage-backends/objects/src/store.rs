@@ -287,7 +287,7 @@ impl Store {
     /// # Errors
     /// [`ErrorKind::NotFound`], or any other store error.
     pub async fn head(&self, key: &str) -> Result<ObjectInfo, StoreError> {
-        self.look(key, RetryPolicy::Read).await
+        self.head_with_policy(key, RetryPolicy::Read).await
     }
 
     /// Like [`head`](Self::head), but without retries, for a quick check that the store responds.
@@ -295,10 +295,10 @@ impl Store {
     /// # Errors
     /// As [`head`](Self::head).
     pub async fn head_once(&self, key: &str) -> Result<ObjectInfo, StoreError> {
-        self.look(key, RetryPolicy::Never).await
+        self.head_with_policy(key, RetryPolicy::Never).await
     }
 
-    fn look<'a>(
+    fn head_with_policy<'a>(
         &'a self,
         key: &'a str,
         repeat: RetryPolicy,

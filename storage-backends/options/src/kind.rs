@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_told_what_is_wrong_in_kafkas_words() {
+    fn invalid_values_are_reported_with_kafkas_messages() {
         let policy = Kind::ListOf(&["compact", "delete"]);
         for (kind, text, wrong) in [
             (Kind::Int { min: -131_072, max: 22 }, "23", "Value must be no more than 22"),
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_drops_blanks() {
+    fn a_list_drops_empty_entries() {
         assert_eq!(Kind::List.parse(" a, ,b"), Ok(Value::List(vec!["a".to_owned(), "b".to_owned()])));
     }
 }

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_does_not_fit_names_its_option() {
+    fn an_invalid_value_is_reported_with_its_option() {
         let error = read(&[("a.number", "x")]).expect_err("no number").to_string();
         assert_eq!(error, "option 'a.number' expects a whole number from 0 to 2147483647");
         assert_eq!(read(&[("a.number", "70000")]).expect_err("16 bits").expected, "a number up to 65535");

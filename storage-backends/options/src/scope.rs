@@ -87,7 +87,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_prefixed_name_means_its_option() {
+    fn a_name_with_a_listener_prefix_resolves_to_its_option() {
         let found = |name: &str| find(SPECS.iter().copied(), name).map(|spec| spec.name);
         assert_eq!(found("listener.name.internal.ssl.keystore.location"), Some("ssl.keystore.location"));
         assert_eq!(found("listener.name.internal.scram-sha-256.sasl.jaas.config"), Some("sasl.jaas.config"));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_narrowest_text_counts() {
+    fn the_most_specific_scope_wins() {
         let texts: BTreeMap<String, String> = [
             ("sasl.jaas.config", "all"),
             ("listener.name.out.sasl.jaas.config", "listener"),

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wildcard_stands_for_one_label() {
+    fn a_wildcard_matches_exactly_one_label() {
         assert!(matches_pattern("*.Example.org", "a.example.org") && matches_pattern("Broker", "broker"));
         for (pattern, host) in
             [("*.example.org", "a.b.example.org"), ("*.example.org", "example.org"), ("*.org", "a.org")]

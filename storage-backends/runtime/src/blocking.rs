@@ -38,19 +38,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_thread_stays_alone() {
+    async fn blocking_work_runs_inline_on_a_single_threaded_runtime() {
         assert!(same_thread().await);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn several_threads_are_not_held_up() {
+    async fn blocking_work_runs_on_another_thread_on_a_multi_threaded_runtime() {
         assert!(!same_thread().await);
         blocking(|| panic!("a bug")).await.expect_err("a panic is an error");
     }
 
     #[expect(clippy::disallowed_methods, reason = "a task group would be more than what is tested")]
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn what_blocks_in_place_waits_for_another_task() {
+    async fn blocking_in_place_lets_other_tasks_run() {
         let (sender, receiver) = std::sync::mpsc::channel();
         let waiting = tokio::spawn(async move {
             // The new task is queued on this thread, ahead of all other tasks.

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_simulated_clock_moves_only_by_its_hand() {
+    fn a_simulated_clock_moves_only_when_it_is_advanced_or_set() {
         let (clock, hand) = Clock::simulated(1_000);
         let other = clock.clone();
         assert_eq!(clock.wall_ms(), 1_000);

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_moved_ends_with_the_task_that_began_it_and_its_panics_come_back() {
+    async fn a_moved_future_is_cancelled_with_its_caller_and_its_panics_propagate() {
         let pool = Pool::start("a pool").expect("threads");
         let alive = Arc::new(());
         let held = alive.clone();

@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn below_stays_below() {
+    fn below_returns_values_under_its_bound() {
         let random = Random::seeded(1);
         assert!((0..1_000).all(|_| random.below(3) < 3));
     }

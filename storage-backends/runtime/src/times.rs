@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_time_is_counted_below_its_bound_and_in_the_sum() {
+    fn each_duration_is_counted_in_its_bucket_and_in_the_sum() {
         let times = Times::default();
         assert_eq!(times.histogram().count(), 0);
         for took in

@@ -52,7 +52,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn it_follows_the_slowest_recent_write() {
+    fn the_timeout_follows_the_slowest_recent_write() {
         let start = Instant::now();
         let mut timeout = AckTimeout::new(start);
         assert_eq!(timeout.get(Duration::ZERO), SHORTEST);

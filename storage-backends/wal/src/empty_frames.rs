@@ -14,12 +14,12 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         const LAST: u64 = BLOCK as u64;
         let trimmed = self.shared.trimmed_end();
         let frees_frames = self.shared.freed_frames() > self.announced_frames;
-        let frees_file = self.ring.frees(trimmed) && (self.ensemble.room() > LAST || frees_frames);
+        let frees_file = self.ring.frees(trimmed) && (self.ensemble.free_space() > LAST || frees_frames);
         let feeds = frees_frames
-            && self.ensemble.needs_trim_notice(self.shared.is_short_of_room())
-            && self.ring.room() > LAST;
+            && self.ensemble.needs_trim_notice(self.shared.is_short_of_space())
+            && self.ring.free_space() > LAST;
         (trimmed > self.next_frame.trimmed && (frees_file || feeds))
-            || (self.scrub.wants_frame && self.ensemble.room() > LAST && self.ring.room() > LAST)
+            || (self.scrub.wants_frame && self.ensemble.free_space() > LAST && self.ring.free_space() > LAST)
             || (self.taken.is_empty() && self.closing && self.needs_idle_frame && self.all_done())
     }
 
@@ -27,7 +27,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
     /// the mirror log writes an empty frame of its own.
     pub(crate) fn write_idle_frame(&mut self) {
         self.idle_frame_at = None;
-        if !self.frozen && self.ensemble.record_room() >= BLOCK as u64 {
+        if !self.frozen && self.ensemble.free_record_space() >= BLOCK as u64 {
             self.launch_empty(Delivery::WithNextFrame);
         }
     }
@@ -42,7 +42,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
 
     /// Writes a frame without records, if there is space for it.
     pub(crate) fn launch_empty(&mut self, delivery: Delivery) {
-        if self.largest_frame(self.ensemble.room()).is_none() {
+        if self.largest_frame(self.ensemble.free_space()).is_none() {
             return;
         }
         let mut frame = self.pool.take(HEADER);

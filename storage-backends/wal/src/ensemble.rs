@@ -45,17 +45,17 @@ struct Replica {
 }
 
 impl Replica {
-    fn room(&self) -> u64 {
+    fn free_space(&self) -> u64 {
         self.granted_bytes.saturating_sub(self.sent_bytes)
     }
 
-    fn record_room(&self) -> u64 {
-        self.room().saturating_sub(TRIM_NOTICE_BYTES)
+    fn free_record_space(&self) -> u64 {
+        self.free_space().saturating_sub(TRIM_NOTICE_BYTES)
     }
 
     /// Whether it has not acknowledged all frames. A member without space owes nothing: it grants more when it gets the frame that
     /// announces a trim.
-    fn owes(&self, issued: u64) -> bool {
+    fn has_unacknowledged(&self, issued: u64) -> bool {
         self.frames < issued
     }
 }
@@ -73,7 +73,7 @@ pub struct MirrorHealth {
 
 impl MirrorHealth {
     /// Whether all members work.
-    pub fn is_well(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         self.lost.is_empty() && self.slow.is_empty()
     }
 }
@@ -125,7 +125,7 @@ impl Ensemble {
             return;
         }
         let frame = frame();
-        self.take_room(&frame, now);
+        self.consume_window(&frame, now);
         for replica in self.replicas.iter_mut().filter(|replica| replica.lost.is_none()) {
             deferred.iter().chain([&frame]).for_each(|frame| replica.connection.send(frame.clone()));
             replica.owing_since.get_or_insert(now);
@@ -139,13 +139,13 @@ impl Ensemble {
             return self.send(frame, now);
         }
         let frame = frame();
-        self.take_room(&frame, now);
+        self.consume_window(&frame, now);
         self.deferred = Some(frame);
     }
 
-    fn take_room(&mut self, frame: &Bytes, now: Instant) {
+    fn consume_window(&mut self, frame: &Bytes, now: Instant) {
         for replica in self.replicas.iter_mut().filter(|replica| replica.lost.is_none()) {
-            if replica.slow && frame.len() as u64 > replica.room() {
+            if replica.slow && frame.len() as u64 > replica.free_space() {
                 let waited = replica.owing_since.map_or(Duration::ZERO, |since| now.duration_since(since));
                 replica.lost =
                     Some(format!("no acknowledgement for {waited:?}, and the mirror's send window is full"));
@@ -196,13 +196,13 @@ impl Ensemble {
 
     /// The bytes that all awaited members can accept. Unlimited for the first frame, which announces the
     /// segment to them.
-    pub(crate) fn room(&self) -> u64 {
-        self.least(Replica::room)
+    pub(crate) fn free_space(&self) -> u64 {
+        self.least(Replica::free_space)
     }
 
     /// The same for frames with records.
-    pub(crate) fn record_room(&self) -> u64 {
-        self.least(Replica::record_room)
+    pub(crate) fn free_record_space(&self) -> u64 {
+        self.least(Replica::free_record_space)
     }
 
     fn least(&self, room: impl FnMut(&Replica) -> u64) -> u64 {
@@ -215,13 +215,13 @@ impl Ensemble {
     /// The same for records that are about to be queued. They may wait for the first grant.
     pub(crate) fn granted(&self) -> u64 {
         let without = if self.replicas.is_empty() { u64::MAX } else { MAX_UNGRANTED_BYTES };
-        self.granting().map(Replica::record_room).min().unwrap_or(without)
+        self.granting().map(Replica::free_record_space).min().unwrap_or(without)
     }
 
     /// The utilization of the fullest member's window, in percent.
     pub(crate) fn fill_percent(&self) -> u64 {
         let of = |replica: &Replica| {
-            (replica.window_bytes.saturating_sub(replica.room())) * 100 / replica.window_bytes
+            (replica.window_bytes.saturating_sub(replica.free_space())) * 100 / replica.window_bytes
         };
         self.granting().map(of).max().unwrap_or(0)
     }
@@ -244,7 +244,7 @@ impl Ensemble {
     /// Whether the members should hear of a trim soon, as a quarter of a window is used, or an append was `refused`.
     pub(crate) fn needs_trim_notice(&self, refused: bool) -> bool {
         self.issued > 0
-            && self.awaited().any(|replica| refused || replica.room() < replica.window_bytes / 4 * 3)
+            && self.awaited().any(|replica| refused || replica.free_space() < replica.window_bytes / 4 * 3)
     }
 
     fn present(&self) -> impl Iterator<Item = &Replica> {
@@ -275,7 +275,7 @@ impl Ensemble {
             if replica.lost.is_none() {
                 replica.lost.clone_from(&report.lost);
             }
-            if !replica.owes(self.issued) {
+            if !replica.has_unacknowledged(self.issued) {
                 replica.owing_since = None;
             } else if progress || replica.owing_since.is_none() {
                 replica.owing_since = Some(now);
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_deferred_frame_takes_room_and_is_not_owed_until_it_is_sent() {
+    async fn a_deferred_frame_uses_the_window_and_awaits_no_ack_until_it_is_sent() {
         let (mut ensemble, acks) = of(2, 1);
         let now = Instant::now();
         issue(&mut ensemble, 1, now);
@@ -346,7 +346,7 @@ mod tests {
         ensemble.defer(|| Bytes::from_static(&[0; BLOCK]), now);
         ensemble.refresh(now, SHORTEST);
         assert_eq!(
-            (ensemble.durable(), ensemble.room(), ensemble.owing_since()),
+            (ensemble.durable(), ensemble.free_space(), ensemble.owing_since()),
             (2, 8 * BLOCK as u64, None)
         );
         issue(&mut ensemble, 1, now);
@@ -356,7 +356,7 @@ mod tests {
             ensemble.refresh(now, SHORTEST);
         }
         assert_eq!(
-            (ensemble.durable(), ensemble.room(), ensemble.owing_since()),
+            (ensemble.durable(), ensemble.free_space(), ensemble.owing_since()),
             (3, 7 * BLOCK as u64, None)
         );
     }
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_was_never_sent_is_not_believed() {
+    async fn an_ack_beyond_the_sent_frames_is_capped() {
         let (mut ensemble, acks) = of(2, 1);
         issue(&mut ensemble, 2, Instant::now());
         acks[0].durable(9);
@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_member_is_slow_when_it_owes_and_makes_no_progress() {
+    async fn a_member_is_slow_when_it_has_unacknowledged_frames_and_makes_no_progress() {
         let (mut ensemble, acks) = of(3, 2);
         issue(&mut ensemble, 2, Instant::now());
         acks.iter().for_each(|acks| acks.granted(1 << 20));
@@ -409,16 +409,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_member_that_is_not_needed_takes_no_room_away() {
+    async fn a_slow_member_that_is_not_needed_does_not_limit_the_window() {
         let (mut ensemble, acks) = of(2, 2);
         issue(&mut ensemble, 1, Instant::now());
         acks[0].granted(100 * BLOCK as u64);
         acks[0].durable(1);
         ensemble.refresh(Instant::now(), SHORTEST);
-        assert_eq!(ensemble.room(), 0, "the other one is waited for");
+        assert_eq!(ensemble.free_space(), 0, "the other one is waited for");
         tokio::time::advance(SHORTEST).await;
         ensemble.refresh(Instant::now(), SHORTEST);
-        assert_eq!(ensemble.room(), 99 * BLOCK as u64);
+        assert_eq!(ensemble.free_space(), 99 * BLOCK as u64);
         issue(&mut ensemble, 1, Instant::now());
         assert_eq!(ensemble.health(0).lost.len(), 1, "it has no room");
     }
@@ -426,30 +426,30 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn no_more_is_sent_than_was_granted() {
         let (mut ensemble, acks) = of(2, 1);
-        assert_eq!(ensemble.room(), u64::MAX, "the first frame needs no grant");
+        assert_eq!(ensemble.free_space(), u64::MAX, "the first frame needs no grant");
         issue(&mut ensemble, 1, Instant::now());
-        assert_eq!(ensemble.room(), 0);
+        assert_eq!(ensemble.free_space(), 0);
         acks[0].granted(4 * BLOCK as u64);
         ensemble.refresh(Instant::now(), SHORTEST);
-        assert_eq!(ensemble.room(), 3 * BLOCK as u64);
+        assert_eq!(ensemble.free_space(), 3 * BLOCK as u64);
         assert!(!ensemble.needs_trim_notice(false) && ensemble.needs_trim_notice(true));
         issue(&mut ensemble, 1, Instant::now());
         assert!(ensemble.needs_trim_notice(false));
         issue(&mut ensemble, 1, Instant::now());
-        assert_eq!(ensemble.record_room(), 0, "what is left is for telling");
+        assert_eq!(ensemble.free_record_space(), 0, "what is left is for telling");
         assert_eq!(ensemble.fill_percent(), 75);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_member_that_is_full_owes_nothing() {
+    async fn a_member_with_a_full_window_is_not_marked_as_slow() {
         let (mut ensemble, acks) = of(2, 1);
         issue(&mut ensemble, 1, Instant::now());
         acks[0].granted(BLOCK as u64);
         acks[0].durable(1);
         ensemble.refresh(Instant::now(), SHORTEST);
-        assert_eq!((ensemble.room(), ensemble.fill_percent()), (0, 100));
+        assert_eq!((ensemble.free_space(), ensemble.fill_percent()), (0, 100));
         tokio::time::advance(2 * SHORTEST).await;
         ensemble.refresh(Instant::now(), SHORTEST);
-        assert!(ensemble.health(0).is_well());
+        assert!(ensemble.health(0).is_healthy());
     }
 }

@@ -9,7 +9,7 @@ use crate::{LossPoint, Record};
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AppendError {
     /// The log has no capacity until records are trimmed or queued records are written. Retriable.
-    #[error("the WAL is full: {used} of {limit} bytes of {what} are used; {remedy}", what = limit_kind.what(), remedy = limit_kind.remedy())]
+    #[error("the WAL is full: {used} of {limit} bytes of {what} are used; {remedy}", what = limit_kind.limit_name(), remedy = limit_kind.remedy())]
     Full {
         /// Which limit.
         limit_kind: FullLimit,
@@ -39,7 +39,7 @@ pub enum FullLimit {
 }
 
 impl FullLimit {
-    fn what(self) -> &'static str {
+    fn limit_name(self) -> &'static str {
         match self {
             Self::Capacity => "wal.size",
             Self::Queue => "the in-memory queue",

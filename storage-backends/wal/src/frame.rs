@@ -365,7 +365,7 @@ mod tests {
 
     /// The positions of the fields are the format, which later releases must read.
     #[test]
-    fn an_empty_frame_is_these_bytes() {
+    fn the_encoding_of_an_empty_frame_is_stable() {
         let (frame, checksum) = sealed(&[]);
         assert_eq!(frame.len(), BLOCK);
         let mut expected = Vec::new();
@@ -403,7 +403,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn what_is_sealed_is_opened(payloads in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..3000), 0..6)) {
+        fn frames_round_trip(payloads in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..3000), 0..6)) {
             let (frame, checksum) = sealed(&payloads);
             let (opened, found) = Header::open(&frame).expect("whole");
             prop_assert_eq!(found, checksum);

@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn its_task_is_woken_by_what_is_done_and_by_nothing_else() {
+    fn only_a_completed_future_wakes_the_task() {
         let wakes = Arc::new(Wakes(AtomicUsize::new(0)));
         let waker = Waker::from(wakes.clone());
         let mut context = Context::from_waker(&waker);

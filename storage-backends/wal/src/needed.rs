@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_is_needed_but_what_is_known_to_be_elsewhere_or_deleted() {
+    fn every_record_is_needed_unless_it_is_offloaded_or_its_stream_is_deleted() {
         let record =
             |stream, end_offset| Record { stream, first_offset: 0, end_offset, payload: Bytes::new().into() };
         assert!(Needed::default().has(&record(0, 1)));

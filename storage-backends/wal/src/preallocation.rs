@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn zeros_come_a_little_ahead_and_what_the_log_writes_takes_their_time() {
+    async fn zeroing_stays_slightly_ahead_and_shares_its_rate_with_the_log() {
         let (preallocator, mut zeroed, file_requests) =
             of_three_files(8 << 20, 32 << 20, SimulatedFaults::default()).await;
         let (tasks, ended) = (TaskGroup::new(), CancellationToken::new());

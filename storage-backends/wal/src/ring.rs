@@ -233,14 +233,14 @@ impl Ring {
     }
 
     /// Bytes that can be written before anything is trimmed.
-    pub(crate) fn room(&self) -> u64 {
+    pub(crate) fn free_space(&self) -> u64 {
         let free = self.free.iter().map(RingFile::length).sum::<u64>();
         self.current.length() - self.position + free + self.zeroing_bytes
     }
 
-    /// What would remain of the [room](Self::room) without the rest of the current file. `None` if no file is free.
-    pub(crate) fn room_in_next_file(&self) -> Option<u64> {
-        (!self.free.is_empty()).then(|| self.room() - (self.current.length() - self.position))
+    /// What would remain of the [room](Self::free_space) without the rest of the current file. `None` if no file is free.
+    pub(crate) fn free_space_in_next_file(&self) -> Option<u64> {
+        (!self.free.is_empty()).then(|| self.free_space() - (self.current.length() - self.position))
     }
 
     /// Size of all files.

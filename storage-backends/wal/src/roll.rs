@@ -167,7 +167,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         self.ensemble.refresh(now, self.ack_timeout(now));
         self.publish_health();
         self.publish(0);
-        let ailing = !self.shared.control.health.borrow().is_well();
+        let ailing = !self.shared.control.health.borrow().is_healthy();
         if self.closing && ailing && self.local_writes.is_empty() {
             // A log that closes does not roll any more. Its local copy has all records, and a recovery decides which ones count.
             self.shared.end_with(

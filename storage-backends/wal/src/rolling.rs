@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_roll_leaves_out_everybody_who_ails_before_the_question() {
+    fn a_roll_excludes_every_member_that_fails_before_its_proposal() {
         let mut rolling = Rolling::new(7);
         assert_eq!(rolling.on(RollEvent::Wanted(vec![member(2)])), RollStep::Freeze);
         assert_eq!(rolling.on(RollEvent::Wanted(vec![member(1)])), RollStep::Wait);
@@ -170,7 +170,7 @@ mod tests {
     proptest! {
         /// Events in any order, also impossible ones.
         #[test]
-        fn a_question_never_changes_and_nothing_goes_on_without_an_answer(
+        fn a_proposal_never_changes_and_the_log_resumes_only_after_it_is_accepted(
             events in prop::collection::vec(event(), 0..60),
         ) {
             let mut rolling = Rolling::new(0);

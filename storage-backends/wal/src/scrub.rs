@@ -48,7 +48,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         }
         if self.ring.writes_condemned()
             && !self.frozen
-            && self.ring.room_in_next_file().is_some_and(|room| self.shared.try_limit_room(room))
+            && self.ring.free_space_in_next_file().is_some_and(|room| self.shared.try_limit_space(room))
         {
             self.ring.begin_file(self.next_frame.touched);
             self.publish(0);

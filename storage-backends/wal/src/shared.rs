@@ -226,7 +226,7 @@ impl<T> Shared<T> {
     }
 
     /// Lowers the space to `room`, unless the accepted records and the reservations need more.
-    pub(crate) fn try_limit_room(&self, room: u64) -> bool {
+    pub(crate) fn try_limit_space(&self, room: u64) -> bool {
         let mut queue = self.queue();
         let promised = queue.queued_bytes + queue.reserved_bytes;
         let fits = promised == 0 || self.space_for(promised) <= room;
@@ -237,7 +237,7 @@ impl<T> Shared<T> {
     }
 
     /// Whether there is space for this many more bytes.
-    pub(crate) fn has_room(&self, bytes: u64) -> bool {
+    pub(crate) fn has_capacity(&self, bytes: u64) -> bool {
         let queue = self.queue();
         self.refuses(&queue).is_some() || self.full(&queue, bytes).is_none()
     }
@@ -360,7 +360,7 @@ impl<T> Shared<T> {
         self.freed_frames.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn is_short_of_room(&self) -> bool {
+    pub(crate) fn is_short_of_space(&self) -> bool {
         self.short_of_room.load(Ordering::Relaxed)
     }
 

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_of_enough_copies_tells_the_end() {
+    fn the_longest_of_enough_copies_determines_the_end() {
         let answers = [answer(1, 5, 3), answer(2, 7, 4)];
         assert_eq!(choose(3, 3, &answers[..1]).map(|(_, tail)| tail.end), Ok(Lsn(5)));
         assert_eq!(choose(3, 2, &answers).map(|(_, tail)| tail.end), Ok(Lsn(7)));
@@ -197,13 +197,13 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_knows_of_a_later_commit_is_listened_to() {
+    fn the_end_is_undecided_if_a_copy_reports_a_commit_beyond_it() {
         let answers = [answer(1, 5, 3), answer(2, 4, 6)];
         assert_eq!(choose(3, 2, &answers), Err(Undecided::Short { end: Lsn(5), commit: Lsn(6) }));
     }
 
     #[test]
-    fn a_copy_that_rotted_on_its_mirror_gives_no_records() {
+    fn a_corrupt_or_shortened_copy_yields_no_records() {
         let frame = Frame::empty(3, 5, 0, 0).bytes;
         assert!(records(5, vec![frame.clone()], Lsn(10)).expect("it is whole").is_empty());
         assert!(records(5, vec![frame.clone()], Lsn(11)).is_err(), "it has lost frames since its seal");

@@ -50,7 +50,7 @@ impl Scanner<'_> {
         let reached = files.iter().filter(|headed| headed.header.sequence <= stop.sequence).count();
         let beyond = &files[reached..];
         let mut survey = Survey::new(at);
-        let claimed = self.look_behind(&mut survey, at, stop, beyond).await?;
+        let claimed = self.find_later_frames(&mut survey, at, stop, beyond).await?;
         self.trimmed = self.trimmed.max(survey.trimmed);
         let spot = match (&claimed, &stop.place) {
             (Some((file, position)), _) | (None, Some((file, position))) => {
@@ -94,7 +94,7 @@ impl Scanner<'_> {
     }
 
     /// Looks for frames that were sent after the missing one. Gives its location if damaged bytes still have its numbers.
-    async fn look_behind(
+    async fn find_later_frames(
         &self,
         survey: &mut Survey,
         at: LossPoint,

@@ -126,8 +126,8 @@ impl<T: Send + 'static> Wal<T> {
 
     /// Whether there is space for records of this many bytes in all, with [`Record::OVERHEAD`] for each: in the files, on the mirrors,
     /// and in the queue.
-    pub fn has_room(&self, bytes: u64) -> bool {
-        self.shared.has_room(bytes)
+    pub fn has_capacity(&self, bytes: u64) -> bool {
+        self.shared.has_capacity(bytes)
     }
 
     /// Whether more records are queued than it takes to keep the disk and the mirrors busy.

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn waiters_wake_when_theirs_is_passed_and_it_never_goes_back() {
+    fn waiters_wake_when_their_position_is_passed_and_the_watermark_never_decreases() {
         let watermark = Watermark::new(5);
         assert!(
             matches!(watermark.wait(4, || true), Wait::Passed),

@@ -288,8 +288,8 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
 
     /// Sends one frame of queued records. False if there is no space for it.
     fn issue_records(&mut self) -> bool {
-        let mirrors_room = self.ensemble.record_room();
-        let room = mirrors_room.min(self.ring.room().saturating_sub(RESERVE));
+        let mirrors_room = self.ensemble.free_record_space();
+        let room = mirrors_room.min(self.ring.free_space().saturating_sub(RESERVE));
         let Some(largest) = self.largest_frame(room) else { return false };
         let mut frame = self.pool.take(self.wanted_bytes(largest));
         frame.extend_zeros(HEADER);
@@ -426,13 +426,13 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
 
     /// Publishes how much space is left.
     pub(crate) fn publish(&self, bytes: u64) {
-        let (room, total) = (self.ring.room().min(self.ensemble.granted()), self.ring.total());
+        let (room, total) = (self.ring.free_space().min(self.ensemble.granted()), self.ring.total());
         self.shared.framed(&Framed {
             bytes,
             end: self.next_frame.touched,
             room,
             total,
-            files_used: total - self.ring.room(),
+            files_used: total - self.ring.free_space(),
             oldest_file: self.ring.oldest_file(),
             mirrors_percent: self.ensemble.fill_percent(),
             window_bytes: self.ensemble.window_bytes(),

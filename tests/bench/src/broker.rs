@@ -424,7 +424,7 @@ impl Broker {
         self.launch()?;
         for (node, started) in self.nodes.iter_mut().zip(started) {
             if started {
-                self.runtime.block_on(node.until_it_answers())?;
+                self.runtime.block_on(node.until_responsive())?;
             }
         }
         Ok(())

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_all_its_scenarios() {
+    fn a_group_name_selects_all_its_scenarios() {
         let chosen = chosen(&["cluster".to_owned(), "move-1".to_owned()]).expect("they exist");
         let (last, cluster) = chosen.split_last().expect("some");
         assert!(cluster.len() > 3 && cluster.iter().all(|scenario| scenario.group == cluster[0].group));

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_compared_can_be_made() {
+    fn each_layout_compares_only_systems_that_support_it() {
         for layout in Layout::ALL {
             assert!(layout.compared().contains(&layout.ours()));
             assert!(layout.compared().iter().all(|system| layout.suits(*system)), "{layout:?}");

@@ -24,7 +24,7 @@ pub(crate) use read::{Progress, Read, Reader, read};
 pub(crate) use reassign::reassign;
 pub(crate) use steady::Steady;
 pub(crate) use topic::Topic;
-pub(crate) use watch::{Partition, Sight, Watch};
+pub(crate) use watch::{ClusterView, Partition, Watch};
 
 /// The version of the library that is linked.
 pub(crate) fn library_version() -> String {

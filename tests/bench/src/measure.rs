@@ -31,7 +31,7 @@ const GIGA: f64 = 1e9;
 const US_PER_MS: f64 = 1e3;
 /// A commit is answered before its markers are written.
 const MARKERS_LATE: Duration = Duration::from_secs(10);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// A JVM that was restarted is warmed for a part of the time that it had at first.
 const WARM_AGAIN: u32 = 4;
 const DOWNLOADED: &str = r#"aquifer_store_bytes_total{operation="get"}"#;
@@ -241,7 +241,7 @@ fn produce(
     };
     let markers_due = Instant::now() + MARKERS_LATE;
     while tally.markers > 0 && topic.records()? < tally.offsets() && Instant::now() < markers_due {
-        station.pause(LOOK_EVERY);
+        station.pause(CHECK_INTERVAL);
     }
     let counted = count_again(&topic, tally.offsets())?;
     topic.delete(station.runtime())?;

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drawing_has_all_points_and_no_open_text() {
+    fn a_drawing_has_all_points_and_escapes_its_text() {
         let svg = plot().svg();
         assert_eq!(svg.matches("<circle").count(), 5);
         assert_eq!(svg.matches("<polyline").count(), 2);

@@ -292,7 +292,7 @@ mod tests {
     use crate::table::SCENARIOS;
 
     #[test]
-    fn a_layout_is_measured_on_what_can_be_made_of_it() {
+    fn a_layout_is_measured_only_with_the_systems_that_support_it() {
         let asked = [System::Aquifer, System::KafkaRf3, System::AquiferMirror];
         let any = |_| true;
         assert_eq!(compared(Layout::One, &asked, "x", any).expect("one suits"), [System::Aquifer]);
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_do_a_scenario_is_not_asked_to() {
+    fn a_system_is_excluded_from_scenarios_that_it_does_not_support() {
         let scenario = SCENARIOS.iter().find(|scenario| scenario.name == "fetch-tail").expect("it exists");
         let fetch = |system: System| system.can(scenario);
         assert!(!compared(Layout::One, &[], "fetch-tail", fetch).expect("defaults").contains(&System::Model));
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_names_no_place_of_this_machine() {
+    fn a_page_contains_no_local_paths() {
         let given = ["run", "produce-1", "--dir", "/x", "--secs", "5", "--json", "y", "--store-dir=/z"];
         assert_eq!(
             public_arguments(given.map(str::to_owned).into_iter()),

@@ -29,7 +29,7 @@ const RAMP_DIVISOR: u32 = 5;
 const LOADS_PER_STORE: u64 = 3;
 /// Time limit for a cluster's nodes to connect and restore full replication.
 const WHOLE_LIMIT: Duration = Duration::from_secs(180);
-const WHOLE_LOOK: Duration = Duration::from_millis(50);
+const WHOLE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How a run is carried out.
 #[derive(Clone, Debug)]
@@ -132,7 +132,7 @@ impl Station {
     pub(crate) fn until_whole(&self, topic: Option<&Watch>) -> Result<(), BenchError> {
         let begun = Instant::now();
         let whole = |watch: &Watch| {
-            let sight = watch.look();
+            let sight = watch.fetch_view();
             sight.is_ok_and(|sight| sight.partitions.iter().all(Partition::is_whole))
         };
         while !(self.broker.is_whole() && topic.is_none_or(whole)) {
@@ -142,7 +142,7 @@ impl Station {
                     "{name} has not all its copies after {WHOLE_LIMIT:?}"
                 )));
             }
-            self.pause(WHOLE_LOOK);
+            self.pause(WHOLE_POLL_INTERVAL);
         }
         Ok(())
     }

@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_load_asks_for_exists() {
+    fn transactional_scenarios_use_one_connection() {
         for scenario in SCENARIOS {
             if let Work::Produce(Produce { commit_every: Some(_), connections, .. }) = scenario.work {
                 assert_eq!(connections, 1, "{}: transactions are those of one producer", scenario.name);
@@ -507,7 +507,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_not_torn_apart() {
+    fn the_scenarios_of_a_group_are_adjacent() {
         let mut groups: Vec<_> = SCENARIOS.iter().map(|scenario| scenario.group).collect();
         groups.dedup();
         let distinct: BTreeSet<_> = groups.iter().collect();

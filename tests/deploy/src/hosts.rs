@@ -12,7 +12,7 @@ use crate::playbook::connections;
 /// Time limit from the start of a host until it responds over SSH.
 const BOOT_LIMIT: Duration = Duration::from_secs(300);
 const CLEANUP_LIMIT: Duration = Duration::from_secs(5);
-const ASK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The subnets of the example inventories. They are in the test's own network namespace, and only the hosts have the second one.
 const NETWORK: &str = "192.0.2";
 const INTERNAL_NETWORK: &str = "198.51.100";
@@ -209,7 +209,7 @@ impl Host {
         // The kernel removes the old host's network asynchronously after its process exits.
         while Command::new("ip").args(["link", "show", &link]).output().expect("ip starts").status.success() {
             assert!(tokio::time::Instant::now() < deadline, "h{}: {link} does not go away", self.number);
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -313,15 +313,15 @@ impl Host {
                 process.ended().is_none(),
                 "h{} ended while booting:\n{}",
                 self.number,
-                self.last_words()
+                self.console_tail()
             );
             assert!(
                 tokio::time::Instant::now() < deadline,
                 "h{} does not answer:\n{}",
                 self.number,
-                self.last_words()
+                self.console_tail()
             );
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let follow = self.ssh("journalctl --follow --no-tail --output=short-precise");
         self.journal =
@@ -332,7 +332,7 @@ impl Host {
         self.dir.join("console")
     }
 
-    fn last_words(&self) -> String {
+    fn console_tail(&self) -> String {
         let text = fs::read(self.console()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text).into_owned();
         text.lines().rev().take(20).collect::<Vec<_>>().into_iter().rev().collect::<Vec<_>>().join("\n")
@@ -351,7 +351,7 @@ impl Drop for Hosts {
         while group.exists() && tokio::time::Instant::now() < deadline {
             let _ = Command::new("find").arg(&group).args(["-depth", "-type", "d", "-delete"]).output();
             #[expect(clippy::disallowed_methods, reason = "a destructor cannot await")]
-            std::thread::sleep(ASK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }

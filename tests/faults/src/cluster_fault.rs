@@ -165,14 +165,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_faults_again_and_another_one_others() {
+    fn the_seed_determines_the_faults() {
         let first = |seed| Faults::seeded(seed, 5).take(30).collect::<Vec<_>>();
         assert_eq!(first(1), first(1));
         assert_ne!(first(1), first(2));
     }
 
     #[test]
-    fn every_kind_comes_before_one_comes_again_and_no_fault_names_a_node_twice() {
+    fn every_kind_occurs_before_any_repeats_and_no_fault_names_a_node_twice() {
         for seed in 0..50 {
             let faults: Vec<_> =
                 Faults::seeded(seed, 3).take(KINDS as usize).map(|(fault, _)| fault).collect();

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 /// How long a filesystem may stay busy after its user has ended.
 const BUSY_LIMIT: Duration = Duration::from_secs(30);
 /// The polling interval for a busy filesystem.
-const BUSY_LOOK: Duration = Duration::from_millis(50);
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A filesystem of its own: ext4 on a loop device, so that it can be full.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl SmallDisk {
     ///
     /// # Panics
     /// If that is not possible.
-    pub fn fall_silent(&self) {
+    pub fn block_writes(&self) {
         run(Command::new("fsfreeze").arg("--freeze").arg(self.path())).expect("the filesystem can be frozen");
     }
 
@@ -90,12 +90,12 @@ impl SmallDisk {
     ///
     /// # Panics
     /// If it was not silent.
-    pub fn speak_again(&self) {
+    pub fn resume_writes(&self) {
         run(Command::new("fsfreeze").arg("--unfreeze").arg(self.path())).expect("it was frozen");
     }
 
     /// Unblocks writes, whether or not they are blocked.
-    pub(crate) fn let_go(&self) {
+    pub(crate) fn unblock_writes(&self) {
         let _ = run(Command::new("fsfreeze").arg("--unfreeze").arg(self.path()));
     }
 
@@ -111,7 +111,7 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         // A frozen filesystem cannot be unmounted.
-        self.let_go();
+        self.unblock_writes();
     }
 }
 
@@ -182,7 +182,7 @@ impl FailingDisk {
     ///
     /// # Panics
     /// If that is not possible.
-    pub fn break_down(&self, spare: u64) {
+    pub fn fail_writes(&self, spare: u64) {
         for layer in self.layers.iter().rev() {
             run(&mut Command::new("sync")).expect("sync");
             run(Command::new("fallocate").arg("--dig-holes").arg(&layer.image)).expect("holes are dug");
@@ -194,7 +194,7 @@ impl FailingDisk {
     ///
     /// # Panics
     /// If that is not possible.
-    pub async fn mend(&mut self) {
+    pub async fn repair_disk(&mut self) {
         for layer in self.layers.iter_mut().rev() {
             layer.unmount().await.expect("nobody uses it");
         }
@@ -263,7 +263,7 @@ impl Layer {
             match run(Command::new("umount").arg(&self.mounted)) {
                 Ok(_) => break,
                 Err(error) if start.elapsed() > BUSY_LIMIT => return Err(error),
-                Err(_) => sleep(BUSY_LOOK).await,
+                Err(_) => sleep(BUSY_POLL_INTERVAL).await,
             }
         }
         // The mount namespace of another test may have a copy of the mount. Removing the mount point unmounts all copies.
@@ -329,19 +329,19 @@ mod tests {
     const PIECES: u64 = 128;
 
     /// A test disk that loses acknowledged writes would invalidate the tests that use it.
-    async fn what_it_acknowledges_is_there(failing: Failing) {
+    async fn assert_acknowledged_writes_survive(failing: Failing) {
         let mut disk =
             FailingDisk::mount(failing, 64 * MIB).expect("a failing disk needs root and loop devices");
         let path = disk.path().join("file");
         fs::write(&path, vec![0; PIECE * PIECES as usize]).expect("it is healthy");
-        disk.break_down(9 * MIB + 123_000);
+        disk.fail_writes(9 * MIB + 123_000);
         let file = fs::File::options().write(true).open(&path).expect("it is there");
         let write =
             |at: u64| file.write_all_at(&vec![7; PIECE], at * PIECE as u64).and_then(|()| file.sync_data());
         let acknowledged = (0..PIECES).take_while(|at| write(*at).is_ok()).count();
         assert!((1..PIECES as usize).contains(&acknowledged), "{acknowledged} pieces shows nothing");
         drop(file);
-        disk.mend().await;
+        disk.repair_disk().await;
         let found = fs::read(&path).expect("it was mended");
         let there = found.iter().take_while(|byte| **byte == 7).count();
         assert!(there >= acknowledged * PIECE, "{there} bytes of {acknowledged} pieces are there");
@@ -350,12 +350,12 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs root and loop devices"]
     async fn a_disk_whose_writes_fail_does_not_lie() {
-        what_it_acknowledges_is_there(Failing::Writes).await;
+        assert_acknowledged_writes_survive(Failing::Writes).await;
     }
 
     #[tokio::test]
     #[ignore = "needs root and loop devices"]
     async fn a_disk_whose_syncs_fail_does_not_lie() {
-        what_it_acknowledges_is_there(Failing::Syncs).await;
+        assert_acknowledged_writes_survive(Failing::Syncs).await;
     }
 }

@@ -25,10 +25,10 @@ pub const NO_SPOOL: (&str, &str) = ("wal.spool.size", "0");
 const SPOOL_METRICS_AGE: Duration = Duration::from_secs(1);
 
 /// The polling interval.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(100);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Makes the store unavailable until the proxy is healed.
-pub fn away(proxy: &Proxy) {
+pub fn make_store_unavailable(proxy: &Proxy) {
     proxy.inject_one_of(1, "", "", Fault::LoseRequest);
 }
 

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_without_a_place_must_be_there_too() {
+    fn a_record_acknowledged_without_an_offset_must_be_present_too() {
         assert_eq!(changed("a 0 1 1", &["i 0 1"]).losses(ONCE), []);
         let lost = history(&["s 2", "a 0 0 0", "i 0 1", "b 0 0", "r 0 0 0", "e 0 1"]);
         assert_eq!(lost.losses(ONCE), [Loss::Missing { partition: 0, number: 1 }]);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn holes_and_a_begin_that_moved_are_found() {
+    fn holes_and_a_moved_start_offset_are_found() {
         let hole = changed("r 0 2 2", &["r 0 3 2"]);
         assert!(hole.losses(PLAIN).contains(&Loss::Hole { partition: 0, expected: 2, found: 3 }));
         let begun = history(&["s 2", "a 0 1 1", "b 0 1", "r 0 1 1", "e 0 2"]);
@@ -319,14 +319,14 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_record_is_an_idempotent_producers_loss_only() {
+    fn a_duplicate_is_a_violation_only_for_an_idempotent_producer() {
         let twice = history(&["s 2", "a 0 0 0", "b 0 0", "r 0 0 0", "r 0 1 0", "r 0 2 1", "e 0 3"]);
         assert_eq!(twice.losses(PLAIN), []);
         assert_eq!(twice.losses(ONCE), [Loss::Disorder { partition: 0, offset: 1, expected: 1, found: 0 }]);
     }
 
     #[test]
-    fn a_failed_record_may_be_there_or_not() {
+    fn a_failed_record_may_be_present_or_absent() {
         for there in [true, false] {
             let mut lines = vec!["s 3", "a 0 0 0", "f 0 1", "b 0 0", "r 0 0 0"];
             lines.extend(if there { vec!["r 0 1 1", "r 0 2 2", "e 0 3"] } else { vec!["r 0 1 2", "e 0 2"] });
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn another_record_and_a_place_acknowledged_twice_are_found() {
+    fn a_replaced_record_and_an_offset_acknowledged_twice_are_found() {
         let replaced = changed("r 0 1 1", &["r 0 1 7"]);
         let loss = Loss::Replaced { partition: 0, offset: 1, number: 1, found: 7 };
         assert!(replaced.losses(PLAIN).contains(&loss));

@@ -32,7 +32,7 @@ struct Host {
 impl Drop for HostCluster {
     fn drop(&mut self) {
         // A failed test may have left a disk suspended, and a process that waits for that disk cannot be killed.
-        self.hosts.iter().for_each(|host| host.disk.let_go());
+        self.hosts.iter().for_each(|host| host.disk.unblock_writes());
     }
 }
 
@@ -45,7 +45,7 @@ const DISK_BYTES: u64 = 400 << 20;
 /// The delay before an exited process restarts, as in the systemd unit.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 /// The polling interval.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The request timeout for a host that may be unavailable.
 const ANSWER: Duration = Duration::from_secs(1);
 /// How long a node may take to stop: longer than its own limits.
@@ -168,24 +168,24 @@ impl HostCluster {
 
     /// Makes a node's disk hang without an error.
     pub fn silence_disk(&self, node: u16) {
-        self.host(node).disk.fall_silent();
+        self.host(node).disk.block_writes();
     }
 
     /// Resumes a hung disk.
     pub fn wake_disk(&self, node: u16) {
-        self.host(node).disk.speak_again();
+        self.host(node).disk.resume_writes();
     }
 
     /// For the duration `time`, restarts nodes that exit, for example after being fenced.
-    pub async fn tend(&mut self, time: Duration) {
+    pub async fn supervise(&mut self, time: Duration) {
         let end = Instant::now() + time;
         while Instant::now() < end {
-            self.look_after();
-            sleep(LOOK_AGAIN).await;
+            self.restart_exited_nodes();
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn look_after(&mut self) {
+    fn restart_exited_nodes(&mut self) {
         for node in self.nodes() {
             if self.host(node).started.elapsed() >= RESTART_AFTER
                 && self.cluster.node_mut(node).ended().is_some()
@@ -227,8 +227,8 @@ impl HostCluster {
         for node in self.nodes() {
             while !holds(self, node).await {
                 assert!(Instant::now() < deadline, "node {node} is not {what}:\n{}", self.logs());
-                self.look_after();
-                sleep(LOOK_AGAIN).await;
+                self.restart_exited_nodes();
+                sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -255,7 +255,7 @@ impl HostCluster {
                 }
             }
             assert!(Instant::now() < deadline, "nobody leads the quorum:\n{}", self.logs());
-            self.tend(LOOK_AGAIN).await;
+            self.supervise(POLL_INTERVAL).await;
         }
     }
 

@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "end-to-end p50 is over 530 ms")]
-    fn a_consumer_that_always_waits_is_not() {
+    fn a_consumer_that_always_waits_exceeds_the_bound() {
         Latency([2.0, 15.0, 1_000.0, 2_000.0]).assert_close_to(CONTROL);
     }
 }

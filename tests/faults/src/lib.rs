@@ -33,7 +33,7 @@ pub use cgroup::Cgroup;
 pub use cluster_fault::{ClusterFault, Faults};
 pub use disk::{Failing, FailingDisk, SmallDisk};
 pub use drive::FaultyDrive;
-pub use faulty::{FalseClock, NO_SPOOL, OFFLOADING, away, settled};
+pub use faulty::{FalseClock, NO_SPOOL, OFFLOADING, make_store_unavailable, settled};
 pub use history::{Expected, History, Kept, Loss};
 pub use host_cluster::HostCluster;
 pub use hostile::{Hostile, fetch, framed};

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_of_the_times_that_were_added() {
+    fn percentiles_are_computed_from_the_recorded_times() {
         let mut times = Times::default();
         assert_eq!(times.to_string(), "p50 0 ms, p99 0 ms, at most 0 ms (0 times)");
         times.extend((1..=100).rev().map(Duration::from_millis));

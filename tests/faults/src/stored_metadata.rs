@@ -7,7 +7,7 @@ use aquifer_runtime::{Random, TaskGroup};
 use aquifer_types::NodeId;
 use tokio::time::{Instant, sleep};
 
-use crate::faulty::LOOK_EVERY;
+use crate::faulty::CHECK_INTERVAL;
 
 /// Returns the image with all committed entries. The nodes must be the stopped controllers 1, 2 and so on.
 ///
@@ -32,7 +32,7 @@ pub async fn stored_metadata(cluster: &Cluster) -> Image {
     let (reader, start) = (&members[0], Instant::now());
     while !reader.read_index().await.is_ok_and(|committed| reader.status().applied >= committed) {
         assert!(start.elapsed() < LIMIT, "the stopped controllers form no quorum");
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
     }
     let image = reader.image();
     for member in &members {

@@ -28,7 +28,7 @@ pub(crate) const QUICK: &[(&str, &str)] = &[
 pub(crate) const PROPERTIES: &str = "node.properties";
 
 /// How often a starting node is asked whether it is ready.
-const ASK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// One broker process with its directories; restarting keeps directories and ports.
@@ -284,7 +284,7 @@ impl Node {
                 return Err(NodeFailed { status, output: self.log() });
             }
             assert!(tokio::time::Instant::now() < deadline, "the node is not ready:\n{}", tail(&self.log()));
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.process = Some(process);
         Ok(())

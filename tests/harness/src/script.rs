@@ -93,10 +93,18 @@ impl Script {
         loop {
             match tokio::time::timeout_at(deadline, self.output.next_line()).await {
                 Err(_) => {
-                    panic!("{} has not said '{word}' after {limit:?}, but:\n{}", self.name, self.story())
+                    panic!(
+                        "{} has not said '{word}' after {limit:?}, but:\n{}",
+                        self.name,
+                        self.recent_output()
+                    )
                 }
                 Ok(line) => match line.expect("a script's output can be read") {
-                    None => panic!("{} ended before it said '{word}', it said:\n{}", self.name, self.story()),
+                    None => panic!(
+                        "{} ended before it said '{word}', it said:\n{}",
+                        self.name,
+                        self.recent_output()
+                    ),
                     Some(line) => {
                         let rest = line.strip_prefix(word).map(|rest| rest.trim().to_owned());
                         self.record('<', &line);
@@ -121,7 +129,7 @@ impl Script {
             sent.is_ok(),
             "{} has ended before it was told '{word}', it said:\n{}",
             self.name,
-            self.story()
+            self.recent_output()
         );
     }
 
@@ -138,13 +146,17 @@ impl Script {
             self.child.wait().await.expect("a child can be waited for")
         };
         match tokio::time::timeout(limit, end).await {
-            Err(_) => panic!("{} has not ended after {limit:?}, it said:\n{}", self.name, self.story()),
-            Ok(status) => assert!(status.success(), "{} failed ({status}):\n{}", self.name, self.story()),
+            Err(_) => {
+                panic!("{} has not ended after {limit:?}, it said:\n{}", self.name, self.recent_output())
+            }
+            Ok(status) => {
+                assert!(status.success(), "{} failed ({status}):\n{}", self.name, self.recent_output())
+            }
         }
         self.said
     }
 
-    fn story(&self) -> String {
+    fn recent_output(&self) -> String {
         let stdout = self.said[self.said.len().saturating_sub(40)..].join("\n");
         let stderr = fs::read(&self.stderr).unwrap_or_default();
         format!("{stdout}\nstandard error:\n{}", tail(&String::from_utf8_lossy(&stderr)))

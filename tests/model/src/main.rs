@@ -29,21 +29,21 @@ fn holding(options: &Options) -> bool {
     let wanted = |name: &str| name.contains(&options.only);
     let mut right = true;
     for (name, model) in segment::holding(options.large).into_iter().filter(|(name, _)| wanted(name)) {
-        right &= tell(&format!("segment, {name}"), &check_all(model));
+        right &= print_verdict(&format!("segment, {name}"), &check_all(model));
     }
     for (name, model) in chain::holding(options.large).into_iter().filter(|(name, _)| wanted(name)) {
-        right &= tell(&format!("chain, {name}"), &check_all(model));
+        right &= print_verdict(&format!("chain, {name}"), &check_all(model));
     }
     for (name, model) in spool::holding(options.large).into_iter().filter(|(name, _)| wanted(name)) {
-        right &= tell(&format!("spool, {name}"), &check_all(model));
+        right &= print_verdict(&format!("spool, {name}"), &check_all(model));
     }
     for (name, model) in manifest::holding(options.large).into_iter().filter(|(name, _)| wanted(name)) {
-        right &= tell(&format!("manifest, {name}"), &check_all(model));
+        right &= print_verdict(&format!("manifest, {name}"), &check_all(model));
     }
     right
 }
 
-fn tell(name: &str, verdict: &Verdict) -> bool {
+fn print_verdict(name: &str, verdict: &Verdict) -> bool {
     let outcome = if verdict.holds() { "everything holds" } else { "NOT AS IT SHOULD BE" };
     println!("{name}: {} states, {outcome}", verdict.states);
     for (invariant, history) in &verdict.broken {

@@ -100,7 +100,7 @@ impl Kafka {
             });
         }
         for node in &mut nodes {
-            node.until_it_knows(brokers).await?;
+            node.until_brokers_known(brokers).await?;
         }
         Ok(nodes)
     }
@@ -170,14 +170,14 @@ impl Kafka {
     /// If it does not become ready.
     pub async fn start_again(&mut self) -> Result<(), ServiceError> {
         self.launch()?;
-        self.until_it_knows(1).await
+        self.until_brokers_known(1).await
     }
 
     /// Waits until a broker answers and knows this many brokers, itself included, or a controller listens.
     ///
     /// # Errors
     /// If the node exits or the wait times out.
-    pub async fn until_it_knows(&mut self, brokers: usize) -> Result<(), ServiceError> {
+    pub async fn until_brokers_known(&mut self, brokers: usize) -> Result<(), ServiceError> {
         let place = self.place.clone();
         ready::wait(&mut self.process, READY, async || knows(&place, brokers).await).await?;
         self.start_took = self.launched.elapsed();

@@ -157,7 +157,7 @@ mod tests {
 
     #[tokio::test]
     #[ignore = "needs setpriv"]
-    async fn a_process_that_ends_shows_its_last_words() {
+    async fn the_error_for_an_exited_process_includes_its_last_output() {
         let directory = tempfile::tempdir().expect("a directory");
         let mut command = Command::new("sh");
         command.args(["-c", "echo last words; exit 3"]);

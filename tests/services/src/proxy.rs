@@ -172,7 +172,7 @@ impl Rules {
     }
 
     /// The fault for this request, if any.
-    fn meet(&mut self, method: &str, target: &str) -> Option<Fault> {
+    fn fault_for(&mut self, method: &str, target: &str) -> Option<Fault> {
         let due = self.rules.iter_mut().position(|rule| {
             let asked = rule.method.is_empty() || rule.method == method;
             asked && target.contains(rule.target) && rule.often.is_due()
@@ -196,7 +196,7 @@ async fn serve(mut client: TcpStream, upstream: u16, rules: &Mutex<Rules>) -> io
     if let Some(start) = start {
         sleep_until(start).await;
     }
-    let fault = locked(rules).meet(method, target);
+    let fault = locked(rules).fault_for(method, target);
     match fault {
         None => {
             let answer = forward(upstream, &head, &body).await?;
@@ -298,14 +298,14 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_met_by_the_requests_they_are_for_and_as_often_as_asked() {
+    fn faults_apply_to_matching_requests_at_the_configured_frequency() {
         let rules =
             vec![rule("PUT", Fault::Hang, Often::Times(1)), rule("", Fault::LoseReply, Often::OneOf(2, 0))];
         let mut rules = Rules { rules, ..Rules::default() };
-        assert_eq!(rules.meet("GET", "/other"), None);
-        assert_eq!(rules.meet("PUT", "/data/1"), Some(Fault::Hang));
-        assert_eq!(rules.meet("PUT", "/data/1"), None);
-        assert_eq!(rules.meet("GET", "/data/1"), Some(Fault::LoseReply));
+        assert_eq!(rules.fault_for("GET", "/other"), None);
+        assert_eq!(rules.fault_for("PUT", "/data/1"), Some(Fault::Hang));
+        assert_eq!(rules.fault_for("PUT", "/data/1"), None);
+        assert_eq!(rules.fault_for("GET", "/data/1"), Some(Fault::LoseReply));
         assert_eq!(rules.met, 2);
     }
 }

@@ -21,8 +21,8 @@ use tokio::time::sleep;
 use crate::damaged_metadata::OlderMetadata;
 use crate::event;
 use crate::machine::{Machine, Order};
-use crate::nemesis::a_while;
-use crate::operator::{eventually, parked_have_their_copies, start, switch_off};
+use crate::nemesis::random_duration;
+use crate::operator::{eventually, spool_replicas_are_restored, start, switch_off};
 use crate::planted::Planted;
 use crate::scenario::Scenario;
 use crate::spools::has_sole_excerpt;
@@ -103,7 +103,7 @@ async fn round(world: &World, victim: &Machine) {
         return metadata.damage_during_maintenance(world).await;
     }
     let older = disks(victim).map(|disk| files(&disk));
-    sleep(a_while(world)).await;
+    sleep(random_duration(world)).await;
     let all_crash = world.scenario.reverts_disks() || world.random.below(3) > 0;
     let crashes = |machine: &&Arc<Machine>| machine.node == victim.node || all_crash && !machine.is_off();
     let crashed: Vec<_> = world.machines.values().filter(crashes).collect();
@@ -121,7 +121,7 @@ async fn round(world: &World, victim: &Machine) {
     let victim_leads = world.scenario.reverts_disks() || world.random.below(2) == 0;
     let absent = (!needs_all && world.random.below(4) == 0).then(|| world.any_node());
     join_all(crashed.iter().map(async |machine| {
-        sleep(if absent == Some(machine.node) { LONG_ABSENCE } else { a_while(world) }).await;
+        sleep(if absent == Some(machine.node) { LONG_ABSENCE } else { random_duration(world) }).await;
         if victim_leads && machine.node != victim.node {
             start_slowly(world, machine).await;
         }
@@ -171,7 +171,7 @@ fn damage_disks(world: &World, victim: &Machine, older: &[Files; 3]) {
     let is_drawn = !world.scenario.reverts_disks();
     let damage = pick(random, Damage::ALL).filter(|_| is_drawn).unwrap_or(Damage::OlderDisk);
     let only = pick(random, NAMES).filter(|_| is_drawn && random.below(2) == 0);
-    let spool_is_needed = !parked_have_their_copies(world)
+    let spool_is_needed = !spool_replicas_are_restored(world)
         || world.scenario.outage.is_some() && has_sole_excerpt(&world.spools(), node);
     for ((name, disk), older) in NAMES.into_iter().zip(disks(victim)).zip(older) {
         if only.is_some_and(|only| only != name) || name == "spool" && spool_is_needed {

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::event;
 use crate::machine::Machine;
-use crate::nemesis::a_while;
+use crate::nemesis::random_duration;
 use crate::operator::{start, switch_off};
 use crate::planted::Planted;
 use crate::trace::Trace;
@@ -53,12 +53,12 @@ impl<'a> OlderMetadata<'a> {
     pub(crate) async fn damage_during_maintenance(&self, world: &World) {
         let (maintained, intact) = self.other_voters.split_first().expect("there are several");
         switch_off(world, maintained).await;
-        sleep(Duration::from_secs(1) + a_while(world)).await;
+        sleep(Duration::from_secs(1) + random_duration(world)).await;
         join_all(intact.iter().chain([&self.victim]).map(|machine| switch_off(world, machine))).await;
         self.damage(world);
         // At other times, the leader or the voter with the most recent log usually compensates for this bug.
         if self.victim.planted == Some(Planted::BlankVoter) {
-            self.victim.storage.wipe_but_for_its_id();
+            self.victim.storage.wipe_keeping_id();
         }
         let late = async {
             sleep(LATE_START).await;

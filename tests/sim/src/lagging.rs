@@ -16,7 +16,7 @@ use crate::clients::{TOPIC, TRANSFERS};
 use crate::operator::until;
 use crate::planted::Planted;
 use crate::scenario::{Fault, LARGE_SPOOL_BYTES, Scenario};
-use crate::simulation::{served_not, until_formed};
+use crate::simulation::{report_not_served, until_formed};
 use crate::world::World;
 use crate::{event, journal, liveness, nemesis, upgrade};
 
@@ -106,7 +106,7 @@ pub(crate) async fn run(world: &Arc<World>, lag: Lag) {
         upgrade::in_calm(world).await;
     }
     if !until_formed(world).await {
-        return served_not(world, "a node does not return");
+        return report_not_served(world, "a node does not return");
     }
     let after = journal::position(world);
     if lag.last_level < Level::THROUGHPUT {

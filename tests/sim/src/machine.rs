@@ -161,10 +161,10 @@ impl Machine {
             lag: scenario.lag,
             has_server: scenario.has_forwarding() || scenario.is_link,
             link_source: scenario.is_link.then(Arc::default),
-            wal_disk: Mutex::new(blank(random, &faults)),
-            mirror_disk: Mutex::new(blank(random, &faults)),
+            wal_disk: Mutex::new(empty_disk(random, &faults)),
+            mirror_disk: Mutex::new(empty_disk(random, &faults)),
             set_aside: Mutex::default(),
-            spool_disk: Mutex::new(SpoolDisk::new(blank_spool(random, &faults, scenario.planted))),
+            spool_disk: Mutex::new(SpoolDisk::new(empty_spool(random, &faults, scenario.planted))),
             spool_bytes: scenario.spool_bytes * u64::from(1 + node.0 % 3),
             cache_disk: Mutex::new(CacheDisk::new(scenario, node)),
             cache_bytes: scenario.cache_bytes(node),
@@ -200,7 +200,7 @@ impl Machine {
             takeovers: scenario.is_drill.then(Mutex::default),
         };
         if scenario.planted == Some(Planted::ForgetfulLog) {
-            machine.storage.lie();
+            machine.storage.lose_synced_writes();
         }
         if machine.planted == Some(Planted::NoWitness) {
             machine.storage.ignore_witness();
@@ -268,14 +268,14 @@ impl Machine {
     /// Keeps the disk of a damaged log, and returns its empty replacement.
     pub(crate) fn set_aside(&self, directory: Directory, random: &Random) -> SimulatedDisk {
         let mut log = if directory == Directory::Wal { &self.wal_disk } else { &self.mirror_disk }.lock();
-        let (damaged, _) = std::mem::replace(&mut *log, blank(random, &self.faults));
+        let (damaged, _) = std::mem::replace(&mut *log, empty_disk(random, &self.faults));
         self.set_aside.lock().insert(directory, damaged);
         log.0.clone()
     }
 
     /// Replaces the mirror disk with an empty one.
     pub(crate) fn replace_mirror_disk(&self, random: &Random) {
-        let (disk, id) = blank(random, &self.faults);
+        let (disk, id) = empty_disk(random, &self.faults);
         let mut replaced = self.mirror_disk.lock();
         let id = if self.planted == Some(Planted::BlankMirror) { replaced.1 } else { id };
         *replaced = (disk, id);
@@ -283,11 +283,11 @@ impl Machine {
 
     /// Replaces the WAL, mirror and spool disks with empty ones. No process may be using them.
     pub(crate) fn replace_disks(&self, random: &Random) {
-        *self.wal_disk.lock() = blank(random, &self.faults);
+        *self.wal_disk.lock() = empty_disk(random, &self.faults);
         self.replace_mirror_disk(random);
         self.set_aside.lock().clear();
         self.cache().directory.state().files.clear();
-        self.spool().replace(blank_spool(random, &self.faults, self.planted));
+        self.spool().replace(empty_spool(random, &self.faults, self.planted));
     }
 
     /// Replaces the lost disks with empty ones. No process may be using them.
@@ -297,7 +297,7 @@ impl Machine {
             self.replace_disks(random);
         }
         match loss.metadata {
-            true if self.planted == Some(Planted::BlankVoter) => self.storage.wipe_but_for_its_id(),
+            true if self.planted == Some(Planted::BlankVoter) => self.storage.wipe_keeping_id(),
             true => self.storage.wipe(),
             false => {}
         }
@@ -369,11 +369,11 @@ impl Machine {
     }
 }
 
-fn blank(random: &Random, faults: &SimulatedFaults) -> Identified {
+fn empty_disk(random: &Random, faults: &SimulatedFaults) -> Identified {
     (SimulatedDisk::new(random.next_u64(), faults.clone()), DiskId(random.uuid()))
 }
 
-fn blank_spool(random: &Random, faults: &SimulatedFaults, planted: Option<Planted>) -> SimulatedDisk {
+fn empty_spool(random: &Random, faults: &SimulatedFaults, planted: Option<Planted>) -> SimulatedDisk {
     let lies = faults.lies || planted == Some(Planted::LyingSpool);
     SimulatedDisk::new(random.next_u64(), SimulatedFaults { lies, ..faults.clone() })
 }

@@ -40,7 +40,7 @@ pub(crate) async fn run(world: Arc<World>, enough: watch::Receiver<bool>) {
             begin(&world, fault);
         }
     }
-    mend(&world);
+    end_all_faults(&world);
 }
 
 fn pick<T: Copy>(world: &World, choices: &[T]) -> Option<T> {
@@ -49,16 +49,16 @@ fn pick<T: Copy>(world: &World, choices: &[T]) -> Option<T> {
 }
 
 /// Ends all faults of the network, the disks and the store.
-pub(crate) fn mend(world: &World) {
+pub(crate) fn end_all_faults(world: &World) {
     event!(world.trace, "everything is mended");
     world.mended.cancel();
-    outage::set_away(world, false);
+    outage::set_store_unavailable(world, false);
     world.store.set_faults(store_faults(world));
-    mend_machines(world);
+    end_machine_faults(world);
 }
 
 /// Ends all faults of the network and the disks.
-pub(crate) fn mend_machines(world: &World) {
+pub(crate) fn end_machine_faults(world: &World) {
     world.network.heal();
     world.network.break_one_in(0);
     world.network.set_delay(Duration::from_micros(50), world.scenario.network_delay);
@@ -84,7 +84,7 @@ pub(crate) fn store_faults(world: &World) -> StoreFaults {
 }
 
 /// A random duration that is usually short and occasionally long.
-pub(crate) fn a_while(world: &World) -> Duration {
+pub(crate) fn random_duration(world: &World) -> Duration {
     let most = if world.random.below(5) == 0 { 7_000 } else { 1_500 };
     Duration::from_millis(world.random.below(most))
 }
@@ -92,7 +92,7 @@ pub(crate) fn a_while(world: &World) -> Duration {
 pub(crate) fn begin(world: &Arc<World>, fault: Fault) {
     let node = world.any_node();
     let machine = &world.machines[&node];
-    let (down, long) = (a_while(world), a_while(world));
+    let (down, long) = (random_duration(world), random_duration(world));
     event!(world.trace, "fault {fault:?}");
     match fault {
         Fault::Kill => order(machine, Order::Kill { down }),
@@ -105,7 +105,7 @@ pub(crate) fn begin(world: &Arc<World>, fault: Fault) {
         }
         Fault::Blackout => {
             for machine in world.machines.values() {
-                machine.order(Order::CutPower { down: a_while(world) });
+                machine.order(Order::CutPower { down: random_duration(world) });
             }
         }
         Fault::Restart => order(machine, Order::Stop { down }),
@@ -162,7 +162,7 @@ pub(crate) fn begin(world: &Arc<World>, fault: Fault) {
         }
         Fault::Move => ask(world, node, |world, process| async move { move_some(&world, &process).await }),
         Fault::FalseFence => {
-            ask(world, node, |world, process| async move { fence_somebody(&world, &process).await });
+            ask(world, node, |world, process| async move { fence_random_broker(&world, &process).await });
         }
         Fault::LeadTransfer => ask(world, node, |world, process| async move {
             if let Some(quorum) = &process.quorum {
@@ -286,7 +286,7 @@ async fn move_some(world: &World, process: &Process) {
     event!(world.trace, "node {}: asks for moves {wanted:?}: {asked:?}", process.node);
 }
 
-async fn fence_somebody(world: &World, process: &Process) {
+async fn fence_random_broker(world: &World, process: &Process) {
     let victim = world.any_node();
     let Some(broker_epoch) = process.metadata.image().broker_epoch(victim) else { return };
     let fenced = process.metadata.propose(FenceBroker { node: victim, broker_epoch }).await;

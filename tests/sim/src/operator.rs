@@ -17,9 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::event;
 use crate::machine::{Loss, Machine, Order};
-use crate::nemesis::a_while;
+use crate::nemesis::random_duration;
 use crate::scenario::Fault;
-use crate::spools::{has_sole_excerpt, have_their_copies};
+use crate::spools::{has_sole_excerpt, lost_replicas_are_restored};
 use crate::world::World;
 
 /// The interval at which an awaited condition is polled.
@@ -106,7 +106,7 @@ async fn drain(world: &World, node: NodeId, times: Times) {
     }
     let is_rid = || world.newest_image().is_some_and(|image| image.led_count(node) == 0);
     match times {
-        Times::Hard => sleep(a_while(world)).await,
+        Times::Hard => sleep(random_duration(world)).await,
         Times::Calm => demand(world, "who leaves is rid of everything", is_rid).await,
     }
     propose(world, ResumeBroker { node }).await;
@@ -124,9 +124,10 @@ async fn decommission(world: &World, machine: &Machine, times: Times) {
     // undetected damage.
     match times {
         Times::Calm => {
-            demand(world, "parked objects get their copies again", || parked_have_their_copies(world)).await;
+            demand(world, "parked objects get their copies again", || spool_replicas_are_restored(world))
+                .await;
         }
-        Times::Hard if parked_have_their_copies(world) => {}
+        Times::Hard if spool_replicas_are_restored(world) => {}
         Times::Hard => return,
     }
     if !propose(world, DrainBroker { node, for_good: true }).await {
@@ -236,10 +237,10 @@ async fn lose(world: &World, machine: &Machine, loss: Loss) {
 fn is_replaceable(world: &World, machine: &Machine, loss: Loss) -> bool {
     let voters = world.leader().map_or(Vec::new(), |leader| leader.status().voters);
     let keeps_quorum = !loss.metadata || voters.len() > 2 && voters.contains(&machine.node);
-    if machine.is_off() || loss == Loss::default() || !keeps_quorum || only_there(world, machine) {
+    if machine.is_off() || loss == Loss::default() || !keeps_quorum || may_hold_only_copy(world, machine) {
         return false;
     }
-    if loss.wal && !parked_have_their_copies(world) {
+    if loss.wal && !spool_replicas_are_restored(world) {
         event!(world.trace, "node {} keeps its disks: parked objects lack copies", machine.node);
         return false;
     }
@@ -255,20 +256,22 @@ pub(crate) fn all_serve(world: &World) -> bool {
 /// counts as a permanent loss.
 fn rot(world: &World) {
     let node = world.scenario.bad_node();
-    if world.scenario.min_copies() > 1 && parked_have_their_copies(world) {
+    if world.scenario.min_copies() > 1 && spool_replicas_are_restored(world) {
         event!(world.trace, "the spool of node {node} rots");
         world.machines[&node].spool().rot(&world.random);
     }
 }
 
 /// Whether the spooled objects have recovered from all earlier losses, so that another disk may be lost.
-pub(crate) fn parked_have_their_copies(world: &World) -> bool {
+pub(crate) fn spool_replicas_are_restored(world: &World) -> bool {
     let min_copies = world.scenario.min_copies();
-    world.newest_image_ever().is_some_and(|image| have_their_copies(&image, &world.spools(), min_copies))
+    world
+        .newest_image_ever()
+        .is_some_and(|image| lost_replicas_are_restored(&image, &world.spools(), min_copies))
 }
 
 /// Whether a WAL segment may have its only copy on the machine.
-fn only_there(world: &World, machine: &Machine) -> bool {
+fn may_hold_only_copy(world: &World, machine: &Machine) -> bool {
     let alone = |image: &Image| image.segments_of(machine.node).any(|segment| segment.members.is_empty());
     world.newest_image().is_none_or(|image| alone(&image))
 }
@@ -305,7 +308,7 @@ async fn votes_again(world: &World, machine: &Machine) {
 /// Whether at least `count` other brokers are in service.
 fn others_remain(world: &World, node: NodeId, count: usize) -> bool {
     world.newest_image().is_some_and(|image| {
-        let others = image.brokers().filter(|broker| broker.node != node && broker.takes_more());
+        let others = image.brokers().filter(|broker| broker.node != node && broker.accepts_partitions());
         image.broker(node).is_some() && others.count() >= count
     })
 }

@@ -19,7 +19,7 @@ use crate::clients::{TOPIC, TRANSFERS, read_range};
 use crate::event;
 use crate::groups;
 use crate::machine::Order;
-use crate::nemesis::{self, a_while};
+use crate::nemesis::{self, random_duration};
 use crate::operator::{self, until, until_ok};
 use crate::substitute;
 use crate::world::World;
@@ -100,7 +100,7 @@ impl Outage {
 pub(crate) async fn run(world: &Arc<World>) {
     let act = world.scenario.chaos / (CALM_MOMENTS + 1);
     sleep(Duration::from_millis(world.random.below(PRELUDE_MS))).await;
-    set_away(world, true);
+    set_store_unavailable(world, true);
     for _ in 0..CALM_MOMENTS {
         sleep(act).await;
         substitute::sometimes(world).await;
@@ -109,16 +109,16 @@ pub(crate) async fn run(world: &Arc<World>) {
             calm_moment(world).await;
         }
         if world.random.below(4) == 0 {
-            set_away(world, false);
-            sleep(a_while(world)).await;
-            set_away(world, true);
+            set_store_unavailable(world, false);
+            sleep(random_duration(world)).await;
+            set_store_unavailable(world, true);
         }
     }
     sleep(act).await;
 }
 
 /// Starts or ends the store outage.
-pub(crate) fn set_away(world: &World, away: bool) {
+pub(crate) fn set_store_unavailable(world: &World, away: bool) {
     if world.outage().is_on() == away {
         return;
     }
@@ -131,32 +131,32 @@ pub(crate) fn set_away(world: &World, away: bool) {
 async fn calm_moment(world: &Arc<World>) {
     event!(world.trace, "a calm moment begins");
     world.outage().is_calm = true;
-    nemesis::mend_machines(world);
-    if let Err(text) = goes_on_with_all_and_without_one(world).await {
+    nemesis::end_machine_faults(world);
+    if let Err(text) = serves_with_all_nodes_and_without_one(world).await {
         world.trace.violation(PROGRESS, format_args!("{text}; {}", world.states()));
     }
     event!(world.trace, "the calm moment ends");
     world.outage().is_calm = false;
 }
 
-async fn goes_on_with_all_and_without_one(world: &Arc<World>) -> Result<(), String> {
-    goes_on(world).await?;
+async fn serves_with_all_nodes_and_without_one(world: &Arc<World>) -> Result<(), String> {
+    until_serving(world).await?;
     // Otherwise a returning node could hide broken takeovers.
     let machine = &world.machines[&world.any_node()];
     let can_be_spared =
-        || operator::is_safe_to_stop(world, machine.node) && operator::parked_have_their_copies(world);
+        || operator::is_safe_to_stop(world, machine.node) && operator::spool_replicas_are_restored(world);
     if machine.is_off() || world.random.below(2) == 0 || !until(SPARE_LIMIT, can_be_spared).await {
         return Ok(());
     }
     event!(world.trace, "node {} dies, and stays away", machine.node);
     operator::switch_off(world, machine).await;
-    goes_on(world).await?;
+    until_serving(world).await?;
     machine.order(Order::Start);
     Ok(())
 }
 
 /// Waits until the cluster serves everything that it should.
-async fn goes_on(world: &Arc<World>) -> Result<(), String> {
+async fn until_serving(world: &Arc<World>) -> Result<(), String> {
     until_ok(SETTLING_LIMIT, || is_settled(world)).await?;
     let since = world.trace.elapsed();
     world.outage().done = Done { since, ..Done::default() };
@@ -164,7 +164,7 @@ async fn goes_on(world: &Arc<World>) -> Result<(), String> {
     until_ok(PROGRESS_LIMIT, || {
         let image = world.newest_image().ok_or("no node serves")?;
         partitions_are_open(world, &image, &mut ends)?;
-        clients_got_on(world)
+        check_client_progress(world)
     })
     .await?;
     Box::pin(groups::check_progress(world)).await?;
@@ -208,7 +208,7 @@ fn partitions_are_open(world: &World, image: &Image, ends: &mut BTreeMap<i32, i6
     verdict
 }
 
-fn clients_got_on(world: &World) -> Result<(), String> {
+fn check_client_progress(world: &World) -> Result<(), String> {
     let (scenario, outage) = (&world.scenario, world.outage());
     let done = &outage.done;
     if let Some(index) = (0..scenario.partitions).find(|index| !done.batches.contains_key(index)) {

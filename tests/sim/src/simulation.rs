@@ -52,7 +52,7 @@ const SWEEPING_TIME: Duration = Duration::from_secs(20);
 /// The additional time allowed until abandoned objects are deleted.
 const SWEEPING_LIMIT: Duration = Duration::from_secs(40);
 /// The interval between checks of the metadata and the store.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(700);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(700);
 /// The interval between attempts to create a topic.
 const TRY_EVERY: Duration = Duration::from_millis(100);
 
@@ -106,10 +106,10 @@ async fn phases(world: &Arc<World>) {
         return Box::pin(restore::run(world, disaster)).await;
     }
     if !create_topics(world).await {
-        return served_not(world, "no cluster was formed");
+        return report_not_served(world, "no cluster was formed");
     }
     let (enough, told) = watch::channel(false);
-    world.spawn("looks", looks(world.clone(), LOOK_EVERY));
+    world.spawn("looks", check_periodically(world.clone(), CHECK_INTERVAL));
     let (stop_clients, clients_told) = watch::channel(false);
     let clients = start_clients(world, &clients_told);
     groups::start(world);
@@ -131,7 +131,7 @@ async fn phases(world: &Arc<World>) {
     }
     event!(world.trace, "enough");
     enough.send_replace(true);
-    nemesis::mend(world);
+    nemesis::end_all_faults(world);
     let mended_at = journal::position(world);
     if let Some(begun) = &upgrade {
         Box::pin(upgrade::under_load(world, begun)).await;
@@ -141,11 +141,11 @@ async fn phases(world: &Arc<World>) {
     }
     stop_clients.send_replace(true);
     if !until(HEALING_LIMIT, || clients.receiver_count() == 0).await {
-        return served_not(world, "clients still wait for their last answer");
+        return report_not_served(world, "clients still wait for their last answer");
     }
     event!(world.trace, "all clients have ended");
     if !until(HEALING_LIMIT, || operator::is_done(world)).await {
-        return served_not(world, "an operator is still at work");
+        return report_not_served(world, "an operator is still at work");
     }
     operator::in_calm(world).await;
     if let Some(begun) = upgrade {
@@ -171,15 +171,15 @@ async fn phases(world: &Arc<World>) {
     }
     Box::pin(groups::audit(world)).await;
     if world.scenario.members > 0 && !read_offsets(world, READING_LIMIT).await {
-        return served_not(world, "committed offsets cannot be read");
+        return report_not_served(world, "committed offsets cannot be read");
     }
     if world.scenario.upserters > 0 && !read_prices(world, READING_LIMIT).await {
-        return served_not(world, "the compacted topic cannot be read");
+        return report_not_served(world, "the compacted topic cannot be read");
     }
     if world.scenario.transactional > 0 {
         for partition in 0..TRANSFERS_PARTITIONS {
             if !audit(world, partition, READING_LIMIT).await {
-                return served_not(
+                return report_not_served(
                     world,
                     &format!("committed records of partition {partition} end too early"),
                 );
@@ -191,16 +191,16 @@ async fn phases(world: &Arc<World>) {
     collected(world).await;
     journal::check_progress(world, mended_at).await;
     if !until(HEALING_LIMIT, || agree(world)).await {
-        served_not(world, "the nodes do not come to the same metadata, each controller with a vote");
+        report_not_served(world, "the nodes do not come to the same metadata, each controller with a vote");
     }
-    look(world, &mut LogIndex::default());
+    observe_world(world, &mut LogIndex::default());
 }
 
 /// Reads every partition of the main topic to its end. Returns false after a violation.
 pub(crate) async fn read_partitions(world: &Arc<World>) -> bool {
     for partition in 0..world.scenario.partitions {
         let Some(high_watermark) = read_all(world, partition, READING_LIMIT).await else {
-            served_not(world, &format!("partition {partition} cannot be read"));
+            report_not_served(world, &format!("partition {partition} cannot be read"));
             return false;
         };
         event!(world.trace, "{TOPIC}-{partition} is read up to {high_watermark}");
@@ -215,7 +215,7 @@ pub(crate) async fn until_formed(world: &World) -> bool {
     until(FORMING_LIMIT, || world.processes().count() == all).await
 }
 
-pub(crate) fn served_not(world: &World, what: &str) {
+pub(crate) fn report_not_served(world: &World, what: &str) {
     world.trace.violation("everything is served again", format_args!("{what}; {}", world.states()));
 }
 
@@ -328,16 +328,16 @@ pub(crate) fn start_clients(world: &Arc<World>, enough: &watch::Receiver<bool>) 
 }
 
 /// Checks the metadata and the store periodically.
-pub(crate) async fn looks(world: Arc<World>, interval: Duration) {
+pub(crate) async fn check_periodically(world: Arc<World>, interval: Duration) {
     let mut newest = LogIndex::default();
     loop {
-        look(&world, &mut newest);
+        observe_world(&world, &mut newest);
         sleep(interval).await;
     }
 }
 
 /// `newest`: the newest entry that any image had so far.
-fn look(world: &World, newest: &mut LogIndex) {
+fn observe_world(world: &World, newest: &mut LogIndex) {
     for process in world.processes() {
         let image = process.metadata.image();
         world.observe(&Observation::Image { node: process.node, image: &image });

@@ -145,7 +145,7 @@ pub(crate) fn may_be_committed(image: &Image, object: ObjectId) -> bool {
 
 /// Whether every object that has lost a copy has `min_copies` intact copies again, so that another loss is
 /// allowed. Other objects are not checked, because the product must guarantee their redundancy.
-pub(crate) fn have_their_copies(image: &Image, spools: &Spools, min_copies: usize) -> bool {
+pub(crate) fn lost_replicas_are_restored(image: &Image, spools: &Spools, min_copies: usize) -> bool {
     let is_whole = |object: ObjectId| {
         let holders = image.parked(object).map_or(&[][..], |parked| &parked.holders);
         holders.iter().filter(|holder| spools[*holder].has_intact(object)).count() >= min_copies

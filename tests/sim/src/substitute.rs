@@ -10,7 +10,7 @@ use aquifer_objects::StoreFaults;
 use tokio::time::sleep;
 
 use crate::event;
-use crate::nemesis::{self, a_while};
+use crate::nemesis::{self, random_duration};
 use crate::planted::Planted;
 use crate::world::{World, numbered};
 
@@ -47,7 +47,7 @@ pub(crate) async fn sometimes(world: &World) {
         refused_per_mille: 0,
         ..faults
     });
-    sleep(GAP + a_while(world)).await;
+    sleep(GAP + random_duration(world)).await;
     world.store.set_faults(StoreFaults { down: true, ..nemesis::store_faults(world) });
     sleep(GAP).await;
     let strays = world.store.end_substitute().len();

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::event;
 use crate::machine::{Machine, Order};
-use crate::nemesis::a_while;
+use crate::nemesis::random_duration;
 use crate::operator::{is_done, is_safe_to_stop, until};
 use crate::world::World;
 
@@ -43,7 +43,7 @@ pub(crate) fn begin(world: &Arc<World>) -> CancellationToken {
 /// level.
 async fn run(world: &World) {
     while !world.mended.is_cancelled() {
-        sleep(a_while(world)).await;
+        sleep(random_duration(world)).await;
         let machine = &world.machines[&world.any_node()];
         let back = world.random.below(4) == 0;
         if machine.runs_first_release() != back && !machine.is_off() {

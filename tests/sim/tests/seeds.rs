@@ -108,7 +108,7 @@ fn a_replay_of_a_share_group_equals_the_run_without_a_log() {
 }
 
 #[test]
-fn the_store_is_away_for_long_in_a_quarter_of_the_runs_with_mirrors() {
+fn a_quarter_of_the_runs_with_mirrors_have_a_long_store_outage() {
     let scenarios = (0..2_000).map(|seed| Scenario::new(seed, None));
     let mirrored: Vec<_> = scenarios
         .filter(|scenario| matches!(scenario.wal_mode, WalMode::Mirror | WalMode::MirrorFast))

@@ -120,13 +120,13 @@ impl<S: Shard> Coordinator<S> {
     }
 
     /// Sends a read-only query to the owner of `key`.
-    pub async fn look(&self, key: &str, query: S::Query) -> Result<S::View, Refusal> {
+    pub async fn run_query(&self, key: &str, query: S::Query) -> Result<S::View, Refusal> {
         post(self.route(key, |route| route.queries.clone())?, query).await
     }
 
     /// Queries all owners on this node concurrently. Unreadable partitions are skipped, because their errors
     /// are already logged. The whole query fails while any other partition is loading for the first time.
-    pub async fn look_everywhere(&self, query: impl Fn() -> S::Query) -> Result<Vec<S::View>, Refusal> {
+    pub async fn query_all_owners(&self, query: impl Fn() -> S::Query) -> Result<Vec<S::View>, Refusal> {
         let queries: Vec<_> = {
             let owners = self.owners();
             if self.led().any(|index| {

@@ -56,7 +56,7 @@ pub trait Shard: Sized + Send + 'static {
     fn apply(&mut self, event: Event<Self::Request>, now: Now) -> Effects<Self>;
 
     /// Answers a query immediately, even while the log is stalled. A query neither writes nor waits.
-    fn look(&self, query: Self::Query, now: Now) -> Self::View;
+    fn run_query(&self, query: Self::Query, now: Now) -> Self::View;
 
     /// Whether this request's records may share a batch with those of similar requests. If so, it is applied
     /// before [`written`](Self::written) has been called for the earlier requests.

@@ -101,7 +101,7 @@ impl<S: Shard> Supervisor<S> {
         let image = self.parts.metadata.image();
         // Update the image before starting owners, so that it is at least as new as any record that they
         // load.
-        self.tell_of_topics(&image);
+        self.publish_topic_changes(&image);
         let count = image.topic_by_name(self.topic).map_or(0, |topic| topic.partition_count);
         let mut open = BTreeMap::new();
         let mut unreadable = BTreeSet::new();
@@ -157,7 +157,7 @@ impl<S: Shard> Supervisor<S> {
         self.write().running.insert(index, Route { requests, queries, loaded });
     }
 
-    fn tell_of_topics(&self, image: &Arc<Image>) {
+    fn publish_topic_changes(&self, image: &Arc<Image>) {
         self.topics.send_if_modified(|seen| {
             let (before, now) = (seen.changed(), image.changed());
             let changed = (before.topics, before.features, before.configs, before.security)

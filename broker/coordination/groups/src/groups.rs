@@ -95,7 +95,7 @@ impl Groups {
     /// member, which should stay in the group.
     pub async fn heartbeat(&self, request: HeartbeatRequest) -> Result<(), GroupError> {
         let group_id = named(&request.group_id)?;
-        match self.ask_soon(&group_id, Request::Heartbeat(request)).await {
+        match self.ask_with_timeout(&group_id, Request::Heartbeat(request)).await {
             Ok(Response::Heartbeat(response)) => response,
             Err(GroupError::CoordinatorLoadInProgress) => Ok(()),
             other => Err(unexpected(other)),
@@ -105,7 +105,7 @@ impl Groups {
     /// LeaveGroup, of a group that this node coordinates.
     pub(crate) async fn leave_here(&self, request: LeaveRequest) -> LeaveResponse {
         let group_id = named(&request.group_id)?;
-        match self.ask_soon(&group_id, Request::Leave(request)).await {
+        match self.ask_with_timeout(&group_id, Request::Leave(request)).await {
             Ok(Response::Leave(response)) => response,
             other => Err(unexpected(other)),
         }
@@ -114,7 +114,7 @@ impl Groups {
     /// OffsetCommit. Answers once the offsets are durable.
     pub async fn commit_offsets(&self, request: CommitRequest) -> CommitResponse {
         let group_id = request.group_id.clone();
-        match self.ask_soon(&group_id, Request::Commit(request)).await {
+        match self.ask_with_timeout(&group_id, Request::Commit(request)).await {
             Ok(Response::Commit(response)) => response,
             other => Err(unexpected(other)),
         }
@@ -128,7 +128,7 @@ impl Groups {
         expected: BTreeMap<TopicPartition, i64>,
     ) -> CommitResponse {
         let group_id = request.group_id.clone();
-        match self.ask_soon(&group_id, Request::Import(request, expected)).await {
+        match self.ask_with_timeout(&group_id, Request::Import(request, expected)).await {
             Ok(Response::Commit(response)) => response,
             other => Err(unexpected(other)),
         }
@@ -140,7 +140,7 @@ impl Groups {
     }
 
     /// Whether the group has a coordinator, and every release in the cluster supports forwarded requests.
-    pub(crate) fn passes_on(&self, group_id: &str) -> bool {
+    pub(crate) fn can_forward(&self, group_id: &str) -> bool {
         self.partition_of(group_id).is_some() && self.coordinator.level() >= Level::TRANSACTIONS
     }
 
@@ -148,13 +148,13 @@ impl Groups {
     /// loading coordinator, because a starting consumer does not retry after other errors.
     pub async fn fetch_offsets(&self, request: FetchOffsetsRequest) -> FetchOffsetsResponse {
         let group_id = request.group_id.clone();
-        match self.look(&group_id, Query::Offsets(request.clone())).await? {
+        match self.run_query(&group_id, Query::Offsets(request.clone())).await? {
             View::Offsets(Some(offsets)) => return Ok(offsets),
             View::Offsets(None) => {}
             View::Failed(failure) => return Err(failure.error),
             other => unreachable!("the response does not match the request: {other:?}"),
         }
-        match self.ask_soon(&group_id, Request::FetchOffsets(request)).await {
+        match self.ask_with_timeout(&group_id, Request::FetchOffsets(request)).await {
             Ok(Response::FetchOffsets(response)) => response,
             Err(GroupError::CoordinatorNotAvailable) => Err(GroupError::CoordinatorLoadInProgress),
             other => Err(unexpected(other)),
@@ -164,7 +164,7 @@ impl Groups {
     /// OffsetDelete.
     pub async fn delete_offsets(&self, request: DeleteOffsetsRequest) -> DeleteOffsetsResponse {
         let group_id = named(&request.group_id)?;
-        match self.ask_soon(&group_id, Request::DeleteOffsets(request)).await {
+        match self.ask_with_timeout(&group_id, Request::DeleteOffsets(request)).await {
             Ok(Response::DeleteOffsets(response)) => response,
             other => Err(unexpected(other)),
         }
@@ -172,7 +172,7 @@ impl Groups {
 
     /// DescribeGroups, one group.
     pub async fn describe(&self, group_id: &str) -> DescribeResponse {
-        match self.look(group_id, Query::Describe(group_id.to_owned())).await? {
+        match self.run_query(group_id, Query::Describe(group_id.to_owned())).await? {
             View::Describe(response) => response,
             other => unreachable!("the response does not match the request: {other:?}"),
         }
@@ -180,7 +180,7 @@ impl Groups {
 
     /// DeleteGroups, one group: the group with its offsets or its share state.
     pub async fn delete(&self, group_id: &str) -> Result<(), GroupError> {
-        let delete = || self.ask_soon(group_id, Request::Delete(group_id.to_owned()));
+        let delete = || self.ask_with_timeout(group_id, Request::Delete(group_id.to_owned()));
         let mut response = delete().await;
         if response == Ok(Response::HasShareState) {
             self.change_share_state(group_id, ShareAction::Delete(None)).await?;
@@ -197,7 +197,7 @@ impl Groups {
     /// ListGroups: every group that this node coordinates. Refused as a whole while one partition is loading, as in Kafka; groups of
     /// partitions that cannot be read are left out.
     pub async fn list(&self) -> Result<Vec<ListedGroup>, GroupError> {
-        let listed = self.coordinator.look_everywhere(|| Query::List).await?;
+        let listed = self.coordinator.query_all_owners(|| Query::List).await?;
         let groups = listed.into_iter().flat_map(|view| match view {
             View::List(groups) => groups,
             other => unreachable!("the response does not match the request: {other:?}"),
@@ -208,7 +208,7 @@ impl Groups {
     /// The committed offsets of the groups that this node coordinates, limited to `most_offsets` in total. It
     /// fails like [`list`](Self::list).
     pub async fn progress(&self, most_offsets: usize) -> Result<Progress, GroupError> {
-        let seen = self.coordinator.look_everywhere(|| Query::Progress(most_offsets)).await?;
+        let seen = self.coordinator.query_all_owners(|| Query::Progress(most_offsets)).await?;
         let parts = seen.into_iter().map(|view| match view {
             View::Progress(progress) => progress,
             other => unreachable!("the response does not match the request: {other:?}"),
@@ -221,7 +221,7 @@ impl Groups {
     /// # Errors
     /// This node does not coordinate the group, is still loading it, or does not know it.
     pub async fn rebalances(&self, group_id: &str) -> Result<RebalanceHistory, GroupError> {
-        match self.look(group_id, Query::Rebalances(group_id.to_owned())).await? {
+        match self.run_query(group_id, Query::Rebalances(group_id.to_owned())).await? {
             View::Rebalances(history) => Ok(history),
             View::Failed(failure) => Err(failure.error),
             other => unreachable!("the response does not match the request: {other:?}"),
@@ -251,7 +251,7 @@ impl Groups {
 
     /// Sends a request for a group with epochs, and waits until the result is durable.
     pub(crate) async fn request(&self, group_id: &str, request: Request) -> Result<Response, DetailedError> {
-        match self.ask_soon(group_id, request).await? {
+        match self.ask_with_timeout(group_id, request).await? {
             Response::Failed(failure) => Err(failure),
             response => Ok(response),
         }
@@ -259,22 +259,22 @@ impl Groups {
 
     /// Queries a group with epochs.
     pub(crate) async fn query(&self, group_id: &str, query: Query) -> Result<View, DetailedError> {
-        match self.look(group_id, query).await? {
+        match self.run_query(group_id, query).await? {
             View::Failed(failure) => Err(failure),
             view => Ok(view),
         }
     }
 
     /// Runs a read-only query, which is answered immediately even while the log is stalled.
-    async fn look(&self, group_id: &str, query: Query) -> Result<View, GroupError> {
+    async fn run_query(&self, group_id: &str, query: Query) -> Result<View, GroupError> {
         if !fits(group_id) {
             return Err(GroupError::InvalidRequest);
         }
-        Ok(self.coordinator.look(group_id, query).await?)
+        Ok(self.coordinator.run_query(group_id, query).await?)
     }
 
     /// Like [`ask`](Self::ask), with a timeout, for requests that wait only for the log.
-    async fn ask_soon(&self, group_id: &str, request: Request) -> Result<Response, GroupError> {
+    async fn ask_with_timeout(&self, group_id: &str, request: Request) -> Result<Response, GroupError> {
         self.soon(self.ask(group_id, request)).await
     }
 

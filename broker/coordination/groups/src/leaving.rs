@@ -90,14 +90,14 @@ impl Groups {
     async fn run_anywhere<R: Forwarded>(&self, request: &R) -> Outcome<R> {
         let first = request.run(self).await;
         match &self.peers {
-            Some(peers) if is_elsewhere::<R>(&first) && self.passes_on(request.group_id()) => {
-                timeout(LIMIT, self.pass_on(peers, request)).await.unwrap_or(first)
+            Some(peers) if is_elsewhere::<R>(&first) && self.can_forward(request.group_id()) => {
+                timeout(LIMIT, self.forward_to_coordinator(peers, request)).await.unwrap_or(first)
             }
             _ => first,
         }
     }
 
-    async fn pass_on<R: Forwarded>(&self, peers: &Peers, request: &R) -> Outcome<R> {
+    async fn forward_to_coordinator<R: Forwarded>(&self, peers: &Peers, request: &R) -> Outcome<R> {
         loop {
             let left = match self.leader_of(request.group_id()) {
                 Some(node) if node != self.node => {

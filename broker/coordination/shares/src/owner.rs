@@ -200,7 +200,7 @@ impl Owner<'_> {
         if last_check.lock().is_some_and(|at| now < at + LEADERSHIP_CHECK_INTERVAL) {
             return true;
         }
-        let leads = self.share.partition.surely_leads().await;
+        let leads = self.share.partition.confirm_leadership().await;
         if leads {
             *last_check.lock() = Some(now);
         }

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The number of markers of one request that are written concurrently, so that they share the WAL's syncs.
-const MARKERS_AT_ONCE: usize = 256;
+const CONCURRENT_MARKERS: usize = 256;
 
 /// The markers of one transaction for the partitions of one leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -67,7 +67,7 @@ impl MarkerWriter {
             let outcome = self.end_one(&topic, index, marker, protocol).await;
             (topic, index, outcome)
         });
-        let mut outcomes = stream::iter(outcomes).buffer_unordered(MARKERS_AT_ONCE);
+        let mut outcomes = stream::iter(outcomes).buffer_unordered(CONCURRENT_MARKERS);
         let mut results = MarkerResults::default();
         while let Some((topic, index, outcome)) = outcomes.next().await {
             results.fenced |= outcome == Outcome::Fenced;

@@ -43,7 +43,7 @@ impl Owners {
             return self.join(Request::Join { id, producer, partitions, protocol }).await;
         }
         let query = Query::Verify { id: id.clone(), producer, partitions: partitions.clone() };
-        match self.0.look(&id, query).await? {
+        match self.0.run_query(&id, query).await? {
             View::Verify(Some(verified)) => return verified,
             View::Verify(None) => {}
             other => unreachable!("the response does not match the request: {other:?}"),

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_id_of_every_block_is_given_once() {
+    fn each_id_of_each_block_is_allocated_once() {
         let ids = ProducerIds::default();
         assert_eq!(ids.take(0), None);
         ids.add(ProducerId(10), 2);

@@ -184,7 +184,7 @@ impl Transactions {
     pub fn describe<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Transaction, TransactionError>> {
         Box::pin(async move {
             check(id)?;
-            match self.0.calls.owners.0.look(id, Query::Describe(id.to_owned())).await? {
+            match self.0.calls.owners.0.run_query(id, Query::Describe(id.to_owned())).await? {
                 View::Describe(found) => found.map(|found| *found).ok_or(TransactionError::NotFound),
                 other => unreachable!("the response does not match the request: {other:?}"),
             }
@@ -207,7 +207,7 @@ impl Transactions {
     /// ListTransactions: every transactional id that this node coordinates.
     pub fn list(&self) -> BoxFuture<'_, Result<Vec<ListedTransaction>, TransactionError>> {
         Box::pin(async move {
-            let listed = self.0.calls.owners.0.look_everywhere(|| Query::List).await?;
+            let listed = self.0.calls.owners.0.query_all_owners(|| Query::List).await?;
             let each = listed.into_iter().flat_map(|view| match view {
                 View::List(listed) => listed,
                 other => unreachable!("the response does not match the request: {other:?}"),

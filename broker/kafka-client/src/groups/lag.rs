@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn lag_is_what_is_left_and_never_negative() {
+    fn lag_is_the_distance_to_the_end_offset_and_never_negative() {
         let lag =
             |ends: &[(i32, i64)]| committed(&[(0, 10)]).lag(&TopicPartition::new("t", 0), &offsets(ends));
         assert_eq!([lag(&[(0, 30)]), lag(&[(0, 3)]), lag(&[])], [Some(20), Some(0), None]);

@@ -117,7 +117,7 @@ fn a_degraded_broker_needs_attention_and_a_pause_is_noted() {
 }
 
 #[test]
-fn what_was_not_checked_is_listed_with_the_reason() {
+fn skipped_checks_are_listed_with_their_reason() {
     let mixed = with_health(&three_voters(), [healthy(), healthy(), Health::Unchecked]);
     assert!(mixed.findings().lines().is_empty());
     assert_eq!(mixed.checked()[2], "readiness and the object store on nodes 1, 2");
@@ -137,7 +137,7 @@ fn a_healthy_cluster_needs_nothing() {
 }
 
 #[test]
-fn each_trouble_is_told_with_what_to_do() {
+fn offline_nodes_lagging_voters_and_leaderless_partitions_are_reported() {
     let quorum = Quorum { leader: 1, voters: vec![voter(1, 0, 100_000), voter(3, 900, 1_000)] };
     let leaders = [None; 7];
     let found =
@@ -149,7 +149,7 @@ fn each_trouble_is_told_with_what_to_do() {
 }
 
 #[test]
-fn who_is_leaving_is_told_and_needs_attention_only_when_down() {
+fn a_leaving_broker_is_noted_and_needs_attention_only_when_it_is_down() {
     let quorum = Quorum { leader: 1, voters: Vec::new() };
     let leaving = |id, serves, how| Broker { leaving: Some(how), ..broker(id, serves) };
     let [stopping, draining, drained, _] = LEAVING;

@@ -29,13 +29,13 @@ fn end(offset: i64, code: i16) -> ListOffsetsResponse {
     ListOffsetsResponse::default().with_topics(vec![topic])
 }
 
-async fn ask_end(client: &Client) -> Result<i64, ClientError> {
+async fn query_end_offset(client: &Client) -> Result<i64, ClientError> {
     let place = TopicPartition::new("t", 0);
     Ok(client.offsets(std::slice::from_ref(&place), At::End).await?[&place])
 }
 
 #[tokio::test]
-async fn what_may_pass_is_asked_again() {
+async fn transient_errors_are_retried() {
     let asked = AtomicUsize::new(0);
     let answer = |key, version, port| match key {
         ApiKey::ListOffsets => match asked.fetch_add(1, Ordering::Relaxed) {
@@ -45,13 +45,13 @@ async fn what_may_pass_is_asked_again() {
         },
         _ => metadata(port, version),
     };
-    let end = with_broker(answer, &[], async |client| ask_end(&client).await).await;
+    let end = with_broker(answer, &[], async |client| query_end_offset(&client).await).await;
     assert_eq!(end.expect("the third answer is good"), 7);
     assert_eq!(asked.into_inner(), 3);
 }
 
 #[tokio::test]
-async fn what_will_not_pass_is_told_at_once() {
+async fn a_permanent_error_is_returned_without_a_retry() {
     let asked = AtomicUsize::new(0);
     let answer = |key, version, port| match key {
         ApiKey::ListOffsets => {
@@ -60,35 +60,35 @@ async fn what_will_not_pass_is_told_at_once() {
         }
         _ => metadata(port, version),
     };
-    let refused = with_broker(answer, &[], async |client| ask_end(&client).await).await;
+    let refused = with_broker(answer, &[], async |client| query_end_offset(&client).await).await;
     let refused = refused.expect_err("it may not be read");
     assert_eq!(refused.code(), Some(ResponseError::TopicAuthorizationFailed));
     assert_eq!(asked.into_inner(), 1);
 }
 
 #[tokio::test]
-async fn a_failure_that_stays_is_told_after_the_time_limit() {
+async fn a_persistent_retriable_error_is_returned_after_the_api_timeout() {
     let answer = |key, version, port| match key {
         ApiKey::ListOffsets => answered(&end(-1, ResponseError::NotLeaderOrFollower.code()), version),
         _ => metadata(port, version),
     };
     let limits = [("default.api.timeout.ms", "300"), ("retry.backoff.ms", "10")];
     let begun = Instant::now();
-    let refused = with_broker(answer, &limits, async |client| ask_end(&client).await).await;
+    let refused = with_broker(answer, &limits, async |client| query_end_offset(&client).await).await;
     assert_eq!(refused.expect_err("it stays").code(), Some(ResponseError::NotLeaderOrFollower));
     assert!(begun.elapsed() < Duration::from_secs(30), "the limit is 0.3 s");
 }
 
 /// The decoder would allocate memory for the claimed count.
 #[tokio::test]
-async fn an_answer_that_claims_more_than_it_has_is_refused() {
+async fn a_response_whose_count_exceeds_its_size_is_rejected() {
     let answer = |_, _, _| Answer::Body(vec![0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x07]);
     let said = with_broker(answer, &[], async |client| client.metadata(None).await).await;
     assert!(matches!(said, Err(ClientError::Malformed { .. })), "{said:?}");
 }
 
 #[tokio::test]
-async fn who_never_answers_is_given_up() {
+async fn a_request_to_an_unresponsive_broker_times_out() {
     let limits = [("request.timeout.ms", "50"), ("default.api.timeout.ms", "100")];
     let said =
         with_broker(|_, _, _| Answer::Nothing, &limits, async |client| client.metadata(None).await).await;
@@ -105,7 +105,7 @@ fn calls_may_wait_on_any_thread() {
     let places = std::slice::from_ref(&place);
     let mut consumer = Consumer::new(&client, BTreeMap::from([(place.clone(), 0)]));
     movable(client.overview(0));
-    movable(client.cluster_rights());
+    movable(client.cluster_permissions());
     movable(client.reassignments());
     movable(client.partition_sizes(places));
     movable(client.offsets(places, At::End));
@@ -130,7 +130,8 @@ async fn a_login_that_the_broker_cannot_verify_is_not_blamed_on_the_security_pro
         ("sasl.jaas.config", r#"PlainLoginModule required username="ann" password="hush";"#),
         ("default.api.timeout.ms", "1000"),
     ];
-    let result = with_broker_serving(&served, answer, &options, async |client| ask_end(&client).await).await;
+    let result =
+        with_broker_serving(&served, answer, &options, async |client| query_end_offset(&client).await).await;
     let error = result.expect_err("the login fails").to_string();
     assert!(error.contains("LDAP directory") && !error.contains("security.protocol"), "{error}");
 }

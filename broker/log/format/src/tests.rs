@@ -184,7 +184,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_was_written_is_read(
+    fn objects_round_trip(
         streams in prop::collection::btree_map((any::<bool>(), 0_u64..50), (any::<u32>(), sizes()), 1..6),
         take_every in 1_usize..2_000_000,
     ) {

@@ -130,11 +130,11 @@ fn leaving(image: &Image, node: NodeId) -> Option<Leaving> {
 impl Inner {
     /// Runs one round of the pending handovers.
     async fn round(&self, held: &mut PendingHandovers, patience: &mut Duration) -> NextStep {
-        self.ask_anew(held).await;
+        self.reissue_moves(held).await;
         let asked = self.asked();
         let over = held.iter().filter(|&(key, holding)| asked.get(key) != Some(&holding.asked_at));
         let over: Vec<Key> = over.map(|(key, _)| *key).collect();
-        self.let_go(held, &over);
+        self.release_partitions(held, &over);
         if asked.is_empty() {
             return if held.is_empty() { NextStep::Change } else { NextStep::Round(PAUSE) };
         }
@@ -197,7 +197,7 @@ impl Inner {
     /// Requests a move again if its target broker has died while the outcome of the handover is unknown. The
     /// new request invalidates the earlier proposal, so the partition need not be held until that broker
     /// returns.
-    async fn ask_anew(&self, held: &PendingHandovers) {
+    async fn reissue_moves(&self, held: &PendingHandovers) {
         let image = self.metadata.image();
         let mut moves = Vec::new();
         for (&(topic, index), holding) in held.iter().filter(|(_, holding)| holding.unsettled) {
@@ -274,7 +274,7 @@ impl Inner {
         match self.metadata.propose(command).await {
             Ok(Outcome::HandedOver { kept }) => {
                 info!(partitions = held.len() - kept.len(), "handed over partitions to their new leaders");
-                self.let_go(held, &kept);
+                self.release_partitions(held, &kept);
                 NextStep::Round(if kept.is_empty() { Duration::ZERO } else { PAUSE })
             }
             Ok(other) => unreachable!("HandOver is answered by HandedOver, not {other:?}"),
@@ -289,7 +289,7 @@ impl Inner {
 
     /// Releases held partitions. A partition accepts appends again only if this process still leads it in the
     /// same epoch. A partition whose handover may still take effect stays held.
-    fn let_go(&self, held: &mut PendingHandovers, keys: &[Key]) {
+    fn release_partitions(&self, held: &mut PendingHandovers, keys: &[Key]) {
         let image = self.metadata.image();
         for key in keys {
             let now = image.partition(key.0, key.1);
@@ -323,7 +323,7 @@ impl Inner {
             "could not hand over partitions yet; this broker continues to serve them"
         );
         let all: Vec<Key> = held.keys().copied().collect();
-        self.let_go(held, &all);
+        self.release_partitions(held, &all);
         // Partitions with an unknown outcome are still held, so retry without a long backoff.
         if held.is_empty() { NextStep::Retry } else { NextStep::Round(PAUSE) }
     }

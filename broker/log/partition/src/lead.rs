@@ -79,7 +79,7 @@ impl Partition {
     /// replaced without knowing it, so check this before returning an error that makes a client reset its
     /// position.
     #[aquifer_runtime::boxed]
-    pub async fn surely_leads(&self) -> bool {
+    pub async fn confirm_leadership(&self) -> bool {
         let lead = self.lead_of();
         if !lead.catch_up().await {
             return false;

@@ -64,7 +64,7 @@ pub struct AppendRequest {
     /// Size of the buffer that the batch is a slice of and keeps alive; 0 if it has one of its own. A small slice of a
     /// large buffer is copied rather than pinning it in the cache.
     pub buffer_bytes: usize,
-    /// The space in the WAL that the caller has [reserved](crate::Partitions::room) for the batch.
+    /// The space in the WAL that the caller has [reserved](crate::Partitions::reserve_wal_space) for the batch.
     pub reserved_bytes: usize,
     /// The coordinator's confirmation that the batch belongs to an open transaction. Without it, the batch
     /// cannot begin a transaction in this partition.
@@ -403,7 +403,7 @@ impl Partition {
         let behind_refused =
             state.refused_at().is_some_and(|at| recent_rejections::is_recent(at, Instant::now()));
         let plan = state.plan(&header, request, behind_refused);
-        let plan = plan.map_err(|error| self.whose_gap(error, batch.len()))?;
+        let plan = plan.map_err(|error| self.attribute_sequence_error(error, batch.len()))?;
         match plan {
             AppendPlan::Append(place) => {
                 let batch = PlacedBatch { place, header, marker: None, bytes: batch };

@@ -244,12 +244,12 @@ impl Partitions {
     }
 
     /// Reserves space in the WAL for appends of this many batches and bytes, to any partitions. `None` if it is full. Cheap.
-    pub fn take_room(&self, batches: usize, bytes: usize) -> Option<Reservation> {
+    pub fn try_reserve_wal_space(&self, batches: usize, bytes: usize) -> Option<Reservation> {
         self.0.streams.try_reserve(batches, bytes)
     }
 
     /// Reserves space in the WAL, and waits if the WAL is full.
-    pub async fn room(&self, batches: usize, bytes: usize) -> Reservation {
+    pub async fn reserve_wal_space(&self, batches: usize, bytes: usize) -> Reservation {
         self.0.streams.reserve(batches, bytes).await
     }
 

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_transaction_holds_up_those_behind_it() {
+    fn the_oldest_open_transaction_keeps_later_ones_unstable() {
         let mut progress = Progress::default();
         progress.appending((0, 1), 100, TransactionStep::Begin);
         progress.appending((1, 2), 100, TransactionStep::Begin);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_leaves_no_trace() {
+    fn a_rejected_append_leaves_the_transaction_state_unchanged() {
         let mut progress = Progress::default();
         progress.appending((0, 1), 100, TransactionStep::Begin);
         progress.refused(0, TransactionStep::Begin);

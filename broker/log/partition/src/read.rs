@@ -118,7 +118,7 @@ impl Partition {
     /// # Errors
     /// See [`ReadError`]. A read never returns wrong records.
     pub async fn read(&self, request: &ReadRequest) -> Result<ReadResult, ReadError> {
-        if self.is_out_of_range(request) && !self.surely_leads().await {
+        if self.is_out_of_range(request) && !self.confirm_leadership().await {
             return Err(ReadError::NotLeader);
         }
         let (result, read) = match self.prepare_read(request)? {

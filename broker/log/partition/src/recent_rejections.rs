@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_are_remembered_than_the_limit_and_old_ones_make_room() {
+    fn entries_are_limited_and_expired_ones_are_evicted() {
         let at = Instant::now();
         let mut refusals = RecentRejections::default();
         (0..MAX_PARTITIONS + 2).for_each(|number| refusals.note(key(number), at));

@@ -272,7 +272,7 @@ impl State {
         let begins = header.is_transactional() && self.producers.transaction(header.producer_id).is_none();
         if begins {
             self.check_admitted(header.producer_id, request)?;
-            self.check_room()?;
+            self.check_transaction_limit()?;
         }
         Ok(AppendPlan::Append(self.next(if begins { TransactionStep::Begin } else { TransactionStep::None })))
     }
@@ -401,7 +401,7 @@ impl State {
     }
 
     /// Whether another transaction may begin.
-    fn check_room(&self) -> Result<(), AppendError> {
+    fn check_transaction_limit(&self) -> Result<(), AppendError> {
         if self.open.len() >= MAX_OPEN_TRANSACTIONS {
             return Err(AppendError::TooManyTransactions(format!(
                 "the partition has reached the limit of {MAX_OPEN_TRANSACTIONS} open transactions; one must complete before another can begin"

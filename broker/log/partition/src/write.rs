@@ -89,7 +89,7 @@ impl Partition {
     /// Reports a sequence gap only if the preceding batch would have been accepted. As in Kafka, batches sent
     /// after a rejected batch get the same error as that batch. On a sequence error, librdkafka starts a new
     /// epoch and resends all unacknowledged batches, which would duplicate those that did become durable.
-    pub(crate) fn whose_gap(&self, error: AppendError, bytes: usize) -> AppendError {
+    pub(crate) fn attribute_sequence_error(&self, error: AppendError, bytes: usize) -> AppendError {
         match error {
             AppendError::OutOfOrderSequence { .. } | AppendError::BehindRefused { .. } => {
                 self.stream().refusal(bytes).map_or(error, refused)

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn version_one_stays_as_it_is_and_a_later_one_is_refused() {
+    fn the_encoding_of_version_one_is_stable_and_later_versions_are_rejected() {
         let hex: String = sample().iter().map(|byte| format!("{byte:02x}")).collect();
         let extents = "0a00000000000000040000000000000014000000000000000300000000000000";
         assert_eq!(hex, format!("0100000002000000{extents}6162636478797a"));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn only_our_own_names_are_copies() {
+    fn keys_round_trip_and_foreign_file_names_are_rejected() {
         for key in [Key::Whole(ObjectId(7)), Key::Excerpt(ObjectId(7))] {
             assert_eq!(Key::parse(&key.to_string()), Some(key));
         }

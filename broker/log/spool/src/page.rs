@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_spoils_its_page_alone_and_another_objects_pages_are_damage() {
+    fn damage_affects_only_its_page_and_pages_of_another_object_fail_the_checksum() {
         let mut file = file(&vec![7; 3 * PAGE], PAGE);
         assert_eq!(read(pages(2), &file, 0..1), Err(0));
         file[PAGE + 100] ^= 1;
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_checksum_of_a_page_stays_as_it_is() {
+    fn the_page_checksum_is_stable() {
         assert_eq!(file(b"content", 7)[..CRC], [35, 247, 194, 195]);
     }
 }

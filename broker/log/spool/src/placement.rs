@@ -134,7 +134,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn copies_of_parked_objects_are_spread_over_all_brokers_and_racks() {
+    fn spool_replicas_are_spread_over_all_brokers_and_racks() {
         for (racks, spanned) in [(["a"; 6], 1), (["a", "a", "b", "b", "c", "c"], 3)] {
             let image = cluster(&racks);
             let holders = |object| candidates(&image, NodeId(1), ObjectId(object))[..COPIES].to_vec();

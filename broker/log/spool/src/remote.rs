@@ -21,7 +21,7 @@ use crate::{DiskCache, Quota, SpoolFiles};
 /// The maximum size of one frame or one read.
 pub(crate) const PIECE_BYTES: usize = channels::SPOOL_PUT.max_bytes;
 /// The maximum number of object ids in a response. Each takes at most 21 bytes.
-const LISTED_AT_ONCE: usize = PIECE_BYTES / 32;
+const MAX_IDS_PER_RESPONSE: usize = PIECE_BYTES / 32;
 /// The maximum number of parts in a frame.
 const FRAME_PARTS: usize = 256;
 /// The timeout for opening a transfer, and for a read.
@@ -68,7 +68,7 @@ pub fn serve(files: &SpoolFiles, listener: &Listener) {
         files.room_bytes().await.map_err(|error| Declined(error.to_string()))
     });
     EXCERPTS.serve(listener, files.clone(), |files, _, after| async move {
-        Ok(files.excerpts(after.unwrap_or(ObjectId(0)), LISTED_AT_ONCE))
+        Ok(files.excerpts(after.unwrap_or(ObjectId(0)), MAX_IDS_PER_RESPONSE))
     });
     READ.serve(listener, files.clone(), |files, _, Read { object, range, cached }| async move {
         if range.end.saturating_sub(range.start) > PIECE_BYTES as u64 {
@@ -171,7 +171,7 @@ pub(crate) async fn excerpts(peers: &Peers, of: NodeId) -> Result<Option<BTreeSe
         };
         let before = objects.len();
         objects.extend(page);
-        if objects.len() - before < LISTED_AT_ONCE {
+        if objects.len() - before < MAX_IDS_PER_RESPONSE {
             return Ok(Some(objects));
         }
     }

@@ -56,7 +56,7 @@ pub(crate) struct Observer {
 }
 
 impl Observer {
-    pub(crate) fn look(&mut self, totals: Totals, capacity: Capacity, now: Instant) -> SpoolStatus {
+    pub(crate) fn observe_totals(&mut self, totals: Totals, capacity: Capacity, now: Instant) -> SpoolStatus {
         let Capacity { used_bytes, room_bytes, max_ranges, brokers } = capacity;
         let mut status = SpoolStatus {
             used_bytes,
@@ -170,12 +170,12 @@ mod tests {
                 max_ranges: 1_000_000,
                 brokers: 1,
             };
-            (second, observer.look(totals, capacity, start + Duration::from_secs(second)))
+            (second, observer.observe_totals(totals, capacity, start + Duration::from_secs(second)))
         })
     }
 
     #[test]
-    fn without_merging_the_ranges_end_an_outage() {
+    fn without_merging_the_range_limit_bounds_the_spool() {
         let (_, status) = outage(false, 100).last().unwrap();
         assert!(status.is_bound_by_ranges && !status.is_out_of_ranges);
         assert_eq!(status.full_in, Some(Duration::from_secs(67)));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn with_merging_the_disk_ends_an_outage() {
+    fn with_merging_the_disk_space_bounds_the_spool() {
         for (second, status) in outage(true, 2_900).skip(60) {
             assert!(!status.is_bound_by_ranges && status.stored_in.is_none(), "{second}: {status:?}");
             let full_at = second + status.full_in.expect("the spool grows").as_secs();

@@ -44,7 +44,7 @@ pub(crate) fn start(spool: &Spool, status: watch::Sender<SpoolStatus>) {
     let (looking, updated, stopping) = (spool.clone(), Arc::clone(&inventory), tasks.stopping().clone());
     // As for the WAL: a broker whose disk has failed must not count as a holder.
     tasks.spawn("spool-upkeep", OnEnd::StopGroup, async move {
-        stopping.run_until_cancelled(look_after(looking, &updated, status)).await.map_or(Ok(()), Err)
+        stopping.run_until_cancelled(run_upkeep(looking, &updated, status)).await.map_or(Ok(()), Err)
     });
     if let Some(files) = spool.parts.files.clone() {
         let (checked, stopping) = (files.clone(), tasks.stopping().clone());
@@ -61,7 +61,7 @@ pub(crate) fn start(spool: &Spool, status: watch::Sender<SpoolStatus>) {
 }
 
 /// Runs until the disk fails.
-async fn look_after(
+async fn run_upkeep(
     spool: Spool,
     inventory: &Mutex<Inventory>,
     tell: watch::Sender<SpoolStatus>,
@@ -84,7 +84,7 @@ async fn look_after(
             capacity.max_ranges = files.max_ranges(brokers);
         }
         let totals = inventory.lock().totals;
-        let status = observer.look(totals, capacity, Instant::now());
+        let status = observer.observe_totals(totals, capacity, Instant::now());
         tell.send_replace(status);
         if status.unreadable_objects > 0 && Instant::now() >= log_at {
             log_at = Instant::now() + LOG_INTERVAL;

@@ -52,7 +52,7 @@ const STALLED: Duration = Duration::from_secs(20);
 const SKIPPED: Duration = Duration::from_secs(10);
 /// The intervals for logging the progress and a continuing outage.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-const AWAY_INTERVAL: Duration = Duration::from_secs(60);
+const OUTAGE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The handles of the task that uploads spooled objects.
 pub(crate) struct SpoolUploader {
@@ -329,7 +329,7 @@ async fn report(uploader: &SpoolUploader, spool: &Spool) {
             ..
         } = spool.status();
         match uploader.access.outage.lasts() {
-            Some(lasts) if lasts.min(told_away.elapsed()) >= AWAY_INTERVAL => {
+            Some(lasts) if lasts.min(told_away.elapsed()) >= OUTAGE_INTERVAL => {
                 told_away = Instant::now();
                 let (away_s, full_in_s) = (lasts.as_secs(), full_in.map(|time| time.as_secs()));
                 let reason = uploader.access.outage.reason();

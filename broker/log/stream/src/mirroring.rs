@@ -322,7 +322,7 @@ impl Roller {
             if segment.get() != self.rolling.segment() || handles.signals.closed.load(Ordering::Acquire) {
                 Err("the segment is not open, or the broker is stopping")
             } else if !is_settled
-                || !health.is_well()
+                || !health.is_healthy()
                 || self.failed.is_recovering(self.began.elapsed(), has_commits)
             {
                 Err("the log is recovering from a mirror failure, or is about to roll")
@@ -546,7 +546,7 @@ impl Roller {
         self.grow_at = Instant::now() + self.growth_delay.get();
         // The old segment may have too few copies. Upload its records immediately instead of copying them to
         // the new mirrors.
-        self.handles.signals.ask_flush();
+        self.handles.signals.request_flush();
         Ok(Log::Alive)
     }
 }

@@ -108,7 +108,7 @@ impl Streams {
             }
             checked => checked?,
         };
-        if let Err(missing) = check_wal_is_there(&image, node, wal.blank) {
+        if let Err(missing) = check_wal_is_present(&image, node, wal.blank) {
             if !config.accept_blank_wal {
                 return Err(missing);
             }
@@ -253,7 +253,7 @@ fn publish(committed: &mut Vec<Committed>) {
 
 /// Rejects an empty WAL if the metadata lists a segment that only this node's disk had. The disk was
 /// replaced, wiped or not mounted.
-fn check_wal_is_there(image: &Image, node: NodeId, blank: bool) -> Result<(), OpenError> {
+fn check_wal_is_present(image: &Image, node: NodeId, blank: bool) -> Result<(), OpenError> {
     // Include closed segments, which are listed until they are fully offloaded.
     match image.segments_of(node).filter(|segment| segment.members.is_empty()).last() {
         Some(segment) if blank => Err(OpenError::BlankWal { segment: segment.id, disk: segment.disk }),

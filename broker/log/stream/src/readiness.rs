@@ -108,7 +108,7 @@ async fn sample(monitor: &Monitor) {
     loop {
         sleep(SAMPLE_INTERVAL).await;
         let (usage, now) = (monitor.wal.usage(), Instant::now());
-        let is_full = !monitor.wal.has_room(SMALL_BATCH_BYTES);
+        let is_full = !monitor.wal.has_capacity(SMALL_BATCH_BYTES);
         let awaited_record = (is_full || usage.appended > usage.committed).then_some(usage.committed.0);
         let in_wal =
             frames.sample(monitor.wal.awaited_commit(), now).max(records.sample(awaited_record, now));

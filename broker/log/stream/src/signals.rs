@@ -63,7 +63,7 @@ impl Signals {
     }
 
     /// Requests an upload of all batches appended so far. Returns the number of the flush.
-    pub(crate) fn ask_flush(&self) -> u64 {
+    pub(crate) fn request_flush(&self) -> u64 {
         let asked = self.flush_asked.fetch_add(1, Ordering::AcqRel) + 1;
         self.wake.notify_one();
         asked

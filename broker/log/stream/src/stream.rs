@@ -378,7 +378,7 @@ impl Stream {
             return Some(self.refused(error));
         }
         let in_wal = (bytes + Record::OVERHEAD) as u64;
-        let has_room = inner.shared.fits(bytes as u64) && inner.shared.wal.has_room(in_wal);
+        let has_room = inner.shared.fits(bytes as u64) && inner.shared.wal.has_capacity(in_wal);
         (!has_room).then(|| self.full())
     }
 

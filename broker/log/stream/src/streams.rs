@@ -325,7 +325,7 @@ impl Streams {
     pub async fn flush(&self) -> Result<(), ShutdownError> {
         let signals = &self.0.signals;
         let mut done = signals.flush_done.subscribe();
-        let asked = signals.ask_flush();
+        let asked = signals.request_flush();
         let reached = done.wait_for(|done| done.as_ref().map_or(true, |done| *done >= asked)).await;
         let reason = match reached.as_deref() {
             Ok(Ok(_)) => return Ok(()),

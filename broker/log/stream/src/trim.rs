@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_wal_under_pressure_gives_retention_up_as_far_as_needed() {
+    async fn a_wal_under_pressure_shortens_its_retention_only_as_far_as_needed() {
         let mut queue = TrimQueue::default();
         let now = Instant::now();
         for below in [10, 20, 30] {

@@ -34,7 +34,7 @@ const ACCEPTED: &str = "accepted-";
 /// Number of generations that stay in the store, for brokers whose image lags.
 const KEPT: u64 = 8;
 /// Maximum number of old generations that are deleted after a new one.
-const PRUNED_AT_ONCE: usize = 16;
+const MAX_PRUNED_GENERATIONS: usize = 16;
 /// The periodic listings start this many generations before the confirmed one.
 const LISTED: u64 = 64;
 /// Some stores lose their last writes in a power cut. A store may lack this many generations after an outage if it lacks no object.
@@ -244,7 +244,7 @@ impl StoreCheck<'_> {
         }
         metadata.propose(ConfirmGeneration { node, broker_epoch, generation }).await?;
         let outdated = listed.into_iter().filter(|old| old.number.saturating_add(KEPT) <= generation.number);
-        for old in outdated.take(PRUNED_AT_ONCE) {
+        for old in outdated.take(MAX_PRUNED_GENERATIONS) {
             if let Err(error) = store.delete(&key(old)).await {
                 debug!(%error, "could not delete an old store generation");
                 break;

@@ -29,7 +29,7 @@ const UPLOAD_LIMIT: Duration = Duration::from_secs(10);
 /// The store also counts as unavailable after this many failed writes since its last completed upload.
 const FAILED_WRITES: u64 = 3;
 /// The number of objects that are spooled concurrently. Each may need a second copy in memory.
-const PARKED_AT_ONCE: usize = 2;
+const CONCURRENT_SPOOL_WRITES: usize = 2;
 
 /// The availability of the store, as this broker observes it.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub struct Outage {
 
 impl Outage {
     pub(crate) fn new() -> Self {
-        let (last_upload, parking) = (Mutex::new(Instant::now()), Semaphore::new(PARKED_AT_ONCE));
+        let (last_upload, parking) = (Mutex::new(Instant::now()), Semaphore::new(CONCURRENT_SPOOL_WRITES));
         Self { since: watch::Sender::new(None), reason: Mutex::default(), last_upload, parking }
     }
 
@@ -100,12 +100,12 @@ impl Outage {
         tokio::select! {
             biased;
             () = known => {}
-            reason = self.look(store) => self.begin(store, &reason),
+            reason = self.until_unavailable(store) => self.begin(store, &reason),
         }
     }
 
     /// Resolves with the reason when the store seems to be unavailable.
-    async fn look(&self, store: &Store) -> String {
+    async fn until_unavailable(&self, store: &Store) -> String {
         let (mut since, mut failed) = (Instant::now(), store.failed_writes());
         loop {
             sleep(LOOK).await;

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_key_again_replaces() {
+    fn inserting_an_existing_key_replaces_its_entry() {
         let mut lru = SizedCache::new(10);
         lru.insert('a', 1, 4);
         assert_eq!(lru.insert('a', 2, 5), [1]);

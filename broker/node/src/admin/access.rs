@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use aquifer_admin::{AccessSpec, AdminClient, Changes, MAX_BODY_BYTES, routes};
 use aquifer_cli::{OutputFormat, show, warn, without_bom};
 
-use crate::admin::{say, socket};
+use crate::admin::{print_result, socket};
 use crate::arguments::{AccessCommand, Apply};
 
 /// Why the file cannot be used.
@@ -39,7 +39,7 @@ pub(crate) async fn run(command: &AccessCommand) -> Result<ExitCode, Box<dyn Err
         ([], OutputFormat::Text) => show("no changes"),
         (all, _) => {
             let preview = if *dry_run { "\ndry run: nothing was changed" } else { "" };
-            say(*format, &changes, &(all.join("\n") + preview));
+            print_result(*format, &changes, &(all.join("\n") + preview));
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -45,7 +45,7 @@ impl AdminArgs {
         }
         let advice =
             if local.names_node() { "" } else { ", or a cluster with --bootstrap-server or --profile" };
-        Ok(AdminClient::new(socket(local).map_err(|error| match installed::usual() {
+        Ok(AdminClient::new(socket(local).map_err(|error| match installed::default_config_path() {
             None => format!("{error}{advice}").into(),
             Some(_) => error,
         })?))
@@ -53,7 +53,7 @@ impl AdminArgs {
 
     /// Prints the result in the requested format.
     pub(crate) fn print(&self, result: &impl Serialize, text: &str) {
-        say(self.connect.format, result, text);
+        print_result(self.connect.format, result, text);
     }
 }
 
@@ -70,10 +70,10 @@ fn socket(admin: &AdminSocketArgs) -> Result<PathBuf, Box<dyn Error>> {
     }
     let mut given = known(admin.config.as_deref(), &admin.overrides)?;
     if admin.config.is_none() && given.get("metadata.dir").is_none() {
-        let usual = installed::usual().ok_or_else(|| {
+        let usual = installed::default_config_path().ok_or_else(|| {
             format!(
                 "{}; specify the configuration file of a node on this host with --config",
-                installed::nowhere()
+                installed::no_config_message()
             )
         })?;
         given = known(Some(&usual), &admin.overrides)?;
@@ -101,7 +101,7 @@ pub(crate) fn uses_default_cluster(connect: &ConnectionArgs) -> bool {
     if !has_default_cluster(connect) {
         return false;
     }
-    if socket.is_ok() || installed::usual().is_some() {
+    if socket.is_ok() || installed::default_config_path().is_some() {
         note(
             "aquifer: warning: found no admin socket of the node on this host; using the cluster of the environment or of \
              the current profile",
@@ -134,12 +134,12 @@ impl BrokerArgs {
 
     /// Prints the result in the requested format.
     pub(crate) fn print(&self, result: &impl Serialize, text: &str) {
-        say(if self.json { OutputFormat::Json } else { self.admin.connect.format }, result, text);
+        print_result(if self.json { OutputFormat::Json } else { self.admin.connect.format }, result, text);
     }
 }
 
 /// Prints the result in the requested format.
-pub(crate) fn say(format: OutputFormat, answer: &impl Serialize, text: &str) {
+pub(crate) fn print_result(format: OutputFormat, answer: &impl Serialize, text: &str) {
     match format {
         OutputFormat::Text => show(text),
         OutputFormat::Json => show(&serde_json::to_string(answer).expect("texts and numbers always encode")),

@@ -21,7 +21,7 @@ use crate::arguments::{NodeCommand, NodeWait, Recover};
 type Outcome = Result<ExitCode, Box<dyn Error>>;
 
 /// The polling interval while a command waits for a node.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A node did not reach the requested state in time.
 #[derive(Debug, thiserror::Error)]
@@ -152,7 +152,7 @@ async fn wait_for(wait: &NodeWait, action: Route, wanted: State) -> Outcome {
         if Instant::now() >= deadline {
             return Err(WaitTimeout { node: target.id, wanted, limit, status: shown }.into());
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
         match client.ask(routes::NODE.of(target.id)).await {
             Ok(NodeReport { quorum_lost: Some(lost), .. }) => trouble = Some(lost),
             Ok(newer) => report = newer,
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn the_progress_says_what_is_waited_for() {
+    fn the_progress_text_names_the_remaining_work() {
         let moving = report(State::Draining, 5, true, &[]);
         assert_eq!(status(&moving, State::Drained), "5 partitions left, 5 being handed over");
         let last = report(State::Decommissioning, 1, true, &[]);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_up_is_told_with_where_partitions_go_on() {
+    fn the_loss_report_lists_resume_offsets_and_gaps() {
         let mut given_up = LossReport {
             node: NodeId(2),
             given_up: vec!["WAL segment 9".to_owned()],
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn the_status_tells_of_the_spool_only_while_something_waits_for_the_store() {
+    fn the_status_shows_the_spool_only_during_an_outage_or_a_backlog() {
         let mut report = report(State::InService, 1, true, &[]);
         let spool = SpoolReport {
             used_bytes: 3 << 30,

@@ -54,7 +54,7 @@ impl<'a> DataDir<'a> {
     }
 
     /// Checks the disk by writing a few blocks to a temporary directory.
-    pub(super) async fn look(&self, unit: Option<&Unit>, findings: &mut Findings) {
+    pub(super) async fn diagnose(&self, unit: Option<&Unit>, findings: &mut Findings) {
         let subject = self.option;
         if let Some(unit) = unit {
             self.owner(unit, findings);
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_lies_about_its_cache_is_a_problem_with_a_remedy() {
+    fn a_disk_that_ignores_flushes_is_a_problem_with_a_remedy() {
         let judged = |info: &DeviceInfo| {
             let mut findings = Findings::default();
             judge("wal.dir", info, &mut findings);

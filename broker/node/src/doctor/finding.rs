@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn remedies_stand_below_what_was_found() {
+    fn a_remedy_is_printed_below_its_finding() {
         let mut findings = Findings::default();
         findings.fine("kernel", "Linux 6.12");
         findings.problem("port", "9092 is taken", "stop the other one");

@@ -20,7 +20,7 @@ const LEAST_MEMORY: u64 = 256 << 20;
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// Checks the host, and the node's process if it is running.
-pub(super) async fn look(node: Option<u32>, findings: &mut Findings) {
+pub(super) async fn diagnose(node: Option<u32>, findings: &mut Findings) {
     let read = |name: &str| fs::read_to_string(name).unwrap_or_default().trim().to_owned();
     findings.fine("kernel", format!("Linux {}", read("/proc/sys/kernel/osrelease")));
     memory(process_use::memory_limit(), findings);

@@ -42,7 +42,7 @@ use aquifer_settings::{Problems, RawConfig, Settings};
 use disk::DataDir;
 pub(crate) use finding::{Finding, Findings, State};
 pub(crate) use store::missing_for_stores;
-use unit::{Unit, me};
+use unit::{Unit, current_user};
 
 /// The exit code if a problem is found.
 const NOT_FIT: u8 = 3;
@@ -63,8 +63,8 @@ pub(crate) fn run(doctor: &Doctor) -> Result<ExitCode, Box<dyn Error>> {
     logging::start("off");
     let (of, skip_store) = (&doctor.installed, doctor.skip_store);
     let findings = match doctor.as_unit {
-        true => ask(async { Ok(look_as_unit(of, skip_store).await) })?,
-        false => ask(async { Ok(look(of, skip_store).await) })?,
+        true => ask(async { Ok(run_checks_as_unit(of, skip_store).await) })?,
+        false => ask(async { Ok(diagnose(of, skip_store).await) })?,
     };
     let fit = findings.count(State::Problem) == 0;
     match doctor.format {
@@ -78,17 +78,17 @@ pub(crate) fn run(doctor: &Doctor) -> Result<ExitCode, Box<dyn Error>> {
 }
 
 /// Runs all applicable checks.
-pub(crate) async fn look(installed: &Installed, skip_store: bool) -> Findings {
+pub(crate) async fn diagnose(installed: &Installed, skip_store: bool) -> Findings {
     let mut findings = Findings::default();
     let config = installed::file(installed);
     let settings = match installed::options(installed) {
         Ok(given) if given.is_blank() => {
             let found = format!(
                 "{}; pass --config FILE to also check ports, host names and the object store",
-                installed::nowhere()
+                installed::no_config_message()
             );
             findings.fine("configuration", found);
-            DataDir::packaged().look(None, &mut findings).await;
+            DataDir::packaged().diagnose(None, &mut findings).await;
             None
         }
         Ok(given) => check(given).map_err(|problems| findings.refusal("configuration", problems)).ok(),
@@ -109,7 +109,7 @@ pub(crate) async fn look(installed: &Installed, skip_store: bool) -> Findings {
         Some(settings) => running(settings, &mut findings).await,
         None => None,
     };
-    host::look(running, &mut findings).await;
+    host::diagnose(running, &mut findings).await;
     let Some(settings) = settings else { return findings };
     let unit = match &config {
         Some(config) => Unit::of(config).await,
@@ -131,10 +131,10 @@ async fn check_as_unit_user(
     unit: Option<&Unit>,
     findings: &mut Findings,
 ) -> Option<Findings> {
-    let me = me().await;
+    let me = current_user().await;
     match unit {
         Some(unit) if unit.user == me => findings.fine(USER, format!("checks ran as {me}, the user of the systemd unit")),
-        Some(unit) if rustix::process::geteuid().is_root() => match unit.look(installed, skip_store).await {
+        Some(unit) if rustix::process::geteuid().is_root() => match unit.diagnose(installed, skip_store).await {
             Ok(found) => {
                 let user = &unit.user;
                 findings.fine(
@@ -161,7 +161,7 @@ async fn check_as_unit_user(
 }
 
 /// Runs [`user_dependent_checks`] in the process that has the unit's permissions.
-async fn look_as_unit(installed: &Installed, skip_store: bool) -> Findings {
+async fn run_checks_as_unit(installed: &Installed, skip_store: bool) -> Findings {
     let mut findings = Findings::default();
     let given = installed::options_as_unit(installed).map_err(|error| error.to_string());
     match given.and_then(|given| check(given).map_err(|problems| problems.to_string())) {
@@ -192,28 +192,29 @@ async fn disks(settings: &Settings, runs: bool, unit: Option<&Unit>, findings: &
             storage.wal.capacity_bytes + mirror
         };
         DataDir { option: "wal.dir", path: &storage.wal_dir, engine: storage.engine, needed }
-            .look(unit, findings)
+            .diagnose(unit, findings)
             .await;
         for (name, option) in disk::MOUNTABLE.into_iter().filter(|(name, _)| has_own_drive(name)) {
             let path = &storage.wal_dir.join(name);
-            DataDir { option, path, engine: Engine::Threads, needed: 0 }.look(unit, findings).await;
+            DataDir { option, path, engine: Engine::Threads, needed: 0 }.diagnose(unit, findings).await;
         }
     }
-    DataDir::metadata(&settings.metadata_dir).look(unit, findings).await;
+    DataDir::metadata(&settings.metadata_dir).diagnose(unit, findings).await;
 }
 
 /// The checks whose results depend on the user who runs them.
 async fn user_dependent_checks(settings: &Settings, runs: bool, skip_store: bool, findings: &mut Findings) {
     findings.0.extend(files(settings, Findings::notice).0);
-    network::look(settings, runs, findings).await;
+    network::diagnose(settings, runs, findings).await;
     let skip = skip_store.then_some(Service::Store);
-    findings.0.extend(services::look(settings, skip.as_slice()).await.0);
+    findings.0.extend(services::diagnose(settings, skip.as_slice()).await.0);
 }
 
 /// The checks of `aquifer check --connect`. The node may be running with other settings, so its health and its ports are ignored.
 pub(crate) async fn before_start(settings: &Settings, skip: &[Service]) -> Findings {
     let files = files(settings, Findings::refusal);
-    let (addresses, services) = tokio::join!(network::before_start(settings), services::look(settings, skip));
+    let (addresses, services) =
+        tokio::join!(network::before_start(settings), services::diagnose(settings, skip));
     Findings::from_iter([files, addresses, services])
 }
 

@@ -31,9 +31,9 @@ struct Address {
 }
 
 /// Checks all configured addresses. If the node `runs`, its ports are expected to be in use.
-pub(super) async fn look(settings: &Settings, mut runs: bool, findings: &mut Findings) {
+pub(super) async fn diagnose(settings: &Settings, mut runs: bool, findings: &mut Findings) {
     if let Some(address) = settings.http.listen.as_ref().filter(|_| !runs)
-        && lives(address).await
+        && node_responds(address).await
     {
         let found = format!("starting: it responds at {address} (http.listen)");
         findings.warn("node", found, "check the node's log to see what it is waiting for");
@@ -72,7 +72,7 @@ pub(super) async fn before_start(settings: &Settings) -> Findings {
 }
 
 /// Whether a node responds at this HTTP address. The HTTP port opens before the admin socket.
-async fn lives(address: &str) -> bool {
+async fn node_responds(address: &str) -> bool {
     let response = HttpClient::plain(ANSWER_LIMIT).get(address, "/livez").await;
     response.is_ok_and(|(status, body)| status.is_success() && body == "ok\n")
 }
@@ -235,7 +235,7 @@ mod tests {
 
     use super::*;
 
-    async fn told_of(reply: &'static str) -> bool {
+    async fn is_recognized_as_node(reply: &'static str) -> bool {
         let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = server.local_addr().expect("bound").to_string();
         let answer = async {
@@ -244,13 +244,13 @@ mod tests {
             let _ = socket.read(&mut request).await.expect("a request");
             socket.write_all(reply.as_bytes()).await.expect("answered");
         };
-        tokio::join!(lives(&address), answer).0
+        tokio::join!(node_responds(&address), answer).0
     }
 
     #[tokio::test]
-    async fn a_node_that_starts_is_known_by_its_http_port() {
-        assert!(told_of("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nok\n").await);
-        assert!(!told_of("HTTP/1.1 404 Not Found\r\ncontent-length: 3\r\n\r\nok\n").await);
-        assert!(!told_of("SSH-2.0-other\r\n").await);
+    async fn a_starting_node_is_recognized_by_its_http_response() {
+        assert!(is_recognized_as_node("HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\nok\n").await);
+        assert!(!is_recognized_as_node("HTTP/1.1 404 Not Found\r\ncontent-length: 3\r\n\r\nok\n").await);
+        assert!(!is_recognized_as_node("SSH-2.0-other\r\n").await);
     }
 }

@@ -25,14 +25,14 @@ const SOURCE_REQUEST_LIMIT: Duration = Duration::from_secs(5);
 const SOURCE_LIMIT: Duration = Duration::from_secs(20);
 const LINKS: &str = Service::Links.name();
 
-pub(super) async fn look(settings: &Settings, skip: &[Service]) -> Findings {
+pub(super) async fn diagnose(settings: &Settings, skip: &[Service]) -> Findings {
     // A dedicated controller uses none of them.
     let Some(storage) = &settings.storage else { return Findings::default() };
     let services = Service::value_variants().iter().filter(|service| !skip.contains(service));
     let checks = services.map(async |service| {
         let mut findings = Findings::default();
         let check = match service {
-            Service::Store => store::look(settings, storage, &mut findings).boxed_local(),
+            Service::Store => store::diagnose(settings, storage, &mut findings).boxed_local(),
             Service::Directory => directory(settings, &mut findings).boxed_local(),
             Service::IdentityProvider => identity_providers(settings, &mut findings).boxed_local(),
             Service::Links => links(&settings.link_dir, &mut findings).boxed_local(),

@@ -64,7 +64,7 @@ pub(crate) fn missing_for_stores(storage: &StorageSettings) -> Vec<String> {
     configured(storage).iter().flat_map(Configured::missing).collect()
 }
 
-pub(super) async fn look(settings: &Settings, storage: &StorageSettings, findings: &mut Findings) {
+pub(super) async fn diagnose(settings: &Settings, storage: &StorageSettings, findings: &mut Findings) {
     let (stores, joined) = (configured(storage), JoinedCluster::of(&storage.wal_dir));
     let node = AdminClient::new(settings.metadata_dir.join(SOCKET));
     let status = async {

@@ -17,7 +17,7 @@ const UNIT: &str = "aquifer.service";
 /// How long another program may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// The time limit of the child process. It exceeds the timeouts of its checks.
-const LOOK_LIMIT: Duration = Duration::from_secs(90);
+const CHILD_LIMIT: Duration = Duration::from_secs(90);
 
 /// The user as whom systemd runs the node.
 #[derive(Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl Unit {
     }
 
     /// Runs the checks in a child process with the unit's user and environment variables.
-    pub(super) async fn look(&self, of: &Installed, skip_store: bool) -> Result<Findings, String> {
+    pub(super) async fn diagnose(&self, of: &Installed, skip_store: bool) -> Result<Findings, String> {
         let to_text = |error: &dyn Display| error.to_string();
         let program = std::env::current_exe().map_err(|error| to_text(&error))?;
         let (_, variables) = installed::with_secrets(of).map_err(|error| to_text(&error))?;
@@ -66,9 +66,9 @@ impl Unit {
         }
         let path = std::env::var_os("PATH").unwrap_or_default();
         ask.env_clear().envs(variables).env("PATH", path).env("USER", &self.user).env("LOGNAME", &self.user);
-        let Output { stdout, stderr, .. } = timeout(LOOK_LIMIT, ask.kill_on_drop(true).output())
+        let Output { stdout, stderr, .. } = timeout(CHILD_LIMIT, ask.kill_on_drop(true).output())
             .await
-            .map_err(|_| format!("no response within {LOOK_LIMIT:?}"))?
+            .map_err(|_| format!("no response within {CHILD_LIMIT:?}"))?
             .map_err(|error| format!("setpriv: {error}"))?;
         match serde_json::from_slice::<DoctorReport>(&stdout) {
             Ok(report) => Ok(Findings(report.findings)),
@@ -78,7 +78,7 @@ impl Unit {
 }
 
 /// The current user.
-pub(super) async fn me() -> String {
+pub(super) async fn current_user() -> String {
     answer("id", &["-un"]).await.unwrap_or_else(|| rustix::process::geteuid().to_string())
 }
 
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_units_user_counts_for_the_file_that_it_starts_a_node_with() {
+    fn the_user_of_the_unit_applies_only_to_the_config_file_of_the_unit() {
         let shown = "ExecStart={ path=/usr/bin/aquifer ; argv[]=/usr/bin/aquifer serve --config /etc/a.properties ; \
                      ignore_errors=no }\nUser=aquifer\nGroup=\nLoadState=loaded";
         let of = |shown: &str, config: &str| user_of(shown, Path::new(config));

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_name_the_cluster_unless_it_is_where_they_look_anyway() {
+    fn suggested_commands_name_the_bootstrap_server_unless_it_is_the_default() {
         assert!(!commands(&ClientTarget::Address(QUICKSTART_LISTEN)).contains("--bootstrap-server"));
         let other = commands(&ClientTarget::Address("127.0.0.1:7"));
         assert!(other.lines().all(|line| line.ends_with(" --bootstrap-server 127.0.0.1:7")), "{other}");

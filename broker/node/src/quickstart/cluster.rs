@@ -31,9 +31,9 @@ const READY_LIMIT: Duration = Duration::from_secs(120);
 /// The time limit of a node's immediate shutdown. It is longer than the node's own limits.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 /// A node that takes longer than this to stop is reported.
-const TELL_AFTER: Duration = Duration::from_secs(1);
+const REPORT_AFTER: Duration = Duration::from_secs(1);
 /// The polling interval while a node starts.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes of a node's log that are shown when it does not start.
 const LOG_TAIL: usize = 2_000;
 
@@ -269,7 +269,7 @@ impl LocalCluster {
                     let log = log_path(&self.dir, id).display().to_string();
                     return Err(ClusterError::NotReady { id, reason, log }.into());
                 }
-                Err(_) => sleep(LOOK_AGAIN).await,
+                Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
         Ok(())
@@ -304,7 +304,7 @@ impl LocalCluster {
                     return (entry.id, status.to_string());
                 }
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -319,7 +319,7 @@ impl LocalCluster {
             }
         }
         for (NodeEntry { id, .. }, child) in self.entries.iter().zip(&mut self.children) {
-            if timeout(TELL_AFTER, child.wait()).await.is_ok() {
+            if timeout(REPORT_AFTER, child.wait()).await.is_ok() {
                 continue;
             }
             let log = log_path(&self.dir, *id).display().to_string();
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_finds_its_options_in_its_file_and_what_the_operator_gave_counts() {
+    fn the_options_file_of_a_node_has_its_own_values_and_the_overrides() {
         let dir = tempfile::tempdir().expect("a directory");
         let overrides = ["wal.size=64MiB", "store.s3.region=a=b c\\d:é"];
         let plan = plan(dir.path(), "127.0.0.1:9092", 3, &overrides);
@@ -504,7 +504,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_value_for_what_is_each_nodes_own_is_refused() {
+    async fn an_override_of_a_per_node_option_is_refused() {
         let dir = tempfile::tempdir().expect("a directory");
         let started = LocalCluster::start(&plan(dir.path(), "127.0.0.1:0", 3, &["wal.dir=/w"])).await;
         let error = started.err().expect("refused").to_string();
@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn what_earlier_runs_left_is_recognised() {
+    fn the_data_of_earlier_runs_is_recognised() {
         let dir = tempfile::tempdir().expect("a directory");
         let look = || found(dir.path()).map_err(|error| error.to_string());
         assert_eq!(look(), Ok(ExistingData::Nothing));

@@ -32,7 +32,7 @@ use aquifer_daemon::{fit_defaults, process_use};
 use aquifer_settings::{Settings, check_values, is_secret};
 
 /// A stop that takes longer is explained.
-const TELL_AFTER: Duration = Duration::from_secs(1);
+const REPORT_AFTER: Duration = Duration::from_secs(1);
 
 /// Invalid quickstart arguments.
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +54,7 @@ pub(crate) fn run(arguments: &Quickstart) -> Outcome {
     check_listen(&arguments.listen)?;
     aquifer_daemon::file_modes::create_private();
     let dir = directory(&arguments.dir)?;
-    let (found, secured) = (found(&dir)?, security::is_there(&dir));
+    let (found, secured) = (found(&dir)?, security::was_secured(&dir));
     // The command that an error suggests must pass both checks.
     check_found(&Quickstart { secure: secured, ..arguments.clone() }, found)?;
     check_secured(arguments, found, secured)?;
@@ -155,7 +155,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
             demo::run(&kafka).await.map(|()| Stop::Graceful)
         } else {
             show(&match &security {
-                Some(security) => security.tell(&kafka, "the node")?,
+                Some(security) => security.write_client_configs(&kafka, "the node")?,
                 None => advice(&kafka),
             });
             until_stopped(&node, &mut signals).await
@@ -182,7 +182,7 @@ fn log_to(path: &Path) -> Result<LogLevels, QuickstartError> {
 /// Stops the node, and says why if that takes long.
 async fn stopped(node: Node, how: Stop, signals: StopSignals) -> Outcome {
     let mut stopping = stop(node, how, signals);
-    match timeout(TELL_AFTER, &mut stopping).await {
+    match timeout(REPORT_AFTER, &mut stopping).await {
         Ok(stopped) => stopped,
         Err(_) => {
             show("  Stopping: uploading the write-ahead log to the object store first.");
@@ -205,7 +205,7 @@ async fn several(arguments: &Quickstart, dir: PathBuf) -> Outcome {
     let mut cluster = LocalCluster::start(&plan).await?;
     let mut stop = StopSignals::listen()?;
     let advice = match &plan.security {
-        Some(security) => security.tell(&bootstrap(&cluster.entries), "all nodes")?,
+        Some(security) => security.write_client_configs(&bootstrap(&cluster.entries), "all nodes")?,
         None => cluster_advice(&cluster.entries, &dir),
     };
     show(&(cluster_greeting(&cluster.entries, &dir) + &advice));
@@ -278,25 +278,25 @@ mod tests {
     }
 
     /// The command to resume, without the program name.
-    fn going_on(words: &str, nodes: Option<u32>) -> String {
+    fn resume_command(words: &str, nodes: Option<u32>) -> String {
         let command = again(&arguments(words), nodes);
         command.split_once(' ').expect("several words").1.to_owned()
     }
 
     #[test]
-    fn the_command_to_go_on_says_what_was_said_but_for_secrets_and_the_demo() {
-        assert_eq!(going_on("--demo", Some(1)), "quickstart");
+    fn the_resume_command_repeats_the_arguments_except_for_secrets_and_the_demo() {
+        assert_eq!(resume_command("--demo", Some(1)), "quickstart");
         let said = "--dir a --listen 127.0.0.1:1 --store s3://b/c --set store.s3.access.key=hush \
                     --set store.s3.secret.key=hush --set num.partitions=3";
         assert_eq!(
-            going_on(&format!("--demo {said}"), Some(1)),
+            resume_command(&format!("--demo {said}"), Some(1)),
             format!("quickstart {}", said.replace("hush", "…"))
         );
-        assert_eq!(going_on("--nodes 5", Some(3)), "quickstart --nodes 3");
+        assert_eq!(resume_command("--nodes 5", Some(3)), "quickstart --nodes 3");
     }
 
     #[test]
-    fn what_is_there_is_gone_on_with_as_it_was_or_refused_with_the_command_that_fits() {
+    fn existing_data_needs_the_same_node_count_and_the_error_names_the_right_command() {
         let refused =
             |words: &str, found: ExistingData| check_found(&arguments(words), found).unwrap_err().to_string();
         let five = refused("--nodes 5 --dir d", ExistingData::Several(Some(3)));
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_stays_secured_or_open_as_it_began() {
+    fn an_existing_node_cannot_switch_between_secured_and_open() {
         let refused = |words: &str, found, secured| {
             check_secured(&arguments(words), found, secured).map_err(|error| error.to_string())
         };

@@ -44,7 +44,7 @@ pub(crate) struct QuickstartSecurity {
 }
 
 /// Whether an earlier start was secured.
-pub(crate) fn is_there(dir: &Path) -> bool {
+pub(crate) fn was_secured(dir: &Path) -> bool {
     dir.join(DIR).exists()
 }
 
@@ -121,7 +121,11 @@ impl QuickstartSecurity {
     }
 
     /// Writes the client configurations for `bootstrap`, and describes them. `stopped` names the nodes that Ctrl-C stops.
-    pub(crate) fn tell(&self, bootstrap: &str, stopped: &str) -> Result<String, SecurityError> {
+    pub(crate) fn write_client_configs(
+        &self,
+        bootstrap: &str,
+        stopped: &str,
+    ) -> Result<String, SecurityError> {
         let java = format!(
             "bootstrap.servers={bootstrap}\n\
              security.protocol=SASL_SSL\n\

@@ -30,7 +30,9 @@ impl Controller {
         logging::start("error");
         let mut raw = installed::options(installed)?;
         if raw.is_blank() {
-            return Err(format!("{}; name the node's file with --config", installed::nowhere()).into());
+            return Err(
+                format!("{}; name the node's file with --config", installed::no_config_message()).into()
+            );
         }
         fit_defaults(&mut raw);
         let controller = Self::new(raw)?;

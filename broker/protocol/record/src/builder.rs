@@ -254,7 +254,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_record_is_read_as_it_was_put(
+        fn records_round_trip_with_every_codec(
             records in prop::collection::vec(record(), 1..20),
             codec in 0..5i16,
         ) {

@@ -154,7 +154,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_compressed_comes_back(plain: Vec<u8>, level in prop::option::of(1..9i32)) {
+        fn every_codec_round_trips(plain: Vec<u8>, level in prop::option::of(1..9i32)) {
             for compression in ALL {
                 let packed = compress(compression, level, &plain).unwrap();
                 prop_assert_eq!(&decompress(compression, &packed, plain.len()).unwrap(), &plain);

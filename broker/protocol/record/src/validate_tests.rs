@@ -39,7 +39,7 @@ fn check_from(batch: BytesMut, rules: &Rules, zstd_allowed: bool) -> Result<Vali
 }
 
 /// Changes header fields of a good batch and renews its CRC, as a client with a bug would.
-fn bent(compression: Compression, bend: impl FnOnce(&mut BatchHeader)) -> BytesMut {
+fn with_modified_header(compression: Compression, bend: impl FnOnce(&mut BatchHeader)) -> BytesMut {
     let batch = builder(compression).build();
     let mut header = BatchHeader::parse(&batch).unwrap();
     bend(&mut header);
@@ -71,7 +71,7 @@ fn broken_headers_are_refused_by_kind() {
     let mut two = builder(Compression::None).build();
     two.extend_from_slice(&builder(Compression::None).build());
     assert_eq!(refused(two), BatchError::MoreThanOneBatch);
-    let bend = |bend: fn(&mut BatchHeader)| refused(bent(Compression::None, bend));
+    let bend = |bend: fn(&mut BatchHeader)| refused(with_modified_header(Compression::None, bend));
     assert!(matches!(bend(|header| header.base_offset = 1), BatchError::BaseOffset { base_offset: 1 }));
     assert!(matches!(bend(|header| header.records_count = 0), BatchError::Count { .. }));
     assert!(matches!(bend(|header| header.last_offset_delta = 3), BatchError::Count { .. }));
@@ -128,10 +128,12 @@ fn log_append_time_replaces_timestamps_and_keeps_the_batch_readable() {
 }
 
 #[test]
-fn a_wrong_largest_timestamp_is_mended() {
+fn a_wrong_max_timestamp_is_corrected() {
     for compression in ALL {
         for stated in [-1, 7, NOW_MS + 4, NOW_MS + 6, NOW_MS + 9 * HOUR_MS] {
-            let stored = check(bent(compression, |header| header.max_timestamp = stated), &rules()).unwrap();
+            let stored =
+                check(with_modified_header(compression, |header| header.max_timestamp = stated), &rules())
+                    .unwrap();
             assert_eq!(stored.header.max_timestamp, NOW_MS + 5, "{compression:?}");
             assert_eq!(batch_crc(&stored.batch), stored.header.crc);
         }
@@ -198,7 +200,7 @@ fn compressed_records_with_wrong_offsets_are_refused() {
 }
 
 #[test]
-fn producers_that_are_trusted_send_what_they_like_unless_a_rule_is_about_records() {
+fn trusted_compressed_batches_are_checked_only_if_a_rule_needs_their_records() {
     let decompressors = &Decompressors::default();
     let sent = |rules: &Rules| {
         let (origin, zstd_allowed, now_ms) = (Origin::Client, true, NOW_MS);
@@ -226,7 +228,7 @@ fn a_compressed_section_that_is_cut_is_refused() {
 }
 
 #[test]
-fn offsets_out_of_order_are_assigned_anew_where_records_are_moved() {
+fn wrong_offsets_are_reassigned_when_a_batch_is_rewritten() {
     let plain = builder(Compression::None).build();
     let first_end = crate::walk::record(&plain[HEADER_BYTES..], 0).unwrap().end;
     // Without the first record: offsets 1 and 2.
@@ -276,7 +278,7 @@ fn a_topic_with_its_own_compression_stores_the_same_records() {
 }
 
 #[test]
-fn a_bomb_is_refused() {
+fn a_decompression_bomb_is_refused() {
     let mut bomb = BatchBuilder::new(Compression::Zstd);
     bomb.push(NewRecord {
         timestamp_ms: NOW_MS,

@@ -74,7 +74,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(value: i64) {
+        fn varints_round_trip(value: i64) {
             let mut out = Vec::new();
             write(&mut out, value);
             prop_assert_eq!(out.len(), size(value));

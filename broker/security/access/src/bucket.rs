@@ -69,7 +69,7 @@ mod tests {
     const TWO: Allowance = Allowance { per_second: 2.0, seconds: 10.0 };
 
     #[test]
-    fn a_burst_is_free_and_what_overdraws_is_waited_for() {
+    fn a_burst_is_not_throttled_but_an_overdraft_is() {
         let mut bucket = Bucket::default();
         bucket.take(TWO, 0, 20.0);
         assert_eq!(bucket.wait_ms(TWO, 0), 0, "all that was saved up");
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_as_told_uses_exactly_his_quota() {
+    fn a_client_that_obeys_the_throttle_time_uses_exactly_its_quota() {
         let (mut bucket, mut now_ms, mut used) = (Bucket::default(), 0, 0.0);
         while now_ms < 1_000_000 {
             bucket.take(TWO, now_ms, 7.0);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn it_saves_no_more_than_its_allowance_and_owes_no_more_than_the_longest_wait() {
+    fn the_credit_is_limited_to_the_allowance_and_the_debt_to_the_maximum_wait() {
         let mut bucket = Bucket::default();
         bucket.take(TWO, 0, 5.0);
         assert_eq!(bucket.full_at_ms(TWO), 2500);

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_salted_password_is_as_good_as_the_password() {
+    fn a_salted_password_is_equivalent_to_its_plain_password() {
         let plain = NewUser::new(ScramMechanism::Sha256, "user", "pencil");
         // The example of RFC 7677: the PBKDF2 hash of "pencil".
         let text = "SCRAM-SHA-256=[name=user,salt=W22ZaJ0SNY7soEsUEjb6gQ==,\
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_recognised_by_what_is_kept_of_it() {
+    fn a_password_is_verified_against_its_stored_keys() {
         let user = |password| NewUser::new(ScramMechanism::Sha512, "ann", password);
         let kept = scram_keys(user("one").credential(SALT));
         assert!(user("one").is_kept(&kept) && !user("two").is_kept(&kept));

@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_rule_names_is_left_to_the_default() {
+    fn a_resource_without_acls_is_left_to_the_default() {
         assert_eq!(decide(&[], "ann", Read, "t"), None);
         let acls = [acl("ann", "t", acl::LITERAL, Read as i8, acl::ALLOW)];
         assert_eq!(decide(&acls, "ann", Read, "t2"), None);
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_for_hosts_and_names_of_any_letters() {
+    fn rules_match_by_host_and_handle_non_ascii_prefixes() {
         let mut only_there = acl("ann", "t", acl::LITERAL, Read as i8, acl::ALLOW);
         only_there.host = "10.0.0.2".to_owned();
         assert_eq!(decide(&[only_there], "ann", Read, "t"), Some(false));
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn any_resource_of_a_kind_is_enough() {
+    fn allows_some_needs_an_allow_rule_that_no_denial_covers() {
         let may = |acls: &[Acl]| {
             let principal = Principal::user("ann");
             let requester = Requester { principal: &principal, host: IpAddr::from([10, 0, 0, 1]) };
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_holds_for_the_next_question() {
+    fn an_acl_change_applies_to_the_next_check() {
         use aquifer_image::{AlterAcls, Bootstrap, Command};
         use parking_lot::Mutex;
         let mut image = Image::new();

@@ -39,7 +39,7 @@ fn ann_may_write_somewhere(add: Vec<Acl>) -> bool {
 }
 
 #[test]
-fn what_no_acl_names_is_some_topic_unless_an_acl_names_all() {
+fn the_default_allows_some_topic_unless_a_wildcard_acl_covers_all_topics() {
     assert!(ann_may_write_somewhere(Vec::new()));
     assert!(ann_may_write_somewhere(vec![writing("User:bob", "t", acl::ALLOW)]));
     assert!(!ann_may_write_somewhere(vec![writing("User:bob", "*", acl::ALLOW)]));

@@ -21,7 +21,7 @@ use crate::usage::{Access, Counter, Counters, Usage};
 /// The maximum number of lines in one write.
 const MAX_LINES: usize = 512;
 /// How often the writer checks for counts that are due, and retries after a failure.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between two summaries of logins and accesses.
 const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 /// The same with `audit.on.failure=reject`, where only a write can reveal a full disk.
@@ -214,7 +214,7 @@ impl Writer {
                 () = stopping.cancelled() => true,
                 // After a failure new events do not hasten the retry.
                 () = inner.queued.notified(), if !self.fails => false,
-                () = sleep(LOOK_EVERY) => false,
+                () = sleep(CHECK_INTERVAL) => false,
             };
             inner.queue().push_counts(inner.clock.wall_ms(), stops);
             self.summarize(stops);
@@ -343,7 +343,7 @@ mod tests {
     use crate::refusals::MAX_PER_CLIENT;
 
     #[test]
-    fn a_log_that_could_not_be_written_is_known_before() {
+    fn the_check_reports_a_missing_log_directory_and_creates_no_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let check = |path: &Path| {
             AuditOptions { log: Some(path.display().to_string()), ..Default::default() }.check()
@@ -466,19 +466,19 @@ mod tests {
         let options = AuditOptions { log: Some(path.clone()), topics, on_failure, ..Default::default() };
         let tasks = TaskGroup::new();
         let audit = Audit::start(&options, 7, Clock::system(), &tasks).expect("it can be opened");
-        sleep(3 * LOOK_EVERY).await;
+        sleep(3 * CHECK_INTERVAL).await;
         assert!(audit.rejects("a"));
         assert_eq!(audit.counts(), (1, 1));
 
         fs::remove_file(&path).expect("removed");
-        sleep(2 * LOOK_EVERY).await;
+        sleep(2 * CHECK_INTERVAL).await;
         assert!(!audit.rejects("a"));
         let lines = read(&path);
         assert_eq!((lines.len(), &lines[0]["event"], &lines[0]["times"]), (1, &"dropped".into(), &1.into()));
     }
 
     #[tokio::test]
-    async fn a_start_says_what_is_wrong_with_the_file() {
+    async fn a_failed_start_names_the_file_and_the_cause() {
         let options = AuditOptions { log: Some("/nowhere/audit.log".to_owned()), ..Default::default() };
         let refused =
             Audit::start(&options, 1, Clock::system(), &TaskGroup::new()).expect_err("no directory");

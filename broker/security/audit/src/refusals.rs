@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_gets_a_line_and_the_others_a_number() {
+    fn the_first_refusal_is_logged_and_repetitions_are_counted() {
         let (mut refusals, a, b) = (Refusals::default(), denial("ann", 1), denial("ann", 2));
         assert!(refusals.is_new(&a, 0));
         assert!(!refusals.is_new(&a, 10) && !refusals.is_new(&a, 20));

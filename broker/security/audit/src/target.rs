@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_moved_away_is_made_anew() {
+    fn a_rotated_file_is_created_again() {
         let dir = tempfile::tempdir().expect("a directory");
         let (path, moved) = (dir.path().join("audit.log"), dir.path().join("audit.log.1"));
         let mut target = Target::file(path.clone()).expect("made");
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_was_torn_ends_before_the_next() {
+    fn a_torn_line_is_terminated_before_the_next_line() {
         let mut target = Target::file("/dev/full".into()).expect("opens");
         let (lost, error) = target.write(&lines(&["one", "two"])).expect_err("the disk is full");
         assert_eq!((lost, error.kind()), (2, io::ErrorKind::StorageFull));

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn other_files_are_no_keytabs() {
+    fn malformed_keytabs_are_rejected() {
         let cut = &[&[5, 2][..], &entry("R", &["ann"])[..9]].concat();
         for wrong in [&b""[..], b"-----BEGIN", &[5, 2, 0, 0, 0, 9, 1], cut] {
             assert_eq!(principals(wrong), None, "{wrong:?}");

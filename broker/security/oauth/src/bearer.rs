@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_is_told_as_kafka_does() {
+    async fn a_rejected_token_gets_kafkas_error_challenge() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let file = dir.path().join("jwks.json");
         let provider = Provider::new("one");

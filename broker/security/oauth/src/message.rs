@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_carries_a_token_and_maybe_an_identity() {
+    fn a_message_has_a_token_and_an_optional_identity() {
         let plain = FirstMessage::parse(b"n,,\x01auth=Bearer a.b.c\x01\x01").expect("it is well formed");
         assert_eq!(plain, FirstMessage { identity: None, token: "a.b.c" });
         let full = FirstMessage::parse(b"n,a=a=2Cnn,\x01trace=x=1\x01auth=bearer  a-_.b=\x01\x01");
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_malformed_is_refused() {
+    fn malformed_messages_are_rejected() {
         for wrong in [
             &b""[..],
             b"n,,",

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_token_names_its_user_and_its_end() {
+    fn a_valid_token_yields_its_user_and_its_expiry() {
         let right = Accepted {
             user: "ann".to_owned(),
             until_ms: NOW_MS + 60_000,
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_that_are_missing_or_of_others_are_refused() {
+    fn missing_claims_and_foreign_issuers_or_audiences_are_rejected() {
         let refused = |name: &str, value: Value| checked(&[(name, value)]).expect_err("it is wrong");
         for name in ["exp", "iat", "sub"] {
             assert_eq!(refused(name, Value::Null), TokenError::Claim(name.to_owned()));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn signatures_of_others_are_refused() {
+    fn signatures_of_untrusted_keys_and_unsafe_algorithms_are_rejected() {
         ring_provider::install();
         let (ours, same_name, other) = (Provider::new("one"), Provider::new("one"), Provider::new("two"));
         let keys = KeySet::parse(ours.jwks().as_bytes()).expect("it is a JWKS");

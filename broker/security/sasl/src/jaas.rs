@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_what_is_wrong_and_no_secret() {
+    fn errors_name_the_problem_and_reveal_no_secret() {
         let wrong = |text: &str| parse_jaas(text).expect_err("it is wrong").to_string();
         assert_eq!(wrong(" "), "no login module is specified");
         assert!(wrong("A username=\"b\";").contains("login module 1"));

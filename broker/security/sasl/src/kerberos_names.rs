@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_short_name_is_refused() {
+    fn a_rule_that_yields_no_valid_short_name_is_refused() {
         assert_eq!(short(&["RULE:[1:$1@$0]"], "alice@REALM.COM"), None);
         assert_eq!(short(&["RULE:[1:$7]"], "alice@REALM.COM"), None);
     }

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_cheat_or_refuse_are_told_apart() {
+    fn invalid_challenges_server_errors_and_impostors_are_distinguished() {
         let begun = || ScramClient::begin(ScramMechanism::Sha256, "user", "abc").0;
         for message in ["", "r=other,s=YQ==,i=4096", "r=abcd,s=YQ==,i=0", "r=abcd,s=YQ==,i=999999999"] {
             assert!(begun().prove(message.as_bytes(), "x").is_err(), "{message}");

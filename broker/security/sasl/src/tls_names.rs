@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_that_are_not_there_are_text() {
+    fn references_to_missing_capture_groups_are_literal_text() {
         assert_eq!(short("RULE:^CN=(.*?),.*$/$1@$2/", "CN=a,b").as_deref(), Some("a@$2"));
         assert_eq!(short("RULE:^CN=(.*?),.*$/$12/", "CN=a,b").as_deref(), Some("a2"));
         assert_eq!(short(r"RULE:^CN=a\/b$/x\/y/", "CN=a/b").as_deref(), Some("x/y"));

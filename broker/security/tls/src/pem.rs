@@ -124,7 +124,7 @@ mod tests {
     const ONE: &str = "-----BEGIN CERTIFICATE-----\nAQID\nBA==\n-----END CERTIFICATE-----\n";
 
     #[test]
-    fn line_breaks_may_be_anything_or_nothing() {
+    fn any_style_of_line_break_is_accepted_and_so_is_none() {
         for line_break in ["\n", "\r\n", " ", "", r"\n", "\n    "] {
             let text = format!("\u{feff}{}", ONE.repeat(2).replace('\n', line_break));
             assert_eq!(certificates(&text).expect(&text), [[1, 2, 3, 4]; 2]);

@@ -26,7 +26,7 @@ pub(crate) const NO_SUPER_USER: &str = "the source cannot be kept current, becau
 
 /// Checks the user's permissions on the source cluster. A super user has all of them, but only the fence shows whether a user with all
 /// of them is one.
-pub(crate) fn check_rights(rights: &[AclOperation], keeps_current: bool) -> Result<()> {
+pub(crate) fn check_permissions(rights: &[AclOperation], keeps_current: bool) -> Result<()> {
     let reason = if !rights.contains(&AclOperation::Alter) {
         "the link's user needs the Alter permission on the source cluster, to deny writes to promoted topics"
     } else if keeps_current && !rights.contains(&AclOperation::ClusterAction) {

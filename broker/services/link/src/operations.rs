@@ -252,7 +252,9 @@ impl Links {
         // A standby does not even take a producer id from its source.
         let newest = if settings.standby { 0 } else { within(QUERY_LIMIT, newest_producer(&view)).await? };
         let (source_producer, mut warnings) = (newest.saturating_add(distance), Vec::new());
-        if settings.standby && fence::check_rights(&view.client.cluster_rights().await?, false).is_err() {
+        if settings.standby
+            && fence::check_permissions(&view.client.cluster_permissions().await?, false).is_err()
+        {
             warnings.push("the link's user lacks the Alter permission on the source cluster, so a failover cannot fence it".to_owned());
         }
         if !broker.config.enforces_acls && fence::applied(&view).await.map_or(true, |fences| fences.is_some())

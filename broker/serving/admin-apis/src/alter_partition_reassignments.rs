@@ -84,7 +84,7 @@ fn plan(
                 return Err(ApiError::new(Code::InvalidReplicationFactor, message));
             }
             let stays = partition.leader.filter(|leader| replicas.contains(leader));
-            let able = |node: &NodeId| image.broker(*node).is_some_and(Broker::takes_more);
+            let able = |node: &NodeId| image.broker(*node).is_some_and(Broker::accepts_partitions);
             // If none of the replicas is in service, the reassignment waits.
             let next = stays.or_else(|| replicas.iter().copied().find(able));
             (next, Some(replicas))

@@ -27,7 +27,7 @@ const IDS_FROM: i16 = 7;
 const QUOTA_FROM: i16 = 6;
 
 /// The number of topics of one request that are proposed concurrently.
-const PROPOSED_AT_ONCE: usize = 32;
+const CONCURRENT_PROPOSALS: usize = 32;
 
 pub(crate) fn handle(call: Call) -> Answer {
     call.later(|call, request: CreateTopicsRequest| async move {
@@ -69,7 +69,7 @@ pub(crate) fn handle(call: Call) -> Answer {
         planned.retain(|_| !request.validate_only);
         let call = &*call;
         let created = stream::iter(planned).map(|(at, topic)| async move { (at, topic.create(call).await) });
-        let mut created = pin!(created.buffer_unordered(PROPOSED_AT_ONCE));
+        let mut created = pin!(created.buffer_unordered(CONCURRENT_PROPOSALS));
         while let Some((at, created)) = created.next().await {
             match created {
                 Ok(id) if call.version() >= IDS_FROM => results[at].topic_id = id.0,

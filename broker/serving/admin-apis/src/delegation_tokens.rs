@@ -23,7 +23,7 @@ use crate::users::has_credential;
 /// The only supported principal type.
 const USER: &str = "User";
 /// From this version on, responses to CreateDelegationToken and DescribeDelegationToken name the token's requester.
-const TELLS_REQUESTER: i16 = 3;
+const REQUESTER_FROM: i16 = 3;
 /// The timestamp in the response to a failed request.
 const NEVER: i64 = -1;
 
@@ -35,7 +35,7 @@ pub(crate) fn create(call: Call) -> Answer {
         let mut response = CreateDelegationTokenResponse::default()
             .with_principal_type(text(USER))
             .with_principal_name(text(owner.as_str()));
-        if call.version() >= TELLS_REQUESTER {
+        if call.version() >= REQUESTER_FROM {
             response.token_requester_principal_type = text(USER);
             response.token_requester_principal_name = text(requester.as_str());
         }
@@ -229,7 +229,7 @@ fn shown(secret: &TokenSecret, id: &str, token: &DelegationToken, version: i16) 
         .with_token_id(text(id))
         .with_hmac(secret.hmac(id).into())
         .with_renewers(renewers.collect());
-    if version >= TELLS_REQUESTER {
+    if version >= REQUESTER_FROM {
         shown.token_requester_principal_type = text(USER);
         shown.token_requester_principal_name = text(token.requester.as_str());
     }

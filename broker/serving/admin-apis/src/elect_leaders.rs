@@ -146,7 +146,7 @@ fn plan(image: &Image, name: &str, index: i32, preferred: bool) -> Result<MovePa
             "Leader election not needed for topic partition.",
         ));
     }
-    if !to.and_then(|to| image.broker(to)).is_some_and(Broker::takes_more) {
+    if !to.and_then(|to| image.broker(to)).is_some_and(Broker::accepts_partitions) {
         let message = "The preferred leader is down, being drained or shutting down.";
         return Err(ApiError::new(Code::PreferredLeaderNotAvailable, message));
     }

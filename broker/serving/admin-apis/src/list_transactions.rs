@@ -32,7 +32,7 @@ pub(crate) fn handle(call: Call) -> Answer {
             Ok(listed) => listed,
             Err(error) => return response.with_error_code(transaction_code(error)),
         };
-        let visible = listed.into_iter().filter(|listed| filter.lets_through(listed));
+        let visible = listed.into_iter().filter(|listed| filter.matches_filters(listed));
         let visible =
             visible.filter(|listed| call.may(Operation::Describe, Resource::TransactionalId(&listed.id)));
         let states = visible.map(|listed| {
@@ -67,7 +67,7 @@ impl<'a> Filter<'a> {
         Ok(Self { request, pattern, now_ms })
     }
 
-    fn lets_through(&self, listed: &ListedTransaction) -> bool {
+    fn matches_filters(&self, listed: &ListedTransaction) -> bool {
         let ListTransactionsRequest { state_filters, producer_id_filters, duration_filter, .. } =
             self.request;
         let age_ms = self.now_ms.saturating_sub(listed.started_ms);
@@ -92,7 +92,7 @@ mod tests {
             started_ms: 1_000,
         };
         let passes = |request: &ListTransactionsRequest| {
-            Filter::new(request, 1_500).expect("a pattern").lets_through(&listed)
+            Filter::new(request, 1_500).expect("a pattern").matches_filters(&listed)
         };
         let all = ListTransactionsRequest::default().with_duration_filter(-1);
         assert!(passes(&all));

@@ -416,7 +416,7 @@ mod tests {
     }
 
     /// Applies a plan to `present`.
-    fn carried_out(plan: Plan, present: &mut Security) -> Vec<String> {
+    fn apply_plan(plan: Plan, present: &mut Security) -> Vec<String> {
         for ScramChange { user, mechanism, keys } in plan.scram {
             match keys {
                 Some(keys) => present.scram.insert((user, mechanism), Arc::new(keys)),
@@ -436,8 +436,8 @@ mod tests {
         let mut present = Security::default();
         let before = r#"{"users": [{"name": "bob", "password": "x", "mechanisms": ["SCRAM-SHA-256"]}, {"name": "eve", "password": "y"}],
                          "acls": [{"principal": "User:bob", "operations": ["All"], "topic": "*"}]}"#;
-        carried_out(plan(before, &present).expect("it is sound"), &mut present);
-        let changes = carried_out(plan(FILE, &present).expect("it is sound"), &mut present);
+        apply_plan(plan(before, &present).expect("it is sound"), &mut present);
+        let changes = apply_plan(plan(FILE, &present).expect("it is sound"), &mut present);
         assert_eq!(
             changes,
             [
@@ -452,7 +452,7 @@ mod tests {
         );
         let users: Vec<_> = present.scram.keys().map(|(user, _)| user.as_str()).collect();
         assert_eq!(users, ["ann", "ann", "eve", "eve"]);
-        assert_eq!(carried_out(plan(FILE, &present).expect("it is sound"), &mut present), [""; 0]);
+        assert_eq!(apply_plan(plan(FILE, &present).expect("it is sound"), &mut present), [""; 0]);
         let other = FILE.replace("hush", "other");
         assert_eq!(plan(&other, &present).expect("it is sound").scram.len(), 2, "another password");
     }
@@ -525,9 +525,9 @@ mod tests {
     #[test]
     fn a_password_that_remains_valid_is_reported() {
         let mut present = Security::default();
-        carried_out(plan(FILE, &present).expect("it is valid"), &mut present);
+        apply_plan(plan(FILE, &present).expect("it is valid"), &mut present);
         let file = r#"{"users": [{"name": "ann", "password": "new", "mechanisms": ["SCRAM-SHA-256"]}]}"#;
-        let changes = carried_out(plan(file, &present).expect("it is valid"), &mut present);
+        let changes = apply_plan(plan(file, &present).expect("it is valid"), &mut present);
         assert!(changes[0].ends_with("remains valid for SCRAM-SHA-512"), "{changes:?}");
         assert_eq!(plan(file, &present).expect("it is valid").changes, Changes::default());
     }
@@ -548,7 +548,7 @@ mod tests {
                 let plan = plan(&file, &present).expect("it is valid");
                 let names = plan.changes.warnings.iter().filter_map(|warning| warning.rsplit(": ").next());
                 assert_eq!(Vec::from_iter(names), reported.as_slice(), "{fields}");
-                carried_out(plan, &mut present);
+                apply_plan(plan, &mut present);
             }
         }
     }

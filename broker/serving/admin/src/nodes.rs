@@ -78,7 +78,7 @@ impl NodeAdmin {
                 false => Err(format!("node {node} is not a broker, so it has no partitions to drain")),
             };
         };
-        let takers = image.brokers().filter(|other| other.node != node && other.takes_more()).count();
+        let takers = image.brokers().filter(|other| other.node != node && other.accepts_partitions()).count();
         let led = image.led_count(broker.node);
         if takers == 0 && (led > 0 || broker.leaving.is_none()) {
             return Err(format!(

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_hidden_wherever_they_stand() {
+    fn secrets_are_hidden_anywhere_in_a_text() {
         let jaas = "a.B required username=\"ann\" password=\"pass-one\";";
         let users = "SCRAM-SHA-256=[name=admin,password=pass-two]";
         let pem = "-----BEGIN PRIVATE KEY-----\nMIIEvQIBADAN\n-----END PRIVATE KEY-----";
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_login_only_passwords_are_secret() {
+    fn only_the_passwords_of_a_login_configuration_are_hidden() {
         let kerberos = "com.sun.security.auth.module.Krb5LoginModule required\n useKeyTab=true keyTab=\"/etc/a.keytab\";";
         let plain = "a.PlainLoginModule required username=\"alice\" password = 'a \\'b=c' user_bob=\"hush\";";
         let users = "SCRAM-SHA-512=[name=admin,iterations=8192,password=two words]";
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_a_key_that_nobody_declared_are_hidden() {
+    fn lines_of_an_undeclared_private_key_are_hidden() {
         let line = "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7/+VJTUt9Us8c";
         let text = format!("unknown option '{line}' (a)\n{line}");
         assert_eq!(Secrets::default().hide(&text), "unknown option '(hidden)' (a)\n(hidden)");

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_socket_is_the_owners_alone_and_replaces_what_was_left_there() {
+    async fn the_socket_is_private_and_replaces_a_stale_socket() {
         // `TMPDIR` may be too long for the address of a socket.
         let dir = tempfile::tempdir_in("/tmp").expect("a directory");
         let path = dir.path().join(SOCKET);

@@ -135,13 +135,13 @@ impl StartedLayers {
                 + broker.transactions.still_loading()
         });
         readiness(stopping, all_open, loading, broker.map(|broker| broker.streams.stats().wal_copies))?;
-        self.quorum.as_ref().map_or(Ok(()), hears_the_quorum)?;
+        self.quorum.as_ref().map_or(Ok(()), check_quorum_contact)?;
         // Checked after the quorum, because a lost quorum also stops offloads.
         broker.map_or(Ok(()), |broker| broker.streams.write_readiness())
     }
 }
 
-fn hears_the_quorum(quorum: &Quorum) -> Result<(), String> {
+fn check_quorum_contact(quorum: &Quorum) -> Result<(), String> {
     if quorum.leader().is_none() {
         return Err("this node knows no leader of the metadata quorum".to_owned());
     }
@@ -230,7 +230,7 @@ mod tests {
     use super::{BuildInfo, Health, Monitor, NodeHealth, NodeId, readiness};
 
     #[test]
-    fn a_node_that_starts_is_not_ready_and_has_metrics_of_its_process() {
+    fn a_starting_node_is_not_ready_but_exports_process_metrics() {
         let monitor = Monitor::new(NodeId(1), false, Vec::new(), tokio::sync::watch::channel(None).1);
         let health = NodeHealth::new(BuildInfo { version: "1.2.3", commit: "abc" }, monitor);
         for (name, value) in [("node-starting", 1), ("disk-suspect", 0)] {

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn the_password_comes_by_basic_authentication_or_as_a_token() {
+    fn the_password_is_accepted_as_basic_authentication_or_as_a_bearer_token() {
         let right = |credentials: &str| is_right(credentials.as_bytes(), &Secret::new("a:b"));
         let basic = |text: &str| format!("Basic {}", STANDARD.encode(text));
         assert!(right("Bearer a:b") && right("bearer a:b"));

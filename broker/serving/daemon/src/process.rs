@@ -94,7 +94,7 @@ impl StopSignals {
     }
 
     /// Waits for a signal that interrupts a shutdown: SIGQUIT, or another Ctrl-C. SIGTERM does not, because several programs may send it.
-    async fn insists(&mut self) -> &'static str {
+    async fn abort_signal(&mut self) -> &'static str {
         tokio::select! {
             _ = self.interrupt.recv() => "SIGINT",
             _ = self.quit.recv() => "SIGQUIT",
@@ -107,7 +107,7 @@ impl StopSignals {
 pub async fn stop(node: Node, how: Stop, mut signals: StopSignals) -> Result<(), Box<dyn Error>> {
     tokio::select! {
         stopped = node.layers.stop(how) => stopped.map_err(|error| error as _),
-        name = signals.insists() => {
+        name = signals.abort_signal() => {
             info!("{name}: exiting before the shutdown has completed; records that are not in the object store remain in the WAL");
             exit(ExitCode::SUCCESS)
         }

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_uses_something() {
+    fn the_resource_usage_of_this_process_is_measured() {
         let used = ProcessUse::now();
         assert!(
             used.cpu_seconds.is_some() && used.open_fds > Some(0) && used.max_fds > used.open_fds,

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_version_can_say_everything() {
+    fn the_response_is_encodable_in_every_version() {
         for version in crate::served_versions(11) {
             let joined = Joined {
                 member_id: "m".into(),

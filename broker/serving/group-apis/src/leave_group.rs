@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_members_error_is_the_answers_before_batches_and_its_own_since() {
+    fn a_member_error_is_top_level_in_old_versions_and_per_member_in_batched_versions() {
         for version in crate::served_versions(13) {
             let left = MemberLeft {
                 member_id: "m".into(),

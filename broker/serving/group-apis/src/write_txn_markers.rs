@@ -21,7 +21,7 @@ const LAST_IN_CRATE: i16 = 1;
 /// From this version on, a marker carries the level of `transaction.version` (KIP-1228).
 const LEVELS_FROM: i16 = 2;
 /// The number of markers that are written concurrently, and thus share WAL syncs.
-const MARKERS_AT_ONCE: usize = 256;
+const CONCURRENT_MARKERS: usize = 256;
 /// How long a marker may take to be durable.
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -75,7 +75,7 @@ async fn write(
             });
             WritableTxnMarkerPartitionResult::default().with_partition_index(index).with_error_code(code)
         });
-        let partitions = stream::iter(written).buffered(MARKERS_AT_ONCE).collect().await;
+        let partitions = stream::iter(written).buffered(CONCURRENT_MARKERS).collect().await;
         let name = TopicName(topic.into());
         results.push(WritableTxnMarkerTopicResult::default().with_name(name).with_partitions(partitions));
     }

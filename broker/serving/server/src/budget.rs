@@ -338,7 +338,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_claim_waits_for_what_others_give_back() {
+    async fn a_claim_waits_until_other_claims_are_released() {
         let budget = Budget::new(100);
         let first = budget.claim(80).await;
         assert!(!first.is_wanted());
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_common_is_given_back_with_its_last_part() {
+    async fn a_shared_claim_is_released_with_its_last_part() {
         let budget = Budget::new(100);
         let common = budget.claim(80).await.common();
         let (first, second) = (common.part(), common.part());
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn others_go_on_while_produces_wait_and_no_frame_waits_for_another_one_to_be_decoded() {
+    async fn produce_frames_other_frames_and_decoding_have_separate_budgets() {
         let memory = RequestMemory::new(8 << 20);
         let produces = memory.of_frame(PRODUCE);
         let first = produces.claim(6 << 20, false).await;
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_to_come_wait_for_each_other_and_hold_up_none_that_is_there() {
+    async fn incomplete_frames_wait_for_each_other_and_do_not_block_received_frames() {
         let memory = FrameMemory::new(64 << 20);
         let mut there = Vec::new();
         for _ in 0..20 {

@@ -285,7 +285,7 @@ impl Call {
 
 /// Chooses the first eligible assigned replica as the leader of each new partition. `from` is the index of the first new partition.
 pub fn leaders(image: &Image, from: i32, replicas: &[Vec<NodeId>]) -> Result<Vec<NodeId>, ApiError> {
-    let able = |node: &NodeId| image.broker(*node).is_some_and(Broker::takes_more);
+    let able = |node: &NodeId| image.broker(*node).is_some_and(Broker::accepts_partitions);
     let leaders = (from..).zip(replicas).map(|(index, replicas)| {
         replicas.iter().copied().find(able).ok_or_else(|| {
             let message = format!(

@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_quiet_connection_and_a_stalled_frame_end_after_their_time() {
+    async fn an_idle_connection_and_a_stalled_frame_time_out() {
         let (client, server) = tokio::io::duplex(64);
         let mut reader = FrameReader::new(server, &limits(), RequestMemory::new(1 << 20), Slabs::default());
         assert!(matches!(reader.next().await, Err(FrameError::Idle(_))));

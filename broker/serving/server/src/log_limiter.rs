@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn so_many_kinds_are_remembered_and_no_more_until_some_are_old() {
+    async fn the_number_of_tracked_kinds_is_limited_until_old_ones_expire() {
         let (limiter, began) = (LogLimiter::default(), Instant::now());
         let kind = |number: usize| (IpAddr::from([10, 0, 0, 1]), 0, i16::try_from(number).expect("few"));
         assert!((0..MAX_REMEMBERED).all(|number| limiter.note(kind(number), began).is_some()));

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_moves_goes_on_whoever_waits_and_a_silent_one_ends_in_its_time() {
+    async fn a_peer_at_the_minimum_rate_continues_and_a_stalled_one_times_out() {
         let start = Instant::now();
         let mut pace = TransferMonitor::new(STALL, MIN_RATE, start);
         for second in 1..100 {

@@ -136,7 +136,7 @@ impl Server {
         let pause = context.quotas.connect(ip);
         let slot = counted.slot.take();
         if !pause.is_zero() {
-            return self.turn_away(ip, pause, (opening, counted));
+            return self.close_throttled(ip, pause, (opening, counted));
         }
         self.tasks().spawn("kafka connection", OnEnd::Continue, async move {
             let _counted = counted;
@@ -162,7 +162,7 @@ impl Server {
     }
 
     /// Closes a connection that exceeds its address's quota. The close is delayed, so that reconnecting immediately gains nothing.
-    fn turn_away(&self, ip: IpAddr, pause: Duration, connection: impl Send + 'static) {
+    fn close_throttled(&self, ip: IpAddr, pause: Duration, connection: impl Send + 'static) {
         let context = self.0.context.clone();
         let stopping = self.tasks().stopping().child_token();
         context.metrics.throttled_connections.add(1);

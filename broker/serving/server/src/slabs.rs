@@ -16,7 +16,7 @@ const LARGEST: usize = (1 << 20) + STEP;
 /// How often idle slabs are returned to the allocator.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
 /// How many slabs of a size are checked to find a free one. Slabs become free in nearly the order in which they were taken.
-const LOOKED_AT: usize = 4;
+const MAX_CHECKED_SLABS: usize = 4;
 
 /// Slabs that were handed out, oldest first, by size. Cheap to clone.
 ///
@@ -32,7 +32,7 @@ impl Slabs {
         let shelf = self.shelf(size)?;
         let room = size.next_multiple_of(STEP);
         let mut shelf = shelf.lock();
-        let looked_at = shelf.len().min(LOOKED_AT);
+        let looked_at = shelf.len().min(MAX_CHECKED_SLABS);
         let free = (0..looked_at).find(|at| shelf[*at].try_reclaim(room));
         let slab = free.and_then(|at| shelf.remove(at));
         Some(slab.unwrap_or_else(|| BytesMut::with_capacity(room)))
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slab_is_used_again_when_its_last_part_is_gone() {
+    fn a_slab_is_reused_after_its_last_part_is_dropped() {
         let slabs = Slabs::default();
         let mut first = filled(&slabs, 100_000);
         let address = first.as_ptr();
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_slabs_are_given_back_by_halves_and_others_stay() {
+    fn each_trim_frees_half_of_the_idle_slabs_and_keeps_those_in_use() {
         let slabs = Slabs::default();
         let alive = filled(&slabs, 100_000);
         drop([100_000; 5].map(|size| filled(&slabs, size)));

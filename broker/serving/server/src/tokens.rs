@@ -14,7 +14,7 @@ use crate::config::TokenOptions;
 use crate::services::Services;
 
 /// Most tokens that one command removes.
-const REMOVED_AT_ONCE: usize = 1_000;
+const MAX_REMOVALS_PER_COMMAND: usize = 1_000;
 
 /// The broker's configuration of delegation tokens.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl Tokens {
                 let (image, now_ms) = (services.metadata.image(), services.clock.expiry_ms());
                 let ended = image.security().tokens.iter().filter(|(_, token)| has_ended(token, now_ms));
                 let changes: Vec<_> = ended
-                    .take(REMOVED_AT_ONCE)
+                    .take(MAX_REMOVALS_PER_COMMAND)
                     .map(|(id, _)| TokenChange::Remove { id: id.clone() })
                     .collect();
                 if changes.is_empty() {

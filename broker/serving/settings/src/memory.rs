@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn with_less_they_shrink_to_their_bounds_at_most() {
+    fn with_less_memory_budgets_shrink_but_not_below_their_minimum() {
         assert_eq!(budgets(&[], Some(512 << 20)), [98 * MIB, 12 * MIB]);
         assert_eq!(budgets(&[], Some(100 << 20)), [16 * MIB, MIB]);
     }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_operator_set_stays() {
+    fn explicit_options_override_the_detected_memory() {
         let sets = ["wal.unoffloaded.max.bytes=200MiB"];
         assert_eq!(budgets(&sets, Some(512 << 20)), [200 * MIB, 12 * MIB]);
         let sets = ["memory.limit.bytes=512MiB"];

@@ -22,7 +22,7 @@ use crate::node_page::{NodeHttpClient, NodePage};
 use crate::table::{NONE, Table, cell};
 
 /// The exit code of `cluster status` when the cluster needs attention.
-const NOT_WELL: u8 = 3;
+const NEEDS_ATTENTION: u8 = 3;
 /// The outcome of a health check that found the node ready.
 const READY: &str = "ready";
 
@@ -119,14 +119,14 @@ pub async fn run(arguments: &ClusterArguments) -> Result<ExitCode, Box<dyn Error
     let client = arguments.connect.client()?;
     let http_client = NodeHttpClient::new(&arguments.connect, http, http_password_file.as_deref())?;
     let pages = join_all(http.iter().map(|address| http_client.read(address)));
-    let (status, pages) = join(Box::pin(Status::look(&client, &arguments.connect)), pages).await;
+    let (status, pages) = join(Box::pin(Status::query_cluster(&client, &arguments.connect)), pages).await;
     let status = status?.with_pages(pages);
-    arguments.connect.say(&status, status.text());
-    Ok(if status.well { ExitCode::SUCCESS } else { ExitCode::from(NOT_WELL) })
+    arguments.connect.print_result(&status, status.text());
+    Ok(if status.well { ExitCode::SUCCESS } else { ExitCode::from(NEEDS_ATTENTION) })
 }
 
 impl Status {
-    async fn look(client: &Client, connect: &ConnectionArgs) -> Result<Self, ClientError> {
+    async fn query_cluster(client: &Client, connect: &ConnectionArgs) -> Result<Self, ClientError> {
         let overview = client.overview(Clock::system().wall_ms()).await?;
         let mut hidden = Vec::new();
         if overview.hides_quorum {

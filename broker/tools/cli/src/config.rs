@@ -99,7 +99,7 @@ async fn execute(client: &Client, arguments: &ConfigArguments) -> Result<(), Box
             let entries =
                 entries.filter(|entry| *all || resource.sets(entry) || is_inherited(entry)).map(Entry::from);
             let entries: Vec<_> = entries.collect();
-            connect.say(&entries, described(&entries));
+            connect.print_result(&entries, described(&entries));
         }
         ConfigCommand::Alter { target, values, deletions, safeguards } => {
             let values: Vec<_> = values.iter().map(units::converted).collect::<Result<_, _>>()?;
@@ -111,7 +111,7 @@ async fn execute(client: &Client, arguments: &ConfigArguments) -> Result<(), Box
                 return alter_topics(client, connect, resource.name, &wanted, *safeguards).await;
             }
             let changes = alter(client, &resource, &wanted, safeguards.dry_run).await?;
-            connect.say_changes(changes.into_iter().map(Ok))?;
+            connect.print_changes(changes.into_iter().map(Ok))?;
             if target.all_brokers {
                 warn_about("these brokers keep their own override", &broker_overrides(client, &wanted).await);
             }
@@ -150,7 +150,7 @@ async fn alter_topics(
             }
         }
     }
-    connect.say_changes(changes.into_iter().map(Ok))?;
+    connect.print_changes(changes.into_iter().map(Ok))?;
     match failures {
         0 => Ok(()),
         _ => Err(format!("the change failed for {failures} of {} topics", names.len()).into()),

@@ -97,7 +97,7 @@ impl ConnectionArgs {
     }
 
     /// Prints a result as text or as one line of JSON.
-    pub(crate) fn say(&self, answer: &impl Serialize, text: impl ToString) {
+    pub(crate) fn print_result(&self, answer: &impl Serialize, text: impl ToString) {
         match self.format {
             OutputFormat::Text => show(&text.to_string()),
             OutputFormat::Json => {
@@ -107,7 +107,7 @@ impl ConnectionArgs {
     }
 
     /// Prints the outcome of each change. The last failure becomes the command's error.
-    pub(crate) fn say_changes(
+    pub(crate) fn print_changes(
         &self,
         results: impl IntoIterator<Item = Result<Change, ClientError>>,
     ) -> Result<(), ClientError> {
@@ -126,7 +126,7 @@ impl ConnectionArgs {
         if !changes.is_empty() {
             let text: Vec<&str> = changes.iter().map(|change| change.message.as_str()).collect();
             let changed = changes.iter().any(|change| change.changed);
-            self.say(&Changes { changed, changes: &changes }, text.join("\n"));
+            self.print_result(&Changes { changed, changes: &changes }, text.join("\n"));
         }
         failed.map_or(Ok(()), Err)
     }

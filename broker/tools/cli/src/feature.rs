@@ -124,7 +124,7 @@ pub async fn run(arguments: &FeatureArguments) -> Outcome {
     }
     let (wanted, direction, mode) = match &arguments.command {
         FeatureCommand::List => {
-            connect.say(&present, listed(&present));
+            connect.print_result(&present, listed(&present));
             return Ok(());
         }
         FeatureCommand::Upgrade { all: true, mode, .. } => (highest_levels(&present), Direction::Up, mode),
@@ -137,7 +137,7 @@ pub async fn run(arguments: &FeatureArguments) -> Outcome {
         }
     };
     let changes = change(&client, &present, &wanted, direction, mode).await?;
-    Ok(connect.say_changes(changes.into_iter().map(Ok))?)
+    Ok(connect.print_changes(changes.into_iter().map(Ok))?)
 }
 
 /// The features, and the errors of the brokers that did not report theirs.

@@ -44,7 +44,7 @@ struct Replica {
 #[boxed(?Send)]
 pub async fn run(arguments: &QuorumStatus) -> Outcome {
     let status = Status::from(arguments.connect.client()?.quorum_replication().await?);
-    arguments.connect.say(&status, status.text());
+    arguments.connect.print_result(&status, status.text());
     Ok(())
 }
 

@@ -82,7 +82,7 @@ pub async fn run(arguments: &QuotaArguments) -> Result<(), Box<dyn Error>> {
             let quotas = client.quotas().await?;
             let answer: Vec<_> =
                 quotas.iter().map(|quota| Listed { entity: &quota.entity, quotas: &quota.values }).collect();
-            connect.say(&answer, listed(&quotas));
+            connect.print_result(&answer, listed(&quotas));
         }
         QuotaCommand::Alter { who, values, deletions } => {
             let mut changes = BTreeMap::new();
@@ -96,7 +96,7 @@ pub async fn run(arguments: &QuotaArguments) -> Result<(), Box<dyn Error>> {
             let hints: String = changes.keys().map(|name| hint(name, QUOTAS)).collect();
             let changes =
                 alter(&client, &who.entity(), &changes).await.map_err(|error| format!("{error}{hints}"))?;
-            connect.say_changes(changes.into_iter().map(Ok))?;
+            connect.print_changes(changes.into_iter().map(Ok))?;
             if !hints.is_empty() {
                 warn(&format!("the name of a quota is unknown{hints}"));
             }

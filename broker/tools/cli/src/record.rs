@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_printed_can_be_written_again() {
+    fn a_record_printed_as_json_can_be_produced_again() {
         let consumed = ConsumedRecord {
             partition: 2,
             offset: 7,

@@ -100,19 +100,19 @@ pub async fn run(arguments: &TokenArguments) -> Outcome {
             let token =
                 Listed::new(&client.create_token(owner.as_ref(), renewers, *max_lifetime).await?, true);
             let text = created(&token);
-            connect.say(&Created { changed: true, token }, text);
+            connect.print_result(&Created { changed: true, token }, text);
         }
         TokenCommand::List { owners, show_hmac } => {
             let tokens: Vec<_> =
                 client.tokens(owners).await?.iter().map(|it| Listed::new(it, *show_hmac)).collect();
-            connect.say(&tokens, listed(&tokens));
+            connect.print_result(&tokens, listed(&tokens));
         }
         TokenCommand::Renew { ids, period } => {
             let mut changes = Vec::new();
             for token in find(&client, ids).await? {
                 changes.push(client.renew_token(&token, *period).await.map(|ms| new_expiry(&token, ms)));
             }
-            connect.say_changes(changes)?;
+            connect.print_changes(changes)?;
         }
         TokenCommand::Expire { ids, after, safeguards } => {
             let tokens = find(&client, ids).await?;
@@ -128,7 +128,7 @@ pub async fn run(arguments: &TokenArguments) -> Outcome {
                     None => Change::new(&token.id, true, format!("revoked token '{}'", token.id)),
                 }));
             }
-            connect.say_changes(changes)?;
+            connect.print_changes(changes)?;
         }
     }
     Ok(())

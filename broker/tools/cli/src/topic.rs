@@ -25,7 +25,7 @@ use crate::{Outcome, config, units};
 
 /// The number of polls, and the pause between them, while a change propagates to all brokers.
 const LOOKS: usize = 10;
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The arguments of `aquifer topic`.
 #[derive(Debug, Args)]
@@ -142,14 +142,14 @@ async fn execute(client: &Client, arguments: &TopicArguments) -> Result<(), Box<
                 patterns.is_empty() || patterns.iter().any(|it| topic_pattern::matches(it, &topic.name))
             });
             let topics: Vec<_> = topics.into_iter().map(DescribedTopic::from).collect();
-            connect.say(&topics, listed(&topics));
+            connect.print_result(&topics, listed(&topics));
         }
         TopicCommand::Describe { names } => {
             let names = topic_pattern::expand(client, names, false).await?;
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
             let topics = client.metadata(Some(&names)).await?.topics;
             let topics: Vec<_> = topics.into_iter().map(DescribedTopic::from).collect();
-            connect.say(&topics, described(&topics));
+            connect.print_result(&topics, described(&topics));
         }
         TopicCommand::Create { names, partitions, replication_factor, configs, if_not_exists, dry_run } => {
             let topic = NewTopic {
@@ -172,7 +172,7 @@ async fn execute(client: &Client, arguments: &TopicArguments) -> Result<(), Box<
             for name in &names {
                 changes.push(grow(client, name, *partitions, safeguards.dry_run).await);
             }
-            connect.say_changes(changes)?;
+            connect.print_changes(changes)?;
         }
         TopicCommand::Delete { names, if_exists, safeguards } => {
             delete(client, connect, names, *if_exists, *safeguards).await?;
@@ -190,7 +190,7 @@ async fn delete(
 ) -> Outcome {
     let names = topic_pattern::expand(client, patterns, if_exists).await?;
     if names.is_empty() {
-        return Ok(connect.say_changes([Ok(Change::new("", false, "no matching topics".to_owned()))])?);
+        return Ok(connect.print_changes([Ok(Change::new("", false, "no matching topics".to_owned()))])?);
     }
     for name in &names {
         if let Some(consequence) = consequence_of_deleting(name) {
@@ -214,7 +214,7 @@ async fn delete(
             deleted => deleted.map(|()| safeguards.deleted(name, &format!("topic '{name}'"))),
         });
     }
-    Ok(connect.say_changes(changes)?)
+    Ok(connect.print_changes(changes)?)
 }
 
 /// Creates a topic like `topic` for each name.
@@ -231,7 +231,7 @@ async fn create(
         topic.name.clone_from(name);
         changes.push(create_change(name, client.create_topic(&topic, dry_run).await, if_not_exists, dry_run));
     }
-    match connect.say_changes(changes) {
+    match connect.print_changes(changes) {
         Err(error) if is(&error, ResponseError::InvalidConfig) => {
             let known = client.new_topic_options(&topic.name).await.unwrap_or_default();
             let options = topic.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
@@ -323,7 +323,7 @@ async fn has(client: &Client, name: &str, partitions: i32) -> Result<bool, Clien
         if topics.first().is_some_and(|topic| i32::try_from(topic.partitions.len()) == Ok(partitions)) {
             return Ok(true);
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(false)
 }

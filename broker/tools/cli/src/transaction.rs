@@ -167,7 +167,7 @@ async fn execute(client: &Client, arguments: &TransactionArguments) -> Result<Ex
                 coordinator: it.coordinator,
             });
             let transactions: Vec<_> = transactions.collect();
-            connect.say(&transactions, listed(&transactions));
+            connect.print_result(&transactions, listed(&transactions));
         }
         TransactionCommand::Describe { ids } => {
             let mut transactions = Vec::new();
@@ -175,18 +175,23 @@ async fn execute(client: &Client, arguments: &TransactionArguments) -> Result<Ex
                 transactions.push(Described::from(client.describe_transaction(id).await?));
             }
             let texts: Vec<_> = transactions.iter().map(Described::text).collect();
-            connect.say(&transactions, texts.join("\n"));
+            connect.print_result(&transactions, texts.join("\n"));
         }
         TransactionCommand::Producers { topics } => {
             let partitions = selection::partitions(selection::resolve(client, topics).await?);
             let producers: Vec<_> =
                 client.producers(&partitions).await?.into_iter().map(Into::into).collect();
-            connect.say(&producers, producer_table(&producers).unwrap_or("no producers found".to_owned()));
+            connect.print_result(
+                &producers,
+                producer_table(&producers).unwrap_or("no producers found".to_owned()),
+            );
         }
         TransactionCommand::FindHanging(find) => return find_hanging(client, find, connect).await,
-        TransactionCommand::Abort(arguments) => connect.say_changes([Ok(abort(client, arguments).await?)])?,
+        TransactionCommand::Abort(arguments) => {
+            connect.print_changes([Ok(abort(client, arguments).await?)])?
+        }
         TransactionCommand::Terminate { id, safeguards } => {
-            connect.say_changes([Ok(terminate(client, id, *safeguards).await?)])?;
+            connect.print_changes([Ok(terminate(client, id, *safeguards).await?)])?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -225,7 +230,7 @@ async fn find_hanging(
     if !hanging.is_empty() {
         warn(HIDDEN_IDS);
     }
-    connect.say(&hanging, text);
+    connect.print_result(&hanging, text);
     Ok(if hanging.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FOUND_HANGING) })
 }
 

@@ -85,14 +85,14 @@ async fn execute(client: &Client, arguments: &UserArguments) -> Result<(), Box<d
                 mechanisms: user.mechanisms.iter().map(|(mechanism, _)| mechanism.name()).collect(),
             });
             let users: Vec<_> = users.collect();
-            connect.say(&users, listed(&users));
+            connect.print_result(&users, listed(&users));
         }
         UserCommand::Create { name, password_file, mechanism, iterations, if_not_exists } => {
             let existing = mechanisms_of(client, name).await?;
             let known = !existing.is_empty();
             if known && *if_not_exists {
                 let there = Change::new(name, false, format!("user '{name}' already exists"));
-                return Ok(connect.say_changes([Ok(there)])?);
+                return Ok(connect.print_changes([Ok(there)])?);
             }
             let password = match password_file {
                 Some(path) => read_password(path)?,
@@ -111,7 +111,7 @@ async fn execute(client: &Client, arguments: &UserArguments) -> Result<(), Box<d
                     joined(&unchanged)
                 ),
             };
-            connect.say_changes([Ok(Change::new(name, true, message))])?;
+            connect.print_changes([Ok(Change::new(name, true, message))])?;
         }
         UserCommand::Delete { names, if_exists, safeguards } => {
             safeguards.ask("delete", "user", names)?;
@@ -119,7 +119,7 @@ async fn execute(client: &Client, arguments: &UserArguments) -> Result<(), Box<d
             for name in names {
                 changes.push(delete(client, name, *if_exists, *safeguards).await);
             }
-            connect.say_changes(changes)?;
+            connect.print_changes(changes)?;
         }
     }
     Ok(())

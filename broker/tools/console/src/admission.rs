@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_cluster_shows_itself_on_its_own_machine_or_for_the_password() {
+    fn an_open_cluster_is_viewable_only_locally_or_with_the_password() {
         assert_eq!(from("127.0.0.1", None).may_view("localhost:9644", false), Ok(()));
         assert_eq!(from("::ffff:127.0.0.1", None).may_view("[::1]:9644", false), Ok(()));
         assert_eq!(from("192.0.2.7", None).may_view("192.0.2.1:9644", false), Err(AccessDenied::Remote));

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_goes_on_where_some_values_hold_longer_than_others() {
+    fn a_line_is_continuous_across_intervals_of_different_lengths() {
         let values = vec![(0, 60, Some(1.0)), (60, 120, Some(1.0)), (120, 130, Some(1.0))];
         let lines = vec![Line { name: "a".to_owned(), values }];
         let chart = Chart { title: "t", unit: Unit::PerSecond, lines, time: (0, 200) };

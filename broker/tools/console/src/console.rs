@@ -154,7 +154,7 @@ impl Console {
     }
 
     /// Renders a page without a signed-in user.
-    fn say(&self, status: StatusCode, page: &Page) -> Reply {
+    fn anonymous_page(&self, status: StatusCode, page: &Page) -> Reply {
         reply::page(
             status,
             document(page, None, None, self.host.cluster_name(), self.host.node(), &self.assets),
@@ -179,19 +179,21 @@ impl Console {
     async fn show(&self, request: &Request<Bytes>, page: &str, peer: HttpPeer) -> Reply {
         if !is_read(request.method()) {
             let text = "The console is read-only because this cluster has no authentication.";
-            return self.say(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text));
+            return self.anonymous_page(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text));
         }
         let clients = self.open.as_ref().expect("an open cluster has clients for all");
         let client = match clients.for_browser(peer.address) {
             Ok(client) => client,
-            Err(error) => return self.say(StatusCode::BAD_GATEWAY, &PageError::Cluster(error).page()),
+            Err(error) => {
+                return self.anonymous_page(StatusCode::BAD_GATEWAY, &PageError::Cluster(error).page());
+            }
         };
         let context = self.context(&client, None, request, peer);
         match Box::pin(pages::answer(&context, &Method::GET, page, &Fields::default())).await {
-            Ok(Outcome::Page(page)) => self.say(StatusCode::OK, &page),
+            Ok(Outcome::Page(page)) => self.anonymous_page(StatusCode::OK, &page),
             Ok(Outcome::Download { topic, lines }) => reply::download(&topic, lines),
             Ok(Outcome::Done { to, .. } | Outcome::Failed { to, .. }) => reply::redirect(&to),
-            Err(error) => self.say(error.status(), &error.page()),
+            Err(error) => self.anonymous_page(error.status(), &error.page()),
         }
     }
 
@@ -200,7 +202,7 @@ impl Console {
         let is_refresh = request.headers().contains_key(REFRESH);
         let token = cookie(request.headers(), &self.cookie_name()).unwrap_or_default().to_owned();
         let Some(Session { clients, user, notice, .. }) = self.session(&token, is_refresh) else {
-            return self.ask_to_sign_in(request, is_refresh);
+            return self.require_sign_in(request, is_refresh);
         };
         let (method, form) = match is_read(request.method()) {
             true => (Method::GET, Fields::default()),
@@ -209,7 +211,7 @@ impl Console {
         // Prevents cross-site request forgery: another site can submit a form, but does not know the token.
         if method != Method::GET && !same(form.text("token"), &user.form_token) {
             let text = "The form does not belong to this session. Reload the page and try again.";
-            return self.say(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text));
+            return self.anonymous_page(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text));
         }
         if page == "sign-out" {
             if method == Method::POST {
@@ -219,7 +221,9 @@ impl Console {
         }
         let client = match clients.for_browser(peer.address) {
             Ok(client) => client,
-            Err(error) => return self.say(StatusCode::BAD_GATEWAY, &PageError::Cluster(error).page()),
+            Err(error) => {
+                return self.anonymous_page(StatusCode::BAD_GATEWAY, &PageError::Cluster(error).page());
+            }
         };
         let context = self.context(&client, Some(&user), request, peer);
         let (cluster, node) = (self.host.cluster_name(), self.host.node());
@@ -229,12 +233,16 @@ impl Console {
         match Box::pin(pages::answer(&context, &method, page, &form)).await {
             Ok(Outcome::Page(page)) => shown(StatusCode::OK, &page),
             Ok(Outcome::Download { topic, lines }) => reply::download(&topic, lines),
-            Ok(Outcome::Done { text, to }) => self.go_on(&token, Notice { done: true, text }, &to),
-            Ok(Outcome::Failed { text, to }) => self.go_on(&token, Notice { done: false, text }, &to),
+            Ok(Outcome::Done { text, to }) => {
+                self.redirect_with_notice(&token, Notice { done: true, text }, &to)
+            }
+            Ok(Outcome::Failed { text, to }) => {
+                self.redirect_with_notice(&token, Notice { done: false, text }, &to)
+            }
             // The user was deleted, or the password has changed.
             Err(PageError::Cluster(ClientError::Login { .. })) => {
                 self.lock().end(&token);
-                self.ask_to_sign_in(request, is_refresh)
+                self.require_sign_in(request, is_refresh)
             }
             Err(error) => shown(error.status(), &error.page()),
         }
@@ -260,17 +268,17 @@ impl Console {
     }
 
     /// Redirects to a page that shows the outcome of a change.
-    fn go_on(&self, token: &str, notice: Notice, to: &str) -> Reply {
+    fn redirect_with_notice(&self, token: &str, notice: Notice, to: &str) -> Reply {
         if let Some(session) = self.lock().find(token, true, Instant::now()) {
             session.notice = Some(notice);
         }
         reply::redirect(to)
     }
 
-    fn ask_to_sign_in(&self, request: &Request<Bytes>, is_refresh: bool) -> Reply {
+    fn require_sign_in(&self, request: &Request<Bytes>, is_refresh: bool) -> Reply {
         if is_refresh {
             let text = "Your session has expired.";
-            return self.say(StatusCode::UNAUTHORIZED, &pages::refused(text));
+            return self.anonymous_page(StatusCode::UNAUTHORIZED, &pages::refused(text));
         }
         let asked = request.uri().path_and_query().map_or("", |asked| asked.as_str());
         let to = if is_read(request.method()) { asked } else { "" };

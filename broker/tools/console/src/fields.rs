@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_link_says_is_read_again() {
+    fn link_parameters_round_trip() {
         let name = "a group/with?odd=signs&<b>é";
         let link = link("group", &[("id", name), ("page", "2")]);
         let query = link.strip_prefix("/console/group?").expect("a query");

@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_what_was_added_by_the_second() {
+    fn rates_are_counter_increases_per_second() {
         let mut history = History::default();
         let times = Times::default();
         for round in 0..4_u64 {
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_time_is_told_in_few_points_that_keep_the_worst() {
+    fn a_long_history_is_downsampled_and_keeps_its_peaks() {
         let mut history = History::default();
         for round in 0..MOST_POINTS as i64 + 100 {
             let waiting_bytes = if round == 1000 { 7 } else { 0 };

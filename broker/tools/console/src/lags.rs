@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_known_for_six_hours_by_the_minute() {
+    fn lags_are_kept_for_six_hours_with_one_sample_per_minute() {
         let mut lags = Lags::default();
         for look in 0..MOST_MOMENTS as i64 * 12 {
             lags.add(look * 10_000, [("a", look)]);

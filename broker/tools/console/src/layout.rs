@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_from_outside_stays_text() {
+    fn untrusted_text_is_escaped() {
         let name = "<script>alert(1)</script>\"'&";
         let page = Page {
             title: name.to_owned(),

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_ends_when_nobody_clicks_and_at_its_latest_moment() {
+    fn a_session_expires_when_it_is_idle_and_at_its_maximum_age() {
         let mut sessions = Sessions::default();
         let began = Instant::now();
         sessions.begin("a".to_owned(), "ann", began);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn one_too_many_ends_the_idlest() {
+    fn a_session_beyond_the_limit_evicts_the_longest_idle_one() {
         let mut sessions = Sessions::default();
         let began = Instant::now();
         for number in 0..=MOST {

@@ -128,7 +128,8 @@ impl<'a> Counts<'a> {
     fn choose(&self, stock: &[(PartitionKey, f64)], from: usize, to: usize) -> Option<usize> {
         let topic = |at: &usize| stock[*at].0.0;
         let led = |broker, at: &usize| self.spread.led(broker, topic(at)).cast_signed();
-        let lightest = (0..stock.len()).rev().filter(|at| self.spread.has_room(to, topic(at))).take(CHOICES);
+        let lightest =
+            (0..stock.len()).rev().filter(|at| self.spread.has_capacity(to, topic(at))).take(CHOICES);
         lightest
             .filter(|at| self.may_take(from, to, stock[*at].1))
             .min_by_key(|at| led(to, at) - led(from, at))

@@ -217,7 +217,7 @@ impl Planner<'_> {
             item.load <= largest && improves(item.load, donor.ratio(), receiver.load, receiver.share)
         };
         let (fitting, within) = (donor.items.partition_point(fits), donor.up_to(wanted));
-        let has_room = |at: &usize| self.spread.has_room(to, donor.items[*at].key.0);
+        let has_room = |at: &usize| self.spread.has_capacity(to, donor.items[*at].key.0);
         let smaller = (0..within.min(fitting)).rev().take(CHOICES).find(has_room);
         let larger = (within..fitting).take(CHOICES).find(has_room);
         let is_worthwhile = |at: &usize| donor.items[*at].load * MOST_MOVES_PER_GAP >= wanted;
@@ -235,8 +235,9 @@ impl Planner<'_> {
         let item = donor.up_to(donor.load - donor.share).saturating_sub(1);
         let Item { key: (topic, _), load } = donor.items[item];
         let outcome = |to: usize| (self.bins[to].ratio_after_displacement(load), self.bins[to].ratio(), to);
-        let outcomes =
-            (0..self.bins.len()).filter(|to| *to != from && self.spread.has_room(*to, topic)).map(outcome);
+        let outcomes = (0..self.bins.len())
+            .filter(|to| *to != from && self.spread.has_capacity(*to, topic))
+            .map(outcome);
         let best = outcomes.min_by(|a, b| a.0.total_cmp(&b.0).then(a.1.total_cmp(&b.1)));
         let Some((_, _, to)) = best.filter(|(after, ..)| *after <= limit) else { return false };
 
@@ -261,7 +262,7 @@ impl Planner<'_> {
             {
                 break;
             }
-            if donor.items.iter().rev().take(CHOICES).all(|item| self.spread.has_room(to, item.key.0)) {
+            if donor.items.iter().rev().take(CHOICES).all(|item| self.spread.has_capacity(to, item.key.0)) {
                 continue;
             }
             self.exchanges += 1;

@@ -207,7 +207,7 @@ impl Balancer {
                 node,
                 rack: broker.rack.clone(),
                 weight: broker.weight(),
-                in_service: broker.takes_more(),
+                in_service: broker.accepts_partitions(),
                 degraded: image.degraded(node),
                 excluded: self.members.exclusion(node),
                 partitions: image.led_count(node),

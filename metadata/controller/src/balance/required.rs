@@ -35,7 +35,7 @@ pub(super) fn urgent(
 /// Moves for reassignments that have lost their move, or whose next leader has died. They go to the first assigned replica that
 /// can lead, and wait if there is none.
 fn interrupted_reassignments(image: &Image, loads: &Loads) -> Vec<Transfer> {
-    let can_lead = |node: &NodeId| image.broker(*node).is_some_and(Broker::takes_more);
+    let can_lead = |node: &NodeId| image.broker(*node).is_some_and(Broker::accepts_partitions);
     let stuck = image.reassignments().filter_map(|((topic, index), _)| {
         let partition = image.partition(topic, index)?;
         let from = partition.leader.filter(|leader| image.is_live(*leader))?;

@@ -85,7 +85,7 @@ pub(super) fn undelete(image: &mut Image, command: &UndeleteTopic) -> Result<Out
 /// A partition returns to its former leader as long as that broker's WAL may have some of its records.
 fn leaders(image: &Image, partitions: &[Partition]) -> Result<Vec<NodeId>, Rejection> {
     let may_have_records = |node: &NodeId| image.is_live(*node) || image.segments_of(*node).next().is_some();
-    let others: Vec<&Broker> = image.brokers().filter(|broker| broker.takes_more()).collect();
+    let others: Vec<&Broker> = image.brokers().filter(|broker| broker.accepts_partitions()).collect();
     let mut others = others.iter().map(|broker| broker.node).cycle();
     let leader = |partition: &Partition| partition.leader.filter(may_have_records).or_else(|| others.next());
     partitions.iter().map(leader).collect::<Option<_>>().ok_or_else(|| Rejection::Precondition {

@@ -90,7 +90,7 @@ pub(super) fn hand_over(image: &mut Image, command: &HandOver) -> Result<Outcome
     check_count("partitions to hand over", command.partitions.len(), 0, MAX_MOVES_PER_COMMAND)?;
     let mut kept = Vec::new();
     for asked in &command.partitions {
-        match may_go(image, command.node, asked) {
+        match handover_target(image, command.node, asked) {
             Some(to) => lead(image, (asked.topic, asked.index), to),
             None => kept.push((asked.topic, asked.index)),
         }
@@ -100,7 +100,7 @@ pub(super) fn hand_over(image: &mut Image, command: &HandOver) -> Result<Outcome
 
 /// The next leader, if the proposer leads the partition, the move is still pending, and all of the
 /// partition's records are offloaded (invariant L).
-fn may_go(image: &Image, node: NodeId, asked: &HandedOver) -> Option<NodeId> {
+fn handover_target(image: &Image, node: NodeId, asked: &HandedOver) -> Option<NodeId> {
     let partition = *image.partition(asked.topic, asked.index)?;
     let moving = partition.moving.filter(|moving| moving.asked_at == asked.asked_at)?;
     let lives = image.broker(moving.to).is_some_and(|broker| broker.fenced.is_none());

@@ -20,7 +20,7 @@ pub(super) fn alter_acls(image: &mut Image, command: &AlterAcls) -> Result<Outco
     let changes = command.add.len() + command.remove.len();
     check_count("ACL changes", changes, 1, MAX_SECURITY_CHANGES)?;
     let mut acls = image.security.acls.clone();
-    let by_filter = meant(&acls, &command.remove)?;
+    let by_filter = matching_acls(&acls, &command.remove)?;
     for acl in by_filter.iter().flatten() {
         acls.remove(acl);
     }
@@ -36,8 +36,8 @@ pub(super) fn alter_acls(image: &mut Image, command: &AlterAcls) -> Result<Outco
 }
 
 /// The ACLs that each filter matches.
-fn meant(acls: &OrdSet<Acl>, filters: &[AclFilter]) -> Result<Vec<Vec<Acl>>, Rejection> {
-    let looks = filters.iter().filter(|filter| filter.looks_at_all()).count();
+fn matching_acls(acls: &OrdSet<Acl>, filters: &[AclFilter]) -> Result<Vec<Vec<Acl>>, Rejection> {
+    let looks = filters.iter().filter(|filter| filter.needs_full_scan()).count();
     let comparisons = looks.saturating_mul(acls.len());
     check_count("comparisons of ACLs with filters", comparisons, 0, MAX_ACL_COMPARISONS)?;
     let mut found = 0;

@@ -44,7 +44,7 @@ fn a_mark_survives_a_restart_and_does_not_take_the_broker_out_of_service() {
     cluster.ok(FenceBroker { node: NODE, broker_epoch: cluster.epoch(NODE) });
     cluster.ok(register(NODE, 2));
     assert_eq!(cluster.image.degraded_brokers().collect::<Vec<_>>(), [(NODE, Symptom::SlowDisk)]);
-    assert!(cluster.image.broker(NODE).unwrap().takes_more());
+    assert!(cluster.image.broker(NODE).unwrap().accepts_partitions());
     let node = NodeId(9);
     assert_eq!(cluster.refused(mark(node, Symptom::Stalls)), Rejection::UnknownBroker { node });
 }
@@ -119,7 +119,7 @@ fn a_weight_works_at_the_first_level_and_the_default_is_not_registered() {
         cluster.ok(registration);
         let broker = cluster.image.broker(NODE).unwrap();
         assert_eq!((broker.weight(), broker.supported()), (weight, Supported::here()));
-        assert!(broker.takes_more() && broker.supports(Level::BALANCING));
+        assert!(broker.accepts_partitions() && broker.supports(Level::BALANCING));
     }
     cluster.ok(register_first_release(NODE, 3));
     let broker = cluster.image.broker(NODE).unwrap();
@@ -143,7 +143,7 @@ fn level_seven_refuses_the_commands_and_writes_its_snapshots_as_before() {
 
 /// What level 8 writes. Every later release must read it.
 #[test]
-fn the_formats_of_level_eight_stay_as_they_are() {
+fn the_formats_of_level_eight_are_stable() {
     let mut cluster = Cluster::new();
     let commands: [Command; 5] = [
         PauseBalancing { paused: true }.into(),

@@ -51,21 +51,21 @@ fn a_retried_registration_keeps_the_epoch() {
 }
 
 #[test]
-fn a_broker_that_starts_lives_and_is_given_nothing_until_it_registers_again() {
+fn a_starting_broker_is_live_but_gets_no_partitions_until_it_registers_again() {
     let mut cluster = Cluster::new();
     let starting = register(NODE, 2).starting();
     cluster.ok(starting.clone());
     let (broker, epoch) = (cluster.image.broker(NODE).unwrap(), cluster.epoch(NODE));
-    assert_eq!([broker.is_live(), broker.serves(), broker.takes_more()], [true, false, false]);
+    assert_eq!([broker.is_live(), broker.serves(), broker.accepts_partitions()], [true, false, false]);
     assert_eq!(cluster.image.partitions_without_leader(), cluster.image.led_count(NODE));
     assert_eq!(cluster.ok(register(NODE, 2)), Outcome::BrokerRegistered { epoch });
     let broker = cluster.image.broker(NODE).unwrap();
-    assert_eq!([broker.is_live(), broker.serves(), broker.takes_more()], [true, true, true]);
+    assert_eq!([broker.is_live(), broker.serves(), broker.accepts_partitions()], [true, true, true]);
     assert_eq!(cluster.image.partitions_without_leader(), 0);
 }
 
 #[test]
-fn the_superseded_process_is_refused_everything() {
+fn every_command_of_a_superseded_process_is_refused() {
     let mut cluster = Cluster::new();
     let given = cluster.epoch(NODE);
     let object = cluster.prepare();
@@ -101,7 +101,7 @@ fn the_superseded_process_is_refused_everything() {
 }
 
 #[test]
-fn a_fenced_broker_is_refused_until_its_node_registers_anew() {
+fn a_fenced_broker_is_refused_until_a_new_process_registers() {
     let mut cluster = Cluster::new();
     let (node, broker_epoch) = (NODE, cluster.epoch(NODE));
     let fence = FenceBroker { node, broker_epoch };

@@ -25,7 +25,7 @@ fn reason(cluster: &mut Cluster, command: UpdateFeatures) -> String {
 }
 
 #[test]
-fn a_new_cluster_begins_with_everything() {
+fn a_new_cluster_has_every_feature_at_its_newest_level() {
     let cluster = Cluster::new();
     assert_eq!(cluster.image.level(), Level::NEWEST);
     for feature in FEATURES {
@@ -52,7 +52,7 @@ fn a_cluster_of_the_first_release_stays_at_its_level_until_it_is_raised() {
 }
 
 #[test]
-fn what_an_older_release_cannot_read_is_refused_until_the_level_is_raised() {
+fn a_command_of_a_later_level_is_refused_until_the_level_is_raised() {
     let mut cluster = Cluster::of_first_release();
     let command = update("metadata.version", 30, FeatureChange::Upgrade);
     assert_eq!(cluster.image.check_features(&command), Ok(false));
@@ -69,7 +69,7 @@ fn what_an_older_release_cannot_read_is_refused_until_the_level_is_raised() {
 }
 
 #[test]
-fn a_broker_whose_release_is_too_old_is_told_so_in_words_that_it_knows() {
+fn a_broker_whose_release_is_too_old_gets_a_rejection_that_it_can_decode() {
     let mut cluster = Cluster::new();
     let rejection = cluster.refused(register_first_release(OTHER, 2));
     assert!(matches!(rejection, Rejection::InvalidRegistration { node: OTHER, .. }), "{rejection:?}");
@@ -120,7 +120,7 @@ fn an_update_is_carried_out_whole_or_not_at_all() {
 }
 
 #[test]
-fn what_is_registered_comes_back_from_a_snapshot() {
+fn supported_features_survive_a_snapshot() {
     let cluster = Cluster::new();
     let image = decode_snapshot(&encode_snapshot(&cluster.image)).expect("just encoded");
     assert_eq!(image, cluster.image);
@@ -155,7 +155,7 @@ fn a_level_is_raised_only_if_each_controller_supports_it() {
 }
 
 #[test]
-fn a_silent_controller_is_taken_for_what_its_broker_registered() {
+fn an_unresponsive_controller_is_checked_by_its_broker_registration() {
     let here = || Some(Supported::here());
     assert_eq!(refusal(2, [None, here()]), None);
     let reason = refusal(2, [here(), None]).expect("refused");

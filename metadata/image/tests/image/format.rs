@@ -324,7 +324,7 @@ fn commands_are_written_as_in_the_first_release() {
 }
 
 #[test]
-fn commands_of_later_releases_stay_as_they_are() {
+fn the_command_formats_of_later_releases_are_stable() {
     let releases = [
         (one_of_each_added(), GOLDEN_ADDED),
         (one_of_each_leaving(), GOLDEN_LEAVING),
@@ -357,7 +357,7 @@ fn a_snapshot_is_written_as_in_the_first_release() {
 }
 
 #[test]
-fn a_snapshot_with_reassignments_stays_as_it_is() {
+fn the_format_of_a_snapshot_with_reassignments_is_stable() {
     let mut image = one_of_everything();
     let topic = image.topic_by_name("t").expect("the fixture has it").id;
     for replicas in [vec![NODE], vec![OTHER]] {
@@ -371,7 +371,7 @@ fn a_snapshot_with_reassignments_stays_as_it_is() {
 }
 
 #[test]
-fn a_field_that_this_release_does_not_know_is_passed_over() {
+fn an_unknown_field_is_skipped_but_an_unknown_command_is_an_error() {
     // {"ExpirePrepared": {"now_ms": 5, "why": "x"}}
     let mut bytes = b"C\x01\x81\xaeExpirePrepared\x82\xa6now_ms\x05\xa3why\xa1x".to_vec();
     assert_eq!(decode_command(&bytes), Ok(ExpirePrepared { now_ms: 5 }.into()));
@@ -392,7 +392,7 @@ fn a_later_format_is_refused_with_the_remedy() {
 }
 
 #[test]
-fn a_snapshot_is_not_a_command_and_nothing_is_neither() {
+fn input_of_the_wrong_kind_and_empty_input_are_rejected() {
     let snapshot = encode_snapshot(&Image::new());
     assert!(matches!(decode_command(&snapshot), Err(DecodeError::NotThis { kind: "command", .. })));
     assert!(matches!(decode_snapshot(b""), Err(DecodeError::NotThis { kind: "snapshot", .. })));

@@ -26,11 +26,11 @@ fn hand_over(cluster: &mut Cluster) {
 }
 
 #[test]
-fn a_stop_is_over_with_the_next_registration_and_a_drain_is_not() {
+fn the_next_registration_ends_a_stop_but_not_a_drain() {
     let mut cluster = Cluster::new();
     cluster.ok(StopBroker { node: NODE, broker_epoch: cluster.epoch(NODE) });
     assert_eq!(leaving(&cluster, NODE), Some(Leaving::Stop));
-    assert!(!cluster.image.broker(NODE).unwrap().takes_more());
+    assert!(!cluster.image.broker(NODE).unwrap().accepts_partitions());
     cluster.ok(register(NODE, 1));
     assert_eq!(leaving(&cluster, NODE), Some(Leaving::Stop), "the same process again");
     cluster.ok(ResumeBroker { node: NODE });
@@ -49,7 +49,7 @@ fn a_stop_is_over_with_the_next_registration_and_a_drain_is_not() {
 }
 
 #[test]
-fn only_the_present_process_says_that_it_stops() {
+fn a_stale_stop_and_commands_for_unknown_brokers_are_refused() {
     let mut cluster = Cluster::new();
     let stale = StopBroker { node: NODE, broker_epoch: cluster.epoch(NODE) };
     cluster.ok(register(NODE, 2));
@@ -62,7 +62,7 @@ fn only_the_present_process_says_that_it_stops() {
 }
 
 #[test]
-fn nothing_moves_to_a_broker_that_leaves() {
+fn no_partition_moves_to_a_leaving_broker() {
     let mut cluster = Cluster::new();
     cluster.ok(move_all(&cluster, OTHER));
     assert_eq!(cluster.image.moving().count(), 2);
@@ -76,7 +76,7 @@ fn nothing_moves_to_a_broker_that_leaves() {
 }
 
 #[test]
-fn a_node_is_forgotten_when_nothing_of_it_is_left() {
+fn a_node_is_unregistered_only_when_it_holds_nothing() {
     let mut cluster = Cluster::new();
     cluster.commit(vec![range(cluster.data(0), 0, 10)]);
     let disk = DiskId(Uuid::from_u128(5));
@@ -144,7 +144,7 @@ fn a_node_is_forgotten_when_nothing_of_it_is_left() {
 }
 
 #[test]
-fn a_dead_brokers_mirrored_segments_keep_it_in_memory() {
+fn the_mirrored_segments_of_a_dead_broker_are_an_obstacle_to_unregistering_it() {
     let mut cluster = Cluster::new();
     let (broker_epoch, disk) = (cluster.epoch(OTHER), DiskId(Uuid::from_u128(5)));
     let members = vec![SegmentMember { node: NODE, disk }];
@@ -159,7 +159,7 @@ fn a_dead_brokers_mirrored_segments_keep_it_in_memory() {
 }
 
 #[test]
-fn what_was_reassigned_to_a_forgotten_broker_has_its_former_replicas_again() {
+fn unregistering_the_target_of_a_reassignment_restores_the_former_replicas() {
     let mut cluster = Cluster::new();
     let (topic, third) = (cluster.topic("t"), NodeId(3));
     cluster.ok(register(third, 1));

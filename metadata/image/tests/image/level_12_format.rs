@@ -88,7 +88,7 @@ fn images() -> (Image, Image) {
 
 /// The images contain the feature levels of the release that writes them, so only their stored form is compared with itself.
 #[test]
-fn the_commands_the_snapshot_and_the_delta_of_level_12_stay_as_they_are() {
+fn the_command_snapshot_and_delta_formats_of_level_12_are_stable() {
     let (commands, (base, image)) = (commands(), images());
     assert!(commands.iter().all(|command| command.level() == Level::INTEGRITY));
     let encoded: Vec<_> = commands.iter().map(encode_command).collect();

@@ -172,7 +172,7 @@ fn retention_deletes_the_same_whether_ranges_are_sealed_or_not() {
 
 /// What level 7 writes. Every later release must read it.
 #[test]
-fn the_formats_of_level_seven_stay_as_they_are() {
+fn the_formats_of_level_seven_are_stable() {
     let mut history = History::of(Cluster::at_level(Level::SCALE));
     let seal = history.seal_of(0..3);
     let unseal = history.unseal_of(0..3, 1..2);

@@ -9,7 +9,7 @@ fn ranges(cluster: &Cluster, stream: StreamId) -> Vec<(u64, u64, u64)> {
 }
 
 #[test]
-fn neighbouring_ranges_become_one_and_set_their_objects_free() {
+fn a_merge_joins_adjacent_ranges_and_releases_their_objects() {
     let mut cluster = Cluster::new();
     let (a, b) = (cluster.data(0), cluster.data(1));
     let objects = [
@@ -42,7 +42,7 @@ fn neighbouring_ranges_become_one_and_set_their_objects_free() {
 }
 
 #[test]
-fn records_without_a_time_are_as_old_as_they_were() {
+fn a_merge_preserves_the_age_of_records_without_timestamps() {
     let mut cluster = Cluster::new();
     let a = cluster.data(0);
     cluster.commit(vec![StreamRange { max_timestamp_ms: -1, ..range(a, 0, 10) }]);
@@ -55,7 +55,7 @@ fn records_without_a_time_are_as_old_as_they_were() {
 }
 
 #[test]
-fn ranges_that_are_others_by_now_are_left_alone() {
+fn a_merge_skips_ranges_that_no_longer_match() {
     let mut cluster = Cluster::new();
     let (a, b) = (cluster.data(0), cluster.data(1));
     for first in [0, 10, 20] {
@@ -77,7 +77,7 @@ fn ranges_that_are_others_by_now_are_left_alone() {
 }
 
 #[test]
-fn a_merge_is_refused_as_a_commit_is() {
+fn a_merge_is_validated_like_a_commit() {
     let mut cluster = Cluster::new();
     let a = cluster.data(0);
     cluster.commit(vec![range(a, 0, 10)]);
@@ -95,7 +95,7 @@ fn a_merge_is_refused_as_a_commit_is() {
 }
 
 #[test]
-fn what_compaction_left_counts_from_then_on() {
+fn compaction_updates_the_record_and_byte_counts_of_its_stream() {
     let mut cluster = Cluster::new();
     let (a, b) = (cluster.data(0), cluster.data(1));
     let old = [
@@ -125,7 +125,7 @@ fn what_compaction_left_counts_from_then_on() {
 }
 
 #[test]
-fn a_late_merge_does_not_bring_back_what_was_compacted_away() {
+fn a_late_merge_does_not_restore_compacted_records() {
     let mut cluster = Cluster::new();
     let a = cluster.data(0);
     cluster.commit(vec![range(a, 0, 10)]);
@@ -148,7 +148,7 @@ fn a_late_merge_does_not_bring_back_what_was_compacted_away() {
 }
 
 #[test]
-fn how_far_a_stream_is_compacted_never_goes_back() {
+fn the_compacted_offset_never_decreases() {
     let mut cluster = Cluster::new();
     let a = cluster.data(0);
     cluster.commit(vec![range(a, 0, 10)]);

@@ -24,7 +24,7 @@ fn kept(cluster: &Cluster) -> Outcome {
 }
 
 #[test]
-fn a_partition_changes_its_leader_when_all_of_it_is_committed() {
+fn a_handover_changes_the_leader_only_when_all_records_are_committed() {
     let mut cluster = Cluster::new();
     cluster.commit(vec![range(cluster.data(0), 0, 10)]);
     cluster.ok(only(ask(&cluster, Some(OTHER))));
@@ -44,7 +44,7 @@ fn a_partition_changes_its_leader_when_all_of_it_is_committed() {
 }
 
 #[test]
-fn a_late_answer_is_not_the_answer_to_another_move() {
+fn a_late_handover_does_not_complete_a_later_move() {
     let mut cluster = Cluster::new();
     cluster.ok(only(ask(&cluster, Some(OTHER))));
     let late = hand_over(&cluster, 0);
@@ -58,7 +58,7 @@ fn a_late_answer_is_not_the_answer_to_another_move() {
 }
 
 #[test]
-fn a_move_to_a_dead_broker_can_be_asked_for_anew() {
+fn a_move_to_a_dead_broker_can_be_requested_again() {
     let mut cluster = Cluster::new();
     cluster.ok(only(MovePartition { replicas: Some(vec![OTHER]), ..ask(&cluster, Some(OTHER)) }));
     let late = hand_over(&cluster, 0);
@@ -72,7 +72,7 @@ fn a_move_to_a_dead_broker_can_be_asked_for_anew() {
 }
 
 #[test]
-fn a_move_to_the_leader_is_none() {
+fn a_move_to_the_current_leader_only_assigns_the_replicas() {
     let mut cluster = Cluster::new();
     let replicas = Some(vec![NODE, OTHER]);
     cluster.ok(only(MovePartition { replicas, ..ask(&cluster, Some(NODE)) }));
@@ -83,7 +83,7 @@ fn a_move_to_the_leader_is_none() {
 }
 
 #[test]
-fn a_cancelled_reassignment_gives_the_former_replicas_back() {
+fn a_cancelled_reassignment_restores_the_former_replicas() {
     let mut cluster = Cluster::new();
     let topic = cluster.topic("t");
     let assigned = |cluster: &Cluster| cluster.image.assigned_replicas(topic, 0).map(<[NodeId]>::to_vec);
@@ -115,7 +115,7 @@ fn a_cancelled_reassignment_gives_the_former_replicas_back() {
 }
 
 #[test]
-fn a_cancelled_reassignment_goes_back_to_where_a_failure_had_taken_it_from() {
+fn a_cancellation_resumes_the_move_back_to_the_assigned_replicas() {
     let mut cluster = Cluster::new();
     let (topic, index, third) = (cluster.topic("t"), 2, NodeId(3));
     cluster.ok(register(third, 1));
@@ -132,7 +132,7 @@ fn a_cancelled_reassignment_goes_back_to_where_a_failure_had_taken_it_from() {
 }
 
 #[test]
-fn what_does_not_exist_neither_moves_nor_is_moved_to() {
+fn a_move_with_an_unknown_topic_partition_or_broker_is_refused() {
     let mut cluster = Cluster::new();
     let unknown = TopicId(Uuid::from_u128(99));
     let topic = MovePartition { topic: unknown, ..ask(&cluster, Some(OTHER)) };

@@ -8,7 +8,7 @@ fn firsts(cluster: &Cluster, stream: StreamId, from: u64) -> Vec<u64> {
 }
 
 #[test]
-fn a_commit_moves_the_streams_and_adds_up() {
+fn a_commit_advances_its_streams_and_updates_their_totals() {
     let mut cluster = Cluster::new();
     let (a, b) = (cluster.data(0), cluster.data(1));
     let first = cluster.commit(vec![range(a, 0, 10), range(b, 0, 3)]);
@@ -99,7 +99,7 @@ fn only_the_leader_commits_and_trims() {
 }
 
 #[test]
-fn a_retried_commit_is_a_success_for_ever_and_another_one_a_conflict() {
+fn a_retried_commit_is_idempotent_and_a_different_one_is_a_conflict() {
     let mut cluster = Cluster::new();
     let a = cluster.data(0);
     let object = cluster.prepare();
@@ -154,7 +154,7 @@ fn ranges_of_a_deleted_topic_are_left_out_and_the_others_committed() {
 }
 
 #[test]
-fn a_trim_releases_whole_ranges_and_marks_objects_that_nobody_needs() {
+fn a_trim_releases_whole_ranges_and_marks_unreferenced_objects() {
     let mut cluster = Cluster::new();
     let (a, b) = (cluster.data(0), cluster.data(1));
     let shared = cluster.commit(vec![range(a, 0, 10), range(b, 0, 10)]);
@@ -211,7 +211,7 @@ fn a_checkpoint_replaces_those_before_it() {
 }
 
 #[test]
-fn what_is_not_committed_in_time_is_given_up() {
+fn a_prepared_object_expires_unless_it_is_committed_in_time() {
     let mut cluster = Cluster::new();
     let a = cluster.data(0);
     let object = cluster.prepare();
@@ -224,7 +224,7 @@ fn what_is_not_committed_in_time_is_given_up() {
 }
 
 #[test]
-fn only_marked_objects_are_removed_and_twice_is_once() {
+fn only_marked_objects_are_removed_and_the_removal_is_idempotent() {
     let mut cluster = Cluster::new();
     let a = cluster.data(0);
     let (prepared, committed) = (cluster.prepare(), cluster.commit(vec![range(a, 0, 1)]));

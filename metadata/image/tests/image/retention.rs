@@ -29,7 +29,7 @@ fn without_limits_everything_stays() {
 }
 
 #[test]
-fn a_range_goes_when_its_newest_record_is_too_old() {
+fn a_range_expires_when_its_newest_record_is_too_old() {
     let (cluster, a) = three_ranges();
     for (now_ms, expected) in
         [(i64::MIN, None), (109, None), (110, Some(10)), (119, Some(10)), (120, Some(20)), (1_000, Some(30))]
@@ -48,7 +48,7 @@ fn an_old_range_behind_a_young_one_stays() {
 }
 
 #[test]
-fn ranges_go_while_what_stays_is_large_enough() {
+fn ranges_expire_while_the_remainder_is_at_least_the_retention_size() {
     let (cluster, a) = three_ranges();
     for (bytes, tail, expected) in [
         (301, 0, None),

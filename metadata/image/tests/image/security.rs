@@ -23,7 +23,7 @@ fn scram(user: &str, keys: Option<ScramKeys>) -> AlterScram {
 }
 
 #[test]
-fn acls_come_and_go_and_repeating_a_command_changes_nothing() {
+fn acls_are_added_and_removed_idempotently() {
     let mut cluster = Cluster::new();
     let add = AlterAcls { add: vec![acl("a"), acl("b")], remove: vec![] };
     cluster.ok(add.clone());
@@ -36,7 +36,7 @@ fn acls_come_and_go_and_repeating_a_command_changes_nothing() {
 }
 
 #[test]
-fn a_filter_removes_what_it_means_when_it_is_applied_and_tells_what_that_was() {
+fn a_filter_removes_and_returns_the_acls_that_match_when_it_is_applied() {
     let mut cluster = Cluster::new();
     let denies = Acl { permission: 2, ..acl("a") };
     let prefixed = Acl { resource_name: "a".to_owned(), pattern_type: 4, ..acl("a") };
@@ -82,7 +82,7 @@ fn a_filter_removes_what_it_means_when_it_is_applied_and_tells_what_that_was() {
 }
 
 #[test]
-fn who_has_not_what_shall_go_is_named_and_keeps_the_rest() {
+fn deleting_a_missing_credential_reports_the_user_and_skips_its_other_changes() {
     let mut cluster = Cluster::new();
     cluster.ok(scram("alice", Some(keys(4096))));
     let change = |user: &str, mechanism, keys| ScramChange { user: user.to_owned(), mechanism, keys };
@@ -130,7 +130,7 @@ fn token(until_ms: i64) -> DelegationToken {
 }
 
 #[test]
-fn a_token_that_has_ended_is_not_brought_back_by_whoever_prolongs_it() {
+fn a_renewal_does_not_revive_a_removed_token() {
     let mut cluster = Cluster::new();
     let id = || "t".to_owned();
     let mut change = |change| {
@@ -159,14 +159,14 @@ fn an_entity_without_quotas_is_forgotten() {
 }
 
 #[test]
-fn all_of_it_waits_for_its_level() {
+fn acl_changes_need_their_feature_level() {
     let mut cluster = Cluster::of_first_release();
     let refused = cluster.refused(AlterAcls { add: vec![acl("a")], remove: vec![] });
     assert!(matches!(refused, Rejection::LevelTooLow { .. }), "{refused:?}");
 }
 
 #[test]
-fn a_snapshot_keeps_all_of_it() {
+fn acls_credentials_quotas_and_tokens_survive_a_snapshot() {
     let mut cluster = Cluster::new();
     cluster.ok(AlterAcls { add: vec![acl("a")], remove: vec![] });
     cluster.ok(scram("alice", Some(keys(4096))));

@@ -67,7 +67,7 @@ fn a_segments_end_is_decided_once() {
 }
 
 #[test]
-fn the_next_process_of_a_node_closes_what_the_last_one_left() {
+fn only_the_new_process_of_a_node_can_close_the_segment_of_its_predecessor() {
     let mut cluster = Cluster::new();
     let segment = open(&mut cluster);
     let stale = close(&cluster, segment, 1);

@@ -41,7 +41,7 @@ fn parked_on(holders: &[NodeId]) -> (Cluster, ObjectId) {
 }
 
 #[test]
-fn an_object_is_parked_until_it_is_stored_and_never_again() {
+fn an_object_is_spooled_until_it_is_stored_and_never_again() {
     let (mut cluster, object) = parked_on(&[NODE, OTHER]);
     assert_eq!(decode_snapshot(&encode_snapshot(&cluster.image)).unwrap(), cluster.image);
     cluster.ok(park(&cluster, OTHER, object, &[THIRD, NODE]));
@@ -52,7 +52,7 @@ fn an_object_is_parked_until_it_is_stored_and_never_again() {
 }
 
 #[test]
-fn only_its_writer_parks_an_object_and_only_on_known_brokers() {
+fn only_its_writer_spools_an_object_and_only_on_known_brokers() {
     let mut cluster = Cluster::new();
     let object = cluster.prepare();
     let foreign = cluster.refused(park(&cluster, OTHER, object, &[OTHER]));
@@ -67,7 +67,7 @@ fn only_its_writer_parks_an_object_and_only_on_known_brokers() {
 }
 
 #[test]
-fn an_object_that_nobody_needs_is_not_parked_any_more() {
+fn an_unreferenced_object_is_no_longer_listed_as_spooled() {
     let (mut cluster, object) = parked_on(&[NODE]);
     cluster.ok(cluster.trim(cluster.data(0), 10));
     assert_eq!(holders(&cluster, object), None);
@@ -78,7 +78,7 @@ fn an_object_that_nobody_needs_is_not_parked_any_more() {
 }
 
 #[test]
-fn what_comes_late_neither_drops_a_new_copy_nor_lists_a_lost_one() {
+fn a_late_command_neither_drops_a_new_spool_replica_nor_lists_a_lost_one() {
     let (mut cluster, object) = parked_on(&[NODE, OTHER]);
     let dropping = drop_copy(&cluster, OTHER, object);
     cluster.ok(dropping.clone());
@@ -94,7 +94,7 @@ fn what_comes_late_neither_drops_a_new_copy_nor_lists_a_lost_one() {
 }
 
 #[test]
-fn a_holder_is_forgotten_only_once_others_have_its_objects() {
+fn a_broker_is_unregistered_only_once_others_have_its_spooled_objects() {
     let leaving = |holders: &[NodeId]| {
         let (mut cluster, object) = parked_on(holders);
         cluster.ok(DrainBroker { node: THIRD, for_good: true });

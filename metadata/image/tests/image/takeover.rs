@@ -64,7 +64,7 @@ fn a_fenced_broker_is_refused_and_its_segments_are_sealed() {
 }
 
 #[test]
-fn a_restarted_broker_does_not_go_on_where_its_mirrors_may_know_more() {
+fn a_restart_seals_a_mirrored_segment_and_its_owner_cannot_close_it() {
     let mut cluster = Cluster::new();
     let segment = mirrored(&mut cluster);
     cluster.ok(register(NODE, 2));

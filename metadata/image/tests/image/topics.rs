@@ -88,7 +88,7 @@ fn partitions_are_added_behind_the_present_ones() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_streams_along_and_releases_their_objects() {
+fn deleting_a_topic_removes_its_streams_and_releases_their_objects() {
     let mut cluster = Cluster::new();
     let (data, name_is_free_again) = (cluster.data(0), create_topic("t", &[NODE]));
     let object = cluster.commit(vec![range(data, 0, 5)]);
@@ -138,7 +138,7 @@ fn configs_are_set_deleted_and_die_with_their_topic() {
 }
 
 #[test]
-fn a_change_that_rests_on_another_value_is_refused() {
+fn a_config_change_with_a_stale_expected_value_is_refused() {
     let mut cluster = Cluster::new();
     for resource in [ConfigResource::Topic("t".to_owned()), ConfigResource::Broker(None)] {
         let grow = |from: Option<&str>, to: &str| AlterConfigs {

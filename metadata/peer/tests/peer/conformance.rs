@@ -25,23 +25,23 @@ macro_rules! conformance {
 
 conformance! {
     a_call_is_answered
-    calls_of_all_sizes_come_back_whole
-    a_caller_is_who_it_is
+    calls_of_all_sizes_round_trip
+    a_handler_sees_the_identity_of_its_caller
     a_slow_call_delays_no_other
-    what_is_declined_was_not_delivered
-    what_has_no_handler_is_declined
-    a_handler_may_come_later
-    nobody_listening_is_not_delivered
-    the_wrong_node_is_not_talked_to
+    a_declined_call_is_reported_as_not_delivered
+    a_call_without_a_handler_is_declined
+    a_handler_can_be_registered_later
+    a_call_to_a_stopped_or_unknown_node_is_not_delivered
+    a_call_that_reaches_the_wrong_node_is_not_delivered
     a_call_to_itself_goes_to_its_handler
     nodes_are_found_by_address
-    a_probe_tells_a_live_process_from_an_ended_one
-    a_process_that_dies_is_told_at_once
-    a_graceful_stop_says_goodbye
-    a_connection_comes_back
+    a_probe_distinguishes_a_live_process_from_an_exited_one
+    the_death_of_a_process_is_reported_immediately
+    a_graceful_stop_is_announced_to_peers
+    a_connection_is_reestablished_after_a_restart
     a_node_that_moved_is_found_though_its_old_address_is_still_named
     a_stream_is_ordered_both_ways
-    a_stream_ends_on_purpose
+    a_stream_can_be_closed_cleanly
     a_stream_that_breaks_is_an_error
     a_stream_may_be_declined
 }
@@ -54,7 +54,7 @@ async fn a_call_is_answered(net: Net) {
     two.stop().await;
 }
 
-async fn calls_of_all_sizes_come_back_whole(net: Net) {
+async fn calls_of_all_sizes_round_trip(net: Net) {
     let (one, two) = net.pair().await;
     for size in [0, 1, 4_095, 65_536, 1_048_577, BULK.max_bytes] {
         // The pattern's length divides no buffer size, and the pattern is cheap to build in debug mode.
@@ -67,7 +67,7 @@ async fn calls_of_all_sizes_come_back_whole(net: Net) {
     two.stop().await;
 }
 
-async fn a_caller_is_who_it_is(net: Net) {
+async fn a_handler_sees_the_identity_of_its_caller(net: Net) {
     let (one, two) = net.pair().await;
     two.listener.serve(&CONTROL, |caller: Caller, _: Bytes| async move {
         Ok(Bytes::from(format!("{} {}", caller.node, caller.instance)))
@@ -99,21 +99,21 @@ async fn a_slow_call_delays_no_other(net: Net) {
     assert_eq!((slow.expect("answered"), quick.expect("answered")), ("slow".into(), "quick".into()));
 }
 
-async fn what_is_declined_was_not_delivered(net: Net) {
+async fn a_declined_call_is_reported_as_not_delivered(net: Net) {
     let (one, two) = net.pair().await;
     two.listener.serve(&CONTROL, |_: Caller, _: Bytes| async { Err(Declined("not the leader".to_owned())) });
     let answer = one.peers.call(NodeId(2), &CONTROL, Bytes::new(), LONG).await;
     assert_eq!(answer, Err(CallError::NotDelivered("not the leader".to_owned())));
 }
 
-async fn what_has_no_handler_is_declined(net: Net) {
+async fn a_call_without_a_handler_is_declined(net: Net) {
     let (one, two) = net.pair().await;
     let answer = two.peers.call(NodeId(1), &CONTROL, Bytes::new(), LONG).await;
     assert!(matches!(answer, Err(CallError::NotDelivered(_))), "{answer:?}");
     one.stop().await;
 }
 
-async fn a_handler_may_come_later(net: Net) {
+async fn a_handler_can_be_registered_later(net: Net) {
     let (one, two) = net.pair().await;
     two.peers.call(NodeId(1), &CONTROL, Bytes::new(), LONG).await.expect_err("not served yet");
     one.listener.serve(&CONTROL, echo);
@@ -121,7 +121,7 @@ async fn a_handler_may_come_later(net: Net) {
     assert_eq!(answer.expect("served"), "now");
 }
 
-async fn nobody_listening_is_not_delivered(net: Net) {
+async fn a_call_to_a_stopped_or_unknown_node_is_not_delivered(net: Net) {
     let (one, two) = net.pair().await;
     two.stop().await;
     let answer = one.peers.call(NodeId(2), &CONTROL, Bytes::new(), LONG).await;
@@ -130,7 +130,7 @@ async fn nobody_listening_is_not_delivered(net: Net) {
     assert!(matches!(answer, Err(CallError::NotDelivered(_))), "{answer:?}");
 }
 
-async fn the_wrong_node_is_not_talked_to(net: Net) {
+async fn a_call_that_reaches_the_wrong_node_is_not_delivered(net: Net) {
     let (one, two) = net.pair().await;
     one.peers.set_address(NodeId(3), &two.address);
     let answer = one.peers.call(NodeId(3), &CONTROL, Bytes::new(), LONG).await;
@@ -155,7 +155,7 @@ async fn nodes_are_found_by_address(net: Net) {
     two.stop().await;
 }
 
-async fn a_probe_tells_a_live_process_from_an_ended_one(net: Net) {
+async fn a_probe_distinguishes_a_live_process_from_an_exited_one(net: Net) {
     let (one, two) = net.pair().await;
     let address = two.address.clone();
     // The recorded address is wrong: the probe must use the address in its argument.
@@ -165,7 +165,7 @@ async fn a_probe_tells_a_live_process_from_an_ended_one(net: Net) {
     assert_eq!(one.peers.probe(NodeId(2), &address, LONG).await, Probe::Refused);
 }
 
-async fn a_process_that_dies_is_told_at_once(net: Net) {
+async fn the_death_of_a_process_is_reported_immediately(net: Net) {
     let (one, two) = net.pair().await;
     let mut gone = one.peers.gone();
     let (_frames, mut acks) = one.peers.open(NodeId(2), &STREAM, Bytes::new(), LONG).await.expect("opened");
@@ -176,7 +176,7 @@ async fn a_process_that_dies_is_told_at_once(net: Net) {
     assert_eq!((news.instance, news.end), (102, End::Reset));
 }
 
-async fn a_graceful_stop_says_goodbye(net: Net) {
+async fn a_graceful_stop_is_announced_to_peers(net: Net) {
     let (one, two) = net.pair().await;
     let (mut of_two, mut of_one) = (one.peers.gone(), two.peers.gone());
     one.peers.call(NodeId(2), &CONTROL, Bytes::new(), LONG).await.expect("answered");
@@ -192,7 +192,7 @@ async fn a_graceful_stop_says_goodbye(net: Net) {
     assert!(of_one.try_recv().is_err(), "its own stop is no news to a node");
 }
 
-async fn a_connection_comes_back(net: Net) {
+async fn a_connection_is_reestablished_after_a_restart(net: Net) {
     let (one, two) = net.pair().await;
     one.peers.call(NodeId(2), &CONTROL, Bytes::new(), LONG).await.expect("answered");
     two.stop().await;
@@ -248,7 +248,7 @@ async fn a_stream_is_ordered_both_ways(net: Net) {
     tokio::join!(send, receive);
 }
 
-async fn a_stream_ends_on_purpose(net: Net) {
+async fn a_stream_can_be_closed_cleanly(net: Net) {
     let (one, two) = net.pair().await;
     let mut gone = one.peers.gone();
     let (frames, mut acks) = one.peers.open(NodeId(2), &STREAM, Bytes::new(), LONG).await.expect("opened");

@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 use crate::support::{LONG, Net};
 
 #[tokio::test]
-async fn a_probe_asks_again_when_the_process_ends_while_it_connects() {
+async fn a_probe_retries_when_the_process_exits_while_it_connects() {
     let one = Net::Plain.node(1).await;
     let dying = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     let address = dying.local_addr().expect("bound").to_string();

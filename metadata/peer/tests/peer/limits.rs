@@ -32,7 +32,7 @@ async fn a_stream_frame_over_the_limit_is_not_sent_and_breaks_nothing() {
 }
 
 #[tokio::test]
-async fn calls_beyond_the_number_wait_for_room_and_other_classes_do_not() {
+async fn calls_beyond_the_in_flight_limit_wait_and_other_classes_do_not() {
     let (one, two) = Net::Plain.pair().await;
     let gate = Arc::new(Semaphore::new(0));
     let held = gate.clone();
@@ -62,7 +62,7 @@ async fn calls_beyond_the_number_wait_for_room_and_other_classes_do_not() {
 }
 
 #[tokio::test]
-async fn an_answer_that_takes_too_long_is_no_answer() {
+async fn a_response_timeout_is_reported_as_no_answer() {
     let (one, two) = Net::Plain.pair().await;
     // A call whose limit expires while it connects would be reported as not delivered.
     one.peers.call(NodeId(2), &CONTROL, Bytes::new(), LONG).await.expect("answered");
@@ -72,7 +72,7 @@ async fn an_answer_that_takes_too_long_is_no_answer() {
 }
 
 #[tokio::test]
-async fn what_speaks_another_protocol_is_turned_away() {
+async fn a_connection_with_another_protocol_is_closed() {
     let two = Net::Plain.node(2).await;
     for words in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0xff; 64], &[0; 64]] {
         let mut socket = TcpStream::connect(&two.address).await.expect("accepted");

@@ -31,7 +31,7 @@ async fn a_cut_route_is_silent_until_it_is_restored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_goes_on_being_made_when_those_who_waited_have_given_up() {
+async fn a_connection_attempt_continues_after_its_callers_have_timed_out() {
     let network = network(4);
     network.set_delay(Duration::from_millis(80), Duration::from_millis(81));
     let (one, _two) = Net::Simulated(network.clone()).pair().await;
@@ -47,7 +47,7 @@ async fn a_connection_goes_on_being_made_when_those_who_waited_have_given_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_node_is_told_in_the_end() {
+async fn an_unresponsive_node_is_eventually_reported() {
     let network = network(2);
     let (one, _two) = Net::Simulated(network.clone()).pair().await;
     one.peers.call(NodeId(2), &CONTROL, Bytes::new(), LONG).await.expect("answered");
@@ -60,7 +60,7 @@ async fn a_silent_node_is_told_in_the_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reset_breaks_every_connection_at_once() {
+async fn a_reset_breaks_every_connection_immediately() {
     let network = network(3);
     let (one, _two) = Net::Simulated(network.clone()).pair().await;
     one.peers.call(NodeId(2), &CONTROL, Bytes::new(), LONG).await.expect("answered");

@@ -60,7 +60,7 @@ async fn a_file_that_cannot_be_read_needs_no_other_certificate() {
 }
 
 #[tokio::test]
-async fn a_client_certificate_of_the_same_ca_opens_nothing() {
+async fn a_client_certificate_of_the_same_ca_is_rejected() {
     let authority = Authority::new();
     let two = node(2, authority.node(2)).await;
     let client = authority.sign("client", &[]);
@@ -89,7 +89,7 @@ async fn a_client_certificate_of_the_same_ca_opens_nothing() {
 }
 
 #[tokio::test]
-async fn a_stop_does_not_wait_for_a_connection_that_says_nothing() {
+async fn a_stop_does_not_wait_for_a_connection_without_a_handshake() {
     let node = node(2, Authority::new().node(2)).await;
     let silent = tokio::net::TcpStream::connect(&node.address).await.expect("accepted");
     // Let the node accept the connection.
@@ -115,7 +115,7 @@ async fn silent_connections_do_not_delay_a_node() {
 }
 
 #[tokio::test]
-async fn a_node_of_another_ca_is_not_talked_to() {
+async fn a_node_of_another_ca_is_rejected() {
     let (one, two) = (node(1, Authority::new().node(1)).await, node(2, Authority::new().node(2)).await);
     let found = one.peers.discover(&two.address, LONG).await;
     assert!(matches!(found, Err(DialError::Stranger { .. })), "{found:?}");
@@ -125,7 +125,7 @@ async fn a_node_of_another_ca_is_not_talked_to() {
 }
 
 #[tokio::test]
-async fn two_processes_with_one_id_are_told() {
+async fn two_processes_with_one_node_id_are_detected() {
     let authority = Authority::new();
     let (one, other) = (node(1, authority.node(1)).await, node(1, authority.node(1)).await);
     // Same id, other process.

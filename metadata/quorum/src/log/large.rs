@@ -124,7 +124,7 @@ impl LargeEntries {
     }
 
     /// Passes the first `durable` deferred writes to `inner`, and those after them that need no file.
-    fn pass_on(&self, state: &mut State, durable: usize) -> io::Result<()> {
+    fn apply_deferred(&self, state: &mut State, durable: usize) -> io::Result<()> {
         let small = state.deferred.range(durable..).take_while(|(_, file)| file.is_none()).count();
         for (batch, _) in state.deferred.drain(..durable + small) {
             let purge =
@@ -154,7 +154,7 @@ impl LargeEntries {
         if has_new_file {
             self.dir.ancestors().take(2).try_for_each(sync_directory)?;
         }
-        self.pass_on(&mut self.state.lock(), count)
+        self.apply_deferred(&mut self.state.lock(), count)
     }
 
     fn read(&self, index: u64, [number, position, length]: [u64; 3]) -> io::Result<Vec<u8>> {
@@ -209,7 +209,7 @@ impl LogBackend for LargeEntries {
         }
         let file = self.separate(&mut state, &mut batch)?;
         state.deferred.push_back((batch, file));
-        self.pass_on(&mut state, 0)
+        self.apply_deferred(&mut state, 0)
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -95,16 +95,16 @@ impl MemoryStorage {
 
     /// Replaces the disk with an empty one, and invalidates open handles. The next process is a new member.
     pub fn wipe(&self) {
-        self.blank(None);
+        self.reset_disk(None);
     }
 
     /// A planted fault that tests must detect: empties the disk, but keeps the member's identity.
-    pub fn wipe_but_for_its_id(&self) {
+    pub fn wipe_keeping_id(&self) {
         let directory = self.lock().directory;
-        self.blank(directory);
+        self.reset_disk(directory);
     }
 
-    fn blank(&self, directory: Option<u32>) {
+    fn reset_disk(&self, directory: Option<u32>) {
         let mut disk = self.lock();
         let Disk { sync_time, unkept, openings, broken, ignores_witness, repairs, .. } =
             std::mem::take(&mut *disk);
@@ -167,7 +167,7 @@ impl MemoryStorage {
     }
 
     pub(crate) fn set_aside(&self, directory: u32) {
-        self.blank(Some(directory));
+        self.reset_disk(Some(directory));
         let mut disk = self.lock();
         (disk.repairs, disk.rejoins) = (disk.repairs + 1, true);
     }
@@ -189,7 +189,7 @@ impl MemoryStorage {
     }
 
     /// Makes every sync hang until the storage is reopened.
-    pub fn fall_silent(&self) {
+    pub fn hang_syncs(&self) {
         self.lock().silent = true;
     }
 
@@ -201,7 +201,7 @@ impl MemoryStorage {
     }
 
     /// A planted fault that tests must detect: later crashes also discard the last few synced writes.
-    pub fn lie(&self) {
+    pub fn lose_synced_writes(&self) {
         self.lock().unkept = LIE_WRITES;
     }
 

@@ -19,7 +19,7 @@ const COLLECT_EVERY_MS: u64 = 2_000;
 /// leaves below that threshold.
 pub(super) const PIECE_BYTES: usize = 4 << 10;
 /// The number and interval of the polls for sled to release a closed store's file.
-const RELEASE_LOOKS: u32 = 200;
+const RELEASE_POLLS: u32 = 200;
 const RELEASE_PAUSE: Duration = Duration::from_millis(10);
 /// Where sled keeps pages, as a log whose space it uses again.
 pub(crate) const PAGES: &str = "db";
@@ -176,7 +176,7 @@ impl LogBackend for SledLog {
     reason = "sled tells nobody when its threads have ended; closing blocks anyway"
 )]
 fn released(file: &File) {
-    for _ in 0..RELEASE_LOOKS {
+    for _ in 0..RELEASE_POLLS {
         match file.try_lock() {
             Err(TryLockError::WouldBlock) => std::thread::sleep(RELEASE_PAUSE),
             // Closing is not enough: a child process shares the descriptor until it executes its program.
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_goes_through_the_devices_cache_where_the_file_system_can_do_that() {
+    fn the_log_file_is_write_through_if_the_file_system_supports_it() {
         let dir = tempfile::tempdir().expect("a directory");
         let possible = write_through(&File::create(dir.path().join("probe")).expect("a file"));
         for _ in 0..2 {

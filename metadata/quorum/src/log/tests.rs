@@ -69,7 +69,7 @@ async fn memory_passes_openrafts_storage_suite() {
 }
 
 #[tokio::test]
-async fn what_was_synced_is_there_after_a_reopening() {
+async fn synced_state_survives_a_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("log");
     {
@@ -94,7 +94,7 @@ async fn what_was_synced_is_there_after_a_reopening() {
 }
 
 #[tokio::test]
-async fn a_crash_of_the_memory_takes_back_what_was_not_synced() {
+async fn a_crash_of_the_memory_storage_discards_unsynced_writes() {
     let memory = MemoryStorage::new();
     let opening = Arc::new(memory.open());
     let mut log = open(opening.clone());
@@ -109,7 +109,7 @@ async fn a_crash_of_the_memory_takes_back_what_was_not_synced() {
 }
 
 #[test]
-fn a_sync_of_the_memory_that_takes_its_time_covers_what_came_before_it() {
+fn a_slow_sync_of_the_memory_storage_covers_only_earlier_writes() {
     let memory = MemoryStorage::new();
     let most = Duration::from_millis(5);
     memory.set_sync_time(&Random::seeded(1), most);
@@ -177,7 +177,7 @@ async fn sled_never_keeps_anything_outside_the_file_that_is_synced() {
 }
 
 #[tokio::test]
-async fn a_gap_and_a_damaged_entry_are_told_at_the_opening() {
+async fn a_gap_and_a_damaged_entry_are_reported_when_the_log_is_opened() {
     for (_dir, backend) in backends() {
         open(backend.clone()).blocking_append((0..10).map(blank)).await.unwrap();
         let mut bytes = backend.entries(4..5).unwrap().remove(0).1;
@@ -197,7 +197,7 @@ async fn a_gap_and_a_damaged_entry_are_told_at_the_opening() {
 }
 
 #[tokio::test]
-async fn an_entry_of_a_later_release_is_told_at_the_opening() {
+async fn an_entry_of_a_later_release_is_reported_when_the_log_is_opened() {
     for (_dir, backend) in backends() {
         open(backend.clone()).blocking_append([blank(0)]).await.unwrap();
         let mut bytes = backend.entries(0..1).unwrap().remove(0).1;

@@ -89,7 +89,7 @@ async fn answer(quorum: WeakQuorum, reader: NodeId, request: Bytes) -> Result<By
     let quorum = upgrade(&quorum)?;
     let (FeedRequest { after, supported, accepts_parts, resume, checksums }, _) =
         decode_framed(request).map_err(Declined)?;
-    quorum.inner().observers.asks(reader, after);
+    quorum.inner().observers.record_fetch(reader, after);
     let is_ahead = quorum.inner().log.last().is_some_and(|last| last.index < after.get());
     if is_ahead && quorum.read_index().await.is_ok_and(|committed| committed < after) {
         return Ok(differs(reader, after.get()));

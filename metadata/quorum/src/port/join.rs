@@ -16,12 +16,12 @@ use crate::quorum::Quorum;
 const ASK_AGAIN: Duration = Duration::from_millis(300);
 /// How often a voter checks that it is still a voter. After [`SILENCE`] without a leader, it queries the
 /// other members.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A voter without a leader for this long may have been removed while it was down, which its own log would
 /// not show.
 const SILENCE: Duration = Duration::from_secs(5);
 /// Interval between log messages that this member is not a voter, or has no leader.
-const TELL_INTERVAL: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a request may take: the newcomer first gets the whole log.
 const JOIN_LIMIT: Duration = Duration::from_secs(40);
 /// How long it may take to find out who listens at an address.
@@ -71,7 +71,7 @@ async fn join(
         was_voter = is_voter;
         if is_voter && quorum.silence() < SILENCE {
             tell_at = Instant::now();
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
             continue;
         }
         let mut answers = Vec::new();
@@ -102,7 +102,7 @@ async fn join(
             }
         }
         if Instant::now() >= tell_at {
-            tell_at = Instant::now() + TELL_INTERVAL;
+            tell_at = Instant::now() + LOG_INTERVAL;
             let (silent_s, answers) = (quorum.silence().as_secs(), answers.join("; "));
             match is_voter {
                 true => tracing::warn!(
@@ -116,7 +116,7 @@ async fn join(
                 ),
             }
         }
-        sleep(if is_voter { LOOK_EVERY } else { ASK_AGAIN }).await;
+        sleep(if is_voter { CHECK_INTERVAL } else { ASK_AGAIN }).await;
     }
 }
 

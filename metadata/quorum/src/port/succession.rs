@@ -68,7 +68,7 @@ async fn succeed(quorum: &Quorum, peers: &Peers, former: &Peer, term: u64) {
     let Some(turn) = turn(&voters, former, &quorum.me()) else { return };
     sleep(TURN * turn).await;
     // A failed campaign would raise the term, and later depose the next leader.
-    if !majority_is_there(peers, &voters, former, &quorum.me()).await {
+    if !majority_responds(peers, &voters, former, &quorum.me()).await {
         return;
     }
     quorum.campaign(term).await;
@@ -83,7 +83,7 @@ fn turn(voters: &[Peer], former: &Peer, me: &Peer) -> Option<u32> {
 }
 
 /// Whether enough other voters respond to form a majority with this member.
-async fn majority_is_there(peers: &Peers, voters: &[Peer], former: &Peer, me: &Peer) -> bool {
+async fn majority_responds(peers: &Peers, voters: &[Peer], former: &Peer, me: &Peer) -> bool {
     let others = voters.iter().filter(|voter| ![former.node, me.node].contains(&voter.node));
     let mut probes: FuturesUnordered<_> =
         others.map(|voter| peers.probe(voter.node, &voter.address, PROBE_LIMIT)).collect();
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_vote_does_not_run() {
+    fn a_non_voter_has_no_turn_to_campaign() {
         let voters = [voter(1, 0), voter(2, 0)];
         assert_eq!(turn(&voters, &voters[0], &voter(7, 0)), None);
         assert_eq!(turn(&voters, &voters[0], &voter(2, 5)), None, "the vote is its former disk's");

@@ -84,7 +84,7 @@ fn line<T: Serialize + DeserializeOwned>(name: &str, message: &T) -> String {
 }
 
 #[test]
-fn members_speak_as_in_the_first_release() {
+fn the_wire_format_equals_that_of_the_first_release() {
     let mut messages = String::new();
     for (name, request) in requests() {
         messages.write_str(&line(name, &Envelope { directory: Some(0), request })).expect("a text");

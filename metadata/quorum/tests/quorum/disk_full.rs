@@ -6,7 +6,7 @@ use std::process::Command;
 
 use aquifer_quorum::{DISK_RESERVE_BYTES, ProposeError, Role, StartError, Storage};
 
-use crate::support::{Lab, commit, get, hand_lead_to, leader_of, set, single, until};
+use crate::support::{Lab, commit, get, leader_of, set, single, transfer_leadership_to, until};
 
 /// A tmpfs, unmounted when dropped.
 struct Small(tempfile::TempDir);
@@ -37,7 +37,7 @@ impl Drop for Small {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and mount"]
-async fn a_disk_without_room_is_refused_at_the_start() {
+async fn a_disk_without_enough_free_space_is_refused_at_the_start() {
     let small = Small::mount(4);
     let error = Lab::new().start(single(&small.path().join("metadata"))).await.unwrap_err();
     assert!(matches!(error, StartError::DiskFull { needed: DISK_RESERVE_BYTES, .. }), "{error}");
@@ -45,7 +45,7 @@ async fn a_disk_without_room_is_refused_at_the_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and mount"]
-async fn a_disk_that_fills_up_refuses_changes_until_there_is_room_again() {
+async fn changes_are_refused_while_the_disk_is_full() {
     let small = Small::mount(64);
     let lab = Lab::new();
     let quorum = lab.start(single(&small.path().join("metadata"))).await.unwrap();
@@ -67,7 +67,7 @@ async fn a_disk_that_fills_up_refuses_changes_until_there_is_room_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and mount"]
-async fn a_disk_filled_to_the_last_byte_costs_nothing_that_was_acknowledged() {
+async fn a_completely_full_disk_loses_no_acknowledged_change() {
     let small = Small::mount(64);
     let lab = Lab::new();
     let dir = small.path().join("metadata");
@@ -91,7 +91,7 @@ async fn a_disk_filled_to_the_last_byte_costs_nothing_that_was_acknowledged() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and mount"]
-async fn a_leader_whose_disk_is_full_gives_the_lead_away() {
+async fn a_leader_whose_disk_is_full_transfers_the_leadership() {
     let small = Small::mount(64);
     let (lab, others) = (Lab::new(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
     let dirs = [small.path().join("metadata"), others[0].path().to_owned(), others[1].path().to_owned()];
@@ -101,7 +101,7 @@ async fn a_leader_whose_disk_is_full_gives_the_lead_away() {
     }
     let leader = leader_of(&members).await;
     commit(&leader, set("a", "1")).await;
-    hand_lead_to(&members[0], &members).await;
+    transfer_leadership_to(&members[0], &members).await;
 
     fs::write(small.path().join("filler"), vec![0; 50 << 20]).unwrap();
     until("another one leads", || members[1..].iter().any(|member| member.role() == Role::Leader)).await;

@@ -51,7 +51,7 @@ async fn count_up(quorum: &Quorum, proposer: usize) {
 }
 
 #[test]
-fn a_member_killed_at_any_moment_has_what_it_acknowledged() {
+fn a_member_killed_at_any_moment_keeps_its_acknowledged_entries() {
     if let Some(dir) = std::env::var_os(CHILD) {
         return propose_until_killed(dir.as_ref());
     }
@@ -61,7 +61,7 @@ fn a_member_killed_at_any_moment_has_what_it_acknowledged() {
     for round in 0..ROUNDS {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
-                "a_member_killed_at_any_moment_has_what_it_acknowledged",
+                "a_member_killed_at_any_moment_keeps_its_acknowledged_entries",
                 "--nocapture",
                 "--test-threads=1",
             ])

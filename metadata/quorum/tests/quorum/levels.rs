@@ -27,7 +27,7 @@ fn update(feature: &str, level: i16) -> UpdateFeatures {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_an_older_release_cannot_read_is_written_only_once_the_level_is_raised() {
+async fn a_command_of_a_later_level_is_written_only_once_the_level_is_raised() {
     let lab = Lab::new();
     let members = three(&lab, Vec::new()).await;
     let leader = leader_of(&members).await;
@@ -56,7 +56,7 @@ async fn what_an_older_release_cannot_read_is_written_only_once_the_level_is_rai
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_leader_knows_what_the_members_support_and_lets_nobody_in_who_could_not_follow() {
+async fn the_leader_knows_the_features_of_its_members_and_rejects_a_release_that_is_too_old() {
     let lab = Lab::new();
     let members = three(&lab, aquifer_image::features::newest_levels()).await;
     let leader = leader_of(&members).await;
@@ -98,7 +98,7 @@ async fn the_log_keeps_its_earlier_layout_until_the_level_is_raised() {
 
 /// This happens to a member with an older release that was down when the level was raised.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_cannot_follow_any_more_stops_and_says_why() {
+async fn a_member_stops_with_the_reason_when_the_level_exceeds_its_release() {
     let lab = Lab::new();
     let config = QuorumConfig::new(
         NodeId(1),

@@ -99,7 +99,7 @@ async fn all_vote(members: &[Quorum]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_blank_controllers_form_one_cluster_and_a_wiped_one_comes_back_as_another() {
+async fn three_empty_controllers_form_one_cluster_and_a_wiped_one_rejoins_as_a_new_member() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let (mut ports, mut members, servers) = three(&dirs).await;
     let cluster = members[0].image().cluster_id().unwrap();
@@ -141,7 +141,7 @@ async fn three_blank_controllers_form_one_cluster_and_a_wiped_one_comes_back_as_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_controller_that_lost_its_vote_and_stays_gets_it_back() {
+async fn a_removed_voter_becomes_a_voter_again_when_it_is_resumed() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let (ports, members, _) = three(&dirs).await;
     let leader = leader_of(&members).await;
@@ -150,7 +150,7 @@ async fn a_controller_that_lost_its_vote_and_stays_gets_it_back() {
     // As in a decommission, the node loses its vote and cannot regain it until it is resumed.
     commit(&leader, UnregisterBroker { node: leaving.node() }.into()).await;
     // The previous membership change may still be in progress.
-    while leader.take_vote(leaving.node(), Duration::from_secs(10)).await.is_err() {
+    while leader.demote_voter(leaving.node(), Duration::from_secs(10)).await.is_err() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -191,7 +191,7 @@ async fn a_voter_that_was_removed_while_it_was_down_joins_again_with_its_disk() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_decommissioned_controller_that_is_started_again_ends_and_says_why() {
+async fn a_restarted_decommissioned_controller_exits_with_the_reason() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let (mut ports, mut members, servers) = three(&dirs).await;
     let leader = leader_of(&members).await;
@@ -213,7 +213,7 @@ async fn a_decommissioned_controller_that_is_started_again_ends_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_blank_controller_founds_nothing_while_another_one_cannot_be_asked() {
+async fn an_empty_controller_forms_no_cluster_while_another_one_is_unreachable() {
     let dir = tempfile::tempdir().unwrap();
     let (one, two) = (Port::open(1, 1).await, Port::open(2, 2).await);
     let servers = [one.address.clone(), two.address.clone()];
@@ -271,7 +271,7 @@ async fn a_broker_that_is_no_member_follows_and_proposes() {
 
 /// This happens if a replaced machine is switched on again, or if two nodes share a `node.id`.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_that_is_there_does_not_lose_its_vote_to_another_storage_of_its_node() {
+async fn a_live_voter_is_not_replaced_by_another_directory_with_its_node_id() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let (mut ports, mut members, _) = three(&dirs).await;
     agree(&members).await;

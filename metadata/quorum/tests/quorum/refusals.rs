@@ -119,7 +119,7 @@ async fn every_damaged_byte_of_a_snapshot_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_that_a_crash_left_unfinished_is_cleared_away() {
+async fn an_unfinished_snapshot_is_removed_at_the_start() {
     let lab = Lab::new();
     let dir = used(&lab).await;
     fs::write(dir.path().join("snapshot.unfinished"), b"half").unwrap();
@@ -137,7 +137,7 @@ async fn a_damaged_identity_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_place_that_cannot_be_a_directory_is_refused() {
+async fn a_path_that_cannot_be_a_directory_is_refused() {
     let lab = Lab::new();
     let file = tempfile::NamedTempFile::new().unwrap();
     let error = error_of(&lab, single(&file.path().join("below"))).await;

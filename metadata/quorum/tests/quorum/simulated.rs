@@ -136,12 +136,12 @@ fn address(node: NodeId) -> String {
 }
 
 /// The minimum election timeout.
-fn patience() -> Duration {
+fn min_election_timeout() -> Duration {
     13 * QuorumConfig::single(NodeId(1), "").heartbeat
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_process_ended_is_succeeded_before_anybody_would_miss_its_heartbeats() {
+async fn a_leader_whose_process_has_exited_is_replaced_before_the_election_timeout() {
     for seed in 1..=8 {
         let controllers = Controllers::start(seed).await;
         let leader = controllers.leader().await;
@@ -151,14 +151,14 @@ async fn a_leader_whose_process_ended_is_succeeded_before_anybody_would_miss_its
         let succeeded =
             || others.iter().any(|member| member.leader().is_some_and(|next| next.node != leader));
         until("another leads", succeeded).await;
-        assert!(before.elapsed() < patience(), "after {:?}", before.elapsed());
+        assert!(before.elapsed() < min_election_timeout(), "after {:?}", before.elapsed());
         commit(&others[0], set("after", "x")).await;
         controllers.stop().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_connections_break_and_who_lives_leads_on() {
+async fn a_live_leader_keeps_its_term_when_its_connections_are_reset() {
     let controllers = Controllers::start(3).await;
     let leader = controllers.leader().await;
     let term = controllers.members[0].status().term;
@@ -173,7 +173,7 @@ async fn a_leader_whose_connections_break_and_who_lives_leads_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_cut_off_knows_for_how_long_it_heard_no_majority() {
+async fn an_isolated_leader_measures_the_time_since_it_last_reached_a_majority() {
     let controllers = Controllers::start(3).await;
     let leader = controllers.leader().await;
     let cut_off = leader_of(&controllers.members).await;
@@ -269,7 +269,7 @@ async fn a_leader_takes_every_proposal_while_all_disks_are_slow() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lead_that_is_given_to_one_who_is_cut_off_is_soon_taken_by_another() {
+async fn the_quorum_recovers_quickly_from_a_leadership_transfer_to_an_isolated_member() {
     for seed in 1..=8 {
         let controllers = Controllers::start(seed).await;
         let leader = leader_of(&controllers.members).await;
@@ -278,7 +278,7 @@ async fn a_lead_that_is_given_to_one_who_is_cut_off_is_soon_taken_by_another() {
         let before = Instant::now();
         leader.transfer_lead(heir.node()).await;
         commit(&leader, set("after", "x")).await;
-        assert!(before.elapsed() < 3 * patience(), "after {:?}", before.elapsed());
+        assert!(before.elapsed() < 3 * min_election_timeout(), "after {:?}", before.elapsed());
         controllers.stop().await;
     }
 }

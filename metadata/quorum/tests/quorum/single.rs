@@ -43,7 +43,7 @@ async fn a_restart_finds_the_image_in_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_goes_on_from_the_snapshot_when_the_log_before_it_is_purged() {
+async fn a_restart_resumes_from_the_snapshot_when_the_log_before_it_is_purged() {
     let dir = tempfile::tempdir().unwrap();
     let lab = Lab::new();
     let mut config = single(dir.path());
@@ -99,7 +99,7 @@ async fn a_command_beyond_the_limit_is_refused_without_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_the_shutdown_proposals_and_the_feed_say_so() {
+async fn proposals_and_the_feed_fail_after_the_shutdown() {
     let lab = Lab::new();
     let dir = tempfile::tempdir().unwrap();
     let quorum = lab.start(single(dir.path())).await.unwrap();
@@ -115,7 +115,7 @@ async fn after_the_shutdown_proposals_and_the_feed_say_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_feed_gives_entries_to_who_is_near_and_the_image_to_who_is_far() {
+async fn the_feed_sends_entries_to_a_current_reader_and_the_image_to_a_lagging_one() {
     let lab = Lab::new();
     let mut config = single("unused".as_ref());
     config.storage = Storage::Memory(MemoryStorage::new());
@@ -172,7 +172,7 @@ async fn the_member_stops_with_the_tasks_of_its_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_whose_disk_fails_stops_its_node_and_says_why() {
+async fn a_member_whose_disk_fails_stops_its_node_with_the_reason() {
     let lab = Lab::new();
     let storage = MemoryStorage::new();
     let mut config = single("unused".as_ref());
@@ -200,7 +200,7 @@ async fn a_member_whose_disk_fails_stops_its_node_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_commands_bring_the_next_snapshot_forward_and_do_not_stay() {
+async fn large_commands_cause_an_earlier_snapshot_and_are_purged() {
     let lab = Lab::new();
     let mut config = single("unused".as_ref());
     config.storage = Storage::Memory(MemoryStorage::new());
@@ -224,7 +224,7 @@ async fn large_commands_bring_the_next_snapshot_forward_and_do_not_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_ended_while_it_founded_its_cluster_begins_anew() {
+async fn an_interrupted_bootstrap_starts_again_from_an_empty_state() {
     let (lab, dir) = (Lab::new(), tempfile::tempdir().unwrap());
     let quorum = lab.start(single(dir.path())).await.unwrap();
     quorum.propose(set("a", "1")).await.unwrap().1.unwrap();

@@ -46,7 +46,7 @@ fn check(member: &Quorum, values: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_only_voters_directory_opens_and_goes_on() {
+async fn a_single_voter_starts_from_the_directory_of_an_earlier_release() {
     for release in RELEASES {
         let (lab, dir) = (Lab::new(), stored(release, "alone/node-1"));
         for life in 0..2 {
@@ -61,7 +61,7 @@ async fn an_only_voters_directory_opens_and_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_directories_of_three_voters_open_and_they_go_on_together() {
+async fn three_voters_start_from_the_directories_of_an_earlier_release() {
     for release in RELEASES {
         let lab = Lab::new();
         let dirs = [1, 2, 3].map(|node| stored(release, &format!("three/node-{node}")));

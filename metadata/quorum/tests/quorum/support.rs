@@ -131,7 +131,7 @@ pub(crate) async fn agree(members: &[Quorum]) {
 
 /// Transfers leadership to `heir`. If `heir` lacks an entry and another member is elected, retries with that
 /// leader.
-pub(crate) async fn hand_lead_to(heir: &Quorum, members: &[Quorum]) {
+pub(crate) async fn transfer_leadership_to(heir: &Quorum, members: &[Quorum]) {
     let handing = async {
         while heir.role() != Role::Leader {
             for member in members {

@@ -63,7 +63,7 @@ async fn three_voters_elect_a_leader_and_a_follower_forwards_to_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_leader_knows_who_keeps_up_and_no_vote_is_given_to_who_left_for_good() {
+async fn the_leader_tracks_current_voters_and_a_decommissioned_node_cannot_join() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
     let leader = leader_of(&members).await;
@@ -77,7 +77,7 @@ async fn the_leader_knows_who_keeps_up_and_no_vote_is_given_to_who_left_for_good
     until("one is silent", || current(silence).len() == 2).await;
     assert!(!current(silence).contains(&follower.node()));
 
-    leader.take_vote(follower.node(), PATIENCE).await.unwrap();
+    leader.demote_voter(follower.node(), PATIENCE).await.unwrap();
     assert_eq!((leader.status().voters.len(), leader.status().learners), (2, vec![follower.node()]));
     until("a learner is silent", || leader.silent_learners(silence) == [follower.node()]).await;
     leader.remove_learner(follower.node(), PATIENCE).await.unwrap();
@@ -105,7 +105,7 @@ async fn a_join_that_completes_the_removal_of_a_vote_keeps_only_a_decommissioned
             commit(&leader, UnregisterBroker { node: leaving }.into()).await;
         }
         // The dropped future has proposed only the first of its two steps.
-        assert!(leader.take_vote(leaving, PATIENCE).now_or_never().is_none());
+        assert!(leader.demote_voter(leaving, PATIENCE).now_or_never().is_none());
         until("the joint configuration is in force", || !leader.is_voter()).await;
         commit(&leader, set("joint", "x")).await;
 
@@ -142,13 +142,13 @@ async fn when_the_leader_is_lost_another_one_takes_over_and_the_lost_one_catches
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_back_at_once_does_not_lead_on_without_what_only_the_others_synced() {
+async fn a_quickly_restarted_leader_does_not_overwrite_entries_that_only_followers_synced() {
     let lab = Lab::new();
     let (storages, mut members) = three_in_memory(&lab).await;
     let leader = leader_of(&members).await;
     let (node, at) = (leader.node().0, leader.node().0 as usize - 1);
     // The followers form a majority, so an entry can commit before the leader has synced it.
-    storages[at].lie();
+    storages[at].lose_synced_writes();
     for number in 0..10 {
         commit(&leader, set("number", &number.to_string())).await;
     }
@@ -171,7 +171,7 @@ async fn a_leader_that_is_back_at_once_does_not_lead_on_without_what_only_the_ot
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_opens_a_wiped_memory_is_another_member() {
+async fn a_wiped_memory_storage_gets_a_new_directory_id() {
     let lab = Lab::new();
     let storage = MemoryStorage::new();
     let config = || QuorumConfig::new(NodeId(1), Storage::Memory(storage.clone()), Formation::Join);
@@ -186,12 +186,12 @@ async fn what_opens_a_wiped_memory_is_another_member() {
     storage.wipe();
     let second = directory_of().await;
     assert_ne!(second, first);
-    storage.wipe_but_for_its_id();
+    storage.wipe_keeping_id();
     assert_eq!(directory_of().await, second);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_cut_off_does_not_know_what_becomes_of_its_proposal() {
+async fn a_proposal_to_an_isolated_leader_has_an_unknown_outcome() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
     let old = leader_of(&members).await;
@@ -211,7 +211,7 @@ async fn a_leader_that_is_cut_off_does_not_know_what_becomes_of_its_proposal() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_whose_disk_falls_silent_ends_and_the_others_go_on() {
+async fn a_member_whose_disk_hangs_stops_and_the_others_continue() {
     for leads in [false, true] {
         let lab = Lab::new();
         let (mut storages, mut members, mut nodes) = (Vec::new(), Vec::new(), Vec::new());
@@ -225,7 +225,7 @@ async fn a_member_whose_disk_falls_silent_ends_and_the_others_go_on() {
         let leader = leader_of(&members).await.node();
         agree(&members).await;
         let silent = members.iter().position(|member| (member.node() == leader) == leads).unwrap();
-        storages[silent].fall_silent();
+        storages[silent].hang_syncs();
         let others: Vec<_> =
             members.iter().enumerate().filter(|(at, _)| *at != silent).map(|(_, it)| it.clone()).collect();
         // The disk failure shows only at the next write.
@@ -245,7 +245,7 @@ async fn the_only_voter_waits_for_a_silent_disk() {
     let mut config = single("unused".as_ref());
     config.storage = Storage::Memory(storage.clone());
     let quorum = lab.start_with(config, &tasks).await.unwrap();
-    storage.fall_silent();
+    storage.hang_syncs();
     assert!(quorum.propose(set("x", "1")).await.is_err());
     tokio::time::sleep(PATIENCE).await;
     assert!(tasks.failure().is_none(), "nobody else could go on: {:?}", tasks.failure());
@@ -265,7 +265,7 @@ async fn read_index(member: &Quorum) -> LogIndex {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_leader_that_hears_a_majority_tells_what_is_committed() {
+async fn only_a_leader_with_a_majority_serves_a_read_index() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
     let old = leader_of(&members).await;
@@ -288,7 +288,7 @@ async fn only_a_leader_that_hears_a_majority_tells_what_is_committed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_majority_nothing_is_acknowledged_and_healing_ends_it() {
+async fn nothing_is_acknowledged_without_a_majority_and_the_quorum_recovers_afterwards() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
     leader_of(&members).await;
@@ -304,7 +304,7 @@ async fn without_a_majority_nothing_is_acknowledged_and_healing_ends_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn over_a_network_that_loses_messages_what_is_acknowledged_is_there_once() {
+async fn acknowledged_proposals_survive_a_lossy_network() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
     leader_of(&members).await;
@@ -388,7 +388,7 @@ async fn a_fresh_voter_joins_by_snapshot_when_the_log_is_purged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_lead_stays_where_nobody_else_could_take_it() {
+async fn a_leadership_transfer_to_the_leader_or_an_unknown_node_has_no_effect() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
     let leader = leader_of(&members).await;
@@ -402,7 +402,7 @@ async fn the_lead_stays_where_nobody_else_could_take_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_lead_can_be_handed_over() {
+async fn the_leadership_can_be_transferred() {
     let lab = Lab::new();
     let (_storages, members) = three_in_memory(&lab).await;
     let leader = leader_of(&members).await;

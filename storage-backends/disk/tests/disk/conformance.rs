@@ -47,11 +47,11 @@ macro_rules! conformance {
 
 conformance! {
     a_new_file_reads_as_zeros,
-    what_was_written_is_read_also_after_opening_again,
-    many_writes_and_reads_run_at_once,
+    written_data_is_readable_before_and_after_reopening,
+    many_writes_and_reads_run_concurrently,
     dropping_a_future_does_not_stop_its_write,
     names_are_created_renamed_listed_and_removed,
-    a_disk_has_one_holder,
+    an_open_disk_is_locked,
     a_file_that_does_not_fit_leaves_nothing_behind,
     a_read_beyond_the_end_fails_and_harms_nothing,
     a_large_write_is_whole,
@@ -80,7 +80,7 @@ async fn a_new_file_reads_as_zeros(machine: Machine) {
     assert!(content.iter().all(|byte| *byte == 0));
 }
 
-async fn what_was_written_is_read_also_after_opening_again(machine: Machine) {
+async fn written_data_is_readable_before_and_after_reopening(machine: Machine) {
     let disk = machine.open().await.expect("opens");
     let file = create(&*disk, "file", 8).await;
     let (first, second) = (filled(&*disk, 2 * BLOCK, 1), filled(&*disk, BLOCK, 2));
@@ -100,7 +100,7 @@ async fn what_was_written_is_read_also_after_opening_again(machine: Machine) {
     check(&*file).await;
 }
 
-async fn many_writes_and_reads_run_at_once(machine: Machine) {
+async fn many_writes_and_reads_run_concurrently(machine: Machine) {
     const AT_ONCE: u64 = 100;
     let disk = machine.open().await.expect("opens");
     let file = create(&*disk, "file", AT_ONCE).await;
@@ -150,7 +150,7 @@ async fn names_are_created_renamed_listed_and_removed(machine: Machine) {
     assert_eq!(file.read(0, BLOCK).await.expect("read")[..], filled(&*disk, BLOCK, 3)[..]);
 }
 
-async fn a_disk_has_one_holder(machine: Machine) {
+async fn an_open_disk_is_locked(machine: Machine) {
     let disk = machine.open().await.expect("opens");
     let error = machine.open().await.expect_err("it is taken");
     assert!(matches!(error, DiskError::Locked { .. }), "{error}");

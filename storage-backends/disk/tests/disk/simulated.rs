@@ -13,7 +13,7 @@ fn ones(disk: &dyn Disk, bytes: usize) -> Arc<aquifer_disk::AlignedBuf> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_keeps_what_was_acknowledged_and_tears_what_was_not() {
+async fn a_crash_keeps_acknowledged_writes_and_tears_those_in_flight() {
     let mut seen = std::collections::BTreeSet::new();
     for seed in 0..40 {
         let machine = SimulatedDisk::new(seed, SimulatedFaults::default());
@@ -47,7 +47,7 @@ async fn a_killed_process_leaves_its_writes_to_the_kernel() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_killed_process_left_in_flight_is_durable_once_its_file_is_opened() {
+async fn in_flight_writes_of_a_killed_process_are_durable_once_their_file_is_opened() {
     let left = async |seed, opened| {
         let machine = SimulatedDisk::new(seed, SimulatedFaults::default());
         let disk = machine.attach().expect("attaches");
@@ -69,7 +69,7 @@ async fn what_a_killed_process_left_in_flight_is_durable_once_its_file_is_opened
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lying_disk_loses_what_it_acknowledged() {
+async fn a_disk_that_ignores_flushes_loses_acknowledged_writes() {
     let lost = async |seed| {
         let machine = SimulatedDisk::new(seed, SimulatedFaults { lies: true, ..SimulatedFaults::default() });
         let disk = machine.attach().expect("attaches");
@@ -100,7 +100,7 @@ async fn an_error_on_a_write_kills_the_device_until_the_next_process() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bad_reads_and_rot_come_where_they_were_asked_for() {
+async fn read_errors_and_corruption_are_injected_at_the_requested_positions() {
     let machine = SimulatedDisk::new(1, SimulatedFaults::default());
     let disk = machine.attach().expect("attaches");
     let file = disk.create("file", 2 * BLOCK_BYTES).await.expect("created");

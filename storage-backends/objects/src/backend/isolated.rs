@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_gives_up_on_a_client_that_blocks_goes_on() {
+    async fn a_caller_can_time_out_while_the_client_blocks() {
         let (go_on, told) = channel();
         let store = IsolatedBackend::new(Blocking(Mutex::new(told)), Pool::start("test").expect("threads"));
         let given_up = tokio::time::timeout(Duration::from_millis(10), store.head("x")).await;

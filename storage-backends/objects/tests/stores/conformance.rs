@@ -11,7 +11,7 @@ async fn memory_conforms() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_simulated_one_conforms_on_a_good_day_and_on_a_bad_one() {
+async fn the_simulated_store_conforms_with_and_without_faults() {
     let good = StoreFaults::default();
     let bad = StoreFaults { latency_ms: 50, refused_per_mille: 20, unanswered_per_mille: 20, ..good.clone() };
     for (seed, faults) in [(1, good), (2, bad)] {

@@ -210,7 +210,7 @@ async fn a_stream_asks_a_quota_for_no_more_than_it_needs() {
 /// The parent of all folders may have a million of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HDFS"]
-async fn a_folder_goes_once_it_is_empty() {
+async fn a_folder_is_removed_only_when_it_is_empty() {
     let hdfs = Hdfs::start(1).await.expect("HDFS starts");
     let store = open_hdfs(&hdfs, &options()).await;
     store.put_new("data/1/a", vec![pattern(1, 10)]).await.expect("it is new");
@@ -273,7 +273,7 @@ async fn range_reads_of_an_open_file_need_no_namenode() {
 /// removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HDFS"]
-async fn an_impossible_path_is_told_at_once() {
+async fn an_invalid_path_fails_without_a_retry() {
     let hdfs = Hdfs::start(1).await.expect("HDFS starts");
     let store = open_hdfs(&hdfs, &with_limits(Duration::from_secs(15), RetryLimits::default())).await;
     store.put_new("file", vec![pattern(1, 10)]).await.expect("it is new");

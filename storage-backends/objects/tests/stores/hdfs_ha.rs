@@ -18,7 +18,7 @@ fn both_ways(hdfs: &HaHdfs) -> [StoreOptions; 2] {
 /// The host of the active NameNode loses its power: no connection to it breaks, and the standby takes over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HDFS"]
-async fn a_silent_namenode_is_left_for_the_one_that_took_over() {
+async fn the_client_fails_over_from_an_unresponsive_namenode() {
     let mut hdfs = HaHdfs::start(1).await.expect("HDFS starts");
     let url = format!("hdfs://{}/aquifer", HaHdfs::NAME_SERVICE);
     let [named, filed] =
@@ -37,7 +37,7 @@ async fn a_silent_namenode_is_left_for_the_one_that_took_over() {
 /// Java programs may read from an Observer, but its state is too stale for Aquifer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HDFS"]
-async fn what_another_broker_has_just_written_is_there_though_there_is_an_observer() {
+async fn a_write_of_another_broker_is_visible_although_there_is_an_observer_namenode() {
     let hdfs = HaHdfs::start(1).await.expect("HDFS starts");
     hdfs.make_observer(1).expect("a standby can be one");
     let url = format!("hdfs://{}/aquifer", HaHdfs::NAME_SERVICE);

@@ -68,7 +68,7 @@ async fn hdfs_is_usable() {
 }
 
 #[tokio::test]
-async fn a_store_that_cannot_be_reached_is_said_to_be_unusable() {
+async fn an_unreachable_store_is_reported_as_unusable() {
     let s3 = S3Options {
         endpoint: Some("http://127.0.0.1:1".to_owned()),
         access_key: Some("a".to_owned()),

@@ -48,7 +48,7 @@ fn throttled(store: &Store) -> u64 {
 
 #[tokio::test]
 #[ignore = "needs MinIO"]
-async fn a_503_is_waited_out() {
+async fn a_503_is_retried_until_it_ends() {
     let site = site().await;
     site.proxy.inject(2, "PUT", "/slow", Fault::Answer(503, "SlowDown"));
     site.store.put_new("slow", vec![pattern(1, 1000)]).await.expect("the third attempt succeeds");
@@ -70,7 +70,7 @@ async fn a_lasting_503_is_an_error_without_effect() {
 /// MinIO returns this error for an object with too few drives. It must not delay requests for other objects.
 #[tokio::test]
 #[ignore = "needs MinIO"]
-async fn what_one_object_lacks_holds_up_no_other() {
+async fn a_503_for_one_object_does_not_throttle_other_requests() {
     let site = site().await;
     site.store.put_new("other", vec![pattern(1, 1000)]).await.expect("it is new");
     for code in ["SlowDownRead", "SlowDownWrite", "RequestTimeout", "XMinioServerNotInitialized"] {
@@ -109,7 +109,7 @@ async fn a_call_that_hangs_is_given_up_and_tried_again() {
 
 #[tokio::test]
 #[ignore = "needs MinIO"]
-async fn a_store_that_hangs_for_good_gives_an_error_that_admits_not_to_know() {
+async fn a_put_that_always_hangs_times_out_with_an_unknown_effect() {
     let site = site().await;
     site.proxy.inject(100, "PUT", "/hang", Fault::Hang);
     site.proxy.inject(100, "HEAD", "/hang", Fault::Hang);
@@ -156,7 +156,7 @@ async fn a_download_resumes_at_its_position() {
 
 #[tokio::test]
 #[ignore = "needs MinIO"]
-async fn a_lost_answer_of_a_put_is_resolved_by_looking() {
+async fn a_lost_put_response_is_resolved_by_reading_the_object() {
     let site = site().await;
     site.proxy.inject(1, "PUT", "/lost", Fault::LoseReply);
     site.store.put_new("lost", vec![pattern(1, 3000)]).await.expect("it was a success");
@@ -169,7 +169,7 @@ async fn a_lost_answer_of_a_put_is_resolved_by_looking() {
 
 #[tokio::test]
 #[ignore = "needs MinIO"]
-async fn a_lost_request_does_not_make_anothers_object_ours() {
+async fn a_retried_put_does_not_claim_the_object_of_another_writer() {
     let site = site().await;
     site.direct.put_new("theirs", vec![pattern(1, 3000)]).await.expect("it is new");
     // Same length, other bytes.
@@ -199,7 +199,7 @@ async fn a_streamed_object_survives_faults_at_every_step() {
 
 #[tokio::test]
 #[ignore = "needs MinIO"]
-async fn a_store_that_is_down_is_unavailable_and_then_is_back() {
+async fn a_store_is_unavailable_while_it_is_down_and_usable_after_its_restart() {
     let mut site = site().await;
     site.minio.kill();
     let outcome = failed(site.direct.put_new("down", vec![pattern(1, 1000)]).await);
@@ -210,7 +210,7 @@ async fn a_store_that_is_down_is_unavailable_and_then_is_back() {
 
 #[tokio::test]
 #[ignore = "needs MinIO"]
-async fn what_minio_acknowledged_is_there_after_a_kill() {
+async fn objects_that_minio_acknowledged_survive_a_kill() {
     let mut site = site().await;
     for seed in 0..8 {
         site.direct
@@ -228,7 +228,7 @@ async fn what_minio_acknowledged_is_there_after_a_kill() {
 
 #[tokio::test]
 #[ignore = "needs MinIO"]
-async fn wrong_credentials_and_missing_buckets_are_told_at_once() {
+async fn wrong_credentials_and_missing_buckets_fail_without_a_retry() {
     let site = site().await;
     let wrong = open_store("s3://bucket", &quick(&site.minio.endpoint(), "wrong-secret")).await;
     let error = wrong.put_new("denied", Vec::new()).await.expect_err("denied");

@@ -20,7 +20,7 @@ fn once() -> StoreOptions {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_put_that_was_given_up_arrives_all_the_same() {
+async fn a_put_that_timed_out_still_takes_effect() {
     let simulated = store(StoreFaults { latency_ms: 60_000, ..StoreFaults::default() });
     let (store, _) = simulated.attach(&once(), Clock::system(), Random::seeded(1));
     let mut late = 0;
@@ -39,7 +39,7 @@ async fn a_put_that_was_given_up_arrives_all_the_same() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_killed_process_reaches_the_store_no_more() {
+async fn requests_of_a_killed_process_do_not_reach_the_store() {
     let simulated = store(StoreFaults { latency_ms: 10, ..StoreFaults::default() });
     let (store, process) = simulated.attach(&once(), Clock::system(), Random::seeded(1));
     simulated.kill(process);
@@ -48,7 +48,7 @@ async fn a_killed_process_reaches_the_store_no_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_is_silent_and_passes() {
+async fn a_request_hangs_during_an_outage_and_succeeds_after_it() {
     let simulated = store(StoreFaults { down: true, ..StoreFaults::default() });
     let (store, _) = simulated.attach(&StoreOptions::default(), Clock::system(), Random::seeded(1));
     let put = store.put_new("a", vec![Bytes::from_static(b"x")]);

@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seal_that_is_asked_for_again_is_not_logged_again() {
+    fn a_repeated_seal_request_is_not_logged_again() {
         let found = Recovered::default();
         let mut table = CopyTable::recover(MirrorStoreConfig::default(), found).expect("nothing is damaged");
         let mut logged = 0;

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_mirror_logs_has_the_checksum_of_its_bytes() {
+    fn the_derived_checksum_of_a_frame_equals_that_of_its_bytes() {
         let frame = Frame::check(frame()).expect("it is whole");
         assert_eq!(frame.whole_checksum(), Checksum::of(&frame.bytes));
     }

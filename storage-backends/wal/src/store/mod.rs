@@ -329,7 +329,7 @@ impl MirrorStore {
         let working = async {
             loop {
                 self.0.nearly_full.notified().await;
-                while self.make_room().await.unwrap_or(false) {}
+                while self.reclaim_space().await.unwrap_or(false) {}
             }
         };
         stopping.run_until_cancelled(working).await;
@@ -337,7 +337,7 @@ impl MirrorStore {
     }
 
     /// Rewrites needed entries of the log's older half at its end, if the log is nearly full. Returns whether there were any.
-    async fn make_room(&self) -> Result<bool, WalDead> {
+    async fn reclaim_space(&self) -> Result<bool, WalDead> {
         let usage = self.0.wal.usage();
         if !is_nearly_full(&usage) {
             return Ok(false);

@@ -153,7 +153,7 @@ impl Model {
         self.node = None;
         let opened = self.machine.open().await.expect("nothing of this is corruption");
         self.check(&opened.recovered);
-        let (_, node) = self.machine.go_on(opened).await;
+        let (_, node) = self.machine.start_opened(opened).await;
         self.node = Some(node);
     }
 
@@ -231,7 +231,7 @@ proptest! {
     /// After a graceful stop, all frames with records are known to have been durable. If any block is
     /// corrupted, the log must either return all needed records or refuse to open.
     #[test]
-    fn rot_is_never_taken_for_the_end(
+    fn corruption_is_never_mistaken_for_the_end_of_the_log(
         seed in any::<u64>(),
         steps in prop::collection::vec(step(), 1..30),
         at in any::<prop::sample::Index>(),

@@ -8,7 +8,7 @@ use aquifer_wal::{AppendError, FullLimit, Identity, Lsn, OpenError, Verdict, ope
 use crate::machine::{IDENTITY, Machine, flat, record, tags};
 
 #[tokio::test(start_paused = true)]
-async fn what_was_committed_is_recovered_in_order() {
+async fn committed_records_are_recovered_in_order() {
     let mut machine = Machine::new(1);
     let (recovered, node) = machine.start().await;
     assert!(recovered.segments.is_empty());
@@ -47,7 +47,7 @@ async fn a_record_larger_than_a_frame_and_a_file_is_split_and_joined() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn trimmed_records_are_gone_and_their_files_are_written_again() {
+async fn trimmed_records_are_gone_and_their_files_are_reused() {
     let mut machine = Machine::new(3);
     let (_, node) = machine.start().await;
     // Many times the capacity.
@@ -154,7 +154,7 @@ async fn a_closed_log_refuses_and_a_stopping_group_closes_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_of_somebody_else_is_refused_with_the_remedy() {
+async fn a_log_of_another_cluster_disk_or_node_is_refused_with_the_remedy() {
     let mut machine = Machine::new(8);
     let (_, node) = machine.start().await;
     node.write(0, 1).await;
@@ -171,7 +171,7 @@ async fn a_log_of_somebody_else_is_refused_with_the_remedy() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_or_newer_identity_is_told() {
+async fn a_damaged_or_newer_identity_is_reported() {
     let mut machine = Machine::new(9);
     let (_, node) = machine.start().await;
     node.close().await;
@@ -191,7 +191,7 @@ async fn a_damaged_or_newer_identity_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_is_too_small_is_told_at_once() {
+async fn a_disk_that_is_too_small_is_reported_when_the_log_is_opened() {
     let machine = Machine::new(10);
     machine.disk.set_capacity(300 << 10);
     let error = machine.open().await.expect_err("too small");
@@ -224,7 +224,7 @@ async fn a_segment_id_that_does_not_grow_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiters_wake_in_lsn_order_whoever_came_first() {
+async fn waiters_in_reverse_lsn_order_all_wake_after_their_commit() {
     let mut machine = Machine::new(13);
     let (_, node) = machine.start().await;
     for tag in 0..10 {
@@ -246,7 +246,7 @@ async fn waiters_wake_in_lsn_order_whoever_came_first() {
 
 #[tokio::test(start_paused = true)]
 #[should_panic(expected = "would lose records")]
-async fn a_trim_of_what_is_not_durable_is_a_bug() {
+async fn a_trim_beyond_the_durable_end_panics() {
     let mut machine = Machine::new(14);
     let (_, node) = machine.start().await;
     node.append(0, 1);
@@ -255,7 +255,7 @@ async fn a_trim_of_what_is_not_durable_is_a_bug() {
 
 /// Otherwise a crash could lose the trim, and the remaining log would appear to have lost its beginning.
 #[tokio::test(start_paused = true)]
-async fn a_file_is_written_again_only_when_a_frame_that_tells_of_the_trim_is_durable() {
+async fn a_file_is_reused_only_when_the_frame_that_records_its_trim_is_durable() {
     let mut looked = 0;
     for seed in 0..10 {
         let mut machine = Machine::new(seed);

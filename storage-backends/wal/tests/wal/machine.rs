@@ -44,10 +44,10 @@ impl Machine {
     /// Opens the log and begins a segment.
     pub(crate) async fn start(&mut self) -> (Recovered, Node) {
         let opened = self.open().await.expect("opens");
-        self.go_on(opened).await
+        self.start_opened(opened).await
     }
 
-    pub(crate) async fn go_on(&mut self, mut opened: Opened) -> (Recovered, Node) {
+    pub(crate) async fn start_opened(&mut self, mut opened: Opened) -> (Recovered, Node) {
         let recovered = std::mem::take(&mut opened.recovered);
         let durable = Arc::new(Mutex::new(Vec::new()));
         let tasks = TaskGroup::new();

@@ -8,7 +8,7 @@ use aquifer_wal::{Lsn, Wal, WalConfig};
 
 use crate::machine::{IDENTITY, record, tags};
 
-async fn goes_around_its_ring_and_comes_back(engine: Engine) {
+async fn assert_wraps_around_and_recovers(engine: Engine) {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     // The log writes a closing frame, which announces the last trim, only if no idle frame has followed the last record.
     let idle_frame = std::time::Duration::from_secs(600);
@@ -44,17 +44,17 @@ async fn goes_around_its_ring_and_comes_back(engine: Engine) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs io_uring and O_DIRECT"]
-async fn a_log_on_io_uring_goes_around_its_ring_and_comes_back() {
-    goes_around_its_ring_and_comes_back(Engine::Uring).await;
+async fn a_log_on_io_uring_wraps_around_and_recovers() {
+    assert_wraps_around_and_recovers(Engine::Uring).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_on_threads_goes_around_its_ring_and_comes_back() {
-    goes_around_its_ring_and_comes_back(Engine::Threads).await;
+async fn a_log_on_threads_wraps_around_and_recovers() {
+    assert_wraps_around_and_recovers(Engine::Threads).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_that_never_got_its_length_harms_no_start() {
+async fn an_empty_leftover_file_does_not_prevent_a_start() {
     for (segment, file) in [(1, "identity"), (2, "ring-00000099.zeroing")] {
         // Use a new directory each time, because the previous disk holds its lock until its thread exits.
         let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");

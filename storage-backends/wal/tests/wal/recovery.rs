@@ -30,7 +30,7 @@ pub(crate) async fn corruption(machine: &Machine) -> Corruption {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damage_in_the_middle_is_refused_with_all_that_is_known() {
+async fn damage_in_the_middle_is_refused_with_its_position_and_the_lost_offsets() {
     let machine = ten_frames().await;
     machine.disk.rot(FIRST_FILE, 4 * FRAME + 500, 3);
     let corruption = corruption(&machine).await;
@@ -47,7 +47,7 @@ async fn damage_in_the_middle_is_refused_with_all_that_is_known() {
 
 /// The log also retains offloaded records for a while, and may be larger than memory.
 #[tokio::test(start_paused = true)]
-async fn only_what_is_needed_is_brought_back_and_all_of_it_counts() {
+async fn only_needed_records_are_recovered_but_all_count_towards_the_usage() {
     let mut machine = ten_frames().await;
     let all = machine.open().await.expect("whole").recovered;
     // Streams 0 to 2 have three or four records of ten offsets each. Stream 0 is partly needed, stream 1 is
@@ -64,7 +64,7 @@ async fn only_what_is_needed_is_brought_back_and_all_of_it_counts() {
 
 /// The newest segment has a single file, which only its first frame identifies.
 #[tokio::test(start_paused = true)]
-async fn a_segment_whose_beginning_is_damaged_is_not_taken_for_one_that_never_was() {
+async fn a_segment_whose_beginning_is_damaged_is_not_mistaken_for_an_absent_one() {
     let mut machine = ten_frames().await;
     assert!(!machine.open().await.expect("whole").recovered.incomplete);
     machine.disk.rot(FIRST_FILE, 60, 1);
@@ -155,7 +155,7 @@ async fn a_lost_file_is_noticed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_accepted_loss_gives_the_records_before_it_and_the_log_goes_on() {
+async fn an_accepted_loss_recovers_the_records_before_it_and_the_log_continues() {
     let mut machine = ten_frames().await;
     machine.disk.rot(FIRST_FILE, 4 * FRAME + 500, 3);
     machine.config.accept_loss = Some(LossPoint { segment: 10, sequence: 5 });
@@ -185,7 +185,7 @@ async fn a_log_of_which_nothing_is_needed_opens_with_any_damage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_damaged_but_trimmed_harms_nobody() {
+async fn damage_to_trimmed_records_is_harmless() {
     let mut machine = Machine::new(3);
     let (_, node) = machine.start().await;
     // Three files, and the beginning of a fourth.
@@ -201,7 +201,7 @@ async fn what_is_damaged_but_trimmed_harms_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ends_are_told_apart() {
+async fn clean_torn_and_damaged_ends_are_distinguished() {
     let mut verdicts = BTreeSet::new();
     for seed in 0..30 {
         let mut machine = Machine::new(seed);
@@ -223,7 +223,7 @@ async fn ends_are_told_apart() {
 
 /// A record that was in flight at a crash may be recovered and served. It must then never disappear.
 #[tokio::test(start_paused = true)]
-async fn what_was_recovered_once_is_not_forgotten() {
+async fn damage_to_a_record_that_was_recovered_once_is_reported_as_corruption() {
     let mut shown_again = 0;
     for seed in 0..40 {
         let mut machine = Machine::new(seed);

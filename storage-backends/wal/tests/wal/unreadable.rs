@@ -22,7 +22,7 @@ async fn an_unreadable_block_without_needed_records_is_reported_and_costs_nothin
         let opened = machine.open().await.expect(file);
         let finding = opened.damage.clone().expect(file);
         assert!(finding.contains(file) && finding.contains(ERROR), "{finding}");
-        let (recovered, node) = machine.go_on(opened).await;
+        let (recovered, node) = machine.start_opened(opened).await;
         assert_eq!((tags(&recovered), recovered.incomplete), (Vec::from_iter(0..10), false), "{file}");
         assert_eq!(node.write(10, 1_000).await, Lsn(10));
     }

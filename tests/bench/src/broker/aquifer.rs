@@ -20,7 +20,7 @@ const PROFILES: [&str; 2] = ["dist", "release"];
 /// Time limit for a start or a stop on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
 /// The polling interval for a starting node. It is short, because a start takes only tenths of a second.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// The request timeout for a node that may have died.
 const ANSWER: Duration = Duration::from_secs(2);
 
@@ -53,7 +53,7 @@ impl Aquifer {
             nodes.push(Self { process, binary, spec, launched, start_took: Duration::ZERO });
         }
         for node in &mut nodes {
-            node.until_it_knows(brokers).await?;
+            node.until_brokers_known(brokers).await?;
         }
         Ok(nodes)
     }
@@ -103,7 +103,7 @@ impl Aquifer {
     }
 
     /// Waits until the node knows this many brokers.
-    pub(super) async fn until_it_knows(&mut self, brokers: usize) -> Result<(), BenchError> {
+    pub(super) async fn until_brokers_known(&mut self, brokers: usize) -> Result<(), BenchError> {
         while !self.knows(brokers).await {
             if self.process.ended().is_some() {
                 return Err(self.process.ended_error().into());
@@ -114,7 +114,7 @@ impl Aquifer {
                     "aquifer did not answer in {LIMIT:?}; its log is {log}"
                 )));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
         self.start_took = self.launched.elapsed();
         Ok(())

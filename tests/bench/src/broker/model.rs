@@ -11,7 +11,7 @@ use crate::BenchError;
 
 /// The startup timeout, which includes zeroing the log.
 const LIMIT: Duration = Duration::from_secs(120);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The model broker, in a separate process so that its CPU time is measured apart from the load client's.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl Model {
         let process = launch(port, directory)?;
         let mut model =
             Self { process, port, directory: directory.to_owned(), launched, start_took: Duration::ZERO };
-        model.until_it_answers().await?;
+        model.until_responsive().await?;
         Ok(model)
     }
 
@@ -61,7 +61,7 @@ impl Model {
         Ok(())
     }
 
-    pub(super) async fn until_it_answers(&mut self) -> Result<(), BenchError> {
+    pub(super) async fn until_responsive(&mut self) -> Result<(), BenchError> {
         while !self.answers().await {
             if self.process.ended().is_some() {
                 return Err(self.process.ended_error().into());
@@ -69,7 +69,7 @@ impl Model {
             if self.launched.elapsed() > LIMIT {
                 return Err(BenchError::Wrong(format!("the model did not answer in {LIMIT:?}")));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
         self.start_took = self.launched.elapsed();
         Ok(())

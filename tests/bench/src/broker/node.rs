@@ -126,11 +126,11 @@ impl Node {
         }
     }
 
-    pub(super) async fn until_it_answers(&mut self) -> Result<(), BenchError> {
+    pub(super) async fn until_responsive(&mut self) -> Result<(), BenchError> {
         match self {
-            Self::Aquifer(aquifer) => aquifer.until_it_knows(1).await,
-            Self::Kafka(kafka) => Ok(kafka.until_it_knows(1).await?),
-            Self::Model(model) => model.until_it_answers().await,
+            Self::Aquifer(aquifer) => aquifer.until_brokers_known(1).await,
+            Self::Kafka(kafka) => Ok(kafka.until_brokers_known(1).await?),
+            Self::Model(model) => model.until_responsive().await,
         }
     }
 

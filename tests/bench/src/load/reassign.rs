@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_found_wherever_it_stands() {
+    fn an_error_code_is_found_at_the_top_level_and_in_a_partition() {
         let head = [0, 0, 0, 0, NO_TAGS, 0, 0, 0, 0];
         let answer = |rest: &[u8]| [&head[..], rest].concat();
         let done = [0, 0, 0, 2, 2, b't', 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_says_how_long_it_is() {
+    fn a_request_begins_with_its_length() {
         let bytes = request("moves", &[4, 2, 3]);
         assert_eq!(bytes[..4], (bytes.len() as u32 - 4).to_be_bytes());
         assert!(bytes.ends_with(&[0, 0, 0, 4, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0]));

@@ -18,7 +18,7 @@ const RECORD: &[u8] = b"steady";
 /// The pause when the client's queue is full of records that wait for a leader.
 const FULL_QUEUE_PAUSE: Duration = Duration::from_millis(10);
 /// The polling interval for acknowledgements.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// Time limit for an interruption, and for the last acknowledgements.
 const LIMIT: Duration = Duration::from_secs(180);
 
@@ -116,7 +116,7 @@ impl Steady {
             if begun.elapsed() > limit {
                 return false;
             }
-            pause(LOOK_EVERY);
+            pause(CHECK_INTERVAL);
         }
         true
     }

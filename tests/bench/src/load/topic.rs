@@ -19,8 +19,8 @@ use crate::BenchError;
 /// Kafka needs a while for thousands of partitions.
 const LIMIT: Duration = Duration::from_secs(120);
 /// Partitions that are made by one request; Kafka's controllers refuse 10 000.
-const MADE_AT_ONCE: i32 = 5_000;
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const PARTITIONS_PER_REQUEST: i32 = 5_000;
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A topic that is dedicated to one measurement.
 #[derive(Clone, Debug)]
@@ -41,13 +41,13 @@ impl Topic {
     ) -> Result<Self, BenchError> {
         let topic = Self { address: address.clone(), name: name.to_owned(), partitions };
         let admin = topic.admin()?;
-        let mut made = partitions.min(MADE_AT_ONCE);
+        let mut made = partitions.min(PARTITIONS_PER_REQUEST);
         let new = NewTopic::new(name, made, TopicReplication::Fixed(copies));
         let what = format!("create topic {name} of {partitions} partitions");
         let results = runtime.block_on(admin.create_topics([&new], &limits()));
         done(results.map_err(BenchError::client(&what))?, &what)?;
         while made < partitions {
-            made = partitions.min(made + MADE_AT_ONCE);
+            made = partitions.min(made + PARTITIONS_PER_REQUEST);
             let more = NewPartitions::new(name, made as usize);
             let results = runtime.block_on(admin.create_partitions([&more], &limits()));
             done(results.map_err(BenchError::client(&what))?, &what)?;
@@ -124,8 +124,8 @@ impl Topic {
         let deadline = Instant::now() + LIMIT;
         loop {
             match client.fetch_watermarks(&self.name, partition, LIMIT) {
-                Err(error) if may_pass(error.rdkafka_error_code()) && Instant::now() < deadline => {
-                    thread::sleep(LOOK_EVERY);
+                Err(error) if is_transient(error.rdkafka_error_code()) && Instant::now() < deadline => {
+                    thread::sleep(CHECK_INTERVAL);
                 }
                 other => {
                     let what = format!("ask for the offsets of {}-{partition}", self.name);
@@ -139,11 +139,11 @@ impl Topic {
         let watch = self.watch()?;
         let deadline = Instant::now() + LIMIT;
         while Instant::now() < deadline {
-            let led = watch.look()?.partitions.iter().filter(|partition| partition.leader >= 0).count();
+            let led = watch.fetch_view()?.partitions.iter().filter(|partition| partition.leader >= 0).count();
             if led == self.partitions as usize {
                 return Ok(());
             }
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
         Err(BenchError::Wrong(format!("{} has partitions without a leader after {LIMIT:?}", self.name)))
     }
@@ -157,7 +157,7 @@ impl Topic {
     }
 }
 
-fn may_pass(code: Option<RDKafkaErrorCode>) -> bool {
+fn is_transient(code: Option<RDKafkaErrorCode>) -> bool {
     use RDKafkaErrorCode::{LeaderNotAvailable, NotLeaderForPartition, UnknownTopicOrPartition};
     matches!(code, Some(LeaderNotAvailable | NotLeaderForPartition | UnknownTopicOrPartition))
 }

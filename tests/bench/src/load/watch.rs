@@ -16,7 +16,7 @@ pub(crate) struct Watch {
 
 /// A snapshot of the topic's metadata.
 #[derive(Clone, Debug)]
-pub(crate) struct Sight {
+pub(crate) struct ClusterView {
     /// The brokers that are alive, in ascending order.
     pub(crate) brokers: Vec<i32>,
     /// Ordered by index.
@@ -71,7 +71,7 @@ impl Watch {
         leaders.ok_or_else(|| BenchError::Wrong(format!("{} has a partition without a leader", self.topic)))
     }
 
-    pub(crate) fn look(&self) -> Result<Sight, BenchError> {
+    pub(crate) fn fetch_view(&self) -> Result<ClusterView, BenchError> {
         let metadata = self.client.fetch_metadata(Some(&self.topic), LIMIT);
         let metadata = metadata.map_err(BenchError::client(format!("ask for {}", self.topic)))?;
         let mut brokers: Vec<i32> = metadata.brokers().iter().map(MetadataBroker::id).collect();
@@ -84,6 +84,6 @@ impl Watch {
             replicas: partition.replicas().to_vec(),
             in_sync: partition.isr().len(),
         });
-        Ok(Sight { brokers, partitions: partitions.collect() })
+        Ok(ClusterView { brokers, partitions: partitions.collect() })
     }
 }

@@ -20,7 +20,7 @@ const COMPACT: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("min.cleanab
 const BEGUN_AFTER: Duration = Duration::from_secs(2);
 /// Time limit for compaction to remove the first record.
 const LIMIT: Duration = Duration::from_secs(120);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A load beside the compaction of a topic of which every second record is obsolete.
 pub(super) fn measure(
@@ -63,7 +63,7 @@ fn until_compacted(station: &Station, topic: &Topic) -> Result<(), BenchError> {
                 station.system, topic.name
             )));
         }
-        station.pause(LOOK_EVERY);
+        station.pause(CHECK_INTERVAL);
     }
     Ok(())
 }

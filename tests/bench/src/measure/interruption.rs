@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use super::count_again;
 use crate::BenchError;
 use crate::figures::{Figures, Metric};
-use crate::load::{Partition, Sight, Steady, Topic, Watch, reassign};
+use crate::load::{ClusterView, Partition, Steady, Topic, Watch, reassign};
 use crate::scenario::Event;
 use crate::station::{Settings, Station};
 
@@ -19,7 +19,7 @@ const AFTER: Duration = Duration::from_secs(1);
 /// replicas are down.
 const DEAD_AT_MOST: Duration = Duration::from_secs(30);
 const MOVE_LIMIT: Duration = Duration::from_secs(600);
-const MOVE_LOOK: Duration = Duration::from_millis(10);
+const MOVE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const MS: f64 = 1e3;
 
 /// What all rounds found.
@@ -79,13 +79,13 @@ fn all_rounds(
     for _ in 0..count {
         station.until_whole(Some(scene.watch))?;
         scene.steady.flow(OVER)?;
-        let sight = scene.watch.look()?;
+        let sight = scene.watch.fetch_view()?;
         match event {
             Event::Death { leaders, quorum, silent } => {
                 let leads = station.broker.quorum_leader().ok_or_else(|| {
                     BenchError::Wrong(format!("nobody leads the metadata quorum of {}", station.system))
                 })?;
-                let gone = dying(&sight, leads, leaders, quorum);
+                let gone = nodes_to_kill(&sight, leads, leaders, quorum);
                 let gaps = death(station, scene, &gone, silent)?;
                 rounds.add(&sight, &gaps, |leader| leaders == 0 || gone.contains(&leader));
             }
@@ -101,7 +101,7 @@ fn all_rounds(
 
 /// Chooses the nodes to kill: the quorum's leader only with `quorum`, and other partition leaders up to a
 /// total of `leaders` nodes.
-fn dying(sight: &Sight, quorum_leader: usize, leaders: usize, quorum: bool) -> Vec<usize> {
+fn nodes_to_kill(sight: &ClusterView, quorum_leader: usize, leaders: usize, quorum: bool) -> Vec<usize> {
     let mut nodes: Vec<usize> = quorum.then_some(quorum_leader).into_iter().collect();
     for leader in sight.partitions.iter().map(Partition::leading_node).filter(|node| *node != quorum_leader) {
         if nodes.len() < leaders && !nodes.contains(&leader) {
@@ -140,7 +140,7 @@ fn death(
 fn moving(
     station: &Station,
     scene: &Scene<'_>,
-    sight: &Sight,
+    sight: &ClusterView,
 ) -> Result<(Duration, Vec<Duration>), BenchError> {
     let topic = scene.topic;
     let wanted = destination(sight).ok_or_else(|| {
@@ -149,12 +149,12 @@ fn moving(
     scene.steady.mark();
     let begun = Instant::now();
     station.runtime().block_on(reassign(topic, &wanted))?;
-    while !is_at(&scene.watch.look()?.partitions[0], &wanted) {
+    while !is_at(&scene.watch.fetch_view()?.partitions[0], &wanted) {
         if begun.elapsed() > MOVE_LIMIT {
             let name = &topic.name;
             return Err(BenchError::Wrong(format!("{name} is not at {wanted:?} after {MOVE_LIMIT:?}")));
         }
-        station.pause(MOVE_LOOK);
+        station.pause(MOVE_POLL_INTERVAL);
     }
     let moved = begun.elapsed();
     scene.steady.flow(OVER)?;
@@ -163,7 +163,7 @@ fn moving(
 }
 
 /// The target replicas: the leader is replaced by the next broker, by id, that has no replica.
-fn destination(sight: &Sight) -> Option<Vec<i32>> {
+fn destination(sight: &ClusterView) -> Option<Vec<i32>> {
     let Partition { leader, replicas, .. } = &sight.partitions[0];
     let free = || sight.brokers.iter().filter(|broker| !replicas.contains(broker));
     let next = free().find(|broker| *broker > leader).or_else(|| free().next())?;
@@ -179,7 +179,7 @@ fn is_at(partition: &Partition, wanted: &[i32]) -> bool {
 
 impl Rounds {
     /// Adds one round's gaps for the partitions in `sight`.
-    fn add(&mut self, sight: &Sight, gaps: &[Duration], touched: impl Fn(usize) -> bool) {
+    fn add(&mut self, sight: &ClusterView, gaps: &[Duration], touched: impl Fn(usize) -> bool) {
         let longest = |was_touched: bool| {
             let led = sight.partitions.iter().map(Partition::leading_node).zip(gaps);
             led.filter(|(leader, _)| touched(*leader) == was_touched).map(|(_, gap)| *gap).max()
@@ -216,19 +216,19 @@ fn percentile(spans: &[Duration], percent: usize) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    fn sight(brokers: i32, partitions: &[(i32, &[i32])]) -> Sight {
+    fn sight(brokers: i32, partitions: &[(i32, &[i32])]) -> ClusterView {
         let partitions = partitions.iter().map(|(leader, replicas)| Partition::of(*leader, replicas));
-        Sight { brokers: (1..=brokers).collect(), partitions: partitions.collect() }
+        ClusterView { brokers: (1..=brokers).collect(), partitions: partitions.collect() }
     }
 
     #[test]
-    fn who_leads_the_quorum_dies_only_when_it_is_meant() {
+    fn the_quorum_leader_is_killed_only_on_request() {
         let sight = sight(5, &[(2, &[2, 3, 4]), (1, &[1, 2, 3]), (2, &[2, 1, 5]), (4, &[4, 5, 1])]);
-        assert_eq!(dying(&sight, 2, 1, false), [1]);
-        assert_eq!(dying(&sight, 2, 2, false), [1, 4]);
-        assert_eq!(dying(&sight, 2, 1, true), [2]);
-        assert_eq!(dying(&sight, 3, 0, true), [3]);
-        assert!(dying(&sight, 3, 0, false).is_empty());
+        assert_eq!(nodes_to_kill(&sight, 2, 1, false), [1]);
+        assert_eq!(nodes_to_kill(&sight, 2, 2, false), [1, 4]);
+        assert_eq!(nodes_to_kill(&sight, 2, 1, true), [2]);
+        assert_eq!(nodes_to_kill(&sight, 3, 0, true), [3]);
+        assert!(nodes_to_kill(&sight, 3, 0, false).is_empty());
     }
 
     #[test]
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_are_told_apart_by_who_led() {
+    fn gaps_are_grouped_by_the_former_leader() {
         let sight = sight(5, &[(1, &[1]), (2, &[2]), (1, &[1])]);
         let gaps = [10, 30, 20].map(Duration::from_millis);
         let mut rounds = Rounds::default();

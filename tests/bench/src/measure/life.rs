@@ -16,7 +16,7 @@ use crate::station::{Settings, Station};
 const KILO: f64 = 1e3;
 const PERCENT: f64 = 100.0;
 /// The polling interval for a recovering broker.
-const ASK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A new broker of the station's kind, in separate, empty directories.
 struct Fresh {
@@ -117,7 +117,7 @@ fn answered<T>(
     let begun = Instant::now();
     loop {
         match ask() {
-            Err(_) if begun.elapsed() < settings.calm_limit => station.pause(ASK_EVERY),
+            Err(_) if begun.elapsed() < settings.calm_limit => station.pause(POLL_INTERVAL),
             answer => return answer,
         }
     }

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_durable_is_in_the_file() {
+    fn durable_bytes_are_in_the_file() {
         let file = tempfile::tempfile().expect("a file");
         let (log, copy) = (Arc::new(Log::new()), file.try_clone().expect("a second handle"));
         let writing = Arc::clone(&log);

@@ -231,7 +231,7 @@ impl Cluster {
     /// The highest traffic of a broker, relative to the mean of the brokers that do not leave.
     fn peak_ratio(&self) -> f64 {
         let rate = |node| self.image.led_by(node).map(|key| self.rates[&key]).sum::<f64>();
-        let staying = self.image.brokers().filter(|broker| broker.takes_more()).count();
+        let staying = self.image.brokers().filter(|broker| broker.accepts_partitions()).count();
         let mean = self.rates.values().sum::<f64>() / staying as f64;
         self.image.brokers().map(|broker| rate(broker.node)).fold(0.0, f64::max) / mean
     }

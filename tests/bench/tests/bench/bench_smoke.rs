@@ -253,7 +253,7 @@ fn prebuilt_batches_are_measured_with_a_separate_store() {
 
 #[test]
 #[ignore = "needs librdkafka"]
-fn what_does_not_exist_is_named() {
+fn unknown_scenarios_and_unknown_or_unsuitable_systems_are_reported() {
     let run = |arguments: &[&str]| {
         let output = Command::new(crate::program()).arg("run").args(arguments).output();
         let output = output.expect("the benchmark starts");

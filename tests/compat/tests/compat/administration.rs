@@ -77,7 +77,7 @@ async fn retention_by_time_and_topic_deletion_empty_the_store() {
 
 #[tokio::test]
 #[ignore = "needs librdkafka"]
-async fn deleted_records_take_their_objects_along() {
+async fn deleting_records_deletes_their_objects() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &AT_ONCE).await;
     let bootstrap = node.bootstrap();

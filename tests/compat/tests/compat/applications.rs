@@ -25,7 +25,7 @@ async fn reached(script: &mut Script, records: u64) {
 }
 
 /// Kills the application, then the node, and waits until the script has read everything.
-async fn under_fire(mut script: Script, mut application: Application, node: &mut Node) {
+async fn run_with_kills(mut script: Script, mut application: Application, node: &mut Node) {
     reached(&mut script, RECORDS / 4).await;
     application.replace();
     reached(&mut script, RECORDS / 2).await;
@@ -50,7 +50,7 @@ async fn kafka_streams_counts_each_word_exactly_once() {
     script.expect("ready", LIMIT).await;
     let arguments = [&bootstrap, "consumer.session.timeout.ms=6000"];
     let streams = Application::start(dir.path(), "WordCount.java", &arguments);
-    under_fire(script, streams, &mut node).await;
+    run_with_kills(script, streams, &mut node).await;
     node.stop().await;
 }
 
@@ -88,7 +88,7 @@ async fn connect_copies_a_file_exactly_once_and_finds_its_connectors_again() {
     let connect = Application::start(dir.path(), main, &["application.properties"]);
     let (directory, lines) = (dir.path().display().to_string(), RECORDS.to_string());
     let script = Script::start("connect.py", &[&bootstrap, &worker, &directory, &lines]).await;
-    under_fire(script, connect, &mut node).await;
+    run_with_kills(script, connect, &mut node).await;
     node.stop().await;
 }
 
@@ -135,7 +135,7 @@ async fn mirror_maker_copies_from_kafka_and_back_exactly_once() {
     script.expect("ready", LIMIT).await;
     let main = "org.apache.kafka.connect.mirror.MirrorMaker";
     let maker = Application::start(dir.path(), main, &["application.properties"]);
-    under_fire(script, maker, &mut node).await;
+    run_with_kills(script, maker, &mut node).await;
     node.stop().await;
     kafka.stop().await;
 }

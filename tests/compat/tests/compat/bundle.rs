@@ -64,7 +64,7 @@ fn collect(dir: &Path, words: &[&str]) -> (String, String) {
 
 #[tokio::test]
 #[ignore = "needs the aquifer binary"]
-async fn the_log_is_found_and_what_is_not_found_is_said() {
+async fn a_bundle_includes_the_log_and_reports_the_parts_that_it_could_not_collect() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (said, _) = collect(dir.path(), &["--set", "node.id=7"]);
     assert!(said.contains("Could not collect") && said.contains("the log: "), "{said}");

@@ -101,7 +101,7 @@ async fn all_commands(target: Target) {
     imperfect_input(&line).await;
     groups(&line).await;
     configs(&line).await;
-    rights(&line).await;
+    acls_and_users(&line).await;
     daily_jobs::all(&line).await;
     if !target.is_kafka() {
         let log = node.log();
@@ -118,13 +118,13 @@ async fn all_commands(target: Target) {
 
 #[tokio::test]
 #[ignore = "needs the aquifer binary and script(1)"]
-async fn commands_do_what_they_say() {
+async fn the_command_line_works_with_aquifer() {
     all_commands(Target::chosen()).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Apache Kafka"]
-async fn commands_do_the_same_to_kafka() {
+async fn the_command_line_works_with_kafka() {
     all_commands(Target::Kafka).await;
 }
 
@@ -243,7 +243,7 @@ async fn configs(line: &Line) {
     );
 }
 
-async fn rights(line: &Line) {
+async fn acls_and_users(line: &Line) {
     let rule = ["--topic", "orders", "--principal", "User:ann", "--operation", "read,describe"];
     let with = |command: &'static str| [&["acl", command][..], &rule].concat();
     assert!(line.changes(&with("create")).await);

@@ -23,7 +23,7 @@ async fn compaction_leaves_what_kafkas_leaves() {
 
 #[tokio::test]
 #[ignore = "needs librdkafka"]
-async fn killed_while_it_compacts_a_broker_has_the_newest_value_of_each_key() {
+async fn a_kill_during_compaction_keeps_the_newest_value_of_each_key() {
     const ROUNDS: u64 = 8;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start_as(Target::chosen(), dir.path(), &HURRIED).await;

@@ -108,7 +108,7 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
-async fn users_sign_in_with_their_kafka_password_and_change_what_they_may() {
+async fn users_sign_in_with_their_kafka_password_and_make_permitted_changes() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let certs = dir.path().join("certs");
     let made = Command::new(aquifer()).args(["certs", "--host", "127.0.0.1", "--dir"]).arg(&certs).output();

@@ -33,7 +33,7 @@ fn of<'a>(told: &'a Value, subject: &str) -> Vec<(&'a str, &'a str)> {
 
 #[tokio::test]
 #[ignore = "needs the aquifer binary"]
-async fn what_is_in_a_nodes_way_is_told_before_it_starts() {
+async fn obstacles_to_a_start_are_reported_in_advance() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::prepare(dir.path(), &[]);
     let port = format!("port {}", node.port());
@@ -77,7 +77,7 @@ fn installed(dir: &Path, config: &Path) -> (PathBuf, String) {
 
 #[tokio::test]
 #[ignore = "needs root and the aquifer binary"]
-async fn root_has_the_units_user_look_at_the_store() {
+async fn root_checks_the_store_as_the_user_of_the_unit() {
     let user = Command::new("id").arg("-u").output().expect("it runs").stdout;
     assert_eq!(user, b"0\n", "this test needs root");
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -58,7 +58,7 @@ async fn static_members_keep_their_partitions_and_fence_impostors() {
 /// A closing client sends its leave request only once, and its coordinator may have moved since the lookup.
 #[tokio::test]
 #[ignore = "needs librdkafka"]
-async fn who_says_to_any_broker_that_it_leaves_has_left() {
+async fn a_leave_request_takes_effect_through_any_broker() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 3).await;
     let arguments = [&cluster.bootstrap(), "events", "leavers"];

@@ -8,7 +8,7 @@ use aquifer_services::{Artifact, Process, free_port, http};
 
 #[tokio::test]
 #[ignore = "needs Prometheus and librdkafka"]
-async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() {
+async fn the_http_port_serves_liveness_readiness_and_valid_prometheus_metrics() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &[("store.offload.interval.ms", "200")]).await;
     let get = async |path: &str| http::get(node.http_port(), path).await.expect("it answers");
@@ -46,7 +46,7 @@ async fn the_http_port_tells_life_readiness_and_metrics_that_prometheus_likes() 
 
 #[tokio::test]
 #[ignore = "needs the aquifer binary and Python"]
-async fn the_port_asks_for_a_password_over_tls_where_it_is_told_to() {
+async fn the_port_requires_a_password_and_uses_tls_if_configured() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let certs = dir.path().join("certs");
     let made = Command::new(aquifer()).args(["certs", "--host", "127.0.0.1", "--dir"]).arg(&certs).output();

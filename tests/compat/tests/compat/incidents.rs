@@ -27,7 +27,7 @@ async fn status(bootstrap: &str) -> (Option<i32>, Value) {
     (code, serde_json::from_str(&text).unwrap_or_else(|_| panic!("{text}")))
 }
 
-async fn until_well(bootstrap: &str) -> Value {
+async fn until_cluster_healthy(bootstrap: &str) -> Value {
     let deadline = Instant::now() + LIMIT;
     loop {
         let (code, status) = status(bootstrap).await;
@@ -48,7 +48,7 @@ async fn every_tool_reports_a_lost_quorum_first() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start(dir.path(), 3).await;
     let bootstrap = cluster.bootstrap();
-    let healthy = until_well(&bootstrap).await;
+    let healthy = until_cluster_healthy(&bootstrap).await;
     assert_eq!((&healthy["stale"], &healthy["not_checked"]), (&json!(false), &json!([])), "{healthy}");
     assert_eq!(healthy["checked"][2], "readiness and the object store on nodes 1, 2, 3");
 
@@ -93,7 +93,7 @@ async fn a_missing_or_empty_store_is_reported_although_nothing_is_written() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &[]).await;
     let bootstrap = node.bootstrap();
-    until_well(&bootstrap).await;
+    until_cluster_healthy(&bootstrap).await;
     let (store, elsewhere) = (dir.path().join("store"), dir.path().join("elsewhere"));
     let config = node.dir().join("node.properties");
     let is_reported = async || {
@@ -114,6 +114,6 @@ async fn a_missing_or_empty_store_is_reported_although_nothing_is_written() {
 
     fs::remove_dir_all(&store).expect("removed");
     fs::rename(&elsewhere, &store).expect("moved back");
-    until_well(&bootstrap).await;
+    until_cluster_healthy(&bootstrap).await;
     node.stop().await;
 }

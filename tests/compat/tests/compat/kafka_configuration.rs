@@ -37,7 +37,7 @@ log.retention.check.interval.ms=300000
 
 #[tokio::test]
 #[ignore = "needs librdkafka"]
-async fn kafkas_own_file_and_four_lines_make_a_node() {
+async fn kafkas_stock_configuration_starts_a_node_with_four_added_lines() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let [port, internal, http] = free_ports();
     let mut properties = STOCK.replace("9092", &port.to_string()).replace("9093", &internal.to_string());

@@ -8,7 +8,7 @@ use aquifer_services::free_ports;
 const LIMIT: Duration = Duration::from_secs(180);
 const PARTITIONS: usize = 6;
 /// The polling interval.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// librdkafka's, Java's and kcat's clients, each with producers and consumers that run continuously.
 struct Clients {
@@ -18,7 +18,7 @@ struct Clients {
 }
 
 impl Clients {
-    async fn going(cluster: &QuickstartCluster) -> Self {
+    async fn start_clients(cluster: &QuickstartCluster) -> Self {
         let java = java_program("Client.java");
         let (bootstrap, partitions) = (cluster.bootstrap(), PARTITIONS.to_string());
         let kcat = aquifer_services::kcat().display().to_string();
@@ -41,7 +41,7 @@ impl Clients {
         }
     }
 
-    async fn hear(&mut self, word: &str) -> Vec<String> {
+    async fn expect_from_all(&mut self, word: &str) -> Vec<String> {
         let mut answers = Vec::new();
         for script in &mut self.scripts {
             answers.push(script.expect(word, LIMIT).await);
@@ -52,14 +52,14 @@ impl Clients {
     /// Waits until each client has made progress in every partition.
     async fn more(&mut self) {
         self.tell("more").await;
-        self.hear("more").await;
+        self.expect_from_all("more").await;
     }
 
     /// Checks that no group was rebalanced, no record was delayed for long, and every record was read once.
     /// Returns the connections that were lost.
-    async fn well(mut self, cluster: &QuickstartCluster) -> Vec<String> {
+    async fn assert_undisturbed(mut self, cluster: &QuickstartCluster) -> Vec<String> {
         self.tell("rebalances").await;
-        let rebalances = self.hear("rebalances").await;
+        let rebalances = self.expect_from_all("rebalances").await;
         assert_eq!(rebalances, ["0", "0"], "{}", cluster.logged("rebalance"));
         self.control.assert_unnoticed(&mut self.scripts[0]).await;
         self.tell("enough").await;
@@ -82,7 +82,7 @@ async fn until_safe(cluster: &QuickstartCluster, via: u16, node: u16) {
             3 => assert!(tokio::time::Instant::now() < deadline, "node {node} may never be stopped: {said}"),
             _ => panic!("safe-to-stop exits with {code}: {said}"),
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -94,7 +94,7 @@ async fn settled_status(cluster: &QuickstartCluster) -> serde_json::Value {
         if report["well"] == true || tokio::time::Instant::now() >= deadline {
             return report;
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -112,7 +112,7 @@ async fn status(cluster: &QuickstartCluster) -> serde_json::Value {
 async fn a_rolling_restart_of_every_node_is_unseen_by_clients() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start(dir.path(), 3).await;
-    let mut clients = Clients::going(&cluster).await;
+    let mut clients = Clients::start_clients(&cluster).await;
     for node in 1..=3 {
         until_safe(&cluster, node % 3 + 1, node).await;
         let command = cluster.terminate(node).await;
@@ -122,7 +122,7 @@ async fn a_rolling_restart_of_every_node_is_unseen_by_clients() {
         cluster.start_again(node, &command).await;
         clients.more().await;
     }
-    clients.well(&cluster).await;
+    clients.assert_undisturbed(&cluster).await;
     cluster.stop().await;
 }
 
@@ -131,7 +131,7 @@ async fn a_rolling_restart_of_every_node_is_unseen_by_clients() {
 async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 3).await;
-    let mut clients = Clients::going(&cluster).await;
+    let mut clients = Clients::start_clients(&cluster).await;
 
     let (code, said) = cluster.node_command(1, &["drain", "2"]).await;
     assert_eq!(code, 0, "{said}");
@@ -171,19 +171,19 @@ async fn a_drained_node_leads_nothing_until_it_is_resumed_and_no_client_notices(
     let deadline = tokio::time::Instant::now() + LIMIT;
     while cluster.describe(1, 2).await["leads"] == 0 {
         assert!(tokio::time::Instant::now() < deadline, "it never gets its share");
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     clients.more().await;
-    assert_eq!(clients.well(&cluster).await, [""; 0], "no node was stopped");
+    assert_eq!(clients.assert_undisturbed(&cluster).await, [""; 0], "no node was stopped");
     cluster.stop().await;
 }
 
 #[tokio::test]
 #[ignore = "needs kcat, Kafka's jars and librdkafka"]
-async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
+async fn a_decommissioned_controller_is_removed_and_cannot_rejoin_until_it_is_resumed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 4).await;
-    let mut clients = Clients::going(&cluster).await;
+    let mut clients = Clients::start_clients(&cluster).await;
     let command = cluster.command(3);
     // The node handles its own decommission, so it must report completion before it exits.
     let (code, said) = cluster.node_command(3, &["decommission", "3", "--timeout", "120"]).await;
@@ -205,7 +205,7 @@ async fn a_decommissioned_controller_is_forgotten_and_not_let_in_again() {
     }
     let (code, said) = cluster.node_command(1, &["status", "4"]).await;
     assert!(code == 0 && said.contains("node 4: in service, alive, leads"), "{said}");
-    clients.well(&cluster).await;
+    clients.assert_undisturbed(&cluster).await;
     cluster.stop().await;
 }
 
@@ -218,7 +218,7 @@ async fn ended(command: &mut tokio::process::Command) -> (Option<i32>, String) {
 
 #[tokio::test]
 #[ignore = "needs the aquifer binary"]
-async fn a_controller_that_is_no_broker_ends_when_it_is_decommissioned_and_is_back_when_it_is_resumed() {
+async fn a_dedicated_controller_exits_when_decommissioned_and_rejoins_when_resumed() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = QuickstartCluster::start(dir.path(), 3).await;
     let [port, http] = free_ports();
@@ -241,7 +241,7 @@ async fn a_controller_that_is_no_broker_ends_when_it_is_decommissioned_and_is_ba
             while cluster.node_command(1, &["safe-to-stop", "4"]).await.0 == 1
                 || cluster.describe(1, 4).await["voter"] != true
             {
-                tokio::time::sleep(LOOK_AGAIN).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             let (code, said) = cluster.node_command(1, &["decommission", "4", "--timeout", "120"]).await;
             assert_eq!(code, 0, "{said}");

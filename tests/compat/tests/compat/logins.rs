@@ -42,7 +42,7 @@ async fn start(dir: &Path, kdc: &Kdc) -> Secured {
 
 #[tokio::test]
 #[ignore = "needs Kerberos, kafka-python, franz-go and kafkajs"]
-async fn clients_of_other_makers_log_in_by_each_mechanism() {
+async fn third_party_clients_log_in_with_each_mechanism() {
     let programs = Artifact::Logins.path();
     let python = Artifact::Clients.path();
     let kdc = Kdc::start().await.expect("the KDC starts");

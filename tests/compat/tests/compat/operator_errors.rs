@@ -21,13 +21,13 @@ async fn refuses(dir: &Path, settings: &[(&str, &str)], words: &[&str]) -> Strin
         Ok(_) => panic!("the node starts with {settings:?}"),
         Err(failed) => {
             assert_ne!(failed.status.code(), Some(0), "{}", failed.output);
-            assert_says(&failed.output, words);
+            assert_output_contains(&failed.output, words);
             failed.output
         }
     }
 }
 
-fn assert_says(output: &str, words: &[&str]) {
+fn assert_output_contains(output: &str, words: &[&str]) {
     for word in words {
         assert!(output.contains(word), "'{word}' is not in:\n{output}");
     }
@@ -77,16 +77,22 @@ fn a_configuration_is_checked_without_a_start() {
     };
     let (code, said) = check("log.dirs=/data");
     assert_eq!(code, Some(0), "{said}");
-    assert_says(&said, &["log.dirs", "is ignored", "the configuration of node 7 is valid\n"]);
+    assert_output_contains(&said, &["log.dirs", "is ignored", "the configuration of node 7 is valid\n"]);
     let (code, said) = check("num.partition=3");
     assert_eq!(code, Some(1), "{said}");
-    assert_says(&said, &["num.partition", "did you mean 'num.partitions'"]);
+    assert_output_contains(&said, &["num.partition", "did you mean 'num.partitions'"]);
     let (code, said) = check("num.partition=3\nwal.mode=mirrored\nnum.partitions=many\nwal.dir=");
     assert_eq!(code, Some(1), "{said}");
-    assert_says(&said, &["has 4 errors", "num.partition'", "'mirrored'", "'many'", "'wal.dir' is required"]);
+    assert_output_contains(
+        &said,
+        &["has 4 errors", "num.partition'", "'mirrored'", "'many'", "'wal.dir' is required"],
+    );
     let (code, said) = check("audit.log=/no/such/directory/audit.log");
     assert_eq!(code, Some(1), "{said}");
-    assert_says(&said, &["/no/such/directory/audit.log", "(audit.log)", "its directory must exist"]);
+    assert_output_contains(
+        &said,
+        &["/no/such/directory/audit.log", "(audit.log)", "its directory must exist"],
+    );
     let names: Vec<_> =
         fs::read_dir(dir.path()).expect("a directory").flatten().map(|entry| entry.file_name()).collect();
     assert_eq!(names, ["node.properties"], "nothing is made");
@@ -102,7 +108,7 @@ async fn without_io_uring_the_remedy_is_named_and_works() {
     let mut node = Node::prepare(dir.path(), &[("wal.io.engine", "io_uring")]);
     node.start_through(&wrapper);
     let failed = node.try_start_again().await.expect_err("there is no io_uring");
-    assert_says(&failed.output, &["io_uring is not available", "wal.io.engine=threads"]);
+    assert_output_contains(&failed.output, &["io_uring is not available", "wal.io.engine=threads"]);
 
     let dir = temporary();
     let mut node = Node::prepare(dir.path(), &[("wal.io.engine", "threads")]);
@@ -185,7 +191,7 @@ async fn metadata_of_another_cluster_is_refused() {
 
 #[tokio::test]
 #[ignore = "needs librdkafka"]
-async fn a_wal_frame_damaged_in_the_middle_is_told_with_its_place() {
+async fn a_wal_frame_damaged_in_the_middle_is_reported_with_its_file() {
     let dir = temporary();
     let settings = [("store.offload.interval.ms", "3600000"), ("wal.size", "64MiB")];
     let mut node = Node::start(dir.path(), &settings).await;
@@ -195,7 +201,7 @@ async fn a_wal_frame_damaged_in_the_middle_is_told_with_its_place() {
     let path = damage(&dir.path().join("wal"), b"MARKED-0007-");
     let failed = node.try_start_again().await.expect_err("the WAL is damaged");
     assert_ne!(failed.status.code(), Some(0));
-    assert_says(&failed.output, &[&path.display().to_string(), "damaged", "frame"]);
+    assert_output_contains(&failed.output, &[&path.display().to_string(), "damaged", "frame"]);
 }
 
 /// Inverts one byte where `marker` stands in one of the files of a directory.
@@ -295,14 +301,14 @@ fn run(command: &mut Command) -> Result<(), String> {
 
 #[tokio::test]
 #[ignore = "needs root and loop devices"]
-async fn a_full_disk_at_start_is_told_with_its_directory() {
+async fn a_full_disk_at_start_is_reported_with_its_directory() {
     let disk = SmallDisk::mount().expect("a small disk needs root and loop devices");
     let dir = temporary();
     let wal = disk.path().join("wal").display().to_string();
     let settings = [("wal.dir", wal.as_str()), ("wal.size", "256MiB")];
     let said =
         refuses(dir.path(), &settings, &[&wal, "wal.dir", "wal.size", "free", "reduce wal.size"]).await;
-    assert_says(&said, &[&(256 << 20).to_string()]);
+    assert_output_contains(&said, &[&(256 << 20).to_string()]);
     // 40 MiB less what ext4 takes for itself: more than 20 and less than 40 million bytes are free.
     let free = said.split("the filesystem has ").nth(1).and_then(|rest| rest.split(' ').next());
     let free: u64 = free.and_then(|number| number.parse().ok()).expect("the free bytes are told");

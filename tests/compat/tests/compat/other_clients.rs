@@ -7,7 +7,7 @@ use aquifer_services::Artifact;
 
 const LIMIT: Duration = Duration::from_secs(180);
 
-async fn a_script_is_content(name: &str, settings: &[(&str, &str)]) {
+async fn assert_script_succeeds(name: &str, settings: &[(&str, &str)]) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start_as(Target::chosen(), dir.path(), settings).await;
     let script = Script::start_with(Artifact::Clients, name, &[&node.bootstrap()]).await;
@@ -21,11 +21,11 @@ async fn a_script_is_content(name: &str, settings: &[(&str, &str)]) {
 async fn kafka_python_writes_reads_in_a_group_and_administers() {
     // The script's closed producers may send one more Metadata request that allows topic creation. That would
     // recreate the deleted topic, in Kafka too.
-    a_script_is_content("kafka_python_client.py", &[("auto.create.topics.enable", "false")]).await;
+    assert_script_succeeds("kafka_python_client.py", &[("auto.create.topics.enable", "false")]).await;
 }
 
 #[tokio::test]
 #[ignore = "needs aiokafka"]
 async fn aiokafka_writes_idempotently_and_reads_in_a_group() {
-    a_script_is_content("aiokafka_client.py", &[]).await;
+    assert_script_succeeds("aiokafka_client.py", &[]).await;
 }

@@ -48,38 +48,38 @@ impl Quickstart {
         let mut quickstart = Self { process, address, _evidence: follow_quickstart(dir, nodes) };
         let deadline = tokio::time::Instant::now() + LIMIT;
         // The greeting is written in several parts, and ends with this line.
-        while !quickstart.said().contains("Ctrl-C stops ") {
-            assert!(quickstart.process.ended().is_none(), "{}", quickstart.said());
-            assert!(tokio::time::Instant::now() < deadline, "{}", quickstart.said());
+        while !quickstart.log_text().contains("Ctrl-C stops ") {
+            assert!(quickstart.process.ended().is_none(), "{}", quickstart.log_text());
+            assert!(tokio::time::Instant::now() < deadline, "{}", quickstart.log_text());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        assert!(quickstart.said().contains("Aquifer is ready."), "{}", quickstart.said());
+        assert!(quickstart.log_text().contains("Aquifer is ready."), "{}", quickstart.log_text());
         quickstart
     }
 
-    fn said(&self) -> String {
+    fn log_text(&self) -> String {
         fs::read_to_string(self.process.log()).unwrap_or_default()
     }
 
     /// Sends SIGTERM, and expects a successful exit.
     async fn stop(mut self) {
-        assert!(self.process.stop(LIMIT).await, "it does not stop: {}", self.said());
+        assert!(self.process.stop(LIMIT).await, "it does not stop: {}", self.log_text());
         let status = self.process.ended().expect("it has ended");
-        assert!(status.success(), "{status}: {}", self.said());
+        assert!(status.success(), "{status}: {}", self.log_text());
     }
 
     /// Waits until the output contains `words`.
-    async fn until_said(&self, words: &str) {
+    async fn until_logged(&self, words: &str) {
         let deadline = tokio::time::Instant::now() + LIMIT;
-        while !self.said().contains(words) {
-            assert!(tokio::time::Instant::now() < deadline, "'{words}' is not in:\n{}", self.said());
+        while !self.log_text().contains(words) {
+            assert!(tokio::time::Instant::now() < deadline, "'{words}' is not in:\n{}", self.log_text());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     /// The last suggested command in the output that contains `word`.
     fn command_with(&self, word: &str) -> Command {
-        let said = self.said();
+        let said = self.log_text();
         let line = said.lines().rfind(|line| line.contains(word)).unwrap_or_else(|| panic!("{said}"));
         let mut command = Command::new("sh");
         // Without `exec`, the shell would stay and receive the signals.
@@ -89,7 +89,7 @@ impl Quickstart {
 
     /// Runs a suggested command, and returns its output.
     async fn try_the_command_with(&self, word: &str) -> String {
-        let said = self.said();
+        let said = self.log_text();
         let line = said.lines().find(|line| line.contains(word)).unwrap_or_else(|| panic!("{said}"));
         let mut command = tokio::process::Command::new("sh");
         command.args(["-c", line.trim()]).kill_on_drop(true);
@@ -102,7 +102,7 @@ impl Quickstart {
 
 #[tokio::test]
 #[ignore = "needs kcat"]
-async fn what_it_tells_to_try_works_and_a_stop_leaves_nothing_in_the_wal() {
+async fn the_suggested_commands_work_and_a_stop_leaves_nothing_in_the_wal() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path().join("quickstart");
     let first = Quickstart::start(&dir, &[]).await;
@@ -133,7 +133,7 @@ async fn beside(dir: &Path, words: &[&str]) -> String {
 
 #[tokio::test]
 #[ignore = "needs the aquifer binary"]
-async fn aquifers_own_commands_work_as_told_and_find_the_node_by_themselves() {
+async fn the_suggested_aquifer_commands_work_and_find_the_node_automatically() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     for secure in [&[][..], &["--secure"]] {
         let place = dir.path().join(format!("of-{}", secure.len()));
@@ -167,7 +167,7 @@ async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
     assert_eq!(first.try_the_command_with("-C -t greetings").await, "hello\n");
 
     // As pasted from the terminal into a file of one's own.
-    let said = first.said();
+    let said = first.log_text();
     let pasted =
         said.lines().map(str::trim).skip_while(|line| !line.starts_with("security.protocol=SASL_SSL"));
     let pasted: Vec<&str> = pasted.take_while(|line| !line.is_empty()).collect();
@@ -198,20 +198,20 @@ async fn a_secured_node_prints_settings_that_work_and_keeps_them() {
 
 #[tokio::test]
 #[ignore = "needs kcat"]
-async fn of_several_nodes_one_that_was_killed_is_started_again_as_told_and_all_stop_at_once() {
+async fn a_killed_node_restarts_with_the_printed_command_and_all_nodes_stop_together() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path().join("it's here");
     let nodes = ["--nodes", "3"];
     let first = Quickstart::start_at(0, &dir, &nodes).await;
     first.try_the_command_with("kcat -P").await;
     first.try_the_command_with("kill -9").await;
-    first.until_said("Node 3 exited").await;
+    first.until_logged("Node 3 exited").await;
     let log = dir.with_extension("again");
     let mut again = Process::start("node 3", &first.command_with("serve --config"), &log).expect("it starts");
     let said = || fs::read_to_string(&log).unwrap_or_default();
     let deadline = tokio::time::Instant::now() + LIMIT;
-    while !said().contains("serving") {
-        assert!(again.ended().is_none() && tokio::time::Instant::now() < deadline, "{}", said());
+    while !log_text().contains("serving") {
+        assert!(again.ended().is_none() && tokio::time::Instant::now() < deadline, "{}", log_text());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(first.try_the_command_with("kcat -C").await, "hello\n");
@@ -243,7 +243,7 @@ async fn of_several_nodes_one_that_was_killed_is_started_again_as_told_and_all_s
 
 #[tokio::test]
 #[ignore = "needs the aquifer binary"]
-async fn what_several_nodes_cannot_be_started_with_is_told_before_any_of_them_is() {
+async fn invalid_cluster_options_are_reported_before_any_node_starts() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let three = ["--nodes", "3", "--listen"];
     let cases = [
@@ -265,7 +265,7 @@ async fn what_several_nodes_cannot_be_started_with_is_told_before_any_of_them_is
 /// promptly.
 #[tokio::test]
 #[ignore = "needs the aquifer binary"]
-async fn of_several_nodes_one_that_cannot_start_is_told_at_once_with_its_reason() {
+async fn a_node_of_a_cluster_that_cannot_start_is_reported_promptly_with_its_reason() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("it is bound").port();

@@ -10,7 +10,7 @@ use aquifer_services::{Hdfs, Minio};
 const LIMIT: Duration = Duration::from_secs(240);
 
 /// Covers every combination of codec, size, key and header, across three starts of the node.
-async fn everything_comes_back(target: Target, settings: &[(&str, &str)]) {
+async fn assert_round_trips(target: Target, settings: &[(&str, &str)]) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start_as(target, dir.path(), settings).await;
     let bootstrap = node.bootstrap();
@@ -44,7 +44,7 @@ async fn assert_read(written: &[String], bootstrap: &str, prefix: &str, how: &st
 #[tokio::test]
 #[ignore = "needs librdkafka"]
 async fn everything_written_comes_back_on_the_file_store() {
-    everything_comes_back(Target::chosen(), &[]).await;
+    assert_round_trips(Target::chosen(), &[]).await;
 }
 
 #[tokio::test]
@@ -52,7 +52,7 @@ async fn everything_written_comes_back_on_the_file_store() {
 async fn everything_written_comes_back_on_minio() {
     let minio = Minio::start().await.expect("MinIO starts");
     minio.create_bucket("aquifer");
-    everything_comes_back(
+    assert_round_trips(
         Target::Aquifer,
         &[
             ("store.url", "s3://aquifer/round/trip"),
@@ -69,7 +69,7 @@ async fn everything_written_comes_back_on_minio() {
 async fn everything_written_comes_back_on_hdfs() {
     let hdfs = Hdfs::start(3).await.expect("HDFS starts");
     let url = format!("hdfs://{}/aquifer/round-trip", hdfs.address());
-    everything_comes_back(Target::Aquifer, &[("store.url", &url)]).await;
+    assert_round_trips(Target::Aquifer, &[("store.url", &url)]).await;
 }
 
 /// The replay's size: several GB, more on demand.

@@ -141,7 +141,7 @@ fn a_check_opens_keystores_and_says_what_is_wrong_with_each() {
 
 #[tokio::test]
 #[ignore = "needs OpenSSL, keytool and librdkafka"]
-async fn clients_come_in_by_tls_whatever_the_keystore() {
+async fn clients_connect_over_tls_with_every_keystore_format() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let files = dir.path().join("certificates");
     std::fs::create_dir(&files).expect("a new directory");
@@ -276,7 +276,7 @@ async fn users_of_kerberos_log_in_by_their_tickets() {
 
 #[tokio::test]
 #[ignore = "needs Kafka's Java tools"]
-async fn delegation_tokens_log_in_for_their_owner_until_they_end() {
+async fn delegation_tokens_log_in_for_their_owner_until_they_expire() {
     let mut java = JavaTools::start().await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut secured = Secured::prepare(dir.path(), "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");

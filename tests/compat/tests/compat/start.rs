@@ -11,7 +11,7 @@ use tokio::time::sleep;
 const METADATA: [u8; 18] = [0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0, 0, 0, 0];
 
 /// Connects as soon as the port is open. Gives how many brokers the answer names.
-async fn brokers_told_first(port: u16) -> i32 {
+async fn brokers_in_first_response(port: u16) -> i32 {
     let mut stream = loop {
         match TcpStream::connect(("127.0.0.1", port)).await {
             Ok(stream) => break stream,
@@ -29,11 +29,11 @@ async fn brokers_told_first(port: u16) -> i32 {
 /// brokers.
 #[tokio::test]
 #[ignore = "needs the aquifer binary"]
-async fn a_node_that_answers_knows_itself() {
+async fn the_first_metadata_response_of_a_node_lists_the_node_itself() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::prepare(dir.path(), &[]);
     for _ in 0..3 {
-        let (told, ()) = tokio::join!(brokers_told_first(node.port()), node.start_again());
+        let (told, ()) = tokio::join!(brokers_in_first_response(node.port()), node.start_again());
         assert_eq!(told, 1);
         node.stop().await;
     }

@@ -42,7 +42,7 @@ fn assert_usable(output: &Output) {
 
 #[tokio::test]
 #[ignore = "needs MinIO"]
-async fn a_directory_and_minio_are_probed_and_a_bad_store_is_an_exit_code() {
+async fn a_directory_and_minio_are_probed_and_a_bad_store_gives_exit_code_1() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     assert_usable(&probe(&format!("file://{}/new", dir.path().display()), &[], NOTHING).await);
 

@@ -24,14 +24,14 @@ struct Surface {
     apis: BTreeMap<i16, [i16; 2]>,
 }
 
-fn said(arguments: &[&str]) -> String {
+fn stdout_of(arguments: &[&str]) -> String {
     let output = Command::new(aquifer()).args(arguments).output().expect("the binary runs");
     String::from_utf8(output.stdout).expect("it prints UTF-8")
 }
 
 /// The flags of a command, and of all commands below it.
 fn flags(command: &[&str], found: &mut BTreeMap<String, BTreeSet<String>>) {
-    let help = said(&[command, &["--help"]].concat());
+    let help = stdout_of(&[command, &["--help"]].concat());
     let is_flag = |word: &&str| word.starts_with("--") && word.len() > 2;
     let words = help.split(|letter: char| !letter.is_ascii_lowercase() && letter != '-');
     found.insert(command.join(" "), words.filter(is_flag).map(str::to_owned).collect());
@@ -66,7 +66,7 @@ async fn apis(port: u16) -> BTreeMap<i16, [i16; 2]> {
 async fn surface() -> Surface {
     let mut found = Surface::default();
     flags(&[], &mut found.flags);
-    let table = said(&["options"]);
+    let table = stdout_of(&["options"]);
     let named = table.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     found.options = named.map(str::to_owned).collect();
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -80,7 +80,7 @@ async fn surface() -> Surface {
 
 #[tokio::test]
 #[ignore = "needs the aquifer binary"]
-async fn what_an_earlier_release_offers_is_still_there() {
+async fn the_flags_options_metrics_and_apis_of_earlier_releases_still_exist() {
     let stored = releases();
     let now = surface().await;
     if let Some(release) = release_to_store() {

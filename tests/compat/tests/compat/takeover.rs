@@ -18,7 +18,7 @@ fn rounds() -> u16 {
 
 #[tokio::test]
 #[ignore = "needs librdkafka"]
-async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_lost() {
+async fn the_partitions_of_a_killed_node_fail_over_and_nothing_acknowledged_is_lost() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start(dir.path(), NODES).await;
     let bootstrap = cluster.bootstrap();
@@ -52,7 +52,7 @@ async fn a_killed_nodes_partitions_go_on_elsewhere_and_nothing_acknowledged_is_l
 /// In each round, only the node's metadata and the store survive.
 #[tokio::test]
 #[ignore = "needs librdkafka"]
-async fn a_killed_node_without_a_durable_disk_leaves_nothing_acknowledged_behind() {
+async fn a_killed_node_without_a_durable_disk_loses_nothing_acknowledged() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start_with(dir.path(), NODES, &["wal.mode=object"]).await;
     let bootstrap = cluster.bootstrap();
@@ -81,7 +81,7 @@ async fn recover(cluster: &QuickstartCluster, asked: u16, about: u16, accept_los
 }
 
 /// Repeats the command until its output contains `word`.
-async fn until_told(cluster: &QuickstartCluster, asked: u16, about: u16, word: &str) -> String {
+async fn until_output_contains(cluster: &QuickstartCluster, asked: u16, about: u16, word: &str) -> String {
     let deadline = tokio::time::Instant::now() + LIMIT;
     loop {
         let output = recover(cluster, asked, about, false).await;
@@ -121,7 +121,7 @@ async fn lose_two_disks(cluster: &mut QuickstartCluster) -> Command {
 
 #[tokio::test]
 #[ignore = "needs librdkafka"]
-async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
+async fn a_takeover_waits_for_the_last_copy_until_it_returns_or_the_loss_is_accepted() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = QuickstartCluster::start(dir.path(), NODES).await;
     cluster.until_copies(3).await;
@@ -129,7 +129,8 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
     let fill = ["write", &bootstrap, "kept", "3000", "100"];
     run_script("fill.py", &fill, "written", LIMIT).await;
     let two = lose_two_disks(&mut cluster).await;
-    let said = until_told(&cluster, 1, 2, "0 intact copies responded, but recovery requires 1").await;
+    let said =
+        until_output_contains(&cluster, 1, 2, "0 intact copies responded, but recovery requires 1").await;
     assert!(said.contains("aquifer recover 2 --accept-loss"), "{said}");
     for accept_loss in [false, true] {
         let output = recover(&cluster, 1, 9, accept_loss).await;
@@ -150,7 +151,7 @@ async fn records_wait_for_their_last_copy_until_it_is_back_or_given_up() {
     // Each starting node recovers its own segments. Either of them can accept the loss of the third node's
     // segments.
     for (asked, about) in [(1, 1), (3, 3), (1, 2)] {
-        until_told(&cluster, asked, about, "intact copies responded").await;
+        until_output_contains(&cluster, asked, about, "intact copies responded").await;
         let output = recover(&cluster, asked, about, true).await;
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success() && said.contains("discarded data of node"), "{said}");

@@ -131,7 +131,7 @@ async fn the_transactions_tool_lists_describes_and_aborts() {
 
 #[tokio::test]
 #[ignore = "needs Kafka's Java tools and librdkafka"]
-async fn a_transaction_that_nobody_ends_is_counted_found_and_aborted() {
+async fn a_hanging_transaction_is_counted_found_and_aborted() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = [
         // Else the batch is refused.

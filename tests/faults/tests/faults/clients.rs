@@ -92,7 +92,7 @@ async fn a_silent_connection_takes_little_memory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs librdkafka"]
-async fn requests_that_stop_in_the_middle_hold_up_nobody() {
+async fn incomplete_requests_do_not_delay_other_clients() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = filled(dir.path(), &[]).await;
     let control = latency(&node, "control", 3).await;
@@ -131,7 +131,7 @@ fn metadata(topic: Option<&str>) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs librdkafka"]
-async fn metadata_that_nobody_reads_stays_in_its_memory() {
+async fn unread_metadata_responses_stay_within_the_memory_limit() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = Node::start(dir.path(), &[("num.partitions", "5000")]).await;
     let mut hostile = Hostile::against(node.port());
@@ -152,7 +152,7 @@ async fn metadata_that_nobody_reads_stays_in_its_memory() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs librdkafka"]
-async fn replies_that_nobody_takes_hold_up_nobody() {
+async fn unread_responses_do_not_delay_other_clients() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut node = filled(dir.path(), &[]).await;
     let control = latency(&node, "control", 3).await;

@@ -55,7 +55,7 @@ async fn a_failing_disk_ends_acknowledgements(failing: Failing, engine: &str) {
     load.run(500).await;
     node.stop().await;
     take_for_zeroed(Path::new(&wal));
-    disk.break_down(2 * MIB);
+    disk.fail_writes(2 * MIB);
     node.start_again().await;
     let status = ended(&mut node).await;
     assert!(!status.success(), "a node whose disk fails ends with an error");
@@ -64,7 +64,7 @@ async fn a_failing_disk_ends_acknowledgements(failing: Failing, engine: &str) {
     // The producer may not have counted the node's last responses yet.
     sleep(HEARD).await;
     let at_end = load.counts().await;
-    disk.mend().await;
+    disk.repair_disk().await;
     sleep(HEARD).await;
     assert_eq!(load.counts().await[..2], at_end[..2], "nothing is acknowledged by a node that ended");
     node.start_again().await;
@@ -168,7 +168,7 @@ async fn a_full_store_and_then_a_full_wal_are_waited_for() {
 /// An unmounted volume leaves an empty directory. The node must not write there, or report objects as lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs librdkafka"]
-async fn a_store_whose_volume_went_is_waited_for() {
+async fn an_unmounted_store_volume_is_not_written_and_uploads_resume_when_it_returns() {
     let dir = temporary();
     let (mount, elsewhere) = (dir.path().join("mount"), dir.path().join("elsewhere"));
     fs::create_dir(&mount).expect("a directory");
@@ -224,7 +224,7 @@ async fn a_larger_wal_and_a_start_on_a_full_disk_take_the_space_of_the_disk_cach
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root and librdkafka"]
-async fn a_full_metadata_disk_holds_changes_and_loses_nothing() {
+async fn a_full_metadata_disk_rejects_changes_and_loses_nothing() {
     let disk = SmallDisk::mount(64 * MIB).expect("a small disk needs root and loop devices");
     let dir = temporary();
     let metadata = disk.path().join("metadata").display().to_string();
@@ -260,7 +260,7 @@ async fn a_full_metadata_disk_holds_changes_and_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs librdkafka"]
-async fn a_frame_damaged_at_the_tail_is_told_and_given_up_only_when_asked() {
+async fn a_damaged_last_frame_is_reported_and_discarded_only_on_request() {
     let dir = temporary();
     let settings = [NEVER, ("wal.size", "64MiB")];
     let mut node = Node::start(dir.path(), &settings).await;

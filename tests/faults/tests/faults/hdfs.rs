@@ -68,7 +68,7 @@ async fn all_is_in_the_store(node: &mut Node, mut load: Load) -> (usize, Duratio
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HDFS and librdkafka"]
-async fn hdfs_loses_a_datanode_for_good_and_its_namenode_for_a_while() {
+async fn hdfs_loses_a_datanode_permanently_and_its_namenode_temporarily() {
     let mut hdfs = Hdfs::start(3).await.expect("HDFS starts");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let url = format!("hdfs://{}/aquifer/fire", hdfs.address());
@@ -118,7 +118,7 @@ async fn uploading(node: &Node) {
 }
 
 /// After its topic is deleted the store holds nothing but uploads whose outcome was unknown, `unknown` at most.
-async fn leaves_nothing(node: &Node, hdfs: &HaHdfs, topic: &str, unknown: u64) {
+async fn assert_no_orphans(node: &Node, hdfs: &HaHdfs, topic: &str, unknown: u64) {
     let arguments = ["delete-topic", &node.bootstrap(), topic];
     let said = run_script("topic.py", &arguments, "deleted", LIMIT).await;
     assert_eq!(said.len(), 1, "the topic is deleted");
@@ -161,7 +161,7 @@ async fn hdfs_fails_over_from_one_namenode_to_the_other_and_back() {
     }
     let unknown = node.metric("aquifer_upload_failures_total").await.expect("the node runs");
     let (there, took) = all_is_in_the_store(&mut node, load).await;
-    leaves_nothing(&node, &hdfs, "pair", unknown).await;
+    assert_no_orphans(&node, &hdfs, "pair", unknown).await;
     node.stop().await;
     measured(&format!(
         "HDFS, the active one of two NameNodes killed under uploads {failovers} times: {there} records acknowledged and \
@@ -221,7 +221,7 @@ impl Secured {
     }
 }
 
-async fn tickets_end(protection: Protection) {
+async fn run_with_expiring_tickets(protection: Protection) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut site = Secured::start(dir.path(), protection).await;
     let mut load = producer(&site.node, "tickets", 2).await;
@@ -249,19 +249,19 @@ async fn tickets_end(protection: Protection) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HDFS, Kerberos and librdkafka"]
-async fn kerberos_tickets_end_under_uploads_with_integrity() {
-    tickets_end(Protection::Integrity).await;
+async fn kerberos_tickets_expire_during_uploads_with_integrity() {
+    run_with_expiring_tickets(Protection::Integrity).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HDFS, Kerberos and librdkafka"]
-async fn kerberos_tickets_end_under_uploads_with_privacy() {
-    tickets_end(Protection::Privacy).await;
+async fn kerberos_tickets_expire_during_uploads_with_privacy() {
+    run_with_expiring_tickets(Protection::Privacy).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HDFS, Kerberos and librdkafka"]
-async fn a_kdc_that_is_away_when_tickets_end_is_waited_for_with_a_full_wal() {
+async fn a_kdc_outage_at_ticket_expiry_fills_the_wal_and_loses_nothing() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut site = Secured::start(dir.path(), Protection::Integrity).await;
     let mut load = producer(&site.node, "away", 10).await;

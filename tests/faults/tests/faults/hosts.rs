@@ -49,7 +49,7 @@ impl Clients {
 
     /// Waits until all nodes are ready and both producers progress in every partition. Returns the elapsed
     /// time.
-    async fn go_on(&mut self, cluster: &mut HostCluster) -> Duration {
+    async fn until_serving(&mut self, cluster: &mut HostCluster) -> Duration {
         let start = Instant::now();
         cluster.until_ready().await;
         self.produce_everywhere(cluster).await;
@@ -69,7 +69,7 @@ impl Clients {
         };
         let well = tokio::select! {
             () = going_on => true,
-            () = cluster.tend(SERVES_AGAIN) => false,
+            () = cluster.supervise(SERVES_AGAIN) => false,
         };
         assert!(well, "producers do not go on within {SERVES_AGAIN:?}:\n{}", cluster.logs());
     }
@@ -110,13 +110,13 @@ async fn survives(nodes: u16) {
                 lasts.as_secs_f64()
             ));
             fault.begin(&mut cluster);
-            cluster.tend(lasts).await;
+            cluster.supervise(lasts).await;
             if matches!(fault, ClusterFault::SilentDisk(_)) {
                 // Producers must not wait for a disk that may hang forever.
                 clients.produce_everywhere(&mut cluster).await;
             }
             fault.end(&mut cluster);
-            let took = clients.go_on(&mut cluster).await;
+            let took = clients.until_serving(&mut cluster).await;
             tell(&format!("served again {:.1} s after", took.as_secs_f64()));
             times.add(took);
         }
@@ -140,20 +140,20 @@ fn tell(what: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root, MinIO and librdkafka"]
-async fn three_hosts_lose_nothing_by_faults_at_random() {
+async fn three_hosts_lose_nothing_under_random_faults() {
     survives(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root, MinIO and librdkafka"]
-async fn five_hosts_lose_nothing_by_faults_at_random() {
+async fn five_hosts_lose_nothing_under_random_faults() {
     survives(5).await;
 }
 
 /// Checks the fault injection itself: ineffective network faults would make the other tests meaningless.
 #[test]
 #[ignore = "needs root and iproute2"]
-fn the_faults_of_the_network_cut_the_ways_that_they_say_and_no_other() {
+fn network_faults_cut_only_the_specified_routes() {
     if in_own_namespaces(&env::temp_dir()).is_none() {
         return;
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_faults::{Kept, Load, NO_SPOOL, Scale, away, measured, seed};
+use aquifer_faults::{Kept, Load, NO_SPOOL, Scale, make_store_unavailable, measured, seed};
 use aquifer_harness::{Node, Script, memory_mib};
 use aquifer_runtime::Random;
 use aquifer_services::{Minio, Proxy};
@@ -108,7 +108,7 @@ async fn a_node_with_a_full_wal_is_back_soon_after_a_kill() {
         NO_SPOOL,
     ];
     let mut node = Node::start(dir.path(), &settings).await;
-    away(&proxy);
+    make_store_unavailable(&proxy);
     let options = ["kind=idempotent", "size=40000", "pace_ms=0", "partitions=16"];
     let mut load = Load::start(dir.path(), &node.bootstrap(), "full", &options).await;
     let limit = node.metric("aquifer_wal_unoffloaded_limit_bytes").await.expect("the node runs");

@@ -84,7 +84,7 @@ impl Store {
         }
     }
 
-    fn goes(&mut self) {
+    fn begin_outage(&mut self) {
         match self {
             Self::Silent(minio) => minio.freeze().expect("it runs"),
             Self::Refusing(minio) => minio.kill(),
@@ -92,7 +92,7 @@ impl Store {
         }
     }
 
-    async fn comes_back(&mut self) {
+    async fn end_outage(&mut self) {
         let back = match self {
             Self::Silent(minio) => minio.thaw(),
             Self::Refusing(minio) => minio.restart().await,
@@ -225,7 +225,7 @@ impl Site {
 
     /// Waits until the producers and the group progress in every partition. Returns the longest gap since the
     /// mark, in ms.
-    async fn goes_on(&mut self) -> u128 {
+    async fn until_progress(&mut self) -> u128 {
         self.steady.flows(OVER).await;
         let offset = not_sent_yet(&mut self.load).await + 1;
         self.group.tell(&format!("reach {offset}")).await;
@@ -235,7 +235,7 @@ impl Site {
     }
 
     /// Triggers an event, and reports the longest gap.
-    async fn meets(&mut self, (event, id): (Event, u16)) -> String {
+    async fn trigger(&mut self, (event, id): (Event, u16)) -> String {
         // Only one disk failure at a time is tolerated, so wait until the previous event's lost copies are
         // replaced.
         self.cluster.until_safe(id, self.plan.limit()).await;
@@ -246,7 +246,7 @@ impl Site {
             Event::Drain => self.ask("drain", id, "is drained: it leads no partitions").await,
             Event::NewDisk | Event::Kill => self.cluster.kill(&[id]),
         }
-        self.goes_on().await;
+        self.until_progress().await;
         match event {
             Event::Restart => {
                 // The other two nodes lose a disk or die, so only the store keeps the records from before the events.
@@ -260,7 +260,7 @@ impl Site {
             }
             Event::Kill => {}
         }
-        format!("{event:?} {} ms (led {led} of {})", self.goes_on().await, STEADY.partitions)
+        format!("{event:?} {} ms (led {led} of {})", self.until_progress().await, STEADY.partitions)
     }
 
     async fn ask(&self, command: &str, id: u16, wanted: &str) {
@@ -273,9 +273,9 @@ impl Site {
     /// Runs all events with the store available, and returns the gaps.
     async fn undisturbed(&mut self) -> String {
         self.steady.mark().await;
-        let mut gaps = vec![format!("nothing {} ms", self.goes_on().await)];
+        let mut gaps = vec![format!("nothing {} ms", self.until_progress().await)];
         for event in EVENTS {
-            gaps.push(self.meets(event).await);
+            gaps.push(self.trigger(event).await);
         }
         self.cluster.start_nodes(&[EVENTS[3].1]).await;
         gaps.join(", ")
@@ -313,7 +313,7 @@ impl Site {
         let status = node.node_command(&["status", "1"]).await;
         assert!(status.contains("awaiting upload") && status.contains("local spool"), "{status}");
         self.steady.mark().await;
-        store.comes_back().await;
+        store.end_outage().await;
         let start = Instant::now();
         until_metric(node, WAITING_OBJECTS, self.plan.limit(), |objects| objects == 0).await;
         let (took, mb) = (start.elapsed().as_secs_f64(), bytes as f64 / MB as f64);
@@ -322,7 +322,7 @@ impl Site {
              load; longest gap meanwhile {} ms",
             mb / objects as f64,
             mb / took,
-            self.goes_on().await
+            self.until_progress().await
         )
     }
 
@@ -366,7 +366,7 @@ async fn spool_empties(node: &Node) {
     }
 }
 
-async fn three_nodes_go_on(mut store: Store, plan: Plan) {
+async fn three_nodes_survive_outage(mut store: Store, plan: Plan) {
     let temporary = temporary();
     let (dir, name) = (temporary.path(), store.name());
     let plan = plan.fitted_to_disk(dir);
@@ -381,13 +381,13 @@ async fn three_nodes_go_on(mut store: Store, plan: Plan) {
     let (mut idle, idle_end) = site.idle_topic(dir).await;
 
     site.steady.mark().await;
-    store.goes();
+    store.begin_outage();
     let (began, first) = (Instant::now(), not_sent_yet(&mut site.load).await);
     until_metric(site.cluster.node(1), WAITING_OBJECTS, LIMIT, |objects| objects >= 2).await;
-    let mut gaps = vec![format!("the store goes {} ms", site.goes_on().await)];
+    let mut gaps = vec![format!("the store goes {} ms", site.until_progress().await)];
     for (fifths, event) in (1..).zip(EVENTS) {
         sleep_until(began + plan.lasts * fifths / 5).await;
-        gaps.push(site.meets(event).await);
+        gaps.push(site.trigger(event).await);
     }
     measured(&format!("outage, {name}, longest gaps: {}", gaps.join(", ")));
 
@@ -407,7 +407,7 @@ async fn three_nodes_go_on(mut store: Store, plan: Plan) {
     early.finish(plan.limit()).await;
     reader("read", &bootstrap, "events", &[so_far, end]).await.finish(plan.limit()).await;
     site.load.go().await;
-    site.goes_on().await;
+    site.until_progress().await;
 
     let caught_up = site.catches_up(&mut store).await;
     old.finish(LIMIT).await;
@@ -425,21 +425,21 @@ async fn three_nodes_go_on(mut store: Store, plan: Plan) {
 #[ignore = "needs MinIO and librdkafka"]
 async fn a_silent_store_is_bridged_while_nodes_restart_drain_and_die() {
     let minio = minio().await;
-    Box::pin(three_nodes_go_on(Store::Silent(minio), Plan::asked())).await;
+    Box::pin(three_nodes_survive_outage(Store::Silent(minio), Plan::asked())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs MinIO and librdkafka"]
 async fn a_store_that_refuses_connections_is_bridged_while_nodes_restart_drain_and_die() {
     let minio = minio().await;
-    Box::pin(three_nodes_go_on(Store::Refusing(minio), Plan::SHORT)).await;
+    Box::pin(three_nodes_survive_outage(Store::Refusing(minio), Plan::SHORT)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs HDFS and librdkafka"]
 async fn hdfs_without_a_namenode_is_bridged_while_nodes_restart_drain_and_die() {
     let hdfs = Hdfs::start(1).await.expect("HDFS starts");
-    Box::pin(three_nodes_go_on(Store::Hdfs(Box::new(hdfs)), Plan::SHORT)).await;
+    Box::pin(three_nodes_survive_outage(Store::Hdfs(Box::new(hdfs)), Plan::SHORT)).await;
 }
 
 /// What may wait in the WAL of a single node.
@@ -463,7 +463,7 @@ async fn one_node_restarts_without_its_store_and_holds_producers_once_its_spool_
     let mut load = producer(dir.path(), &bootstrap, "alone", 10).await;
     load.run(100).await;
 
-    store.goes();
+    store.begin_outage();
     let first = not_sent_yet(&mut load).await;
     let parked = until_metric(&node, WAITING_BYTES, LIMIT, |bytes| bytes > 2 * WAL_BYTES).await;
     node.kill();
@@ -488,7 +488,7 @@ async fn one_node_restarts_without_its_store_and_holds_producers_once_its_spool_
     let read = first + (parked / (SIZE / 2) / PARTITIONS);
     reader("read", &bootstrap, "alone", &[first, read]).await.finish(LIMIT).await;
 
-    store.comes_back().await;
+    store.end_outage().await;
     let start = Instant::now();
     load.run_everywhere(50).await;
     let going = start.elapsed();
@@ -514,7 +514,7 @@ async fn one_node_restarts_without_its_store_and_holds_producers_once_its_spool_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs MinIO and librdkafka"]
-async fn one_node_that_lost_its_spool_starts_only_when_told_and_is_read_past_the_gap() {
+async fn a_node_that_lost_its_spool_needs_an_option_to_start_and_consumers_skip_the_gap() {
     let mut store = Store::Refusing(minio().await);
     let (dir, reach) = (temporary(), store.settings());
     let settings = joined(&reach, &ALONE);
@@ -525,7 +525,7 @@ async fn one_node_that_lost_its_spool_starts_only_when_told_and_is_read_past_the
     let stored = load.rest_acknowledged().await;
     settled(&node, LIMIT).await;
 
-    store.goes();
+    store.begin_outage();
     load.go().await;
     load.run_everywhere(50).await;
     let sent = load.rest_acknowledged().await;
@@ -533,7 +533,7 @@ async fn one_node_that_lost_its_spool_starts_only_when_told_and_is_read_past_the
     // After a graceful stop the WAL is empty, so only the spool's records are missing.
     node.stop().await;
     fs::remove_dir_all(dir.path().join("wal")).expect("the WAL can be removed");
-    store.comes_back().await;
+    store.end_outage().await;
     // The directory that the first try leaves must not pass for the lost one.
     for _ in 0..2 {
         let before = node.log().len();

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aquifer_faults::{
-    FalseClock, Hostile, Kept, Latency, Load, NO_SPOOL, OFFLOADING, Scale, away, fetch, measured, read,
-    settled,
+    FalseClock, Hostile, Kept, Latency, Load, NO_SPOOL, OFFLOADING, Scale, fetch, make_store_unavailable,
+    measured, read, settled,
 };
 use aquifer_harness::{Node, run_script};
 use aquifer_services::{Fault, Minio, Proxy};
@@ -54,7 +54,7 @@ impl Site {
     /// Checks that after the topics are deleted, only uploads with an unknown outcome remain. These are kept
     /// for an hour in case they are still in flight. Their removal is tested on a store that tolerates a
     /// shifted clock.
-    async fn leaves_nothing(mut self, topics: &[&str]) {
+    async fn assert_no_orphans(mut self, topics: &[&str]) {
         let unknown = self.node.metric("aquifer_upload_failures_total").await.expect("the node runs");
         for topic in topics {
             delete(&self.node, topic).await;
@@ -86,7 +86,7 @@ async fn delete(node: &Node, topic: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs libfaketime and librdkafka"]
-async fn uploads_that_a_kill_ended_leave_no_orphan() {
+async fn uploads_interrupted_by_a_kill_leave_no_orphan() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = [
         ("store.offload.interval.ms", "100"),
@@ -214,12 +214,12 @@ async fn a_store_that_misbehaves_costs_time_and_nothing_else() {
     load.check(dir.path(), Kept::All).await;
     cold.check(dir.path(), Kept::All).await;
     settled(&site.node, LIMIT).await;
-    site.leaves_nothing(&["hot", "cold"]).await;
+    site.assert_no_orphans(&["hot", "cold"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs MinIO and librdkafka"]
-async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
+async fn a_store_outage_fills_the_wal_and_loses_nothing() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = [("store.time.limit.ms", "2000"), NO_SPOOL];
     let mut site = Site::start(dir.path(), &settings).await;
@@ -233,7 +233,7 @@ async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
 
     let said = site.node.node_command(&["safe-to-stop", "1"]).await;
     assert!(said.contains("only voter") && !said.contains("object store"), "{said}");
-    away(&site.proxy);
+    make_store_unavailable(&site.proxy);
     let said = site.node.node_command(&["safe-to-stop", "1"]).await;
     assert!(said.contains("the object store is unavailable"), "{said}");
     let begin = load.counts().await[0];
@@ -279,12 +279,12 @@ async fn a_store_that_is_away_is_waited_for_with_a_full_wal() {
         took.as_secs_f64(),
         brief.failed(),
     ));
-    site.leaves_nothing(&["away", "brief"]).await;
+    site.assert_no_orphans(&["away", "brief"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs MinIO and librdkafka"]
-async fn readers_of_a_store_that_is_away_hold_up_nobody_at_the_tail() {
+async fn readers_of_an_unavailable_store_do_not_delay_clients_at_the_tail() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut site = Site::start(dir.path(), &[("store.time.limit.ms", "2000")]).await;
     let bootstrap = site.node.bootstrap();
@@ -293,7 +293,7 @@ async fn readers_of_a_store_that_is_away_hold_up_nobody_at_the_tail() {
     cold.stop().await;
     settled(&site.node, LIMIT).await;
     let control = Latency::measure(&bootstrap, "control", 3).await;
-    away(&site.proxy);
+    make_store_unavailable(&site.proxy);
     let mut readers = Hostile::against(site.node.port());
     for partition in 0..3 {
         // Each fetch waits for the store until it times out, and is then repeated.

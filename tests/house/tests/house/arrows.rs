@@ -99,7 +99,7 @@ fn allowed_dependencies(name: &str) -> Option<Vec<&'static str>> {
 }
 
 #[test]
-fn crates_depend_only_on_what_they_may_know() {
+fn crates_have_only_their_allowed_dependencies() {
     let mut offences = Vec::new();
     for (name, dependencies) in crates() {
         let Some(allowed) = allowed_dependencies(&name) else {

@@ -8,7 +8,7 @@ fn word(first: &str, second: &str) -> String {
 }
 
 #[test]
-fn nothing_unfinished_stands_in_the_code() {
+fn the_code_has_no_markers_of_unfinished_work() {
     let marks = [word("todo", "!("), word("unimplemented", "!("), word("TO", "DO"), word("FIX", "ME")];
     let mut offences = Vec::new();
     for file in rust_files() {
@@ -34,7 +34,7 @@ const ALLOCATOR: &str = "broker/serving/daemon/src/memory/allocator.rs";
 const HDFS_CORRUPTION: &str = "storage-backends/objects/src/backend/hdfs/corruption.rs";
 
 #[test]
-fn unsafe_lives_where_the_machine_begins() {
+fn unsafe_code_is_confined_to_the_allowed_files() {
     let block = word("unsafe", " {");
     let mut offences = Vec::new();
     let allowed = |path: &str| {

@@ -40,7 +40,7 @@ pub(super) fn step(model: &ChainModel, next: &mut Chain, action: Action) {
         Action::Hold if next.moving != 0 => next.owner.admits = false,
         Action::Hold => {}
         Action::GiveUp => give_up(model, next),
-        Action::AskHandOver => ask_hand_over(model, next),
+        Action::AskHandOver => propose_handover(model, next),
         Action::Die => next.owner.runs = false,
         Action::Serve => serve(model, next),
         other => unreachable!("{other:?} is not the owner's"),
@@ -145,7 +145,7 @@ fn resume(model: &ChainModel, next: &mut Chain) {
 }
 
 /// Proposes the handover once all records are offloaded. The quorum verifies the end offset.
-fn ask_hand_over(model: &ChainModel, next: &mut Chain) {
+fn propose_handover(model: &ChainModel, next: &mut Chain) {
     let (asked, epoch, end) = (next.moving, next.owner.epoch, next.owner.log.len() as u8);
     let whole = next.end() == end || model.has(Bug::HandsOverUncompared);
     if !next.owner.admits && whole && asked != 0 {

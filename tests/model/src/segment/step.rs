@@ -135,7 +135,7 @@ pub(super) fn after(model: &SegmentModel, state: &Segment, action: Action) -> Op
             }
         }
         Action::Sync(copy) => sync(&mut next, copy),
-        Action::Hear(copy) => next.copies[copy].acknowledged = told(model, state, copy),
+        Action::Hear(copy) => next.copies[copy].acknowledged = acknowledged_prefix(model, state, copy),
         Action::Commit => next.commit = committed(model, state)?,
         Action::Roll => {
             next.roll = Roll::Asked(state.commit);
@@ -183,7 +183,7 @@ fn sync(next: &mut Segment, copy: usize) {
 }
 
 /// The prefix that a copy acknowledges to the owner.
-fn told(model: &SegmentModel, state: &Segment, copy: usize) -> u8 {
+fn acknowledged_prefix(model: &SegmentModel, state: &Segment, copy: usize) -> u8 {
     let it = &state.copies[copy];
     let early = model.has(Bug::AcknowledgesBeforeSync) || copy == 0 && model.has(Bug::CountsItselfBeforeSync);
     let records = if early { it.received } else { it.synced };

@@ -38,7 +38,7 @@ fn may_commit(model: &SpoolModel, state: &Spool) -> bool {
     state.writer.puts && put || state.writer.parks.is_some() && parked
 }
 
-pub(super) fn ask_park(model: &SpoolModel, next: &mut Spool) {
+pub(super) fn propose_park(model: &SpoolModel, next: &mut Spool) {
     let mut holders = next.writer.answered;
     if next.writer.parks.is_some() {
         holders = next.forgotten.each().fold(holders, Brokers::without);
@@ -48,7 +48,7 @@ pub(super) fn ask_park(model: &SpoolModel, next: &mut Spool) {
     }
 }
 
-pub(super) fn ask_commit(next: &mut Spool) {
+pub(super) fn propose_commit(next: &mut Spool) {
     next.writer.commits = true;
     next.writer.answered = Brokers::default();
 }

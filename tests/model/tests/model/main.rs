@@ -10,21 +10,21 @@ fn assert_holds(name: &str, verdict: &Verdict) {
 }
 
 #[test]
-fn a_segments_end_covers_what_was_acknowledged() {
+fn the_end_of_a_segment_covers_every_acknowledged_record() {
     for (name, model) in segment::holding(false) {
         assert_holds(name, &model.check());
     }
 }
 
 #[test]
-fn what_was_acknowledged_stays_through_all_leaders() {
+fn acknowledged_records_survive_every_change_of_leader() {
     for (name, model) in chain::holding(false) {
         assert_holds(name, &check_all(model));
     }
 }
 
 #[test]
-fn a_committed_object_is_where_readers_look_for_it() {
+fn a_committed_object_is_always_readable_from_the_spool_or_the_store() {
     for (name, model) in spool::holding(false) {
         assert_holds(name, &check_all(model));
     }
@@ -83,7 +83,7 @@ fn every_invariant_has_a_bug_that_breaks_it() {
 
 /// A known limit; see `docs/design/durability.md`. If this test fails, that page understates the guarantee.
 #[test]
-fn a_damaged_last_frame_that_nobody_else_can_tell_of_is_the_known_limit() {
+fn a_damaged_last_frame_that_no_other_copy_confirms_is_the_known_limit() {
     let verdict = check_for(segment::limit_of_a_damaged_last_frame(), 'N');
     let history = verdict.history('N').expect("the limit is still there");
     assert!(history.iter().any(|step| step.starts_with("Rot")), "{history:?}");
@@ -100,7 +100,7 @@ fn two_acknowledging_copies_do_not_cover_a_bad_disk_together_with_an_unavailable
 
 /// Another known limit: the metadata counts listed holders, and cannot know that one has just lost its copy.
 #[test]
-fn forgetting_a_dead_holder_before_a_loss_is_noticed_is_the_known_limit() {
+fn forgetting_a_dead_spool_replica_before_a_loss_is_noticed_is_the_known_limit() {
     let verdict = check_for(spool::limit_of_forgetting_a_dead_holder(), 'R');
     let history = verdict.history('R').expect("the limit is still there");
     assert!(history.iter().any(|step| step.starts_with("ForgetDead")), "{history:?}");

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_node_listens_for_what_it_is() {
+    fn each_node_has_the_listeners_of_its_roles() {
         let places = places(Path::new("cluster"), &["controller", "broker", "broker,controller"]);
         let line = |node: usize, name: &str| {
             let text = places[node - 1].text(&places, &KafkaConfig::default());

@@ -25,13 +25,13 @@ use crate::clients::{TOPIC, topic_id};
 use crate::operator::until;
 use crate::planted::Planted;
 use crate::scenario::Scenario;
-use crate::simulation::{create_topic, looks, read_partitions, served_not, until_formed};
+use crate::simulation::{check_periodically, create_topic, read_partitions, report_not_served, until_formed};
 use crate::world::World;
 
 /// The number of partitions that a broker of the default weight leads at first.
 const PARTITIONS_PER_BROKER: u16 = 8;
 /// The time between two checks of the metadata and the store.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the producers may take to get their last acknowledgement.
 const ENDING_LIMIT: Duration = Duration::from_secs(30);
 
@@ -127,16 +127,16 @@ pub(crate) async fn run(world: &Arc<World>, pattern: Pattern) {
         leaders: leaders.clone(),
     };
     if !until_formed(world).await || !create_topic(world, topic).await {
-        return served_not(world, "no cluster was formed");
+        return report_not_served(world, "no cluster was formed");
     }
-    world.spawn("looks", looks(world.clone(), LOOK_EVERY));
+    world.spawn("looks", check_periodically(world.clone(), CHECK_INTERVAL));
     let traffic = Traffic::start(world, &leaders);
     if let Err(text) = Box::pin(scripts::run(world, &traffic, pattern)).await {
         return world.trace.violation("the load is balanced", format_args!("{pattern:?}: {text}"));
     }
     traffic.stop();
     if !until(ENDING_LIMIT, || traffic.has_ended()).await {
-        return served_not(world, "producers still wait for their last acknowledgement");
+        return report_not_served(world, "producers still wait for their last acknowledgement");
     }
     read_partitions(world).await;
 }

@@ -11,12 +11,12 @@ type Partition = (&'static str, i32);
 /// A committed offset is visible to every later fetch, and no smaller offset is committed after it, so
 /// members resume where their predecessors stopped. A deposed coordinator may still return its stale offsets.
 #[derive(Debug, Default)]
-pub(crate) struct CommittedOffsetsStand {
+pub(crate) struct CommittedOffsetsAreKept {
     /// The time, leader epoch and offset of each commit, by partition, in response order.
     committed: BTreeMap<Partition, Vec<(Duration, i32, i64)>>,
 }
 
-impl CommittedOffsetsStand {
+impl CommittedOffsetsAreKept {
     /// The highest offset committed before `began` that a coordinator in `epoch` must know.
     fn known(&self, partition: Partition, began: Duration, epoch: i32) -> Option<i64> {
         let committed = self.committed.get(&partition)?;
@@ -25,7 +25,7 @@ impl CommittedOffsetsStand {
     }
 }
 
-impl Checker for CommittedOffsetsStand {
+impl Checker for CommittedOffsetsAreKept {
     fn name(&self) -> &'static str {
         "committed offsets stand"
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aquifer_shares::{AckType, Acknowledgement};
 
-use super::tests::objector;
+use super::tests::rejecting_checker;
 use super::{Delivery, Lessee, Observation};
 use crate::clients::RecordId;
 
@@ -37,7 +37,7 @@ fn finished(outcomes: &'static [Acknowledgement], then: Vec<Observation<'static>
         Observation::ShareAnswered { lessee: lessee(1, 20), outcomes, held_from: 0 },
     ];
     history.extend(then);
-    objector(&history)
+    rejecting_checker(&history)
 }
 
 fn produced() -> Observation<'static> {
@@ -54,9 +54,12 @@ fn produced() -> Observation<'static> {
 #[test]
 fn a_partition_passes_on_only_after_its_revocation_or_the_end_of_the_lease() {
     let (one, none) = (BTreeSet::from([0]), BTreeSet::new());
-    assert_eq!(objector(&[claimed(0, 1, &one), claimed(1, 2, &one)]), Some("a partition has one owner"));
-    assert_eq!(objector(&[claimed(0, 1, &one), claimed(0, 2, &none), claimed(1, 2, &one)]), None);
-    assert_eq!(objector(&[claimed(0, 1, &one), claimed(1, 4, &one)]), None);
+    assert_eq!(
+        rejecting_checker(&[claimed(0, 1, &one), claimed(1, 2, &one)]),
+        Some("a partition has one owner")
+    );
+    assert_eq!(rejecting_checker(&[claimed(0, 1, &one), claimed(0, 2, &none), claimed(1, 2, &one)]), None);
+    assert_eq!(rejecting_checker(&[claimed(0, 1, &one), claimed(1, 4, &one)]), None);
 }
 
 #[test]
@@ -67,7 +70,7 @@ fn a_commit_that_is_sent_after_the_next_owner_has_started_is_reported() {
         let partitions = &partitions;
         let commit =
             Observation::MemberCommitted { member_id: "a", began, ended, epoch: 0, offset: 1, partitions };
-        objector(&[claimed(0, 1, &one), claimed(1, 5, &one), commit])
+        rejecting_checker(&[claimed(0, 1, &one), claimed(1, 5, &one), commit])
     };
     assert_eq!(commit_at(4), None);
     assert_eq!(commit_at(6), Some("commits of a fenced member are rejected"));
@@ -76,10 +79,10 @@ fn a_commit_that_is_sent_after_the_next_owner_has_started_is_reported() {
 #[test]
 fn a_lock_lasts_until_it_expires_or_the_leader_changes() {
     let locked = Some("a locked record is not delivered");
-    assert_eq!(objector(&[acquired(1, 0), acquired(1, 999)]), locked);
-    assert_eq!(objector(&[acquired(1, 0), acquired(1, 1_000), acquired(2, 1_001)]), None);
+    assert_eq!(rejecting_checker(&[acquired(1, 0), acquired(1, 999)]), locked);
+    assert_eq!(rejecting_checker(&[acquired(1, 0), acquired(1, 1_000), acquired(2, 1_001)]), None);
     let renewed = Observation::ShareAcknowledged { lessee: lessee(1, 500), outcomes: RENEW };
-    assert_eq!(objector(&[acquired(1, 0), renewed, acquired(1, 1_000)]), locked);
+    assert_eq!(rejecting_checker(&[acquired(1, 0), renewed, acquired(1, 1_000)]), locked);
 }
 
 #[test]
@@ -96,7 +99,7 @@ fn every_record_is_accepted_or_has_a_dead_letter() {
     let letter = |copy| Observation::DeadLetter { partition: 0, offset: 0, copy };
     assert_eq!(finished(ACCEPT, vec![Observation::ShareAudited]), None);
     assert_eq!(finished(REJECT, vec![letter(Some(RECORD)), Observation::ShareAudited]), None);
-    assert_eq!(objector(&[produced(), Observation::ShareAudited]), reported);
+    assert_eq!(rejecting_checker(&[produced(), Observation::ShareAudited]), reported);
     assert_eq!(finished(REJECT, vec![Observation::ShareAudited]), reported);
     assert_eq!(finished(REJECT, vec![letter(None)]), reported);
     assert_eq!(finished(ACCEPT, vec![letter(Some(RECORD))]), reported);

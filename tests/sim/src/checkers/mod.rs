@@ -183,7 +183,7 @@ impl Checkers {
             Box::<acknowledged::NothingAcknowledgedIsLost>::default(),
             Box::<density::OffsetsAreDense>::default(),
             Box::<order::ProducersKeepTheirOrder>::default(),
-            Box::<once::EachRecordIsThereOnce>::default(),
+            Box::<once::EachRecordIsStoredOnce>::default(),
             Box::<marks::MarksNeverGoBack>::default(),
             Box::<leaders::OneLeaderAcknowledges>::default(),
             Box::<images::EqualIndexesHaveEqualImages>::default(),
@@ -193,14 +193,14 @@ impl Checkers {
             Box::new(points::RestorePointsAreKept::new(protects_objects)),
             Box::<references::ReferencesAreExact>::default(),
             Box::<ownership::GroupOwnershipIsExclusive>::default(),
-            Box::<commits::CommittedOffsetsStand>::default(),
+            Box::<commits::CommittedOffsetsAreKept>::default(),
             Box::<leases::PartitionsHaveOneOwner>::default(),
             Box::<fencing::FencedCommitsAreRejected>::default(),
             Box::<share_locks::LocksAreExclusive>::default(),
             Box::<share_finality::AcknowledgementsAreFinal>::default(),
             Box::new(share_outcomes::EveryRecordHasAnOutcome::new(has_share_group)),
             Box::<atomicity::TransactionsAreAtomic>::default(),
-            Box::<newest::TheNewestValueStays>::default(),
+            Box::<newest::TheNewestValueIsKept>::default(),
         ])
     }
 
@@ -261,7 +261,7 @@ mod tests {
     }
 
     /// The name of the checker that rejects the last observation. All earlier observations must pass.
-    pub(super) fn objector(observations: &[Observation<'_>]) -> Option<&'static str> {
+    pub(super) fn rejecting_checker(observations: &[Observation<'_>]) -> Option<&'static str> {
         let Checkers(mut checkers) = Checkers::new(true, true);
         let (last, before) = observations.split_last().expect("not empty");
         for checker in &mut checkers {
@@ -271,58 +271,64 @@ mod tests {
     }
 
     #[test]
-    fn a_good_history_offends_nobody() {
+    fn a_valid_history_violates_no_invariant() {
         let end = Observation::End { partition: 0, high_watermark: 2 };
-        assert_eq!(objector(&[acknowledged(0, &[A, B], 0), read(0, &[(0, A), (1, B)], 2), end]), None);
+        assert_eq!(
+            rejecting_checker(&[acknowledged(0, &[A, B], 0), read(0, &[(0, A), (1, B)], 2), end]),
+            None
+        );
     }
 
     #[test]
-    fn an_acknowledged_record_that_is_not_there_is_lost() {
+    fn a_missing_acknowledged_record_is_reported_as_lost() {
         let end = Observation::End { partition: 0, high_watermark: 1 };
-        let found = objector(&[acknowledged(0, &[A, B], 0), read(0, &[(0, A)], 2), end]);
+        let found = rejecting_checker(&[acknowledged(0, &[A, B], 0), read(0, &[(0, A)], 2), end]);
         assert_eq!(found, Some("nothing acknowledged is lost"));
     }
 
     #[test]
     fn another_record_at_an_acknowledged_offset_is_a_loss() {
-        let found = objector(&[acknowledged(0, &[A], 0), read(0, &[(0, B)], 1)]);
+        let found = rejecting_checker(&[acknowledged(0, &[A], 0), read(0, &[(0, B)], 1)]);
         assert_eq!(found, Some("nothing acknowledged is lost"));
     }
 
     #[test]
-    fn a_hole_is_told() {
-        assert_eq!(objector(&[read(0, &[(0, A), (2, B)], 3)]), Some("offsets are dense"));
+    fn an_offset_gap_is_reported() {
+        assert_eq!(rejecting_checker(&[read(0, &[(0, A), (2, B)], 3)]), Some("offsets are dense"));
     }
 
     #[test]
-    fn a_turned_order_is_told() {
-        assert_eq!(objector(&[read(0, &[(0, B), (1, A)], 2)]), Some("producers keep their order"));
+    fn reordered_records_are_reported() {
+        assert_eq!(rejecting_checker(&[read(0, &[(0, B), (1, A)], 2)]), Some("producers keep their order"));
     }
 
     #[test]
-    fn a_record_at_two_offsets_is_told() {
-        let found = objector(&[read(0, &[(0, A)], 1), read(1, &[(1, A)], 2)]);
+    fn a_record_at_two_offsets_is_reported() {
+        let found = rejecting_checker(&[read(0, &[(0, A)], 1), read(1, &[(1, A)], 2)]);
         assert_eq!(found, Some("each record is there once"));
     }
 
     #[test]
-    fn a_high_watermark_that_goes_back_is_told() {
-        assert_eq!(objector(&[read_at(0, 0, &[], 5), read_at(2, 0, &[], 4)]), Some("marks never go back"));
+    fn a_decreasing_high_watermark_is_reported() {
+        assert_eq!(
+            rejecting_checker(&[read_at(0, 0, &[], 5), read_at(2, 0, &[], 4)]),
+            Some("marks never go back")
+        );
     }
 
     #[test]
     fn answers_may_overtake_each_other() {
-        assert_eq!(objector(&[read_at(0, 0, &[], 5), read_at(0, 0, &[], 4)]), None);
+        assert_eq!(rejecting_checker(&[read_at(0, 0, &[], 5), read_at(0, 0, &[], 4)]), None);
     }
 
     #[test]
-    fn an_earlier_leader_that_acknowledges_after_a_later_one_is_told() {
-        let found = objector(&[acknowledged(0, &[A], 3), acknowledged(1, &[B], 2)]);
+    fn an_earlier_leader_that_acknowledges_after_a_later_one_is_reported() {
+        let found = rejecting_checker(&[acknowledged(0, &[A], 3), acknowledged(1, &[B], 2)]);
         assert_eq!(found, Some("one leader acknowledges"));
     }
 
     #[test]
-    fn metadata_that_forget_are_told() {
+    fn metadata_that_regresses_is_reported() {
         let node = NodeId(1);
         let image_after = |ids: bool| {
             let mut image = Image::new();
@@ -344,8 +350,8 @@ mod tests {
         };
         let (with, without) = (image_after(true), image_after(false));
         let image = |image| Observation::Image { node, image };
-        assert_eq!(objector(&[image(&with), image(&without)]), Some("metadata only grow"));
-        assert_eq!(objector(&[image(&with), image(&with)]), None);
+        assert_eq!(rejecting_checker(&[image(&with), image(&without)]), Some("metadata only grow"));
+        assert_eq!(rejecting_checker(&[image(&with), image(&with)]), None);
     }
 
     fn assigned(at: u64, generation: i32, owner: &str) -> Observation<'_> {
@@ -370,32 +376,32 @@ mod tests {
     }
 
     #[test]
-    fn whole_transactions_offend_nobody() {
+    fn atomic_transactions_violate_no_invariant() {
         let (one, two) = (accepted(0, &[(0, A)]), accepted(1, &[(0, B)]));
-        assert_eq!(objector(&[one, ended(Fate::Committed), two, Observation::Audited]), None);
+        assert_eq!(rejecting_checker(&[one, ended(Fate::Committed), two, Observation::Audited]), None);
         for fate in [Fate::Aborted, Fate::Unknown] {
-            assert_eq!(objector(&[ended(fate), Observation::Audited]), None);
+            assert_eq!(rejecting_checker(&[ended(fate), Observation::Audited]), None);
         }
     }
 
     #[test]
-    fn an_aborted_record_that_is_read_is_told() {
-        let found = objector(&[ended(Fate::Aborted), accepted(0, &[(0, A)])]);
+    fn an_aborted_record_that_is_read_is_reported() {
+        let found = rejecting_checker(&[ended(Fate::Aborted), accepted(0, &[(0, A)])]);
         assert_eq!(found, Some("transactions are atomic"));
-        let found = objector(&[accepted(0, &[(0, A)]), ended(Fate::Aborted)]);
+        let found = rejecting_checker(&[accepted(0, &[(0, A)]), ended(Fate::Aborted)]);
         assert_eq!(found, Some("transactions are atomic"));
     }
 
     #[test]
-    fn a_transaction_that_is_read_in_part_is_told() {
+    fn a_partially_read_transaction_is_reported() {
         for fate in [Fate::Committed, Fate::Unknown] {
-            let found = objector(&[ended(fate), accepted(0, &[(0, A)]), Observation::Audited]);
+            let found = rejecting_checker(&[ended(fate), accepted(0, &[(0, A)]), Observation::Audited]);
             assert_eq!(found, Some("transactions are atomic"));
         }
     }
 
     #[test]
-    fn a_good_group_offends_nobody() {
+    fn a_valid_group_history_violates_no_invariant() {
         let history = [
             fetched(0, 1, &[(0, -1)]),
             assigned(1, 1, "a"),
@@ -408,28 +414,29 @@ mod tests {
             // A coordinator that has been deposed without knowing it.
             fetched(8, 0, &[(0, 3)]),
         ];
-        assert_eq!(objector(&history), None);
+        assert_eq!(rejecting_checker(&history), None);
     }
 
     #[test]
-    fn a_partition_with_two_owners_is_told() {
-        let found = objector(&[assigned(1, 1, "a"), assigned(2, 1, "b")]);
+    fn a_partition_with_two_owners_is_reported() {
+        let found = rejecting_checker(&[assigned(1, 1, "a"), assigned(2, 1, "b")]);
         assert_eq!(found, Some("group ownership is exclusive"));
     }
 
     #[test]
-    fn a_commit_of_a_past_generation_is_told() {
-        let found = objector(&[assigned(1, 1, "a"), assigned(2, 2, "b"), committed(3, 1, 1, &[(0, 9)])]);
+    fn a_commit_of_a_past_generation_is_reported() {
+        let found =
+            rejecting_checker(&[assigned(1, 1, "a"), assigned(2, 2, "b"), committed(3, 1, 1, &[(0, 9)])]);
         assert_eq!(found, Some("group ownership is exclusive"));
     }
 
     #[test]
-    fn a_committed_offset_that_is_forgotten_or_goes_back_is_told() {
+    fn a_lost_or_decreasing_committed_offset_is_reported() {
         for lost in [-1, 4] {
-            let found = objector(&[committed(1, 1, 1, &[(0, 5)]), fetched(3, 1, &[(0, lost)])]);
+            let found = rejecting_checker(&[committed(1, 1, 1, &[(0, 5)]), fetched(3, 1, &[(0, lost)])]);
             assert_eq!(found, Some("committed offsets stand"));
         }
-        let found = objector(&[committed(1, 1, 1, &[(0, 5)]), committed(3, 1, 2, &[(0, 4)])]);
+        let found = rejecting_checker(&[committed(1, 1, 1, &[(0, 5)]), committed(3, 1, 2, &[(0, 4)])]);
         assert_eq!(found, Some("committed offsets stand"));
     }
 }

@@ -4,12 +4,12 @@ use super::{Checker, Observation};
 
 /// Compaction never removes the newest value of a key.
 #[derive(Debug, Default)]
-pub(crate) struct TheNewestValueStays {
+pub(crate) struct TheNewestValueIsKept {
     /// By writer and key, the number of the last record that was acknowledged.
     acknowledged: BTreeMap<(u64, u64), u64>,
 }
 
-impl Checker for TheNewestValueStays {
+impl Checker for TheNewestValueIsKept {
     fn name(&self) -> &'static str {
         "the newest value of each key is there"
     }

@@ -5,11 +5,11 @@ use crate::clients::RecordId;
 
 /// A record from an idempotent producer appears at only one offset, however often it was sent.
 #[derive(Debug, Default)]
-pub(crate) struct EachRecordIsThereOnce {
+pub(crate) struct EachRecordIsStoredOnce {
     seen: BTreeMap<(i32, RecordId), i64>,
 }
 
-impl Checker for EachRecordIsThereOnce {
+impl Checker for EachRecordIsStoredOnce {
     fn name(&self) -> &'static str {
         "each record is there once"
     }

@@ -86,11 +86,11 @@ impl Producer {
     pub(crate) async fn init(&mut self) {
         self.producer_id = match self.world.scenario.planted {
             Some(Planted::SharedProducerId) => 7,
-            _ => self.ask_for_id().await,
+            _ => self.allocate_producer_id().await,
         };
     }
 
-    async fn ask_for_id(&mut self) -> i64 {
+    async fn allocate_producer_id(&mut self) -> i64 {
         loop {
             let answer = call(&self.world, self.leader.0, |process: Arc<Process>| async move {
                 let (node, broker_epoch) = (process.node, process.epoch);

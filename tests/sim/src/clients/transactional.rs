@@ -100,7 +100,7 @@ impl TransactionalProducer {
                     None
                 }
                 Some(identity) => self.transact(identity).await,
-                None => Some(self.begin_anew().await),
+                None => Some(self.init_producer_id().await),
             };
             let pause = self.world.random.below(self.world.scenario.pause_ms);
             sleep(Duration::from_millis(pause)).await;
@@ -131,7 +131,7 @@ impl TransactionalProducer {
     }
 
     /// Sends InitProducerId. The new epoch fences all requests that are still in flight.
-    async fn begin_anew(&mut self) -> Identity {
+    async fn init_producer_id(&mut self) -> Identity {
         self.sequences.clear();
         let is_late = self.world.scenario.first_epoch > 0;
         let timeout_ms = if is_late { late_epochs::TIMEOUT_MS } else { TRANSACTION_LIMIT_MS };
@@ -242,8 +242,8 @@ impl TransactionalProducer {
                     event!(self.world.trace, "producer {}: {} is in doubt: {error}", self.number, ids[0]);
                     leader.after(&self.world, None);
                 }
-                Refusal::Append(error) => return self.gives_up(index, ids, &error),
-                Refusal::Coordinator(error) => return self.gives_up(index, ids, &error),
+                Refusal::Append(error) => return self.trace_refusal(index, ids, &error),
+                Refusal::Coordinator(error) => return self.trace_refusal(index, ids, &error),
             }
             back_off(&self.world).await;
         }
@@ -269,7 +269,7 @@ impl TransactionalProducer {
             .await
     }
 
-    fn gives_up(&self, index: i32, ids: &[RecordId], error: &dyn std::fmt::Display) -> bool {
+    fn trace_refusal(&self, index: i32, ids: &[RecordId], error: &dyn std::fmt::Display) -> bool {
         event!(self.world.trace, "producer {}: {TRANSFERS}-{index} refuses {}: {error}", self.number, ids[0]);
         false
     }

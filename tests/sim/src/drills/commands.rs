@@ -102,7 +102,7 @@ impl<'a> Operator<'a> {
     /// Forces the quorum on a survivor. If the command has recommended a restore, the operator may still follow that advice.
     pub(super) async fn force_quorum(&mut self, node: NodeId) -> Result<Arc<World>, String> {
         let old = self.old;
-        sleep(nemesis::a_while(old)).await;
+        sleep(nemesis::random_duration(old)).await;
         let survivor = old.machines[&node].newest_image().ok_or("the survivor has no metadata")?;
         let plan = ForcePlan::new(&self.stores, None, &survivor).await.map_err(|error| error.to_string())?;
         let comparison = plan.comparison.clone();
@@ -137,7 +137,7 @@ impl<'a> Operator<'a> {
 
     async fn plan(&mut self, point: Option<LogIndex>) -> Result<RestorePlan, String> {
         let old = self.old;
-        sleep(nemesis::a_while(old)).await;
+        sleep(nemesis::random_duration(old)).await;
         let plan = |accept_missing| {
             RestorePlan::new(
                 &self.stores,

@@ -148,7 +148,7 @@ async fn move_coordinator(world: &World) -> bool {
     else {
         return false;
     };
-    let to = image.brokers().find(|it| it.takes_more() && Some(it.node) != leader).map(|it| it.node);
+    let to = image.brokers().find(|it| it.accepts_partitions() && Some(it.node) != leader).map(|it| it.node);
     let moves = vec![MovePartition { topic: topic.id, index: offsets_partition(GROUP), to, replicas: None }];
     let has_moved =
         || world.newest_image().and_then(|image| coordinator(&image, GROUP)).is_some_and(|now| now.1 > epoch);

@@ -75,7 +75,7 @@ impl Operator<'_> {
                 forbid(READ_ONLY, self.network.first_write.lock().filter(|_| moment == Moment::Standby))?;
                 self.fail_over(loss, &history).await?;
                 self.disturb();
-                sleep(2 * nemesis::a_while(self.local)).await;
+                sleep(2 * nemesis::random_duration(self.local)).await;
                 end_faults.send_replace(true);
                 self.await_producers(clients).await
             };
@@ -101,17 +101,17 @@ impl Operator<'_> {
     }
 
     async fn await_moment(&self, moment: Moment) {
-        sleep(nemesis::a_while(self.local)).await;
+        sleep(nemesis::random_duration(self.local)).await;
         if moment == Moment::AfterRevert {
             self.reach(LinkState::KeepingCurrent, PATIENCE).await;
-            sleep(nemesis::a_while(self.local)).await;
+            sleep(nemesis::random_duration(self.local)).await;
             self.reach(LinkState::Following, PATIENCE).await;
         }
         if moment != Moment::Promotion && self.draw(&[true, true, false]) {
             self.alter(LOW_RATE, &[]).await;
             sleep(self.draw(&[Duration::ZERO, POSITIONS_TIME, POSITIONS_TIME])).await;
         }
-        sleep(nemesis::a_while(self.local)).await;
+        sleep(nemesis::random_duration(self.local)).await;
         if moment == Moment::Promotion {
             let state = self.draw(&[
                 LinkState::Fencing,
@@ -139,7 +139,7 @@ impl Operator<'_> {
             machine.order(Order::Halt);
         }
         if loss != Loss::Mistake {
-            sleep(nemesis::a_while(self.local)).await;
+            sleep(nemesis::random_duration(self.local)).await;
         }
     }
 
@@ -187,7 +187,7 @@ impl Operator<'_> {
 
     /// The producers that ran before the loss must continue without the source.
     async fn await_producers(&self, clients: &Clients<'_>) -> Result<(), Violation> {
-        nemesis::mend(self.local);
+        nemesis::end_all_faults(self.local);
         let last = clients.last_value();
         let continues = |index| {
             clients
@@ -204,7 +204,7 @@ impl Operator<'_> {
     }
 
     async fn return_source(&self, clients: &Clients<'_>) -> Result<(), Violation> {
-        nemesis::mend(self.source);
+        nemesis::end_all_faults(self.source);
         self.network.is_silent.send_replace(false);
         for machine in self.source.machines.values() {
             machine.order(Order::Start);

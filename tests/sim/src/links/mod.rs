@@ -149,15 +149,15 @@ impl Operator<'_> {
         let operate = async {
             self.lag(&clients).await;
             for _ in 0..CHANGES {
-                sleep(nemesis::a_while(self.local)).await;
+                sleep(nemesis::random_duration(self.local)).await;
                 if self.state() == Some(LinkState::Following) {
                     nemesis::pause_quorum(self.local);
                 }
-                sleep(2 * nemesis::a_while(self.local)).await;
+                sleep(2 * nemesis::random_duration(self.local)).await;
                 self.change_direction().await;
             }
             enough.send_replace(true);
-            worlds.into_iter().for_each(|world| nemesis::mend(world));
+            worlds.into_iter().for_each(|world| nemesis::end_all_faults(world));
         };
         join(operate, clients.run(&told)).await;
         for wanted in [LinkState::Following, LinkState::KeepingCurrent, LinkState::Following] {
@@ -219,7 +219,8 @@ impl Operator<'_> {
             let all = vec!["*".to_owned()];
             match [Some(self.source), Some(self.local), None][random.below(3) as usize] {
                 Some(world) => {
-                    world.machines[&world.any_node()].order(Order::Kill { down: nemesis::a_while(world) });
+                    world.machines[&world.any_node()]
+                        .order(Order::Kill { down: nemesis::random_duration(world) });
                 }
                 None if wanted == LinkState::Following => {
                     drop(self.operate(Operation::CancelRevert(all)).await);

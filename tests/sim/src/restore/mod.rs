@@ -35,7 +35,8 @@ use crate::planted::Planted;
 use crate::process::Body;
 use crate::scenario::{Away, LARGE_SPOOL_BYTES, Scenario};
 use crate::simulation::{
-    LOOK_EVERY, create_topic, create_topics, looks, served_not, start_clients, until_formed,
+    CHECK_INTERVAL, check_periodically, create_topic, create_topics, report_not_served, start_clients,
+    until_formed,
 };
 use crate::world::World;
 use crate::{event, journal, lagging, nemesis, outage};
@@ -124,7 +125,7 @@ impl Scenario {
 /// Runs a cluster under faults, destroys it, and checks the restored one.
 pub(crate) async fn run(world: &Arc<World>, disaster: Disaster) {
     if !create_all_topics(world).await {
-        return served_not(world, "no cluster was formed");
+        return report_not_served(world, "no cluster was formed");
     }
     if let Err((rule, text)) = phases(world, disaster).await {
         world.trace.violation(rule, format_args!("{text}"));
@@ -154,7 +155,7 @@ async fn phases(old: &Arc<World>, disaster: Disaster) -> Result<(), Violation> {
     if !until_formed(&new).await {
         return Err((SERVED, new.states()));
     }
-    new.spawn("looks", looks(new.clone(), LOOK_EVERY));
+    new.spawn("looks", check_periodically(new.clone(), CHECK_INTERVAL));
 
     check_partitions(old, &new, &planned, point, disaster.offset_gap.into()).await?;
     let mut transactions = old.history().transactions_at(point);
@@ -169,7 +170,10 @@ async fn phases(old: &Arc<World>, disaster: Disaster) -> Result<(), Violation> {
 /// Runs the clients, and from the first restore point on also the faults. Returns when nothing is left but the store.
 async fn work_until_disaster(world: &Arc<World>, producers: &mut [TransactionalProducer]) {
     let (_never, enough) = watch::channel(false);
-    world.spawn("looks", looks(world.clone(), LOOK_EVERY * if world.scenario.is_large() { 5 } else { 1 }));
+    world.spawn(
+        "looks",
+        check_periodically(world.clone(), CHECK_INTERVAL * if world.scenario.is_large() { 5 } else { 1 }),
+    );
     let _clients = start_clients(world, &enough);
     let faults = async {
         if let Some(lag) = world.scenario.lag {
@@ -180,7 +184,7 @@ async fn work_until_disaster(world: &Arc<World>, producers: &mut [TransactionalP
         // A long outage lasts for the second quarter of the time, or until the disaster.
         let quarter = world.scenario.chaos / 4;
         for is_away in [false, true, world.random.below(2) == 0] {
-            outage::set_away(world, is_away && world.scenario.outage.is_some());
+            outage::set_store_unavailable(world, is_away && world.scenario.outage.is_some());
             sleep(quarter).await;
         }
         sleep(quarter).await;
@@ -195,13 +199,13 @@ async fn work_until_disaster(world: &Arc<World>, producers: &mut [TransactionalP
     // The supervisors kill the processes meanwhile.
     sleep(Duration::from_millis(1)).await;
     world.tasks.stopping().cancel();
-    nemesis::mend(world);
+    nemesis::end_all_faults(world);
     producers.iter().filter_map(TransactionalProducer::interrupted).for_each(|open| world.observe(&open));
 }
 
 /// Makes the plan, while requests of the destroyed cluster may still arrive at the store.
 async fn choose_point(old: &World) -> Result<RestorePlan, String> {
-    sleep(nemesis::a_while(old)).await;
+    sleep(nemesis::random_duration(old)).await;
     let stores = Body::new(&old.machines[&FOUNDER], &old.random).store.into();
     let plan =
         RestorePlan::new(&stores, RestoreOptions::default()).await.map_err(|error| error.to_string())?;

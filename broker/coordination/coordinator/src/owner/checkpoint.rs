@@ -23,7 +23,7 @@ const MIN_BYTES: usize = 1024 * 1024;
 const BYTES_PER_LIVE: usize = 4;
 
 /// The interval between checks whether the checkpoint is offloaded.
-const LOOK_FOR_OFFLOAD_EVERY: Duration = Duration::from_secs(1);
+const OFFLOAD_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type Trim = Pin<Box<dyn Future<Output = Result<i64, DeleteError>> + Send>>;
 
@@ -133,7 +133,7 @@ impl Checkpoint {
 async fn trim(partition: Arc<Partition>, start_offset: i64) -> Result<i64, DeleteError> {
     let end_offset = partition.log_end_offset();
     while partition.offloaded_end_offset() < end_offset {
-        tokio::time::sleep(LOOK_FOR_OFFLOAD_EVERY).await;
+        tokio::time::sleep(OFFLOAD_CHECK_INTERVAL).await;
     }
     partition.raise_log_start(start_offset).await
 }

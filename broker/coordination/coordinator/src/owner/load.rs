@@ -21,7 +21,7 @@ use crate::{LogRecord, Now, Refusal, SchemaError, Shard};
 const READ_BYTES: usize = 1024 * 1024;
 /// The number of parts whose beginnings are read concurrently, and the size of each such read. Both are
 /// limited because a broker may load all partitions of the topic together.
-const READS_AT_ONCE: usize = 16;
+const CONCURRENT_READS: usize = 16;
 const BEGINNING_BYTES: usize = 64 * 1024;
 /// A rise of the leader epoch by this much marks a restore or a forced quorum in the log. Both skip twice as many epochs, but a
 /// recovered WAL may have used some of them. If a partition moves this often without a write, its groups merely rebalance.
@@ -104,7 +104,7 @@ impl<S: Shard> Loading<'_, S> {
         let mut part_ends = parts.clone().into_iter().skip(1).chain([end]);
         let mut beginnings = stream::iter(parts)
             .map(|part| read(partition.clone(), part, BEGINNING_BYTES))
-            .buffered(READS_AT_ONCE);
+            .buffered(CONCURRENT_READS);
         while let (Some(beginning), Some(part_end)) = (beginnings.next().await, part_ends.next()) {
             self.replay_all(beginning?)?;
             while self.offset < part_end {

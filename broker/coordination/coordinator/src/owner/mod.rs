@@ -316,7 +316,7 @@ impl<S: Shard> Owner<S> {
     }
 
     fn answer(&self, query: Message<S::Query, S::View>) {
-        let view = self.state.shard.look(query.asked, self.now());
+        let view = self.state.shard.run_query(query.asked, self.now());
         // The caller may have been cancelled.
         let _ = query.reply.send(Ok(view));
     }

@@ -64,7 +64,7 @@ impl Fixture {
     /// The table as `key=value`, once it is loaded.
     async fn rows(&self) -> Vec<String> {
         until(|| self.coordinator.still_loading() == 0).await;
-        let rows = self.coordinator.look("", ()).await.unwrap();
+        let rows = self.coordinator.run_query("", ()).await.unwrap();
         rows.iter().map(|(key, value)| format!("{key}={value}")).collect()
     }
 
@@ -142,13 +142,13 @@ async fn a_partially_loaded_state_is_never_served() {
     fixture.put("a", Some("1")).await.unwrap();
     fixture.put("b", Some(NEW_FORMAT)).await.unwrap();
     fixture.restart(true).await;
-    assert_eq!(fixture.coordinator.look_everywhere(|| ()).await, Err(Refusal::LoadInProgress));
+    assert_eq!(fixture.coordinator.query_all_owners(|| ()).await, Err(Refusal::LoadInProgress));
 
     // Between two attempts to load.
     sleep(Duration::from_millis(3_333)).await;
     assert_eq!(fixture.put("a", None).await, Err(Refusal::LoadInProgress));
-    assert_eq!(fixture.coordinator.look("a", ()).await, Err(Refusal::LoadInProgress));
-    assert_eq!(fixture.coordinator.look_everywhere(|| ()).await, Ok(Vec::new()));
+    assert_eq!(fixture.coordinator.run_query("a", ()).await, Err(Refusal::LoadInProgress));
+    assert_eq!(fixture.coordinator.query_all_owners(|| ()).await, Ok(Vec::new()));
     fixture.restart(false).await;
     assert_eq!(fixture.rows().await, ["a=1", "b=version 2"]);
 }
@@ -163,5 +163,5 @@ async fn a_former_leader_rejects_requests_and_names_the_next_leader() {
     metadata.propose(MovePartitions { moves }).await.unwrap();
     until(|| fixture.coordinator.leader_of("a") == Some(next)).await;
     assert_eq!(fixture.put("a", None).await, Err(Refusal::NotCoordinator));
-    assert_eq!(fixture.coordinator.look("a", ()).await, Err(Refusal::NotCoordinator));
+    assert_eq!(fixture.coordinator.run_query("a", ()).await, Err(Refusal::NotCoordinator));
 }

@@ -69,7 +69,7 @@ impl Shard for Table {
         vec![Effect::Write { records: vec![event.request.record()], after: (event.reply, event.request) }]
     }
 
-    fn look(&self, (): (), _: Now) -> Rows {
+    fn run_query(&self, (): (), _: Now) -> Rows {
         self.rows.clone()
     }
 

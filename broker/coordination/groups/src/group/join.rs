@@ -268,7 +268,7 @@ impl GroupState {
         if self.phase == GroupPhase::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
-        let spoken_by_all = |protocol: &Protocol| self.members.all_speak(&protocol.name);
+        let spoken_by_all = |protocol: &Protocol| self.members.all_support(&protocol.name);
         self.protocol_type.as_deref() == Some(protocol_type) && protocols.iter().any(spoken_by_all)
     }
 }

@@ -45,21 +45,21 @@ impl Members {
     }
 
     /// Whether every member supports the protocol.
-    pub(crate) fn all_speak(&self, protocol: &str) -> bool {
+    pub(crate) fn all_support(&self, protocol: &str) -> bool {
         self.speakers.get(protocol).copied().unwrap_or(0) == self.len()
     }
 
     pub(crate) fn insert(&mut self, member: Member) {
         self.remove(&member.member_id);
         self.joining += usize::from(member.awaiting_join.is_some());
-        self.count_speaker(&member.subscription, 1);
+        self.count_protocols(&member.subscription, 1);
         self.by_id.insert(member.member_id.clone(), member);
     }
 
     pub(crate) fn remove(&mut self, member_id: &str) -> Option<Member> {
         let member = self.by_id.remove(member_id)?;
         self.joining -= usize::from(member.awaiting_join.is_some());
-        self.count_speaker(&member.subscription, -1);
+        self.count_protocols(&member.subscription, -1);
         Some(member)
     }
 
@@ -76,8 +76,8 @@ impl Members {
     pub(crate) fn subscribe(&mut self, member_id: &str, subscription: Subscription) {
         if let Some(member) = self.by_id.get_mut(member_id) {
             let before = std::mem::replace(&mut member.subscription, subscription.clone());
-            self.count_speaker(&before, -1);
-            self.count_speaker(&subscription, 1);
+            self.count_protocols(&before, -1);
+            self.count_protocols(&subscription, 1);
         }
     }
 
@@ -86,7 +86,7 @@ impl Members {
     pub(crate) fn preferred_protocol(&self) -> Option<String> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.iter() {
-            let vote = member.subscription.protocols.iter().find(|protocol| self.all_speak(&protocol.name));
+            let vote = member.subscription.protocols.iter().find(|protocol| self.all_support(&protocol.name));
             if let Some(protocol) = vote {
                 *votes.entry(&protocol.name).or_default() += 1;
             }
@@ -95,7 +95,7 @@ impl Members {
         votes.into_iter().find(|(_, count)| *count == most).map(|(name, _)| name.to_owned())
     }
 
-    fn count_speaker(&mut self, subscription: &Subscription, by: isize) {
+    fn count_protocols(&mut self, subscription: &Subscription, by: isize) {
         // A protocol that a member lists twice counts once.
         let names: BTreeSet<_> = subscription.protocols.iter().map(|protocol| &protocol.name).collect();
         for name in names {

@@ -26,8 +26,8 @@ impl GroupState {
         while let Some(timer) = self.timers.pop_due(cx.now.timer_ms) {
             match timer {
                 Timer::Session(member_id) => self.session_expired(&member_id, cx),
-                Timer::Join => self.join_time_is_up(cx),
-                Timer::Sync => self.sync_time_is_up(cx),
+                Timer::Join => self.on_join_timeout(cx),
+                Timer::Sync => self.on_sync_timeout(cx),
                 Timer::Record => self.write_left_again(cx),
             }
         }
@@ -77,7 +77,7 @@ impl GroupState {
         self.timers.set(Timer::Join, cx.now.timer_ms + delay_ms);
     }
 
-    fn join_time_is_up(&mut self, cx: &mut StepContext<'_>) {
+    fn on_join_timeout(&mut self, cx: &mut StepContext<'_>) {
         if let JoinWait::Initial { delay_ms, remaining_ms } = self.join_wait
             && self.new_member_added
             && remaining_ms != 0
@@ -199,7 +199,7 @@ impl GroupState {
     }
 
     /// Removes the members that joined but never synced, so that they do not block the others.
-    fn sync_time_is_up(&mut self, cx: &mut StepContext<'_>) {
+    fn on_sync_timeout(&mut self, cx: &mut StepContext<'_>) {
         let forming = matches!(self.phase, GroupPhase::CompletingRebalance | GroupPhase::Stable);
         if !forming || self.pending_sync.is_empty() {
             return;

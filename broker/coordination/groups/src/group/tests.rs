@@ -16,7 +16,7 @@ fn scene() -> Scene {
 }
 
 #[test]
-fn a_new_dynamic_member_is_given_an_id_and_told_to_come_back() {
+fn a_new_dynamic_member_gets_its_id_with_member_id_required() {
     let mut scene = scene();
     let first = scene.join(join("client"));
     let refused = scene.joined(first).expect("at once").expect_err("refused");
@@ -26,7 +26,7 @@ fn a_new_dynamic_member_is_given_an_id_and_told_to_come_back() {
 }
 
 #[test]
-fn an_old_client_joins_at_once() {
+fn an_old_client_joins_without_the_member_id_round_trip() {
     let mut scene = scene();
     let reply = scene.join(JoinRequest { requires_known_member_id: false, ..join("old") });
     assert_eq!(scene.joined(reply), None);
@@ -68,7 +68,7 @@ fn the_first_generation_waits_three_seconds_for_more_members() {
 }
 
 #[test]
-fn a_member_that_comes_during_the_delay_prolongs_it_once_each_time() {
+fn a_join_during_the_initial_delay_extends_the_delay() {
     let mut scene = scene();
     let (_, a) = scene.join_twice("a");
     scene.advance(2_000);
@@ -137,7 +137,7 @@ fn a_refused_assignment_makes_the_members_rebalance() {
 }
 
 #[test]
-fn the_protocol_is_one_that_all_speak_and_most_prefer() {
+fn the_selected_protocol_is_supported_by_all_members_and_preferred_by_most() {
     let mut scene = scene();
     let speaking = |client: &str, names: &[&str]| JoinRequest {
         protocols: names.iter().map(|name| protocol(name)).collect(),
@@ -283,7 +283,7 @@ fn a_member_that_never_syncs_is_removed_after_the_rebalance_timeout() {
 }
 
 #[test]
-fn a_lost_join_answer_is_given_again_while_the_metadata_is_the_same() {
+fn a_retried_join_gets_the_same_response_unless_its_protocols_have_changed() {
     let mut scene = scene();
     let (id, a) = scene.join_twice("a");
     scene.advance(3_000);
@@ -348,7 +348,7 @@ fn sync_checks_member_generation_and_protocol() {
 }
 
 #[test]
-fn group_max_size_takes_the_first_and_refuses_the_rest() {
+fn joins_beyond_group_max_size_are_rejected() {
     let mut scene = Scene::new(GroupConfig { max_size: 2, ..GroupConfig::default() });
     let waiting: Vec<_> = (0..3)
         .map(|n| scene.join(JoinRequest { requires_known_member_id: false, ..join(&format!("c{n}")) }))
@@ -407,7 +407,7 @@ fn a_restarted_static_member_takes_over_without_a_rebalance() {
 }
 
 #[test]
-fn an_old_client_that_leads_as_a_static_member_is_told_the_old_leader() {
+fn a_restarted_static_leader_with_an_old_client_receives_its_former_id_as_the_leader() {
     let mut scene = scene();
     let a = scene.join(static_join("one"));
     scene.advance(3_000);
@@ -433,7 +433,7 @@ fn a_static_member_whose_takeover_is_not_written_keeps_its_old_id() {
 }
 
 #[test]
-fn a_fenced_static_member_that_waits_is_told_so() {
+fn the_pending_join_of_a_replaced_static_member_fails_with_fenced_instance_id() {
     let mut scene = scene();
     let first = scene.join(static_join("one"));
     let second = scene.join(static_join("one"));
@@ -459,7 +459,7 @@ fn a_static_member_survives_a_rebalance_it_misses_but_not_its_session() {
 
 /// Without a minimum wait, the timer of such a group would fire in an endless loop.
 #[test]
-fn a_static_member_without_patience_is_waited_for_without_a_storm() {
+fn a_static_member_with_a_zero_rebalance_timeout_causes_no_timer_loop() {
     let mut scene = scene();
     let first = scene.join(static_join("one"));
     scene.advance(3_000);
@@ -518,13 +518,13 @@ fn a_group_is_described_with_metadata_only_when_stable() {
     let rebalancing = scene.describe().expect("there");
     assert_eq!(rebalancing.protocol_name, "");
     assert!(rebalancing.members.iter().all(|member| member.metadata.is_empty()));
-    let listed = scene.shard.look(Query::List, scene.now());
+    let listed = scene.shard.run_query(Query::List, scene.now());
     let View::List(listed) = listed else { panic!("not a list") };
     assert_eq!((listed.len(), listed[0].state), (1, GroupPhase::PreparingRebalance));
 }
 
 #[test]
-fn a_member_that_is_removed_while_it_waits_for_its_assignment_is_told() {
+fn the_pending_sync_of_a_removed_member_fails_with_unknown_member_id() {
     let mut scene = scene();
     let (a, b) = (scene.join_twice("a").1, scene.join_twice("b").1);
     scene.advance(6_000);
@@ -538,7 +538,7 @@ fn a_member_that_is_removed_while_it_waits_for_its_assignment_is_told() {
 }
 
 #[test]
-fn that_nobody_is_left_is_written_as_soon_as_the_log_takes_it() {
+fn the_write_of_an_empty_group_is_retried_until_the_log_accepts_it() {
     let mut scene = scene();
     let member = scene.stable(&["a"]).remove(0);
     scene.refuse_writes = true;
@@ -557,7 +557,7 @@ fn that_nobody_is_left_is_written_as_soon_as_the_log_takes_it() {
 proptest! {
     /// After any change to the members, the running counts equal a recount.
     #[test]
-    fn the_sums_over_members_are_right(
+    fn running_member_counts_equal_a_recount(
         steps in proptest::collection::vec((0..5_u8, 0..5_u8, proptest::collection::vec(0..4_u8, 0..4)), 0..60),
     ) {
         let mut members = Members::default();
@@ -585,7 +585,7 @@ proptest! {
             prop_assert_eq!(members.joining(), members.iter().filter(|it| it.awaiting_join.is_some()).count());
             for name in ["0", "1", "2", "3"] {
                 let speaks = |member: &Member| member.subscription.protocols.iter().any(|it| it.name == name);
-                prop_assert_eq!(members.all_speak(name), members.iter().all(speaks));
+                prop_assert_eq!(members.all_support(name), members.iter().all(speaks));
             }
         }
     }

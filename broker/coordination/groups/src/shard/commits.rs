@@ -226,7 +226,7 @@ impl GroupShard {
     }
 
     /// Returns `None` if stable offsets were requested and the group has commits that are not durable yet.
-    pub(super) fn look_at_offsets(
+    pub(super) fn query_offsets(
         &self,
         request: FetchOffsetsRequest,
         durable: i64,

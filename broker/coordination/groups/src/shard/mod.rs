@@ -184,7 +184,7 @@ impl Shard for GroupShard {
         effects
     }
 
-    fn look(&self, query: Query, now: Now) -> View {
+    fn run_query(&self, query: Query, now: Now) -> View {
         let is_hidden = |group_id: &str| self.groups.get(group_id).is_some_and(Group::is_hidden);
         match query {
             Query::Describe(id) if is_hidden(&id) => View::Describe(Err(GroupError::GroupIdNotFound)),
@@ -205,7 +205,7 @@ impl Shard for GroupShard {
                 View::List(visible.map(|(id, group)| group.listed(id)).collect())
             }
             Query::Offsets(request) => match self.check_fetch(&request) {
-                Ok(()) => View::Offsets(self.look_at_offsets(request, now.durable)),
+                Ok(()) => View::Offsets(self.query_offsets(request, now.durable)),
                 Err(error) => View::Failed(error.into()),
             },
             Query::Progress(most) => View::Progress(self.progress(most)),

@@ -299,7 +299,7 @@ impl Scene {
     }
 
     pub(crate) fn describe(&mut self) -> Result<GroupDescription, GroupError> {
-        match self.shard.look(Query::Describe(GROUP.into()), self.now()) {
+        match self.shard.run_query(Query::Describe(GROUP.into()), self.now()) {
             View::Describe(response) => response,
             other => panic!("not a description: {other:?}"),
         }

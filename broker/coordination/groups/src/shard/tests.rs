@@ -19,16 +19,16 @@ fn scene() -> Scene {
 }
 
 fn fetch(scene: &mut Scene, partitions: Option<Vec<crate::TopicPartition>>) -> Vec<FetchedOffset> {
-    look_at_offsets(scene, partitions, false).expect("they need not be stable")
+    query_offsets(scene, partitions, false).expect("they need not be stable")
 }
 
-fn look_at_offsets(
+fn query_offsets(
     scene: &mut Scene,
     partitions: Option<Vec<crate::TopicPartition>>,
     require_stable: bool,
 ) -> Option<Vec<FetchedOffset>> {
     let request = FetchOffsetsRequest { group_id: GROUP.into(), partitions, require_stable, member: None };
-    match scene.shard.look(Query::Offsets(request), scene.now()) {
+    match scene.shard.run_query(Query::Offsets(request), scene.now()) {
         View::Offsets(offsets) => offsets,
         other => panic!("not offsets: {other:?}"),
     }
@@ -81,7 +81,7 @@ fn an_unknown_group_has_no_offsets_and_no_error() {
 }
 
 #[test]
-fn a_commit_of_a_generation_to_an_unknown_group_is_refused_as_the_client_understands() {
+fn a_member_commit_to_an_unknown_group_fails_with_an_error_that_the_client_supports() {
     let mut scene = scene();
     let member = |understands| CommitRequest {
         generation_id: 1,
@@ -94,7 +94,7 @@ fn a_commit_of_a_generation_to_an_unknown_group_is_refused_as_the_client_underst
 }
 
 #[test]
-fn members_commit_in_their_generation_and_strangers_not_at_all() {
+fn a_commit_to_a_stable_group_needs_a_known_member_and_the_current_generation() {
     let mut scene = scene();
     let member = scene.stable(&["a"]).remove(0);
     assert_eq!(scene.commit(commit_as(&member, "t", 5)), Ok(vec![Ok(())]));
@@ -148,7 +148,7 @@ fn metadata_over_the_limit_is_refused_for_its_partition_only() {
 }
 
 #[test]
-fn a_commit_that_the_log_refuses_did_not_happen() {
+fn a_commit_that_the_log_rejects_has_no_effect() {
     let mut scene = scene();
     scene.refuse_writes = true;
     assert_eq!(scene.commit(commit("t", 0, 1)), Err(GroupError::CoordinatorNotAvailable));
@@ -182,7 +182,7 @@ fn offsets_of_an_opaque_group_are_deleted_only_when_it_is_empty() {
 }
 
 #[test]
-fn only_empty_groups_are_deleted_with_all_they_have() {
+fn only_an_empty_group_can_be_deleted_and_its_offsets_are_deleted_too() {
     let mut scene = scene();
     assert_eq!(delete_group(&mut scene), Err(GroupError::GroupIdNotFound));
     assert_eq!(delete_offsets(&mut scene, "t"), Err(GroupError::GroupIdNotFound));
@@ -202,7 +202,7 @@ fn only_empty_groups_are_deleted_with_all_they_have() {
 }
 
 #[test]
-fn the_next_coordinator_knows_who_has_left() {
+fn a_member_that_has_left_stays_removed_after_a_coordinator_restart() {
     let mut scene = scene();
     let [leader, member] = <[_; 2]>::try_from(scene.stable(&["a", "b"])).expect("two");
     assert_eq!(scene.leave(&[(&leader.member_id, None)]), [Ok(())]);
@@ -234,7 +234,7 @@ fn members_that_leave_one_after_the_other_take_few_records() {
 }
 
 #[test]
-fn who_leaves_before_the_first_generation_leaves_nothing_that_others_cannot_join() {
+fn leaving_before_the_first_generation_writes_no_record_and_blocks_no_later_join() {
     let mut scene = scene();
     let (first, _) = scene.join_twice("a");
     scene.join_twice("b");
@@ -247,7 +247,7 @@ fn who_leaves_before_the_first_generation_leaves_nothing_that_others_cannot_join
 }
 
 #[test]
-fn while_a_node_may_have_the_first_release_a_generation_that_has_ended_is_not_written() {
+fn an_ended_generation_is_not_written_while_a_node_may_run_the_first_release() {
     let mut scene = scene();
     scene.topics = Topics::of_first_release(&["t"]);
     scene.restart();
@@ -317,7 +317,7 @@ fn a_client_may_ask_for_its_own_retention() {
 }
 
 #[test]
-fn offsets_of_deleted_topics_go() {
+fn offsets_of_deleted_topics_are_removed() {
     let mut scene = scene();
     scene.commit(commit("t", 0, 1)).expect("committed");
     scene.commit(commit("other", 0, 1)).expect("committed");
@@ -327,7 +327,7 @@ fn offsets_of_deleted_topics_go() {
 }
 
 #[test]
-fn offsets_of_a_topic_that_was_made_again_while_nobody_looked_go() {
+fn offsets_of_a_topic_that_was_recreated_while_the_coordinator_was_down_are_removed() {
     let mut scene = scene();
     scene.commit(commit("t", 0, 1)).expect("committed");
     scene.commit(commit("other", 0, 1)).expect("committed");
@@ -339,7 +339,7 @@ fn offsets_of_a_topic_that_was_made_again_while_nobody_looked_go() {
 }
 
 #[test]
-fn offsets_of_a_topic_that_was_made_again_stay_when_its_end_is_heard_of_late() {
+fn offsets_of_a_recreated_topic_are_kept_if_the_deletion_is_seen_late() {
     let mut scene = scene();
     scene.commit(commit("t", 0, 1)).expect("committed");
     let mut again = commit("t", 1, 5);
@@ -370,7 +370,7 @@ fn commits_keep_version_4_until_a_rollback_is_impossible_and_a_checkpoint_conver
 }
 
 #[test]
-fn offsets_are_shown_when_they_are_durable() {
+fn offsets_become_visible_when_they_are_durable() {
     let mut scene = scene();
     scene.durable = Some(0);
     for (partition, offset) in [(0, 10), (0, 20), (1, 5), (0, 30)] {
@@ -385,14 +385,14 @@ fn offsets_are_shown_when_they_are_durable() {
         assert_eq!(all, expected);
         let one = fetch(&mut scene, Some(vec![at("t", 0)]))[0].offset;
         assert_eq!(one, expected.first().map_or(-1, |(_, offset)| *offset));
-        assert_eq!(look_at_offsets(&mut scene, None, true).is_some(), missing == 0, "stable");
+        assert_eq!(query_offsets(&mut scene, None, true).is_some(), missing == 0, "stable");
     }
     scene.commit(commit("t", 0, 31)).expect("taken");
     assert_eq!(fetch(&mut scene, Some(vec![at("t", 0)]))[0].offset, 30);
 }
 
 #[test]
-fn records_of_other_kinds_are_not_ours_and_unknown_versions_stop_the_load() {
+fn replay_reports_unknown_record_types_and_fails_on_unknown_versions() {
     let mut scene = scene();
     let mut replay = |key: &'static [u8], value: &'static [u8]| {
         let record = LogRecord::new(key.into(), Some(value.into()));
@@ -479,7 +479,7 @@ fn progress_has_whole_groups_within_a_limit() {
             assert_eq!(scene.commit(commit), Ok(vec![Ok(())]));
         }
     }
-    let progress = |most| match scene.shard.look(Query::Progress(most), scene.now()) {
+    let progress = |most| match scene.shard.run_query(Query::Progress(most), scene.now()) {
         View::Progress(progress) => progress,
         other => panic!("no progress: {other:?}"),
     };

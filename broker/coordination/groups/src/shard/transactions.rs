@@ -42,7 +42,7 @@ fn offset(scene: &Scene) -> (i64, bool) {
     let partitions = Some(vec![at("t", 0)]);
     let request =
         FetchOffsetsRequest { group_id: GROUP.into(), partitions, require_stable: true, member: None };
-    match scene.shard.look(Query::Offsets(request), scene.now()) {
+    match scene.shard.run_query(Query::Offsets(request), scene.now()) {
         View::Offsets(Some(offsets)) => (offsets[0].offset, offsets[0].unstable),
         other => panic!("not offsets: {other:?}"),
     }
@@ -77,7 +77,7 @@ fn offsets_of_an_aborted_transaction_are_forgotten() {
 }
 
 #[test]
-fn an_end_that_the_log_refuses_leaves_the_transaction_open() {
+fn a_transaction_stays_open_if_the_log_rejects_its_end() {
     let mut scene = scene();
     scene.commit(in_transaction(commit("t", 0, 9))).expect("taken");
     scene.refuse_writes = true;
@@ -89,7 +89,7 @@ fn an_end_that_the_log_refuses_leaves_the_transaction_open() {
 }
 
 #[test]
-fn what_was_committed_or_deleted_since_is_not_replaced() {
+fn a_transactional_offset_does_not_override_a_later_commit_or_group_deletion() {
     let mut scene = scene();
     scene.commit(in_transaction(commit("t", 0, 9))).expect("taken");
     scene.advance(10);
@@ -123,7 +123,7 @@ fn the_newest_record_of_a_partition_has_its_newest_offset_although_a_checkpoint_
 }
 
 #[test]
-fn of_two_transactions_in_one_millisecond_the_later_offset_counts_whichever_commits_first() {
+fn the_later_of_two_transactional_offsets_in_one_millisecond_wins_in_any_commit_order() {
     for (order, restarts) in [([1, 2], false), ([2, 1], false), ([1, 2], true), ([2, 1], true)] {
         let mut scene = scene();
         scene.commit(in_transaction_of(1, commit("t", 0, 9))).expect("taken");
@@ -141,7 +141,7 @@ fn of_two_transactions_in_one_millisecond_the_later_offset_counts_whichever_comm
 }
 
 #[test]
-fn the_later_offset_is_written_again_behind_an_earlier_one_that_was_written_again() {
+fn a_later_offset_is_rewritten_after_an_earlier_one_so_that_compaction_keeps_it() {
     let mut scene = scene();
     scene.commit(in_transaction_of(1, commit("t", 0, 9))).expect("taken");
     scene.checkpoint = 2;

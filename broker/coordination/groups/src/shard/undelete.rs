@@ -32,7 +32,7 @@ fn stored(scene: &Scene) -> usize {
 }
 
 fn is_listed(scene: &Scene) -> bool {
-    matches!(scene.shard.look(Query::List, scene.now()), View::List(groups) if !groups.is_empty())
+    matches!(scene.shard.run_query(Query::List, scene.now()), View::List(groups) if !groups.is_empty())
 }
 
 #[test]
@@ -282,7 +282,7 @@ impl Scene {
     fn fetch(&self, partitions: Option<Vec<crate::TopicPartition>>) -> Vec<(String, i64)> {
         let request =
             FetchOffsetsRequest { group_id: GROUP.into(), partitions, require_stable: false, member: None };
-        match self.shard.look(Query::Offsets(request), self.now()) {
+        match self.shard.run_query(Query::Offsets(request), self.now()) {
             View::Offsets(Some(all)) => all.into_iter().map(|it| (it.partition.topic, it.offset)).collect(),
             other => panic!("not offsets: {other:?}"),
         }

@@ -99,7 +99,7 @@ impl Groups {
     /// The start offsets and lags of the share groups that this broker coordinates, limited to
     /// `most_partitions` in total. It fails like [`list`](Self::list).
     pub async fn share_progress(&self, most_partitions: usize) -> Result<ShareProgress, GroupError> {
-        let views = self.coordinator.look_everywhere(|| Query::SharePartitions(None)).await?;
+        let views = self.coordinator.query_all_owners(|| Query::SharePartitions(None)).await?;
         let mut groups: Vec<ShareGroupPartitions> = Vec::new();
         for view in views {
             let View::SharePartitions(found) = view else {

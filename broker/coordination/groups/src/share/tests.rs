@@ -90,7 +90,7 @@ fn sizes(beat: Beat) -> (i32, Option<usize>) {
 }
 
 fn describe(scene: &Scene) -> ShareDescription {
-    match scene.shard.look(Query::DescribeShare(GROUP.to_owned()), scene.now()) {
+    match scene.shard.run_query(Query::DescribeShare(GROUP.to_owned()), scene.now()) {
         View::DescribeShare(description) => description,
         other => panic!("{other:?}"),
     }

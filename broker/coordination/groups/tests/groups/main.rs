@@ -160,7 +160,7 @@ async fn three_members_join_leave_and_survive_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_tells_while_its_groups_are_loading() {
+async fn a_node_reports_how_many_offsets_partitions_are_still_loading() {
     let machine = Machine::new(6).await;
     let node = machine.start(GroupConfig::default()).await;
     node.groups.commit_offsets(commit(None, 0..3, 7)).await.expect("committed");
@@ -176,7 +176,7 @@ async fn a_node_tells_while_its_groups_are_loading() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_acknowledged_survives_a_power_cut() {
+async fn acknowledged_offsets_survive_a_power_cut() {
     let machine = Machine::new(2).await;
     for round in 0..4_i64 {
         let node = machine.start(GroupConfig::default()).await;
@@ -194,7 +194,7 @@ async fn what_was_acknowledged_survives_a_power_cut() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_takes_nothing_is_told_and_not_waited_for() {
+async fn requests_fail_with_coordinator_not_available_while_the_log_is_stalled() {
     // Disk latencies are random up to the configured maximum. With this seed, every write exceeds the commit
     // timeout.
     let machine = Machine::new(7).await;
@@ -221,7 +221,7 @@ async fn a_log_that_takes_nothing_is_told_and_not_waited_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_the_log_takes_nothing_groups_can_be_looked_at() {
+async fn groups_and_offsets_can_be_queried_while_the_log_is_stalled() {
     let machine = Machine::new(12).await;
     let node = machine.start(GroupConfig::default()).await;
     let joined = generation(&node.groups, [("a", ""), ("b", ""), ("c", "")]).await;
@@ -319,7 +319,7 @@ async fn commits_wait_for_the_end_of_a_hand_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_log_stays_short_and_says_the_same() {
+async fn checkpoints_keep_the_log_short_and_preserve_the_state() {
     let machine = Machine::new(3).await;
     let node = machine.start(GroupConfig::default()).await;
     let joined = generation(&node.groups, [("a", ""), ("b", ""), ("c", "")]).await;
@@ -363,7 +363,7 @@ async fn a_log_of_few_large_records_is_shortened_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_newer_release_keeps_here_survives_a_checkpoint() {
+async fn records_of_a_newer_release_survive_a_checkpoint() {
     let machine = Machine::new(10).await;
     let node = machine.start(GroupConfig::default()).await;
     // No release knows record type 99. One of the two records was deleted again.
@@ -435,7 +435,7 @@ async fn offsets_of_a_deleted_topic_are_forgotten() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn offsets_of_a_topic_that_went_while_nobody_looked_are_forgotten() {
+async fn offsets_of_a_topic_that_was_deleted_while_the_node_was_down_are_removed() {
     let machine = Machine::new(7).await;
     let node = machine.start(GroupConfig::default()).await;
     node.groups.commit_offsets(commit(None, 0..3, 7)).await.expect("committed");
@@ -446,7 +446,7 @@ async fn offsets_of_a_topic_that_went_while_nobody_looked_are_forgotten() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_without_a_coordinator_is_told_to_look_elsewhere() {
+async fn a_commit_without_an_offsets_topic_fails_with_not_coordinator() {
     let machine = Machine::new(5).await;
     let node = machine.start_without_offsets_topic().await;
     let refused = node.groups.commit_offsets(commit(None, 0..1, 1)).await;

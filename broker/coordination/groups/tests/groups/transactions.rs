@@ -48,7 +48,7 @@ async fn a_marker_that_is_refused_commits_no_offset() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn offsets_that_come_behind_the_end_of_their_transaction_begin_none() {
+async fn offsets_that_arrive_after_the_end_of_their_transaction_open_no_new_transaction() {
     let machine = Machine::new(17).await;
     let node = machine.start(GroupConfig::default()).await;
     let admitted = node.verification_guard();

@@ -187,7 +187,7 @@ impl Shard for ShareStateShard {
         }]
     }
 
-    fn look(&self, query: Infallible, _: Now) -> Infallible {
+    fn run_query(&self, query: Infallible, _: Now) -> Infallible {
         query
     }
 

@@ -142,7 +142,7 @@ async fn append_here(
 ) -> Result<(), WriteError> {
     let appended = async {
         partitions.appendable(topic, index).await;
-        let room = partitions.room(1, batch.len()).await;
+        let room = partitions.reserve_wal_space(1, batch.len()).await;
         let partition = partitions.get(topic, index).map_err(|error| Transient(error.to_string()))?;
         // The topic's rules and `min.insync.replicas` apply as they do to a producer.
         let request = AppendRequest { reserved_bytes: batch.len(), ..AppendRequest::client() };

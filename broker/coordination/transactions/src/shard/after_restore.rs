@@ -41,7 +41,7 @@ fn a_stale_producer_can_neither_write_nor_commit() {
             assert_eq!(scene.join(producer, 0), Err(FromBeforeRestore));
             assert_eq!(scene.end(producer, true), Err(FromBeforeRestore));
             let verify = Query::Verify { id: ID.to_owned(), producer, partitions: partitions("t", &[0]) };
-            assert_eq!(scene.look(verify), View::Verify(Some(Err(FromBeforeRestore))));
+            assert_eq!(scene.run_query(verify), View::Verify(Some(Err(FromBeforeRestore))));
         }
     }
 }

@@ -23,9 +23,9 @@ use crate::{
 use waiting::WaitingRequests;
 
 /// The maximum number of ended transactions per response to the marker sender.
-const ENDINGS_AT_ONCE: usize = 256;
+const MAX_ENDINGS_PER_RESPONSE: usize = 256;
 /// The maximum number of transactional ids that one batch expires.
-const EXPIRED_AT_ONCE: usize = 1_000;
+const MAX_EXPIRED_PER_BATCH: usize = 1_000;
 
 /// All transactional ids of one partition.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl Shard for TransactionShard {
         self.decide(request, reply, now)
     }
 
-    fn look(&self, query: Query, now: Now) -> View {
+    fn run_query(&self, query: Query, now: Now) -> View {
         match query {
             Query::Verify { id, producer, partitions } => {
                 // Most states are already durable. Verifications of the others must wait for the disk.
@@ -351,7 +351,7 @@ impl TransactionShard {
     fn hand_out(&mut self) -> Option<Effect> {
         let to = self.marker_sender?;
         let mut endings = Vec::new();
-        while endings.len() < ENDINGS_AT_ONCE {
+        while endings.len() < MAX_ENDINGS_PER_RESPONSE {
             let Some(id) = self.endings.pop_front() else { break };
             let known = self.transactions.get(&id).filter(|known| known.phase.is_ending());
             endings.extend(known.map(|known| Ending {
@@ -423,7 +423,7 @@ impl TransactionShard {
             records: ids.iter().map(|id| schema::record(id, None)).collect(),
             after: After::Expired(ids.to_vec()),
         };
-        expired.chunks(EXPIRED_AT_ONCE).map(forget).collect()
+        expired.chunks(MAX_EXPIRED_PER_BATCH).map(forget).collect()
     }
 }
 

@@ -213,12 +213,12 @@ impl Scene {
         endings
     }
 
-    pub(super) fn look(&self, query: Query) -> View {
-        self.shard.look(query, self.now())
+    pub(super) fn run_query(&self, query: Query) -> View {
+        self.shard.run_query(query, self.now())
     }
 
     pub(super) fn describe(&self) -> Option<Transaction> {
-        match self.look(Query::Describe(ID.to_owned())) {
+        match self.run_query(Query::Describe(ID.to_owned())) {
             View::Describe(found) => found.map(|found| *found),
             other => panic!("not a description: {other:?}"),
         }

@@ -20,7 +20,7 @@ fn next(protocol: Protocol, producer: Producer) -> Producer {
 }
 
 #[test]
-fn a_transaction_is_committed_when_all_its_partitions_know() {
+fn a_commit_completes_when_all_its_markers_are_written() {
     for protocol in BOTH {
         let mut scene = Scene::new(protocol);
         let producer = scene.init(None).expect("a new one");
@@ -48,7 +48,7 @@ fn a_transaction_is_committed_when_all_its_partitions_know() {
 }
 
 #[test]
-fn an_end_is_handed_out_when_it_comes_and_again_after_a_restart() {
+fn pending_markers_are_dispatched_once_and_again_after_a_restart() {
     let mut scene = Scene::new(Protocol::One);
     let waiting = scene.ask(Request::Endings);
     let producer = scene.init(None).expect("a new one");
@@ -64,7 +64,7 @@ fn an_end_is_handed_out_when_it_comes_and_again_after_a_restart() {
 }
 
 #[test]
-fn partitions_join_the_next_transaction_as_soon_as_all_know_of_the_one_before() {
+fn adding_partitions_waits_for_the_markers_of_the_previous_transaction() {
     for protocol in BOTH {
         let mut scene = Scene::new(protocol);
         let producer = scene.init(None).expect("a new one");
@@ -85,7 +85,7 @@ fn partitions_join_the_next_transaction_as_soon_as_all_know_of_the_one_before() 
 }
 
 #[test]
-fn what_could_not_be_told_is_handed_out_again() {
+fn markers_are_dispatched_again_if_their_completion_cannot_be_written() {
     let mut scene = Scene::new(Protocol::Two);
     let producer = scene.init(None).expect("a new one");
     scene.join(producer, 0).expect("joined");
@@ -143,7 +143,7 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
 }
 
 #[test]
-fn a_producer_goes_on_after_an_error_unless_another_one_came() {
+fn a_producer_can_bump_its_epoch_unless_another_instance_has_fenced_it() {
     let mut scene = Scene::new(Protocol::One);
     let first = scene.init(None).expect("a new one");
     let second = scene.init(Some(first)).expect("it goes on");
@@ -178,7 +178,7 @@ fn a_producer_gets_a_new_id_when_its_epochs_are_used_up() {
 }
 
 #[test]
-fn with_an_epoch_for_each_transaction_one_may_abort_before_anything_was_sent() {
+fn only_protocol_2_can_abort_an_empty_transaction() {
     let mut scene = Scene::new(Protocol::Two);
     let producer = scene.init(None).expect("a new one");
     assert_eq!(scene.end(producer, true), Err(InvalidState));
@@ -202,7 +202,7 @@ fn partitions_are_verified_against_the_open_transaction() {
         let partitions = partitions("t", &[index]);
         let query = Query::Verify { id: ID.to_owned(), producer, partitions: partitions.clone() };
         let reply = scene.ask(Request::Verify { id: ID.to_owned(), producer, partitions });
-        match (scene.take(reply), scene.look(query)) {
+        match (scene.take(reply), scene.run_query(query)) {
             (Some(Response::Verify(verified)), View::Verify(seen)) => {
                 assert_eq!(seen, Some(verified));
                 verified
@@ -216,7 +216,7 @@ fn partitions_are_verified_against_the_open_transaction() {
     assert_eq!(verify(Producer { id: 7, ..producer }, 0), Err(InvalidProducerIdMapping));
     scene.durable = 0;
     let query = Query::Verify { id: ID.to_owned(), producer, partitions: partitions("t", &[0]) };
-    assert_eq!(scene.look(query), View::Verify(None), "it may still be lost");
+    assert_eq!(scene.run_query(query), View::Verify(None), "it may still be lost");
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn an_unused_transactional_id_is_forgotten_and_an_open_transaction_is_not() {
 }
 
 #[test]
-fn what_the_log_refuses_did_not_happen() {
+fn a_change_that_the_log_rejects_has_no_effect() {
     let mut scene = Scene::new(Protocol::Two);
     let producer = scene.init(None).expect("a new one");
     scene.join(producer, 0).expect("joined");

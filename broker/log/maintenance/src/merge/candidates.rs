@@ -18,7 +18,7 @@ use crate::seal::{self, SealLimits};
 pub(super) const LOOK_AHEAD: usize = 6;
 
 /// The number of a stream's oldest extents among which ranges are sealed. Sealing brings later ones within reach.
-const EXTENTS_LOOKED_AT: usize = 16 * MAX_RANGES_PER_MANIFEST;
+const MAX_SCANNED_EXTENTS: usize = 16 * MAX_RANGES_PER_MANIFEST;
 
 /// The smaller number of extents examined between two passes, so that a long backlog of unmerged ranges does
 /// not slow the passes down.
@@ -237,7 +237,7 @@ impl Survey<'_> {
             return None;
         }
         let range_bytes = policy.range_bytes(config.merged_object_bytes, config.upload_bytes);
-        let looked_at = if merging == Merged::Pass { EXTENTS_BETWEEN_PASSES } else { EXTENTS_LOOKED_AT };
+        let looked_at = if merging == Merged::Pass { EXTENTS_BETWEEN_PASSES } else { MAX_SCANNED_EXTENTS };
         let extents: Vec<_> = image.extents(stream.id, stream.start).take(looked_at).collect();
         let open_run_from = extents.iter().rfind(|extent| self.ends_run(extent)).map_or(0, Extent::end);
         let is_old = |range: &CommittedRange, commit: &Commit| {

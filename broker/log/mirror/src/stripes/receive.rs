@@ -53,14 +53,14 @@ impl StripeServer {
                 tokio::select! {
                     biased;
                     () = frames.closed() => {}
-                    () = pass_on(stream, &frames) => {}
+                    () = forward_frames(stream, &frames) => {}
                 }
             })
         }))
     }
 }
 
-async fn pass_on(mut stream: StreamReceiver, frames: &mpsc::Sender<Received>) {
+async fn forward_frames(mut stream: StreamReceiver, frames: &mpsc::Sender<Received>) {
     // After an error, the stream reports its end.
     while let Some(received) = stream.receive().await.transpose() {
         if frames.send(received).await.is_err() {

@@ -43,7 +43,7 @@ impl MetaStream {
 }
 
 #[test]
-fn a_range_has_the_transactions_that_reach_into_it() {
+fn a_range_query_returns_the_overlapping_transactions() {
     let mut aborted = Aborted::default();
     aborted.push(transaction(1, 5, 9));
     aborted.push(transaction(2, 2, 12));
@@ -85,7 +85,7 @@ proptest! {
     /// For any overlaps and trims, a range query returns the same transactions as a full scan, before and
     /// after a checkpoint.
     #[test]
-    fn a_range_gets_what_a_search_of_all_finds(
+    fn a_range_query_equals_a_full_scan(
         steps in prop::collection::vec((0..6i64, 1..40i64, 0..12u8), 0..300),
         length in 1..20usize,
         from in 0..900i64,

@@ -111,7 +111,7 @@ mod tests {
         6673657400ab6c6173745f6f666673657400ac74696d657374616d705f6d73cd04d2";
 
     #[test]
-    fn version_one_reads_back_and_stays_as_it_is() {
+    fn version_one_round_trips_and_its_encoding_is_stable() {
         let encoded = sample().encode();
         let hex: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, GOLDEN);
@@ -127,7 +127,7 @@ mod tests {
         6374696f6e06a761626f727465649193080305";
 
     #[test]
-    fn version_two_has_open_and_aborted_transactions_and_stays_as_it_is() {
+    fn version_two_has_open_and_aborted_transactions_and_its_encoding_is_stable() {
         let mut checkpoint = sample();
         let mut builder = BatchBuilder::new(Compression::None).producer(9, 2, 1).transactional();
         builder.push(NewRecord::default());
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn version_three_stays_as_it_is() {
+    fn the_encoding_of_version_three_is_stable() {
         let mut checkpoint = Checkpoint { gap_ms: Some(4), ..sample() };
         for (producer_id, first_offset, last_offset) in [(8, 1, 2), (7, 0, 3), (8, 4, 5)] {
             checkpoint.aborted.push(AbortedTransaction { producer_id, first_offset, last_offset });

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_due_when_much_of_it_is_dirty_or_waited_too_long() {
+    fn compaction_is_due_at_the_dirty_ratio_or_after_the_maximum_lag() {
         let of = [(2_000, 0), (1_500, 10), (1_000, 20)];
         assert_eq!(found(&of, 10, &RULES, 30), Some((30, true)));
         assert_eq!(found(&of, 20, &RULES, 30), Some((30, false)));

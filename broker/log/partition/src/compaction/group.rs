@@ -82,7 +82,7 @@ pub(super) async fn compact(
         if !members.iter().any(|member| matches!(member.state, State::Pending)) {
             break;
         }
-        context.throttle.give_way(context.streams).await;
+        context.throttle.yield_to_uploads(context.streams).await;
         if let Err(error) = Box::pin(attempt(&mut members, context)).await {
             fail_all(&mut members, error, |state| matches!(state, State::Pending));
         }

@@ -209,7 +209,7 @@ async fn portion(
     scan: &mut Scan,
     context: &CompactionContext<'_>,
 ) -> Result<Option<Vec<Batch>>, CompactionError> {
-    context.throttle.give_way(context.streams).await;
+    context.throttle.yield_to_uploads(context.streams).await;
     job.check_allowed()?;
     let Some(batches) = scan.next().await? else { return Ok(None) };
     context.count_read(bytes(&batches)).await;

@@ -37,7 +37,7 @@ impl Throttle {
     }
 
     /// Waits while uploads are behind.
-    pub(super) async fn give_way(&self, streams: &Streams) {
+    pub(super) async fn yield_to_uploads(&self, streams: &Streams) {
         while self.must_wait(streams.is_store_busy()) {
             sleep(CHECK_INTERVAL).await;
         }

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_cleanup_policy_nothing_goes() {
+    fn an_empty_cleanup_policy_disables_compaction_and_deletion() {
         let config = parsed(&[], &[("cleanup.policy", "")]);
         assert_eq!((config.compact, config.delete), (false, false));
     }
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_values_are_refused_with_what_would_fit() {
+    fn invalid_values_are_rejected_with_the_config_name_and_the_value() {
         let check = |name: &str, value: &str| {
             Definition::named(name).unwrap().check(value).map_err(|e| e.to_string())
         };

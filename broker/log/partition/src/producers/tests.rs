@@ -39,7 +39,7 @@ fn each_of_the_last_five_batches_is_recognised_and_the_sixth_is_out_of_order() {
 }
 
 #[test]
-fn a_gap_is_refused_and_another_producer_is_not_concerned() {
+fn a_sequence_gap_is_rejected_and_other_producers_are_unaffected() {
     let producers = known(&[batch(1, 0, 0, 3, 0)]);
     assert!(matches!(
         producers.check(&batch(1, 0, 4, 1, 0), Origin::Client),
@@ -118,7 +118,7 @@ fn markers_of_a_replaced_coordinator_or_producer_are_refused() {
 }
 
 #[test]
-fn where_each_end_brings_an_epoch_a_marker_of_an_earlier_transaction_ends_no_later_one() {
+fn protocol_2_rejects_a_late_marker_of_an_earlier_transaction() {
     let mut producers = known(&[transactional(1, 3, 0, 0)]);
     let late = producers.check_end(&marker(3, 5), 2);
     assert!(matches!(late, Err(AppendError::InvalidProducerEpoch { epoch: 3, current: 3, .. })));
@@ -161,7 +161,7 @@ fn sequences_wrap_around() {
 }
 
 #[test]
-fn after_a_gap_in_what_is_known_a_producer_may_be_further_ahead_but_not_behind() {
+fn after_a_gap_in_the_producer_state_a_sequence_may_skip_ahead_but_not_go_back() {
     let mut producers = known(&[batch(1, 4, 0, 3, 0)]);
     producers.miss(1000);
     assert_eq!(producers.check(&batch(1, 4, 9, 1, 9), Origin::Client).unwrap(), Verdict::Fresh);

@@ -15,11 +15,11 @@ use crate::batches::{batch, consume, leader_request, numbered, request};
 use crate::machine::{Machine, NODE, PATIENCE};
 
 /// How long a test waits to confirm that an event does not occur.
-const A_WHILE: Duration = Duration::from_millis(200);
+const OBSERVATION_TIME: Duration = Duration::from_millis(200);
 
 /// A mirror that receives frames, but acknowledges them only when the test allows it.
 #[derive(Clone, Debug, Default)]
-struct Reticent(Arc<Mutex<Sent>>);
+struct DelayedMirror(Arc<Mutex<Sent>>);
 
 #[derive(Debug, Default)]
 struct Sent {
@@ -30,11 +30,11 @@ struct Sent {
 /// The connection to the mirror's copy of one segment.
 #[derive(Debug)]
 struct Connection {
-    mirror: Reticent,
+    mirror: DelayedMirror,
     place: usize,
 }
 
-impl Reticent {
+impl DelayedMirror {
     /// A machine whose WAL has this mirror.
     async fn machine(&self, seed: u64) -> Machine {
         self.machine_with(seed, 2, None).await
@@ -55,7 +55,7 @@ impl Reticent {
         Box::new(Connection { mirror: self.clone(), place: told.connections.len() - 1 })
     }
 
-    fn speak(&self) {
+    fn start_acknowledging(&self) {
         let mut told = self.0.lock().unwrap();
         told.speaks = true;
         told.connections.iter().for_each(|(acks, frames)| acks.durable(*frames));
@@ -79,12 +79,12 @@ async fn answered(ticket: CommitTicket) -> Result<(), Unsettled> {
 }
 
 async fn waits(ticket: CommitTicket) {
-    assert!(timeout(A_WHILE, ticket.wait()).await.is_err(), "a mirror has not synced it");
+    assert!(timeout(OBSERVATION_TIME, ticket.wait()).await.is_err(), "a mirror has not synced it");
 }
 
 #[tokio::test(start_paused = true)]
-async fn acks_1_is_answered_by_the_leaders_disk_and_moves_nothing_that_consumers_see() {
-    let mirror = Reticent::default();
+async fn acks_1_waits_only_for_the_leaders_disk_and_does_not_advance_the_high_watermark() {
+    let mirror = DelayedMirror::default();
     let machine = mirror.machine(80).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;
@@ -93,15 +93,15 @@ async fn acks_1_is_answered_by_the_leaders_disk_and_moves_nothing_that_consumers
     answered(one.ticket).await.unwrap();
     waits(all.ticket.clone()).await;
     assert_eq!((partition.high_watermark(), partition.log_end_offset()), (0, 2));
-    mirror.speak();
+    mirror.start_acknowledging();
     answered(all.ticket).await.unwrap();
     let values: Vec<_> = consume(&partition, 0, 1 << 20).await.into_iter().map(|(_, value)| value).collect();
     assert_eq!(values, ["a", "b"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_waits_for_what_it_asks_itself_not_for_what_the_first_try_asked() {
-    let mirror = Reticent::default();
+async fn a_retry_waits_for_its_own_acks_setting_not_for_that_of_the_first_attempt() {
+    let mirror = DelayedMirror::default();
     let machine = mirror.machine(81).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;
@@ -116,15 +116,15 @@ async fn a_retry_waits_for_what_it_asks_itself_not_for_what_the_first_try_asked(
     assert!(strict.duplicate);
     waits(strict.ticket.clone()).await;
     assert_eq!(partition.log_end_offset(), 1, "nothing is in the log twice");
-    mirror.speak();
+    mirror.start_acknowledging();
     answered(strict.ticket).await.unwrap();
     assert_eq!(consume(&partition, 0, 1 << 20).await, [(0, "once".to_owned())]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn min_insync_replicas_is_for_acks_all_alone() {
-    let mirror = Reticent::default();
-    mirror.speak();
+async fn min_insync_replicas_applies_only_to_acks_all() {
+    let mirror = DelayedMirror::default();
+    mirror.start_acknowledging();
     let machine = mirror.machine(82).await;
     let node = machine.start().await;
     let partition = node.create_replicated("t", 1, 3, &[("min.insync.replicas", "3")]).await;
@@ -159,8 +159,8 @@ const TWO_COPIES: &[(&str, &str)] = &[("min.insync.replicas", "2")];
 #[tokio::test(start_paused = true)]
 async fn a_commit_with_too_few_copies_fails_only_the_appends_that_require_more() {
     for needed in [None, Some(1)] {
-        let mirror = Reticent::default();
-        mirror.speak();
+        let mirror = DelayedMirror::default();
+        mirror.start_acknowledging();
         let machine = mirror.machine_with(84, 1, needed).await;
         let node = machine.start().await;
         let strict = node.create_replicated("strict", 1, 3, TWO_COPIES).await;
@@ -184,17 +184,17 @@ async fn a_commit_with_too_few_copies_fails_only_the_appends_that_require_more()
 
 #[tokio::test(start_paused = true)]
 async fn the_retry_of_a_batch_with_too_few_copies_waits_for_its_upload() {
-    let mirror = Reticent::default();
+    let mirror = DelayedMirror::default();
     let (mut machine, store) = Machine::with_simulated_store(85).await;
     machine.mirroring = mirror.machine_with(85, 1, None).await.mirroring;
-    mirror.speak();
+    mirror.start_acknowledging();
     let node = machine.start().await;
     let partition = node.create_replicated("t", 1, 3, TWO_COPIES).await;
     store.set_faults(StoreFaults { refused_per_mille: 1_000, ..StoreFaults::default() });
     mirror.0.lock().unwrap().speaks = false;
     let send = || partition.append(numbered(7, 0, 0, &["once"]), &request()).unwrap();
     answered(send().ticket).await.unwrap_err();
-    mirror.speak();
+    mirror.start_acknowledging();
     sleep(Duration::from_secs(10)).await;
     let retry = send();
     assert!(retry.duplicate);

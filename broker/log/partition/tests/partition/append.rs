@@ -49,7 +49,7 @@ async fn a_fetch_from_the_middle_of_a_batch_gets_the_whole_batch() {
 }
 
 #[tokio::test]
-async fn only_who_surely_leads_says_that_an_offset_is_out_of_range() {
+async fn only_a_confirmed_leader_reports_an_offset_as_out_of_range() {
     let machine = Machine::new(6).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;
@@ -94,7 +94,7 @@ async fn an_idempotent_producer_gets_its_old_offset_for_a_retry() {
 }
 
 #[tokio::test]
-async fn a_topics_rules_hold_and_change_while_it_is_written() {
+async fn topic_configs_are_enforced_and_changes_apply_to_an_open_partition() {
     let machine = Machine::new(4).await;
     let node = machine.start().await;
     let configs = [("cleanup.policy", "compact"), ("min.insync.replicas", "2")];
@@ -121,7 +121,7 @@ async fn a_topics_rules_hold_and_change_while_it_is_written() {
 }
 
 #[tokio::test]
-async fn leader_epochs_that_do_not_fit_are_told_apart() {
+async fn fenced_unknown_and_diverging_leader_epochs_are_distinguished() {
     let machine = Machine::new(5).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;

@@ -101,7 +101,7 @@ async fn the_newest_value_of_each_key_stays_and_consumers_pass_the_gaps() {
 }
 
 #[tokio::test]
-async fn what_is_in_the_log_alone_and_what_is_not_stable_stays() {
+async fn only_uploaded_records_of_compacted_topics_are_compacted() {
     let machine = Machine::new(81).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &COMPACT).await;
@@ -153,7 +153,7 @@ async fn no_kill_loses_the_newest_value() {
 }
 
 #[tokio::test]
-async fn aborted_records_go_and_readers_of_committed_ones_see_the_rest() {
+async fn compaction_removes_aborted_records_and_read_committed_consumers_see_the_rest() {
     let machine = Machine::new(83).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &COMPACT).await;

@@ -14,7 +14,7 @@ use crate::batches::{batch, consume, leader_request, numbered, produce, request}
 use crate::machine::{Machine, Node, OTHER, PATIENCE};
 
 #[tokio::test]
-async fn behind_a_batch_that_a_dead_wal_refused_there_is_no_gap() {
+async fn batches_after_a_wal_failure_get_a_storage_error_instead_of_a_sequence_error() {
     let machine = Machine::new(20).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;
@@ -32,7 +32,7 @@ async fn behind_a_batch_that_a_dead_wal_refused_there_is_no_gap() {
 }
 
 #[tokio::test]
-async fn behind_a_batch_that_a_stopping_broker_refused_there_is_no_gap() {
+async fn batches_to_a_stopping_broker_get_not_leader_instead_of_a_sequence_error() {
     let machine = Machine::new(21).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;
@@ -55,7 +55,7 @@ impl Mirror for Nowhere {
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_nobody_mirrors_the_wal_no_kind_of_acks_is_taken() {
+async fn a_wal_without_mirrors_rejects_both_acks_1_and_acks_all() {
     let mut machine = Machine::new(22).await;
     let connect = Arc::new(|_, _, acks| Box::new(Nowhere(acks)) as Box<dyn Mirror>);
     machine.mirroring = Some(Mirroring { copies: 2, min_copies: 2, needed: None, connect, responds: None });
@@ -76,7 +76,7 @@ async fn while_nobody_mirrors_the_wal_no_kind_of_acks_is_taken() {
 const BATCHES: i64 = 60;
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_that_begins_new_epochs_is_there_once_though_the_wal_dies() {
+async fn records_are_stored_once_across_wal_failures_and_producer_epoch_bumps() {
     for seed in 300..312 {
         history(seed).await;
     }

@@ -12,7 +12,7 @@ use crate::machine::{Machine, NODE, OTHER, PATIENCE, START_MS};
 use crate::moves::served;
 
 /// How long a test waits to confirm that an event does not occur.
-const A_WHILE: Duration = Duration::from_millis(200);
+const OBSERVATION_TIME: Duration = Duration::from_millis(200);
 /// An upload interval so long that no upload starts by itself during a test.
 const NEVER: Duration = Duration::from_secs(3_600);
 
@@ -29,7 +29,7 @@ async fn both_kinds_of_acknowledgement_and_consumers_wait_for_the_object() {
     let mut poll = LongPoll::new(1);
     poll.watch(&partition, 0, false);
     for waiting in [all.clone(), one.clone()] {
-        assert!(timeout(A_WHILE, waiting.wait()).await.is_err(), "no object has it");
+        assert!(timeout(OBSERVATION_TIME, waiting.wait()).await.is_err(), "no object has it");
     }
     assert_eq!((partition.high_watermark(), partition.log_end_offset()), (0, 2));
     node.streams.flush().await.unwrap();
@@ -41,7 +41,7 @@ async fn both_kinds_of_acknowledgement_and_consumers_wait_for_the_object() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_comes_back_without_its_disk_and_producers_go_on_where_they_were() {
+async fn producers_continue_their_sequences_after_a_broker_restarts_with_an_empty_disk() {
     let mut machine = Machine::durable_in_store(91).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;
@@ -61,7 +61,7 @@ async fn a_broker_comes_back_without_its_disk_and_producers_go_on_where_they_wer
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_fenced_broker_has_in_its_buffer_is_not_acknowledged_and_others_go_on_at_once() {
+async fn a_fenced_broker_acknowledges_no_buffered_record_and_the_takeover_does_not_wait() {
     let mut machine = Machine::durable_in_store(93).await;
     machine.streams.upload_age = NEVER;
     let disk = SimulatedDisk::new(94, SimulatedFaults::default());

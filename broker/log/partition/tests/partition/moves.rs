@@ -109,7 +109,7 @@ async fn a_move_to_a_dead_broker_waits_and_is_withdrawn_without_a_trace() {
 }
 
 #[tokio::test]
-async fn what_a_broker_moved_away_is_not_missed_when_it_restarts() {
+async fn a_restart_ignores_the_wal_records_of_a_partition_that_has_moved() {
     let machine = Machine::new(74).await;
     let disk = SimulatedDisk::new(75, SimulatedFaults::default());
     let first = machine.start().await;

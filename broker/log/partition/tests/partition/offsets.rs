@@ -60,7 +60,7 @@ async fn offsets_are_found_by_time_in_memory_and_in_the_store() {
 }
 
 #[tokio::test]
-async fn a_time_in_a_deleted_part_of_a_batch_gives_the_next_record_that_is_there() {
+async fn a_timestamp_in_a_deleted_part_of_a_batch_finds_the_next_remaining_record() {
     let machine = Machine::new(21).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;

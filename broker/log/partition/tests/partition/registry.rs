@@ -8,7 +8,7 @@ use crate::batches::{batch, consume, produce, request};
 use crate::machine::{Machine, NODE};
 
 #[tokio::test]
-async fn partitions_come_and_go_with_their_topics() {
+async fn partitions_are_opened_and_closed_with_their_topics() {
     let machine = Machine::new(40).await;
     let node = machine.start().await;
     let mut changes = node.partitions.changes();
@@ -42,7 +42,7 @@ async fn partitions_come_and_go_with_their_topics() {
 }
 
 #[tokio::test]
-async fn what_goes_in_and_out_is_counted_by_topic() {
+async fn written_and_read_traffic_is_counted_by_topic() {
     let machine = Machine::new(41).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;

@@ -28,7 +28,7 @@ fn ends(partition: &Partition) -> (i64, i64) {
 }
 
 #[tokio::test]
-async fn readers_of_committed_records_stop_before_an_open_transaction_and_skip_an_aborted_one() {
+async fn read_committed_stops_before_an_open_transaction_and_skips_an_aborted_one() {
     let machine = Machine::new(60).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;
@@ -52,7 +52,7 @@ async fn readers_of_committed_records_stop_before_an_open_transaction_and_skip_a
 }
 
 #[tokio::test]
-async fn offsets_for_readers_of_committed_records_end_at_the_last_stable_one() {
+async fn read_committed_offset_lookups_end_at_the_last_stable_offset() {
     let machine = Machine::new(61).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;
@@ -118,7 +118,7 @@ async fn a_replaced_producer_and_a_replaced_coordinator_are_fenced() {
 }
 
 #[tokio::test]
-async fn a_batch_that_comes_after_the_end_of_its_transaction_begins_none() {
+async fn a_batch_that_arrives_after_the_end_of_its_transaction_opens_no_new_transaction() {
     let machine = Machine::new(69).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;
@@ -159,7 +159,7 @@ async fn records_of_an_open_transaction_can_be_deleted() {
 }
 
 #[tokio::test]
-async fn a_marker_that_was_lost_with_deleted_records_holds_up_nobody() {
+async fn a_marker_that_was_lost_with_deleted_records_does_not_block_read_committed() {
     let mut machine = Machine::new(67).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;

@@ -42,7 +42,7 @@ async fn deleted_records_stay_deleted_and_a_batch_may_begin_before_the_log() {
 }
 
 #[tokio::test]
-async fn retention_deletes_what_is_too_old_and_then_what_is_too_much() {
+async fn retention_deletes_uploaded_records_by_time_and_by_size() {
     let machine = Machine::new(51).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[("retention.ms", "1000")]).await;
@@ -73,7 +73,7 @@ async fn retention_deletes_what_is_too_old_and_then_what_is_too_much() {
 }
 
 #[tokio::test]
-async fn a_log_that_lost_its_deleted_records_goes_on_behind_them() {
+async fn a_log_that_lost_its_deleted_records_continues_at_the_log_start_offset() {
     let mut machine = Machine::new(52).await;
     let node = machine.start().await;
     let partition = node.create("t", 1, &[]).await;

@@ -146,7 +146,7 @@ async fn a_store_that_has_lost_its_marker_can_be_restored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_store_is_full_only_if_a_broker_that_writes_no_points_says_so() {
+async fn an_idle_store_counts_as_full_only_on_a_broker_that_writes_no_restore_points() {
     // The broker with the lowest id writes the points.
     for (other, is_full) in [(NodeId(0), true), (NodeId(2), false)] {
         let broker = Broker::start().await;

@@ -21,7 +21,7 @@ use crate::{DiskCache, Spool, remote};
 /// The channel on the internal port also serves the opening of partitions.
 const READS_IN_FLIGHT: usize = 4;
 /// Further requests are declined, so that a slow drive cannot use up the calls that the channel allows.
-const SERVED_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_REQUESTS: usize = 8;
 /// The metadata does not name the writer of an object, so all brokers are asked. Their answers are kept for this long.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -41,7 +41,7 @@ impl Default for OtherCaches {
         Self {
             reads: Semaphore::new(READS_IN_FLIGHT),
             searching: Semaphore::new(READS_IN_FLIGHT),
-            serving: Semaphore::new(SERVED_AT_ONCE),
+            serving: Semaphore::new(MAX_CONCURRENT_REQUESTS),
             searches: Mutex::new((Instant::now(), BTreeMap::new())),
         }
     }

@@ -33,7 +33,7 @@ async fn put_with(files: &SpoolFiles, key: Key, object: Bytes, quota: Quota) -> 
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_power_cut_a_copy_is_whole_or_not_there() {
+async fn after_a_power_cut_a_copy_is_complete_or_absent() {
     let (written, mut outcomes) = (object(3 * MIB), [0, 0]);
     for seed in 0..12 {
         let disk = disk(seed);
@@ -53,7 +53,7 @@ async fn after_a_power_cut_a_copy_is_whole_or_not_there() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn objects_stay_within_the_size_and_excerpts_are_taken_beyond_it() {
+async fn the_size_limit_applies_to_objects_but_not_to_excerpts() {
     let files = open(&disk(1), 3 * MIB).await;
     put(&files, FIRST, object(2 * MIB)).await.unwrap();
     let refused = put(&files, SECOND, object(2 * MIB)).await.unwrap_err();
@@ -78,7 +78,7 @@ async fn a_part_of_the_file_system_stays_free() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_that_is_cut_short_or_too_long_leaves_nothing() {
+async fn a_truncated_or_oversized_copy_leaves_no_file() {
     let disk = disk(1);
     let files = open(&disk, 8 * MIB).await;
     for sent in [99, 101] {

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_window_grows_while_a_reader_goes_on() {
+    fn the_window_grows_with_sequential_reads() {
         let mut readers = ReadAhead::default();
         assert_eq!(readers.window(0), (NARROWEST_WINDOW, false));
         for (offset, window) in [(0, 1 << 20), (10, 2 << 20), (20, 4 << 20), (30, 4 << 20)] {

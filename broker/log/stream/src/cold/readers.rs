@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_reads_now_shares_the_cache() {
+    async fn active_readers_share_the_cache_equally() {
         let readers = Readers::new(48 << 20);
         assert_eq!(readers.share(StreamId(1)), 16 << 20);
         assert_eq!(readers.share(StreamId(1)), 16 << 20);

@@ -114,7 +114,7 @@ impl StreamInner {
     pub(crate) async fn read_from_former_leader(&self, request: &ReadRequest) -> Option<Vec<Batch>> {
         let (state, stream, offset) = (&self.shared.moved_tails.0, self.data, request.offset);
         let (former, call) = state.lock().sources.find(stream, offset)?;
-        if !self.may_ask(former, offset) {
+        if !self.may_read_from(former, offset) {
             return None;
         }
         let asked = TailRequest { stream, offset, max_bytes: request.max_bytes.min(MAX_READ_BYTES) };
@@ -142,7 +142,7 @@ impl StreamInner {
     }
 
     /// Whether the broker can answer, and its copy of the offset is the same as the one in the store.
-    fn may_ask(&self, former: NodeId, offset: u64) -> bool {
+    fn may_read_from(&self, former: NodeId, offset: u64) -> bool {
         let image = self.shared.context.metadata.image();
         image.broker(former).is_some_and(|broker| broker.is_live() && broker.supports(Level::BALANCING))
             && image.stream(self.data).is_some_and(|stream| offset >= stream.compacted.max(stream.start))

@@ -51,7 +51,7 @@ impl Stream {
                 return Err(copies);
             }
             if !std::mem::replace(&mut is_requested, true) {
-                shared.signals.ask_flush();
+                shared.signals.request_flush();
             }
             shared.context.stop.run_until_cancelled(changed).await.ok_or(0)?;
         }

@@ -76,7 +76,7 @@ impl Shared {
             return;
         }
         let mut done = self.signals.flush_done.subscribe();
-        let asked = self.signals.ask_flush();
+        let asked = self.signals.request_flush();
         let flushed = done.wait_for(|done| done.as_ref().map_or(true, |done| *done >= asked));
         if timeout(CHECKPOINT_WAIT, flushed).await.is_err() {
             debug!(partitions, "checkpoints were not uploaded in time; continuing without them");

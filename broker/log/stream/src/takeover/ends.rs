@@ -43,7 +43,7 @@ pub(super) async fn find<C: Copies>(
     loss: Loss,
 ) -> Result<Tail, TakeOverError> {
     let mut answers = CopyResponses::default();
-    answers.ask_missing(copies, image, segment).await;
+    answers.query_missing_copies(copies, image, segment).await;
     loop {
         let chosen = longest(&answers.sealed).filter(|(_, tail)| tail.end > Lsn(0));
         let given_up = match (answers.decide(segment), loss) {
@@ -63,7 +63,7 @@ pub(super) async fn find<C: Copies>(
                 Err(error) => {
                     answers.sealed.retain(|(other, _)| *other != member);
                     answers.silent.push((member, error.to_string()));
-                    answers.ask_missing(copies, image, segment).await;
+                    answers.query_missing_copies(copies, image, segment).await;
                     continue;
                 }
             },
@@ -162,7 +162,7 @@ impl CopyResponses {
 
     /// Concurrently queries all copies that have not responded yet. After enough responses, it waits a little
     /// longer to include late ones.
-    async fn ask_missing<C: Copies>(&mut self, copies: &C, image: &Image, segment: &Segment) {
+    async fn query_missing_copies<C: Copies>(&mut self, copies: &C, image: &Image, segment: &Segment) {
         let epoch = epoch(image, segment);
         let lives = |member: &Member| image.broker(NodeId(member.node)).is_some_and(Broker::is_live);
         let mut missing: Vec<_> = members(segment).filter(|member| !self.has(member)).collect();

@@ -9,7 +9,7 @@ use super::world::{NOON_MS, OTHERS, World, memory_store};
 use crate::{AppendError, OpenError, ReadError, ReadRequest, TimeQuery};
 
 #[tokio::test(start_paused = true)]
-async fn what_is_durable_is_read_from_memory_and_then_from_objects() {
+async fn durable_records_are_read_from_memory_and_then_from_objects() {
     let world = World::new(1).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 2).await;
@@ -147,7 +147,7 @@ async fn another_clusters_store_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_blank_store_behind_known_objects_is_refused() {
+async fn an_empty_store_is_refused_if_the_metadata_lists_objects() {
     let mut world = World::new(8).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;

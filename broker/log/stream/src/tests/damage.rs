@@ -52,7 +52,7 @@ async fn a_damaged_block_is_named_and_costs_only_itself() {
 /// The checksums of frames and objects are derived from the checksum that was verified when the batch
 /// arrived.
 #[tokio::test(start_paused = true)]
-async fn what_rots_in_memory_is_found_in_the_object_and_in_the_wal() {
+async fn corruption_in_memory_is_detected_in_the_object_and_in_the_wal() {
     let write_rotten = async |world: &World| {
         let node = world.start().await;
         let topic = node.create_topic("a", 1).await;
@@ -107,7 +107,7 @@ async fn a_missing_object_is_named() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_object_under_the_same_key_is_found_out() {
+async fn another_object_under_the_same_key_is_detected() {
     let world = World::new(53).await;
     let (node, owner, key) = one_object(&world).await;
     for _ in 0..6 {
@@ -125,7 +125,7 @@ async fn another_object_under_the_same_key_is_found_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_disk_ends_a_node_that_has_nothing_to_upload() {
+async fn a_disk_failure_stops_a_node_that_has_nothing_to_upload() {
     let world = World::new(51).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;

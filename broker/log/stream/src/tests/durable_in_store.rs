@@ -11,7 +11,7 @@ use super::world::World;
 use crate::{AppendError, Durability, OpenError, ReadRequest};
 
 /// Longer than uploads take when they are due.
-const A_WHILE: Duration = Duration::from_secs(20);
+const OBSERVATION_TIME: Duration = Duration::from_secs(20);
 
 async fn world(seed: u64, upload_age: Duration) -> World {
     let mut world = World::new(seed).await;
@@ -21,7 +21,7 @@ async fn world(seed: u64, upload_age: Duration) -> World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_read_or_acknowledged_before_an_object_has_it() {
+async fn no_record_is_readable_or_acknowledged_before_its_upload() {
     let world = world(91, Duration::from_secs(3_600)).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;
@@ -29,7 +29,7 @@ async fn nothing_is_read_or_acknowledged_before_an_object_has_it() {
     let lsn = owner.append(5, 100).expect("room");
     // The record is on the WAL's disk.
     owner.stream.synced(lsn).await.expect("the disk works");
-    assert!(timeout(A_WHILE, owner.stream.offloaded(5)).await.is_err(), "nothing was uploaded");
+    assert!(timeout(OBSERVATION_TIME, owner.stream.offloaded(5)).await.is_err(), "nothing was uploaded");
     assert_eq!((owner.stream.end(), owner.stream.committed_end()), (5, 0));
     assert_eq!(owner.stream.read(&ReadRequest::new(0, 1_000)).await.expect("at the end"), []);
     assert_eq!(owner.published(), [0_u64; 0]);
@@ -41,7 +41,7 @@ async fn nothing_is_read_or_acknowledged_before_an_object_has_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn uploads_begin_by_themselves_and_the_high_watermark_follows_in_order() {
+async fn uploads_start_automatically_and_the_high_watermark_follows_in_order() {
     let world = world(92, Duration::from_millis(250)).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 2).await;
@@ -53,7 +53,7 @@ async fn uploads_begin_by_themselves_and_the_high_watermark_follows_in_order() {
         if round % 8 == 7 {
             for owner in &owners {
                 let offloaded = owner.stream.offloaded(3 * (round + 1));
-                timeout(A_WHILE, offloaded).await.expect("soon").expect("the store works");
+                timeout(OBSERVATION_TIME, offloaded).await.expect("soon").expect("the store works");
             }
         }
     }
@@ -106,7 +106,7 @@ async fn dies_at(stage: Stage, loses_disk: bool) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_no_object_has_is_dropped_with_the_process_whether_its_disk_is_there_or_not() {
+async fn a_crash_drops_the_records_that_were_not_offloaded_even_if_the_disk_survives() {
     for stage in [Stage::Prepared, Stage::Put, Stage::Committed] {
         for loses_disk in [false, true] {
             dies_at(stage, loses_disk).await;
@@ -115,26 +115,26 @@ async fn what_no_object_has_is_dropped_with_the_process_whether_its_disk_is_ther
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_for_a_stream_that_goes_away_or_an_uploader_that_ends_is_told_so() {
+async fn a_wait_for_an_upload_fails_when_the_stream_is_released_or_the_wal_fails() {
     let world = world(93, Duration::from_secs(3_600)).await;
     let node = world.start().await;
     let topics = [node.create_topic("a", 1).await, node.create_topic("b", 1).await];
     let owners = [node.open(topics[0], 0).await, node.open(topics[1], 0).await];
     owners.iter().for_each(|owner| _ = owner.append(1, 100).expect("room"));
     let [mut gone, mut left] = owners.each_ref().map(|owner| Box::pin(owner.stream.offloaded(1)));
-    assert!(timeout(A_WHILE, &mut gone).await.is_err());
-    assert!(timeout(A_WHILE, &mut left).await.is_err());
+    assert!(timeout(OBSERVATION_TIME, &mut gone).await.is_err());
+    assert!(timeout(OBSERVATION_TIME, &mut left).await.is_err());
     node.streams.release(owners[0].stream.id());
     let error = gone.await.expect_err("another broker leads it");
     assert!(matches!(error, AppendError::Closed(_)), "{error}");
-    assert!(timeout(A_WHILE, &mut left).await.is_err());
+    assert!(timeout(OBSERVATION_TIME, &mut left).await.is_err());
     node.streams.0.wal.fence("the disk is gone");
     let error = left.await.expect_err("nothing is uploaded any more");
     assert!(matches!(error, AppendError::Dead(_)), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_that_cannot_upload_says_that_nobody_was_told_of_what_is_left() {
+async fn a_shutdown_that_cannot_upload_reports_whether_the_bytes_remain_in_the_wal() {
     let mut world = world(95, Duration::from_secs(3_600)).await;
     for (durability, words) in [
         (Durability::Store, "300 bytes were not uploaded and were never acknowledged"),
@@ -154,7 +154,7 @@ async fn a_stop_that_cannot_upload_says_that_nobody_was_told_of_what_is_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_process_with_a_durable_wal_acknowledged_is_kept_by_the_next_one_without() {
+async fn acknowledged_records_survive_a_switch_between_wal_and_store_durability() {
     let mut world = World::new(94).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;

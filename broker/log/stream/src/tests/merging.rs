@@ -119,7 +119,7 @@ async fn a_rare_record_does_not_keep_a_large_object() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_object_stays_as_it_is_and_holds_up_no_other() {
+async fn a_damaged_object_is_left_unchanged_and_does_not_block_other_merges() {
     let mut world = World::new(72).await;
     world.config.merge_from = 16;
     let node = world.start().await;

@@ -138,7 +138,7 @@ async fn replacements_in_an_idle_log_cause_no_backoff() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_that_do_not_fit_are_ignored() {
+async fn invalid_replacement_requests_are_ignored() {
     let site = Site::new(None).await;
     let (metadata, (segment, _)) = (&site.node.metadata, site.open());
     metadata.propose(DrainBroker { node: NodeId(5), for_good: false }).await.expect("accepted");

@@ -49,7 +49,7 @@ async fn world(seed: u64) -> World {
 }
 
 /// Fences all other brokers, so that the WAL freezes and stays frozen.
-async fn leave_alone(node: &Node) {
+async fn fence_other_brokers(node: &Node) {
     for other in OTHERS {
         let broker_epoch = node.metadata.image().broker_epoch(other).expect("registered");
         node.metadata.propose(FenceBroker { node: other, broker_epoch }).await.expect("fenced");
@@ -63,13 +63,13 @@ async fn leave_alone(node: &Node) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_graceful_stop_of_a_frozen_log_ends_and_says_what_is_left() {
+async fn a_graceful_stop_of_a_frozen_log_finishes_and_reports_the_remaining_bytes() {
     let world = world(1).await;
     let node = world.start().await;
     let topic = node.create_topic("orders", 1).await;
     let owner = node.open(topic, 0).await;
     owner.append(1, 100).expect("there is room");
-    leave_alone(&node).await;
+    fence_other_brokers(&node).await;
     // Its own limits are 5 s for the uploads and 10 s for the log.
     let stopping = node.streams.shutdown(Duration::from_secs(5));
     let stopped = timeout(Duration::from_secs(20), stopping).await.expect("it does not wait for ever");
@@ -79,7 +79,7 @@ async fn a_graceful_stop_of_a_frozen_log_ends_and_says_what_is_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rolls_that_nobody_takes_come_later_each_time() {
+async fn rolls_back_off_while_no_mirror_accepts_them() {
     let world = world(2).await;
     let node = world.start().await;
     let rolls = || node.streams.stats().wal_rolls;
@@ -97,7 +97,7 @@ async fn rolls_that_nobody_takes_come_later_each_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_nobody_took_for_minutes_goes_on_soon_after_mirrors_are_back() {
+async fn a_log_without_mirrors_for_minutes_resumes_soon_after_they_return() {
     let (world, there) = switched(3).await;
     let node = world.start().await;
     let topic = node.create_topic("orders", 1).await;
@@ -117,7 +117,7 @@ async fn a_log_that_nobody_took_for_minutes_goes_on_soon_after_mirrors_are_back(
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_durable_is_offloaded_though_what_comes_after_it_is_not() {
+async fn durable_records_are_offloaded_although_later_ones_are_not_durable() {
     let (world, there) = switched(6).await;
     there.store(true, Ordering::Relaxed);
     let node = world.start().await;
@@ -135,7 +135,7 @@ async fn what_is_durable_is_offloaded_though_what_comes_after_it_is_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_registers_anew_is_tried_at_once() {
+async fn a_broker_that_registers_again_is_tried_as_a_mirror_immediately() {
     let (world, there) = switched(4).await;
     let node = world.start().await;
     let topic = node.create_topic("orders", 1).await;
@@ -247,7 +247,7 @@ async fn a_broker_whose_mirrors_refuse_is_not_ready_whether_it_is_idle_or_not() 
 
 /// A fenced node also stops its quorum member, which then fails every request immediately.
 #[test]
-fn a_roll_whose_quorum_has_stopped_hears_that_the_node_stops() {
+fn a_roll_does_not_block_the_shutdown_after_the_quorum_member_has_stopped() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.expect("threads can be made");
     let stopped = runtime.block_on(async {

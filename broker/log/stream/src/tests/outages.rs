@@ -74,7 +74,7 @@ pub(super) async fn begun(world: &World) -> (Node, aquifer_types::TopicId, Arc<O
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_times_what_the_wal_holds_waits_in_the_spool_and_goes_to_the_store_oldest_first() {
+async fn the_spool_holds_many_times_the_wal_size_and_is_uploaded_oldest_first() {
     for faults in [SILENT, REFUSING] {
         let (world, store) = world(90, 64 * MIB).await;
         let (node, _, owner) = begun(&world).await;
@@ -146,7 +146,7 @@ async fn the_block_cache_is_emptied_only_after_a_long_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_is_only_slow_is_not_taken_for_away() {
+async fn a_slow_store_is_not_treated_as_unavailable() {
     let (world, store) = world(91, 64 * MIB).await;
     let (node, _, owner) = begun(&world).await;
     store.set_faults(StoreFaults { latency_ms: 900, ..StoreFaults::default() });
@@ -156,7 +156,7 @@ async fn a_store_that_is_only_slow_is_not_taken_for_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_opens_without_the_store_wherever_its_checkpoint_lies() {
+async fn a_partition_opens_without_the_store_wherever_its_checkpoint_is_stored() {
     // The checkpoint is in the store from before the outage, in the spool, or in the spool after a graceful
     // stop.
     for (seconds, is_killed) in [(0, true), (10, true), (10, false)] {
@@ -185,7 +185,7 @@ async fn a_partition_opens_without_the_store_wherever_its_checkpoint_lies() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_excerpt_that_is_missing_is_fetched_and_one_that_is_not_needed_goes() {
+async fn a_missing_excerpt_is_fetched_and_an_unneeded_one_is_deleted() {
     let (mut world, store) = world(93, 64 * MIB).await;
     let (node, topic, owner) = begun(&world).await;
     let sum = owner.sum();
@@ -263,7 +263,7 @@ async fn with_a_full_spool_appends_are_refused_until_the_store_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_put_whose_answer_was_lost_is_not_in_the_way_of_its_parked_object() {
+async fn a_put_whose_response_was_lost_does_not_block_the_upload_of_its_spooled_object() {
     let (world, store) = world(95, 64 * MIB).await;
     let (node, _, owner) = begun(&world).await;
     store.set_faults(StoreFaults { unanswered_per_mille: 1_000, ..StoreFaults::default() });
@@ -327,7 +327,7 @@ pub(super) fn stored_objects(store: &SimulatedStore) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_copy_is_never_uploaded_and_is_given_up_only_when_asked() {
+async fn a_damaged_copy_is_never_uploaded_and_is_discarded_only_on_request() {
     let (world, store) = world(96, 64 * MIB).await;
     let (node, _, owner) = begun(&world).await;
     store.set_faults(SILENT());
@@ -381,7 +381,7 @@ async fn the_spool_counts_as_full_when_its_objects_have_too_many_ranges() {
 
 /// This is the state after the metadata was restored from a backup.
 #[tokio::test(start_paused = true)]
-async fn a_parked_object_whose_key_is_taken_goes_to_the_store_under_another_one() {
+async fn a_spooled_object_whose_key_is_taken_is_uploaded_under_another_key() {
     let (world, store) = world(98, 64 * MIB).await;
     let (node, topic, owner) = begun(&world).await;
     let key = object_key(node.metadata.image().next_object());
@@ -401,7 +401,7 @@ async fn a_parked_object_whose_key_is_taken_goes_to_the_store_under_another_one(
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_the_store_has_after_all_is_not_given_up() {
+async fn a_lost_spooled_object_that_has_reached_the_store_is_not_discarded() {
     let (mut world, store) = world(99, 64 * MIB).await;
     let (node, topic, owner) = begun(&world).await;
     store.set_faults(StoreFaults { unanswered_per_mille: 1_000, ..StoreFaults::default() });

@@ -11,7 +11,7 @@ use crate::upload_rate::UNAVAILABLE_AFTER;
 use crate::{AppendError, Backpressure, OpenError, ReadRequest};
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_is_away_throttles_then_refuses_and_nothing_is_lost() {
+async fn an_unavailable_store_throttles_and_then_rejects_appends_without_data_loss() {
     let mut world = World::new(70).await;
     world.config.unoffloaded_max_bytes = 1 << 20;
     let node = world.start().await;
@@ -47,7 +47,7 @@ async fn a_store_that_is_away_throttles_then_refuses_and_nothing_is_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn producers_keep_to_the_pace_of_a_store_that_works_and_go_on_without_one() {
+async fn producers_are_throttled_to_the_upload_rate_only_while_the_store_is_available() {
     let mut world = World::new(78).await;
     (world.config.upload_bytes, world.config.uploads_in_flight) = (100_000, 3);
     let node = world.start().await;
@@ -69,7 +69,7 @@ async fn producers_keep_to_the_pace_of_a_store_that_works_and_go_on_without_one(
 }
 
 #[tokio::test(start_paused = true)]
-async fn room_that_was_promised_is_nobody_elses() {
+async fn reserved_space_is_unavailable_to_other_appends() {
     let mut world = World::new(79).await;
     world.config.unoffloaded_max_bytes = 1 << 20;
     let node = world.start().await;
@@ -245,7 +245,7 @@ async fn a_small_slice_does_not_pin_a_large_buffer() {
 
 /// Records that are deleted soon leave the log cache before it is full, and nothing is evicted.
 #[tokio::test(start_paused = true)]
-async fn what_was_trimmed_is_not_remembered_behind_a_stream_that_rests() {
+async fn the_eviction_queue_stays_bounded_behind_an_idle_stream() {
     let world = World::new(20).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 2).await;

@@ -101,7 +101,7 @@ async fn a_replay_never_evicts_the_tail() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_readers_of_one_place_fetch_once() {
+async fn concurrent_readers_of_one_block_share_one_fetch() {
     let world = World::new(42).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;
@@ -122,7 +122,7 @@ async fn many_readers_of_one_place_fetch_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_that_goes_away_does_not_stop_the_others() {
+async fn a_cancelled_read_does_not_block_later_reads() {
     let world = World::new(43).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;

@@ -16,7 +16,7 @@ async fn rewritten(stream: &Stream, payload: &'static [u8]) -> Rewrite {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rewrite_takes_the_place_of_what_was_read_and_of_nothing_else() {
+async fn a_rewrite_replaces_only_the_unchanged_ranges_that_it_has_read() {
     let world = World::new(90).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;

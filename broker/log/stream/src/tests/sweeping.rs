@@ -93,7 +93,7 @@ async fn a_checkpoint_that_outlives_its_records_does_not_keep_their_object() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_object_that_came_after_its_end_is_deleted_and_no_other() {
+async fn the_sweep_deletes_an_object_that_reappears_after_its_deletion_and_no_other() {
     let world = World::new(66).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;
@@ -122,7 +122,7 @@ async fn an_object_that_came_after_its_end_is_deleted_and_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_trim_whose_outcome_was_lost_is_found_out_by_who_reads_before_it() {
+async fn a_read_below_the_start_discovers_a_trim_whose_response_was_lost() {
     let world = World::new(67).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;
@@ -170,7 +170,7 @@ async fn records_in_the_wal_can_be_trimmed_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_dead_process_uploaded_and_never_committed_is_swept() {
+async fn an_uncommitted_upload_of_a_dead_process_is_swept() {
     let world = World::new(62).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;
@@ -205,7 +205,7 @@ async fn what_a_dead_process_uploaded_and_never_committed_is_swept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_topics_objects_go_with_it() {
+async fn the_objects_of_a_deleted_topic_are_deleted() {
     let world = World::new(63).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 1).await;
@@ -223,7 +223,7 @@ async fn a_deleted_topics_objects_go_with_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_moved_away_does_not_hold_up_the_retention_of_others() {
+async fn a_moved_stream_does_not_block_the_retention_of_others() {
     let world = World::new(67).await;
     let node = world.start().await;
     let topic = node.create_topic("a", 2).await;
@@ -270,7 +270,7 @@ async fn a_backlog_of_deletions_is_cleared_without_pauses_and_its_folders_are_re
 
 /// HDFS limits the number of entries in a directory.
 #[tokio::test(start_paused = true)]
-async fn a_folder_goes_when_its_objects_have_gone_and_no_more_can_come() {
+async fn an_empty_folder_is_removed_once_it_can_receive_no_more_objects() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut world = World::new(69).await;
     let url = format!("file://{}", directory.path().display());
@@ -316,7 +316,7 @@ async fn a_folder_goes_when_its_objects_have_gone_and_no_more_can_come() {
 
 /// A handover may be applied while such an upload is in flight. That must not stop the broker.
 #[tokio::test(start_paused = true)]
-async fn a_checkpoint_that_is_written_anew_may_come_after_its_partition_went_away() {
+async fn a_checkpoint_renewal_after_a_handover_does_not_fail_the_upload() {
     let world = World::new(68).await;
     let node = world.start().await;
     world.register(&node.metadata, OTHERS[0]).await;

@@ -42,13 +42,13 @@ impl Stores {
     }
 }
 
-fn said(refusal: MirrorError) -> CopyError {
+fn abstention(refusal: MirrorError) -> CopyError {
     CopyError::Abstains(refusal.to_string())
 }
 
 impl Copies for Stores {
     async fn seal(&self, member: Member, of: CopyOf, epoch: u64) -> Result<SealedTail, CopyError> {
-        self.of(member)?.seal(of, epoch).await.map_err(said)
+        self.of(member)?.seal(of, epoch).await.map_err(abstention)
     }
 
     async fn records(&self, member: Member, of: CopyOf, end: Lsn) -> Result<Vec<(Lsn, Record)>, CopyError> {
@@ -58,7 +58,7 @@ impl Copies for Stores {
         }
         let mut frames = Vec::new();
         loop {
-            let part = self.of(member)?.read(of, frames.len(), 1 << 16).await.map_err(said)?;
+            let part = self.of(member)?.read(of, frames.len(), 1 << 16).await.map_err(abstention)?;
             if part.is_empty() {
                 return aquifer_wal::records(of.segment, frames, end).map_err(CopyError::Abstains);
             }
@@ -390,7 +390,7 @@ async fn the_recoverer_that_loses_abandons_its_spooled_object() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_recoverers_one_entry_counts() {
+async fn concurrent_recoverers_commit_the_records_once() {
     let world = World::new(3).await;
     let node = world.start().await;
     let mut owner = Owner::new(&node, 0).await;
@@ -408,7 +408,7 @@ async fn of_two_recoverers_one_entry_counts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_nobody_mirrored_is_ended_together_with_what_came_before_and_after() {
+async fn an_unmirrored_segment_between_mirrored_ones_is_recovered_only_by_its_owner() {
     let world = World::new(5).await;
     let node = world.start().await;
     let mut owner = Owner::new(&node, 0).await;
@@ -495,7 +495,7 @@ async fn nothing_is_taken_over_into_another_clusters_store() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_came_back_ends_what_it_left_and_goes_on_leading() {
+async fn a_restarted_broker_recovers_its_own_segments_and_remains_the_leader() {
     let world = World::new(4).await;
     let node = world.start().await;
     let mut owner = Owner::new(&node, 0).await;

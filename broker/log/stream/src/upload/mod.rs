@@ -420,7 +420,7 @@ impl Uploader {
             && self.in_flight.is_empty()
             && shared.gauges.uncut_bytes.load(Ordering::Relaxed) == 0;
         let usual_bytes = shared.gauges.pace().bytes_in_flight();
-        if is_idle && oldest_needed(shared) > self.trim_point && !shared.wal.has_room(usual_bytes) {
+        if is_idle && oldest_needed(shared) > self.trim_point && !shared.wal.has_capacity(usual_bytes) {
             self.update_trim_point(0);
         }
     }

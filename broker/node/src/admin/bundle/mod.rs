@@ -24,7 +24,7 @@ use aquifer_runtime::Clock;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::admin::{say, uses_default_cluster};
+use crate::admin::{print_result, uses_default_cluster};
 use crate::arguments::Bundle;
 use crate::doctor;
 use crate::executor::block_on;
@@ -112,7 +112,7 @@ pub(crate) fn run(bundle: &Bundle) -> Outcome {
         archive.finish()
     });
     written.map_err(|source| WriteError { path, source })?;
-    say(bundle.connect.format, &summary, &summary.text(host.as_ref()));
+    print_result(bundle.connect.format, &summary, &summary.text(host.as_ref()));
     Ok(())
 }
 
@@ -176,11 +176,11 @@ async fn collect_host(archive: &mut Archive, host: &Host, bundle: &Bundle) -> io
     if given.is_blank() {
         missing.push(format!(
             "the configuration: {}. Specify the node's properties file with --config",
-            installed::nowhere()
+            installed::no_config_message()
         ));
     }
     archive.add("configuration.txt", &configuration(given))?;
-    archive.add("doctor.txt", &doctor::look(&bundle.installed, true).await.to_string())?;
+    archive.add("doctor.txt", &doctor::diagnose(&bundle.installed, true).await.to_string())?;
     let mut process = None;
     if let (Some(client), Some(node)) = (&host.client(), host.node()) {
         process = client.process().await;

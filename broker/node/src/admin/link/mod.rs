@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use self::arguments::LinkCommand;
 use self::arguments::{ChangeArgs, EndingArgs, LinkArgs};
-use crate::admin::say;
+use crate::admin::print_result;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -38,7 +38,7 @@ pub(crate) async fn run(command: &LinkCommand) -> Result<ExitCode> {
     match command {
         LinkCommand::Check { source_config, settings, format } => {
             let report = tools::check(source(source_config)?, &settings.settings()).await?;
-            say(*format, &report, &text::check(&report));
+            print_result(*format, &report, &text::check(&report));
             Ok(code(report.missing_permissions.is_empty()))
         }
         LinkCommand::Create { link, settings } => create(link, &settings.settings()).await,
@@ -373,6 +373,6 @@ async fn verify(
     let result = tools::verify(source, local, &status, patterns, &|done, total| bar.set(done, total)).await;
     bar.end();
     let result = result?;
-    say(connect.format, &result, &text::verification(&result));
+    print_result(connect.format, &result, &text::verification(&result));
     Ok(code(result.differences.is_empty()))
 }

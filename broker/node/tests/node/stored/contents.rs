@@ -135,7 +135,7 @@ pub(super) async fn transactions(client: &Client) -> Value {
 }
 
 /// The ACLs and the SCRAM users.
-pub(super) async fn rights(client: &Client) -> Value {
+pub(super) async fn acls_and_users(client: &Client) -> Value {
     let constant = |words: &str| words.to_uppercase().replace('-', "_");
     let acls = request(async || client.acls(&AclFilter::default()).await).await;
     let acls = acls.iter().map(|Acl { principal, host, permission, operation, name, pattern, .. }| {

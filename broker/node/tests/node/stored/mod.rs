@@ -70,7 +70,7 @@ impl Sample {
                 "configs" => contents::configs(client, expected).await,
                 "groups" => contents::groups(client, expected).await,
                 "transactions" => contents::transactions(client).await,
-                "rights" => contents::rights(client).await,
+                "rights" => contents::acls_and_users(client).await,
                 "link" => contents::link(client, bootstrap).await,
                 "separator" | "newer groups" | "restored" => continue,
                 _ => panic!("no test checks the section '{section}'"),
@@ -141,14 +141,14 @@ async fn assert_continues(client: &Client, partition: &TopicPartition, end: i64)
 }
 
 #[tokio::test]
-async fn a_node_that_an_earlier_release_left_goes_on() {
+async fn a_node_starts_from_the_data_of_an_earlier_release() {
     for sample in Sample::all("node") {
         sample.check(1).await;
     }
 }
 
 #[tokio::test]
-async fn a_cluster_that_an_earlier_release_left_goes_on() {
+async fn a_cluster_starts_from_the_data_of_an_earlier_release() {
     for sample in Sample::all("cluster") {
         sample.check(3).await;
     }

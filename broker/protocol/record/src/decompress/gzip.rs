@@ -48,7 +48,7 @@ impl<'a> Gzip<'a> {
 impl Decoder for Gzip<'_> {
     fn decode(&mut self, output: &mut Output) -> Result<bool, DecompressError> {
         while !self.ended {
-            let room = output.room(PART_BYTES);
+            let room = output.spare_space(PART_BYTES);
             let (read, written) = (self.inflate.total_in(), self.inflate.total_out());
             let status = self.inflate.decompress(self.packed, room, FlushDecompress::None);
             let status = status.map_err(|error| DecompressError::Corrupt(error.to_string()))?;

@@ -110,12 +110,12 @@ impl Decoder for Lz4<'_> {
             return Err(DecompressError::corrupt("block checksum mismatch"));
         }
         let (room, written) = if head & STORED_BLOCK == 0 {
-            let room = output.room(length.saturating_mul(MAX_GROWTH).min(self.max_block_bytes));
+            let room = output.spare_space(length.saturating_mul(MAX_GROWTH).min(self.max_block_bytes));
             let written = lz4_flex::block::decompress_into(block, room);
             let written = written.map_err(|error| DecompressError::Corrupt(error.to_string()))?;
             (&*room, written)
         } else {
-            let room = output.room(length);
+            let room = output.spare_space(length);
             room.copy_from_slice(block);
             (&*room, length)
         };

@@ -110,7 +110,7 @@ struct Output {
 
 impl Output {
     /// Returns space for the next `bytes` bytes.
-    fn room(&mut self, bytes: usize) -> &mut [u8] {
+    fn spare_space(&mut self, bytes: usize) -> &mut [u8] {
         let end = self.end + bytes;
         if self.bytes.len() < end {
             self.bytes.resize(end, 0);
@@ -196,7 +196,7 @@ impl Decoder for Stored<'_> {
         if section.len() > output.left {
             return Err(DecompressError::TooLarge);
         }
-        output.room(section.len()).copy_from_slice(section);
+        output.spare_space(section.len()).copy_from_slice(section);
         output.filled(section.len())?;
         Ok(!section.is_empty())
     }

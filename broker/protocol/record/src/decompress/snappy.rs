@@ -60,7 +60,7 @@ impl Decoder for Snappy<'_> {
         if length > output.left {
             return Err(DecompressError::TooLarge);
         }
-        RawDecoder::new().decompress(block, output.room(length)).map_err(corrupt)?;
+        RawDecoder::new().decompress(block, output.spare_space(length)).map_err(corrupt)?;
         output.filled(length)?;
         Ok(true)
     }

@@ -86,7 +86,7 @@ mod tests {
     impl Decoder for Few<'_> {
         fn decode(&mut self, output: &mut Output) -> Result<bool, DecompressError> {
             let (now, later) = self.0.split_at(self.1.min(self.0.len()));
-            output.room(now.len()).copy_from_slice(now);
+            output.spare_space(now.len()).copy_from_slice(now);
             output.filled(now.len())?;
             self.0 = later;
             Ok(!now.is_empty())

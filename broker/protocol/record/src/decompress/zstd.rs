@@ -37,7 +37,7 @@ impl Decoder for Zstd<'_> {
             if all_read && !self.within_frame {
                 return Ok(false);
             }
-            let mut room = OutBuffer::around(output.room(PART_BYTES));
+            let mut room = OutBuffer::around(output.spare_space(PART_BYTES));
             let wanted = self.context.decompress_stream(&mut room, &mut self.packed).map_err(corrupt)?;
             let written = room.pos();
             self.within_frame = wanted > 0;

@@ -50,7 +50,7 @@ fn refused(options: TlsOptions) -> String {
 }
 
 #[test]
-fn what_is_wrong_is_told_with_file_reason_and_remedy() {
+fn keystore_errors_name_the_file_the_reason_and_the_remedy() {
     let ((key, certificate), (other, _)) = (keystore(-1, 400), keystore(-1, 400));
     let cases = [
         (other + &certificate, "does not match the first certificate"),
@@ -73,7 +73,7 @@ fn what_is_wrong_is_told_with_file_reason_and_remedy() {
 }
 
 #[test]
-fn a_wrong_password_is_told_without_it() {
+fn a_wrong_password_is_reported_without_revealing_it() {
     let (key, certificate) = keystore(-1, 400);
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("keystore.p12");
@@ -99,7 +99,7 @@ fn a_wrong_password_is_told_without_it() {
 }
 
 #[test]
-fn a_certificate_that_clients_refuse_is_told() {
+fn expiring_expired_and_not_yet_valid_certificates_are_reported() {
     let concern = |from, until| {
         let (key, certificate) = keystore(from, until);
         let (_dir, options) = written(&(key + &certificate));
@@ -135,7 +135,7 @@ async fn shown(tls: &Tls, address: std::net::SocketAddr, listener: &TcpListener,
 }
 
 #[tokio::test]
-async fn new_files_are_taken_while_it_serves_and_broken_ones_are_not() {
+async fn a_reload_uses_new_files_and_ignores_broken_ones() {
     let ((key, old), (new_key, new)) = (keystore(-1, 400), keystore(-1, 500));
     let (dir, options) = written(&(key + &old));
     let tls = Arc::new(Tls::load(options, Clock::system()).expect("it loads"));

@@ -105,7 +105,7 @@ impl ExportRequest {
         let RemoteResponse { status, body } = serde_json::from_slice(&response).map_err(malformed)?;
         match status {
             200 => serde_json::from_value(body).map(Ok).map_err(malformed),
-            403 if !view.client.cluster_rights().await?.contains(&AclOperation::Alter) => {
+            403 if !view.client.cluster_permissions().await?.contains(&AclOperation::Alter) => {
                 Err(ErrorKind::Permission.error(
                     "the link's user needs the Alter permission on the source cluster, to read SCRAM keys",
                 ))

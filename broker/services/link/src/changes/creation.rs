@@ -64,7 +64,7 @@ pub(crate) async fn run(links: &[&Changes], topics: &[TopicCreation], mode: Crea
         }
     }
     for (survey, topics) in surveys.iter_mut().zip(shares).filter(|(_, topics)| !topics.is_empty()) {
-        let created = within(limit, survey.create_patiently(&topics, mode)).await;
+        let created = within(limit, survey.create_with_retries(&topics, mode)).await;
         for TopicCreation { name, .. } in topics {
             let result = created.as_ref().map_err(Clone::clone).and_then(|created| {
                 created.get(name).cloned().ok_or_else(|| other("the source's response lacks the topic"))
@@ -122,7 +122,7 @@ async fn look_up(changes: &Changes, names: &[&str]) -> Result<View> {
 
 impl Survey<'_> {
     /// Outlasts the failure of a broker of the source, because a task of Kafka Connect does not repeat a creation.
-    async fn create_patiently(
+    async fn create_with_retries(
         &mut self,
         topics: &[&TopicCreation],
         mode: CreationMode,

@@ -142,7 +142,7 @@ impl Copy<'_> {
                 partitions.wal_queue_shortened().await;
             }
             total_bytes += bytes as u64;
-            let _room = partitions.room(chunk.len(), bytes).await;
+            let _room = partitions.reserve_wal_space(chunk.len(), bytes).await;
             for (header, batch) in chunk {
                 self.append_batch(header, batch, next, known_end)?;
                 next = next.max(header.end_offset());

@@ -92,7 +92,7 @@ pub(crate) async fn run(failovers: Arc<Failovers>) {
 }
 
 /// Repeats a step that fails while partitions move or load.
-async fn patiently<T, F: Future<Output = Result<T>>>(step: impl Fn() -> F) -> Result<T> {
+async fn retry_while_moving<T, F: Future<Output = Result<T>>>(step: impl Fn() -> F) -> Result<T> {
     let mut failure = other("the brokers do not respond");
     let attempts = async {
         loop {
@@ -128,7 +128,7 @@ impl Failovers {
         };
         if link.failover.is_none()
             && !force
-            && let Some(sign) = self.sign_of_life().await
+            && let Some(sign) = self.evidence_of_live_source().await
         {
             let reason = format!(
                 "{sign}. A failover would stop its producers; for a planned switch that loses no records, run `aquifer link alter --no-standby` \
@@ -157,7 +157,7 @@ impl Failovers {
             }),
         );
         let failover = if dry_run {
-            patiently(|| self.preview(offset_gap)).await?
+            retry_while_moving(|| self.preview(offset_gap)).await?
         } else {
             let at_ms = self.context.broker.now_ms();
             self.context
@@ -191,7 +191,7 @@ impl Failovers {
     }
 
     /// Why the source may still be running. A rejected login, for example, does not show that it is lost.
-    async fn sign_of_life(&self) -> Option<String> {
+    async fn evidence_of_live_source(&self) -> Option<String> {
         let probe = async {
             Ok(connect(self.context.broker.source_config(&self.context.name)?.0)?.metadata(Some(&[])).await?)
         };
@@ -211,7 +211,7 @@ impl Failovers {
     }
 
     async fn await_failover(&self) -> Result<Option<FailoverReport>> {
-        let completed = patiently(|| self.complete_failover()).await;
+        let completed = retry_while_moving(|| self.complete_failover()).await;
         completed.map_err(|error| {
             error.about(
                 "the topics are not writable yet; the brokers keep trying, and you can repeat the command",

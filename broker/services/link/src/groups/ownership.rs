@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_final_topic_ends_the_way_back_of_a_group() {
+    fn a_group_may_return_to_the_source_until_its_topic_is_final() {
         let may_return = |stage| compare(stage, NONE, 5, |it| !it.is_settled());
         assert_eq!([Following, KeepingCurrent, Unrelated].map(may_return), [true; 3]);
         assert_eq!([Promoted, Detached, Earlier].map(may_return), [false; 3]);

@@ -151,7 +151,7 @@ impl Check<'_> {
 
     async fn permissions(&mut self, names: &[&str]) -> Result<()> {
         use AclOperation::{Alter, Create, Delete, Describe, DescribeConfigs, Read, Write};
-        let on_cluster = self.view.client.cluster_rights().await?;
+        let on_cluster = self.view.client.cluster_permissions().await?;
         let is_standby = self.settings.standby;
         let alter = match is_standby {
             true => "Alter on the cluster, to read SCRAM keys and to fence the source after a failover",
@@ -318,7 +318,8 @@ impl Check<'_> {
                 let open = names.iter().filter(|name| !on_topics.iter().any(|acl| acl.covers_name(name)));
                 let warning = "if the source has allow.everyone.if.no.acl.found=true, a promotion also locks consumers out of these topics without ACLs";
                 self.note(|report| &mut report.warnings, warning, open.collect());
-                let warning = match client.cluster_rights().await?.contains(&AclOperation::ClusterAction) {
+                let warning = match client.cluster_permissions().await?.contains(&AclOperation::ClusterAction)
+                {
                     true => {
                         "--keep-source-current requires that this user is in the source's super.users, which no client can query"
                     }

@@ -57,9 +57,9 @@ impl Transitions {
         }
         let checked = statuses(&status, &topics);
         refuse("promoted", self.obstacles(&view, &checked, status.now_ms, quiet_ms).await)?;
-        let fences = self.ask_for_fences("promoted").await?;
+        let fences = self.query_fences("promoted").await?;
         if fences.is_some() {
-            fence::check_rights(&view.client.cluster_rights().await?, keeps_current)?;
+            fence::check_permissions(&view.client.cluster_permissions().await?, keeps_current)?;
         }
         let mut warnings =
             shortened(name_writers(&view, &checked, status.now_ms, OCCASIONAL_MS, "was").await);
@@ -109,7 +109,7 @@ impl Transitions {
     }
 
     /// The topics that every broker of the source has fenced. A change cannot complete unless all of them respond.
-    async fn ask_for_fences(&self, done: &str) -> Result<Option<BTreeSet<String>>> {
+    async fn query_fences(&self, done: &str) -> Result<Option<BTreeSet<String>>> {
         fence::applied(&*self.context.view()?).await.map_err(|error| {
             self.context.source.refresh();
             error.about(format_args!("no topic was {done}"))
@@ -183,7 +183,7 @@ impl Transitions {
         refuse("reverted", reasons)?;
         if !topics.is_empty() {
             // Producers are held from now on, so the source must be able to take the remaining records.
-            self.ask_for_fences("reverted").await?;
+            self.query_fences("reverted").await?;
             self.context
                 .change(LinkChange::Advance(
                     topics.iter().map(|it| step(*it, LinkState::Reverting)).collect(),

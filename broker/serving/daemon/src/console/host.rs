@@ -129,7 +129,7 @@ impl ConsoleHost {
         query: impl FnOnce(&Image) -> Result<Query, &'static str>,
     ) -> Gathered<T> {
         match self.health.image().ok_or(STARTING).and_then(|image| Ok((query(&image)?, image))) {
-            Ok((query, image)) => self.queries().ask_all(&image, &query).await,
+            Ok((query, image)) => self.queries().query_all_brokers(&image, &query).await,
             Err(reason) => Gathered::from_iter([(self.node.get(), Err(reason.to_owned()))]),
         }
     }

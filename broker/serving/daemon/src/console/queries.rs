@@ -53,7 +53,11 @@ impl Queries<'_> {
     }
 
     /// Queries all registered brokers concurrently. A broker that does not serve is reported without waiting for it.
-    pub(super) async fn ask_all<T: DeserializeOwned>(&self, image: &Image, query: &Query) -> Gathered<T> {
+    pub(super) async fn query_all_brokers<T: DeserializeOwned>(
+        &self,
+        image: &Image,
+        query: &Query,
+    ) -> Gathered<T> {
         let mut responses = Vec::new();
         for broker in image.brokers() {
             let (node, serves) = (broker.node, broker.serves());

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn topic_ids_stand_where_names_were() {
+    fn topic_ids_are_read_in_place_of_names() {
         let named = request(OffsetCommitRequestTopic::default().with_name(TopicName(text("t"))));
         let mut bytes = Vec::new();
         named.encode(&mut bytes, 9).expect("encodable");

@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_old_version_can_say_everything() {
+    fn the_response_is_encodable_in_every_single_group_version() {
         let requested = |name: &str| named(topic_name(name));
         let offset = |name: &str, partition| {
             let offset = FetchedOffset { offset: 5, leader_epoch: 2, ..nothing(&requested(name), partition) };

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topic_ids_stand_where_names_were() {
+    fn topic_ids_are_read_in_place_of_names() {
         let request = |topic: OffsetFetchRequestTopics| {
             let group = OffsetFetchRequestGroup::default()
                 .with_group_id(GroupId(text("g")))

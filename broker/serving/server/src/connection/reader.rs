@@ -96,7 +96,7 @@ impl Requests<'_> {
             let frame = tokio::select! {
                 biased;
                 () = &mut stopped => return Ok(()),
-                frame = async { unsent.room().await; frames.next().await } => frame?,
+                frame = async { unsent.wait_for_capacity().await; frames.next().await } => frame?,
                 () = watched.stall_watch().until_stalled(&context.moves, &context.services.metadata) => return Ok(()),
             };
             let Some(frame) = frame else { return Ok(()) };

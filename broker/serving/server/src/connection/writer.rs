@@ -209,7 +209,7 @@ impl Unsent {
         self.less.notify_one();
     }
 
-    pub(super) async fn room(&self) {
+    pub(super) async fn wait_for_capacity(&self) {
         while self.bytes.load(Ordering::Relaxed) > MAX_UNSENT_BYTES {
             self.less.notified().await;
         }

@@ -32,12 +32,12 @@ pub(super) fn handle(call: Call) -> Answer {
             }
         }
         arrival::hold(&call.context, early).await;
-        let topics = request.topics.into_iter().map(|topic| look(&call, topic));
+        let topics = request.topics.into_iter().map(|topic| topic_result(&call, topic));
         OffsetForLeaderEpochResponse::default().with_topics(join_all(topics).await)
     })
 }
 
-async fn look(call: &Call, topic: OffsetForLeaderTopic) -> OffsetForLeaderTopicResult {
+async fn topic_result(call: &Call, topic: OffsetForLeaderTopic) -> OffsetForLeaderTopicResult {
     let ends = topic.partitions.iter().map(|asked| async {
         let end = EpochEndOffset::default().with_partition(asked.partition);
         match find(call, &topic.topic, asked).await {
@@ -63,7 +63,7 @@ async fn find(call: &Call, topic: &str, asked: &OffsetForLeaderPartition) -> Res
     match partition.epoch_end_offset(asked.leader_epoch) {
         Some(end) => Ok(end),
         // Either the epoch's records were lost and the client must reset its offset, or this node is no longer the leader.
-        None if partition.surely_leads().await => Ok(UNDEFINED),
+        None if partition.confirm_leadership().await => Ok(UNDEFINED),
         None => Err((&ReadError::NotLeader).into()),
     }
 }

@@ -180,7 +180,7 @@ impl Login {
     pub(crate) async fn authenticate(&mut self, token: Bytes) -> Result<TokenReply, SaslError> {
         let mut state = std::mem::replace(&mut self.state, LoginState::Failed);
         let context = self.context.clone();
-        let is_from_directory = self.ask_directory(&mut state, &token).await;
+        let is_from_directory = self.authenticate_with_directory(&mut state, &token).await;
         if let Some(preparation) = state.prepare(&token) {
             preparation.await;
         }
@@ -211,7 +211,7 @@ impl Login {
     }
 
     /// Lets the directory decide about a PLAIN token whose user the listener does not list. Returns whether it did.
-    async fn ask_directory(&mut self, state: &mut LoginState, token: &[u8]) -> bool {
+    async fn authenticate_with_directory(&mut self, state: &mut LoginState, token: &[u8]) -> bool {
         let sasl = self.sasl.as_ref().filter(|sasl| sasl.has_directory_logins && state.expects_plain_token());
         let Some((sasl, directory)) = sasl.zip(self.context.services.directory.as_ref()) else {
             return false;

@@ -66,7 +66,7 @@ async fn wrong_sessions_and_epochs_are_refused_by_their_codes() {
 }
 
 #[tokio::test]
-async fn a_session_is_its_owners_alone() {
+async fn only_its_owner_can_use_or_close_a_session() {
     let sessions = sessions(10);
     let id = begin(&sessions, request(0, 0, &[1])).expect("opens").session;
     let other = Principal::user("mallory");
@@ -79,7 +79,7 @@ async fn a_session_is_its_owners_alone() {
 }
 
 #[tokio::test]
-async fn only_news_is_told_and_records_go_round() {
+async fn only_changes_are_reported_and_served_partitions_move_to_the_end() {
     let sessions = sessions(10);
     let plan = begin(&sessions, request(0, 0, &[1, 2])).expect("opens");
     let id = plan.session;
@@ -120,7 +120,7 @@ async fn topic_names_count_and_forgotten_partitions_free_their_memory() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_house_serves_without_a_session_until_one_is_old() {
+async fn a_full_cache_serves_fetches_without_a_session_until_one_is_evictable() {
     let sessions = sessions(1);
     let first = begin(&sessions, request(0, 0, &[1])).expect("opens").session;
     assert_eq!(begin(&sessions, request(0, 0, &[1])).expect("serves").session, 0);

@@ -202,7 +202,7 @@ async fn topics_are_deleted_by_name_and_by_id_and_come_back_with_a_new_id() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn metadata_creates_topics_only_where_both_sides_want_it() {
+async fn metadata_creates_a_topic_only_if_the_request_allows_it() {
     let node = Node::start().await;
     let mut client = node.client();
     let asked = |name| Some(vec![MetadataRequestTopic::default().with_name(Some(topic(name)))]);
@@ -222,7 +222,7 @@ async fn metadata_creates_topics_only_where_both_sides_want_it() {
 
 /// As after a restart, when all clients come back.
 #[tokio::test(start_paused = true)]
-async fn all_who_ask_for_everything_at_once_are_sent_the_same_bytes() {
+async fn concurrent_metadata_requests_for_all_topics_share_one_response() {
     const VERSION: i16 = 12;
     let node = Node::start().await;
     let mut clients: Vec<_> = (0..20).map(|_| node.client_over(4 << 10)).collect();
@@ -371,7 +371,7 @@ async fn configs_are_set_appended_subtracted_deleted_and_described_with_their_so
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_question_for_a_coordinator_creates_its_topic() {
+async fn the_first_find_coordinator_request_creates_the_internal_topic() {
     let node = Node::start().await;
     let mut client = node.client();
     for (key_type, name) in [(0, "__consumer_offsets"), (1, "__transaction_state")] {
@@ -389,7 +389,7 @@ async fn the_first_question_for_a_coordinator_creates_its_topic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lists_that_several_add_to_at_the_same_time_have_the_entries_of_all() {
+async fn concurrent_appends_to_a_list_config_lose_no_entry() {
     const NAME: &str = "leader.replication.throttled.replicas";
     let node = Node::start().await;
     let mut client = node.client();

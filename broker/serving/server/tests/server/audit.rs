@@ -22,7 +22,7 @@ use crate::client::{text, topic};
 use crate::node::{Node, Setup};
 
 #[tokio::test(start_paused = true)]
-async fn changes_are_told_with_their_outcome_and_nothing_else_is() {
+async fn only_changes_are_audited_and_each_with_its_outcome() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("audit.log");
     let audit = AuditOptions { log: Some(path.display().to_string()), ..Default::default() };

@@ -13,7 +13,7 @@ use crate::client::{batch, fetch};
 use crate::node::{NOW_MS, Node, Setup};
 
 #[tokio::test(start_paused = true)]
-async fn a_store_that_is_away_keeps_back_only_what_it_has() {
+async fn an_unavailable_store_does_not_delay_the_cached_partitions_of_a_fetch() {
     let (clock, _) = Clock::simulated(NOW_MS);
     let store = SimulatedStore::new(1, StoreFaults::default(), clock.clone());
     let (attached, _) = store.attach(&StoreOptions::default(), clock, Random::seeded(2));

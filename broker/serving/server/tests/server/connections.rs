@@ -85,7 +85,7 @@ async fn a_produce_body_of_random_bytes_never_panics() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn connections_beyond_the_limit_are_closed_at_once() {
+async fn connections_beyond_the_limit_are_closed_immediately() {
     let mut config = ServerConfig::new(NODE);
     config.options.insert("max.connections".to_owned(), "1".to_owned());
     let node = Node::start_with(config).await;
@@ -136,7 +136,7 @@ async fn quiet_connections_are_closed_after_ten_minutes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_never_reads_is_closed_and_its_memory_given_back() {
+async fn a_peer_that_never_reads_is_closed_and_its_memory_is_released() {
     let node = Node::start().await;
     let mut producer = node.client();
     let id = producer.create("t", 1).await;

@@ -26,7 +26,7 @@ async fn leaders(client: &mut Client) -> Vec<i32> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn names_that_collide_are_refused_also_by_who_only_validates_and_within_one_request() {
+async fn colliding_names_are_refused_also_with_validate_only_and_within_one_request() {
     let node = Node::start().await;
     let mut client = node.client();
     let invalid = Code::InvalidTopicException.code();
@@ -77,7 +77,7 @@ async fn too_many_partitions_in_one_request_are_refused_before_they_are_made() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn assigned_replicas_are_led_by_the_first_that_lives() {
+async fn the_first_live_broker_of_a_replica_assignment_becomes_the_leader() {
     let node = Node::start().await;
     for id in [2, 3] {
         register(&node, id).await;

@@ -290,7 +290,7 @@ async fn many_commits_become_batches_that_their_topic_takes() {
 
 /// Clients compare these values with those that Kafka sends.
 #[tokio::test(start_paused = true)]
-async fn what_is_not_there_is_said_as_kafka_says_it() {
+async fn absent_values_are_represented_as_in_kafka() {
     let node = Node::start().await;
     let mut client = node.client();
     let find = FindCoordinatorRequest::default().with_key(text("g"));
@@ -339,7 +339,7 @@ async fn bad_joins_are_refused_with_kafkas_codes() {
 
 /// The group's partition 3 of `__consumer_offsets` moves while the join waits for the other members.
 #[tokio::test(start_paused = true)]
-async fn who_waits_to_join_hears_at_once_that_the_coordinator_moved() {
+async fn a_pending_join_fails_with_not_coordinator_as_soon_as_the_coordinator_moves() {
     const GROUP: &str = "g";
     const PARTITION: i32 = 3;
     let node = Node::start().await;

@@ -120,7 +120,7 @@ async fn a_connection_keeps_its_mechanism_and_its_user() {
 }
 
 #[tokio::test]
-async fn a_login_lasts_as_long_as_what_was_shown() {
+async fn the_session_lifetime_follows_the_expiry_of_the_credential() {
     let (node, address) = secured().await;
     let mut client = connected(&node, address).await;
     assert_eq!(log_in(&mut client, "ANYONE", b"").await.session_lifetime_ms, 60_000);
@@ -194,7 +194,7 @@ async fn tokens_belong_to_their_owner_and_renewers() {
 }
 
 #[tokio::test]
-async fn who_is_deleted_while_a_fetch_waits_gets_no_records() {
+async fn a_waiting_fetch_gets_no_records_after_its_delegation_token_is_expired() {
     let (node, address) = secured().await;
     let mut admin = node.client();
     admin.create("t", 1).await;
@@ -225,7 +225,7 @@ async fn a_login_with_claimed_groups_lists_tokens_but_creates_none() {
 }
 
 #[tokio::test]
-async fn tokens_of_others_need_rights() {
+async fn tokens_of_other_users_need_permissions() {
     let rights = Arc::new(Rights::default());
     let (node, address) = secured_by(rights.clone()).await;
     let mut ann = connected(&node, address).await;

@@ -116,7 +116,7 @@ async fn a_batch_without_a_sequence_number_waits_for_a_slow_opening() {
 
 /// A sequence gap would make librdkafka bump its epoch. If a producer's second batch were accepted, its first would be out of order.
 #[tokio::test(start_paused = true)]
-async fn behind_a_batch_that_came_before_a_partition_was_open_there_is_no_gap() {
+async fn no_batch_overtakes_one_that_was_rejected_while_its_partition_was_opening() {
     let mut returning = Returning::new().await;
     returning.store.set_faults(StoreFaults { down: true, ..StoreFaults::default() });
     returning.take_over().await;
@@ -143,7 +143,7 @@ async fn behind_a_batch_that_came_before_a_partition_was_open_there_is_no_gap() 
 
 /// A consumer that knows an older leader need not look for the present one (KIP-951).
 #[tokio::test(start_paused = true)]
-async fn a_fetch_with_an_older_leader_epoch_is_told_who_leads() {
+async fn a_fetch_with_an_older_leader_epoch_returns_the_current_leader() {
     let mut returning = Returning::new().await;
     returning.take_over().await;
     while returning.client.fetch("t", 0).await.error_code != 0 {
@@ -160,7 +160,7 @@ async fn a_fetch_with_an_older_leader_epoch_is_told_who_leads() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_is_sent_to_a_broker_that_starts_and_it_gets_no_partitions() {
+async fn a_starting_broker_is_omitted_from_metadata_and_gets_no_partitions() {
     let node = Node::start().await;
     let mut client = node.client();
     node.metadata.propose(registration(2).starting()).await.expect("registers");

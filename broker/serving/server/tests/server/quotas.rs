@@ -30,7 +30,7 @@ fn large() -> bytes::Bytes {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_is_told_to_pause_and_held() {
+async fn a_producer_above_its_quota_gets_a_throttle_time_and_is_muted() {
     let node = Node::start().await;
     let mut client = node.client();
     let id = client.create("t", 1).await;
@@ -79,7 +79,7 @@ async fn a_consumer_gets_what_its_quota_allows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn consumers_of_one_user_share_his_quota() {
+async fn consumers_of_one_user_share_one_quota() {
     let node = Node::start().await;
     let (mut one, mut other) = (node.client(), node.client());
     let id = one.create("t", 1).await;
@@ -119,7 +119,7 @@ async fn create(client: &mut Client, version: i16, name: &str) -> (i16, i32) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn topics_beyond_the_quota_are_refused_to_who_knows_that_error() {
+async fn topic_creations_beyond_the_quota_fail_only_in_versions_that_have_the_error() {
     let node = Node::start().await;
     limit(&node, "controller_mutation_rate", 1.0).await;
     let mut client = node.client();
@@ -188,7 +188,7 @@ async fn described(client: &mut Client, strict: bool, filter: &[(&str, i8, Optio
 }
 
 #[tokio::test(start_paused = true)]
-async fn quotas_are_set_described_by_filter_and_taken_away() {
+async fn quotas_are_set_described_by_filter_and_removed() {
     let node = Node::start().await;
     let mut client = node.client();
     let (ann, any, app) = (("user", Some("ann")), ("user", None), ("client-id", Some("app")));
@@ -213,7 +213,7 @@ async fn quotas_are_set_described_by_filter_and_taken_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_makes_no_sense_is_refused_and_the_rest_is_done() {
+async fn invalid_quota_entries_are_rejected_and_valid_ones_are_applied() {
     let node = Node::start().await;
     let mut client = node.client();
     let ann = ("user", Some("ann"));

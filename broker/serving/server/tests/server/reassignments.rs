@@ -52,7 +52,7 @@ async fn shown(client: &mut Client, name: &str) -> (i32, Vec<i32>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_is_led_by_its_new_first_replica_and_its_producer_told_at_once() {
+async fn the_new_first_replica_becomes_the_leader_and_producers_get_a_leader_hint() {
     let node = Node::start().await;
     second(&node).await;
     let mut client = node.client();
@@ -141,7 +141,7 @@ async fn a_reassignment_to_dead_brokers_waits_and_a_cancelled_one_leaves_no_trac
 
 /// Kafka's tools cancel only reassignments that remove a replica.
 #[tokio::test(start_paused = true)]
-async fn who_leads_after_a_takeover_is_among_the_replicas_that_go() {
+async fn the_leader_after_a_takeover_is_listed_among_the_removing_replicas() {
     let node = Node::start().await;
     second(&node).await;
     register(&node, 3).await;

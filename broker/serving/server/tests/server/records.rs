@@ -96,7 +96,7 @@ async fn pipelined_produces_get_their_offsets_and_replies_in_order() {
 
 /// After a timeout, a producer would resend records that are already stored.
 #[tokio::test(start_paused = true)]
-async fn without_a_time_limit_a_producer_waits_until_the_disks_answer() {
+async fn a_produce_without_a_positive_timeout_waits_for_durability() {
     let node = Node::start().await;
     let mut client = node.client();
     let id = client.create("t", 1).await;
@@ -113,7 +113,7 @@ async fn without_a_time_limit_a_producer_waits_until_the_disks_answer() {
 /// When each partition waits for its own upload, the deletion of one must not fail the others. A non-idempotent producer would
 /// duplicate their records.
 #[tokio::test(start_paused = true)]
-async fn of_a_request_for_several_partitions_each_is_answered_for_itself() {
+async fn each_partition_of_a_produce_request_has_its_own_result() {
     let upload_age = Duration::from_secs(5);
     let streams = StreamsConfig { durability: Durability::Store, upload_age, ..StreamsConfig::default() };
     // With a grace period, the records would be uploaded and acknowledged.
@@ -137,7 +137,7 @@ async fn of_a_request_for_several_partitions_each_is_answered_for_itself() {
 
 /// KAFKA_STORAGE_ERROR would mean to a client that nothing was written.
 #[tokio::test(start_paused = true)]
-async fn a_client_is_told_that_what_was_appended_when_the_wal_died_may_be_there() {
+async fn appends_during_a_wal_failure_return_not_enough_replicas_after_append() {
     let node = Node::start().await;
     let mut client = node.client();
     let id = client.create("t", 1).await;
@@ -173,7 +173,7 @@ async fn acks_0_has_no_reply_and_an_error_closes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_appended_is_refused_with_kafkas_code() {
+async fn invalid_produce_requests_get_kafkas_error_codes() {
     let node = Node::start().await;
     let mut client = node.client();
     let id = client.create("t", 1).await;
@@ -261,7 +261,7 @@ async fn a_consumer_that_is_behind_does_not_wait_for_its_min_bytes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_tells_only_what_is_new() {
+async fn an_incremental_fetch_returns_only_changed_partitions() {
     let node = Node::start().await;
     let mut client = node.client();
     let id = client.create("t", 3).await;
@@ -287,7 +287,7 @@ async fn a_session_tells_only_what_is_new() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_goes_on_asking_for_a_deleted_topic_waits_with_the_others() {
+async fn a_fetch_that_also_names_an_unknown_topic_waits_for_its_other_partitions() {
     let node = Node::start().await;
     let mut client = node.client();
     let id = client.create("t", 1).await;

@@ -77,7 +77,7 @@ macro_rules! needs {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_api_of_topics_needs_its_right() {
+async fn each_topic_api_needs_its_permission() {
     let mut node = guarded().await;
     node.1.set(&[(Create, Resource::Cluster), (Create, T), (DescribeConfigs, T)]);
     let id = node.2.create("t", 1).await;
@@ -250,7 +250,7 @@ async fn each_api_of_topics_needs_its_right() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_api_of_the_cluster_needs_its_right() {
+async fn each_cluster_api_needs_its_permission() {
     const C: Resource<'static> = Resource::Cluster;
     let mut node = guarded().await;
     needs!(node, Describe, C, ClusterAuthorizationFailed, 3, DescribeAclsRequest::default(), {
@@ -341,7 +341,7 @@ async fn each_api_of_the_cluster_needs_its_right() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_api_of_transactions_needs_its_rights() {
+async fn each_transaction_api_needs_its_permissions() {
     const X: Resource<'static> = Resource::TransactionalId("tx");
     const G: Resource<'static> = Resource::Group("g");
     let mut node = guarded().await;
@@ -434,7 +434,7 @@ async fn each_api_of_transactions_needs_its_rights() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_may_not_use_a_transactional_id_adds_no_partition_to_its_transaction() {
+async fn a_produce_without_permission_on_the_transactional_id_adds_no_partition() {
     const X: Resource<'static> = Resource::TransactionalId("tx");
     let (node, rights, mut client) = guarded().await;
     rights.set(&[(Create, Resource::Cluster), (DescribeConfigs, T), (Write, X), (Describe, X)]);
@@ -482,7 +482,7 @@ async fn transactions_are_ended_by_operators_and_by_brokers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn topics_are_created_and_deleted_by_a_right_over_them_or_over_the_cluster() {
+async fn creating_and_deleting_a_topic_needs_a_permission_on_the_topic_or_the_cluster() {
     let (node, rights, mut client) = guarded().await;
     let creatable = create::CreatableTopic::default().with_name(topic("t")).with_num_partitions(1);
     let creation = CreateTopicsRequest::default().with_topics(vec![creatable.with_replication_factor(1)]);
@@ -505,7 +505,7 @@ async fn topics_are_created_and_deleted_by_a_right_over_them_or_over_the_cluster
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_one_may_not_describe_is_in_no_list_and_looks_the_same_whether_it_exists() {
+async fn without_describe_permission_a_topic_is_unlisted_and_its_existence_is_hidden() {
     let (node, rights, mut client) = guarded().await;
     rights.set(&[(Create, Resource::Cluster), (DescribeConfigs, T)]);
     client.create("t", 1).await;

@@ -145,7 +145,7 @@ async fn committed(client: &mut Client) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transaction_may_begin_while_partitions_are_told_of_the_end_of_the_one_before() {
+async fn a_transaction_may_begin_while_the_markers_of_the_previous_one_are_written() {
     let node = Node::start().await;
     let mut client = node.client();
     client.create("t", 1).await;
@@ -182,7 +182,7 @@ async fn committed_records_are_read_and_aborted_ones_are_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_is_refused_whose_partition_is_not_in_the_transaction() {
+async fn a_batch_for_a_partition_outside_the_transaction_is_refused() {
     let node = Node::start().await;
     let mut client = node.client();
     client.create("t", 1).await;
@@ -214,7 +214,7 @@ async fn offsets_can_be_added_before_any_client_has_used_a_group() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn offsets_count_with_their_transaction() {
+async fn transactional_offsets_become_visible_when_the_transaction_commits() {
     for versions in [OLD, NEW] {
         let node = Node::start().await;
         let mut client = node.client();
@@ -285,7 +285,7 @@ async fn transactions_are_described_and_listed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn before_the_cluster_was_raised_transactional_producers_are_told_to_stop() {
+async fn transactional_producers_get_a_fatal_error_until_the_feature_is_enabled() {
     let node = Node::start_as(Setup { features: Vec::new(), ..Setup::default() }).await;
     let mut client = node.client();
     let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text("tx"));
@@ -298,7 +298,7 @@ async fn before_the_cluster_was_raised_transactional_producers_are_told_to_stop(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transaction_that_nobody_ends_is_found_and_aborted_by_an_operator() {
+async fn an_operator_finds_and_aborts_a_hanging_transaction() {
     let node = Node::start().await;
     let mut client = node.client();
     client.create("t", 1).await;

@@ -91,12 +91,12 @@ impl Cluster {
 async fn a_controller_is_removed_unregistered_and_added_again() {
     let cluster = Cluster::start().await;
     let directory = cluster.controller.directory;
-    let take_vote = async {
+    let demote_voter = async {
         sleep(Duration::from_secs(2)).await;
         assert!(cluster.is_decommissioned());
-        cluster.leader.take_vote(CONTROLLER, LIMIT).await.expect("committed");
+        cluster.leader.demote_voter(CONTROLLER, LIMIT).await.expect("committed");
     };
-    assert_eq!(tokio::join!(cluster.remove(8, directory), take_vote).0.0, None);
+    assert_eq!(tokio::join!(cluster.remove(8, directory), demote_voter).0.0, None);
     assert_eq!(cluster.remove(8, directory).await.0, Some(Code::VoterNotFound));
     assert_eq!(cluster.unregister(8).await, 0);
 

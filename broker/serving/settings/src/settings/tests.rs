@@ -47,7 +47,7 @@ fn the_weight_has_the_default_and_the_limits_of_the_image() {
 }
 
 #[test]
-fn a_missing_option_says_what_to_give() {
+fn a_missing_option_is_reported_with_an_example() {
     let error = of(&LEAST[1..]).expect_err("refused").to_string();
     assert_eq!(error, "option 'node.id' is required: set a unique number for this node, such as node.id=1");
 }
@@ -59,7 +59,7 @@ fn lines(problems: &Problems) -> Vec<String> {
 }
 
 #[test]
-fn all_that_is_missing_is_named_in_one_run() {
+fn all_missing_options_are_reported_in_one_run() {
     let missing = lines(&of(&[]).expect_err("refused"));
     let names: Vec<_> = missing.iter().filter_map(|line| line.split('\'').nth(1)).collect();
     assert_eq!(names, ["node.id", "metadata.dir", "store.url", "wal.dir"], "{missing:?}");
@@ -67,7 +67,7 @@ fn all_that_is_missing_is_named_in_one_run() {
 }
 
 #[test]
-fn all_that_is_wrong_is_named_in_one_run_and_each_once() {
+fn all_errors_are_reported_in_one_run_and_each_once() {
     let wrong = of(&[
         "node.id=1",
         "num.partition=3",
@@ -102,7 +102,7 @@ fn all_that_is_wrong_is_named_in_one_run_and_each_once() {
 }
 
 #[test]
-fn both_files_of_the_internal_port_are_named_at_once() {
+fn the_missing_keystore_and_truststore_of_the_internal_port_are_reported_together() {
     let listeners = "listeners=PLAINTEXT://10.0.0.1:9092,CONTROLLER://10.0.0.1:9093";
     let tls = "listener.security.protocol.map=CONTROLLER:SSL,PLAINTEXT:PLAINTEXT";
     let missing = error(&[THREE, listeners, tls]);
@@ -213,7 +213,7 @@ fn producers_do_not_wait_for_uploads_that_are_paced_for_others() {
 }
 
 #[test]
-fn what_cannot_stand_together_is_told() {
+fn conflicting_options_and_unusable_addresses_are_reported() {
     for (sets, message) in [
         (&["listeners=PLAINTEXT://h:1,PLAINTEXT://h:2"][..], "'PLAINTEXT' appears twice"),
         (&["advertised.listeners=PLAINTEXT://0.0.0.0:1"], "can connect to, not 0.0.0.0"),
@@ -234,7 +234,7 @@ fn what_cannot_stand_together_is_told() {
 }
 
 #[test]
-fn clients_see_every_option_with_what_is_true() {
+fn clients_see_the_effective_value_of_each_option() {
     let settings = settings(&[
         "log.dirs=/data",
         "num.io.threads=4",

@@ -97,7 +97,7 @@ pub async fn run(arguments: &AclArguments, check: PrincipalCheck) -> Result<(), 
     match &arguments.command {
         AclCommand::List(rules) => {
             let found: Vec<_> = find(&client, rules).await?.iter().map(Listed::from).collect();
-            connect.say(&found, listed(&found));
+            connect.print_result(&found, listed(&found));
         }
         AclCommand::Create { rules, deny } => {
             create(client, connect, check, &rules.acls(permission(*deny))?, false).await?;
@@ -108,7 +108,7 @@ pub async fn run(arguments: &AclArguments, check: PrincipalCheck) -> Result<(), 
         AclCommand::WhoCan(query) => who_can::show(&client, connect, query).await?,
         AclCommand::Export(rules) => {
             let file = file::AclFile::new(&find(&client, rules).await?);
-            connect.say(&file, file.text());
+            connect.print_result(&file, file.text());
         }
         AclCommand::Import { file, dry_run } => {
             let acls =
@@ -185,7 +185,7 @@ async fn create(
         Some(warnings) => warnings.iter().for_each(|warning| warn(warning)),
         None => warn_about_groups(acls),
     }
-    Ok(connect.say_changes(changes)?)
+    Ok(connect.print_changes(changes)?)
 }
 
 async fn delete(
@@ -237,7 +237,7 @@ async fn delete(
     if changes.is_empty() {
         changes.push(Ok(Change::new("", false, "no matching ACLs".to_owned())));
     }
-    Ok(connect.say_changes(changes)?)
+    Ok(connect.print_changes(changes)?)
 }
 
 /// Other commands expand topic patterns, but the filters of ACLs do not.

@@ -82,8 +82,10 @@ pub(super) async fn show(client: &Client, connect: &ConnectionArgs, query: &WhoC
         table.row([row.access, &row.principal, &row.host, &row.reason].map(str::to_owned));
     }
     match table.is_empty() {
-        true => connect.say(&rows, format!("no ACL allows {} on {resource} '{name}'", query.operation)),
-        false => connect.say(&rows, table),
+        true => {
+            connect.print_result(&rows, format!("no ACL allows {} on {resource} '{name}'", query.operation))
+        }
+        false => connect.print_result(&rows, table),
     }
     Ok(())
 }

@@ -54,7 +54,7 @@ pub(super) async fn show(
         lag: lags.get(&group.id).copied(),
     });
     let rows: Vec<_> = rows.collect();
-    connect.say(&rows, text(&rows, with_lag));
+    connect.print_result(&rows, text(&rows, with_lag));
     match rows.iter().find(|row| with_lag && row.lag.is_none()) {
         Some(Listed { group, .. }) => {
             let unread = Counted(rows.len() - lags.len(), "group");

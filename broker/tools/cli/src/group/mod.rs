@@ -81,14 +81,14 @@ async fn execute(client: &Client, arguments: &GroupArguments) -> Result<(), Box<
                 groups.push(describe::Described::new(&group, client.group_lag(&group).await?));
             }
             let text: Vec<_> = groups.iter().map(|group| group.text(*members)).collect();
-            connect.say(&groups, text.join("\n"));
+            connect.print_result(&groups, text.join("\n"));
         }
         GroupCommand::Reset(reset) => {
             let result = offsets::reset(client, reset).await?;
-            connect.say(&result, offsets::reset_text(&result));
+            connect.print_result(&result, offsets::reset_text(&result));
         }
         GroupCommand::DeleteOffsets(delete) => {
-            connect.say_changes(offsets::delete(client, delete).await?)?;
+            connect.print_changes(offsets::delete(client, delete).await?)?;
         }
         GroupCommand::Delete { names, if_exists, safeguards } => {
             safeguards.ask("delete", "group", names)?;
@@ -102,7 +102,7 @@ async fn execute(client: &Client, arguments: &GroupArguments) -> Result<(), Box<
                 };
                 changes.push(change);
             }
-            connect.say_changes(changes)?;
+            connect.print_changes(changes)?;
         }
     }
     Ok(())

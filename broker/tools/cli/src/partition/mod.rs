@@ -97,7 +97,7 @@ async fn execute(client: &Client, arguments: &PartitionArguments) -> Outcome {
             let mut moves = client.reassignments().await?;
             moves.sort_by(|one, other| one.partition.cmp(&other.partition));
             let moves: Vec<_> = moves.into_iter().map(ListedMove::from).collect();
-            connect.say(&moves, listed(&moves));
+            connect.print_result(&moves, listed(&moves));
             Ok(())
         }
         PartitionCommand::Cancel { scope, dry_run } => cancel(client, connect, scope, *dry_run).await,
@@ -139,7 +139,7 @@ async fn cancel(client: &Client, connect: &ConnectionArgs, scope: &Scope, dry_ru
 fn preview(connect: &ConnectionArgs, partitions: &[TopicPartition], action: &str, unneeded: &str) -> Outcome {
     let planned = partitions.iter().map(|it| Change::planned(&it.to_string(), &format!("{action} {it}")));
     let nothing = partitions.is_empty().then(|| Change::new("partitions", false, unneeded.to_owned()));
-    Ok(connect.say_changes(planned.chain(nothing).map(Ok))?)
+    Ok(connect.print_changes(planned.chain(nothing).map(Ok))?)
 }
 
 /// Prints the changed partitions. `unneeded` has the error that means "nothing to do", and the message if that applies to all.
@@ -160,7 +160,7 @@ fn report(
     if changes.is_empty() && failures.is_empty() {
         changes.push(Change::new("partitions", false, unneeded.1.to_owned()));
     }
-    connect.say_changes(changes.into_iter().map(Ok))?;
+    connect.print_changes(changes.into_iter().map(Ok))?;
     failed(&failures)
 }
 

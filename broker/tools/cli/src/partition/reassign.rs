@@ -91,7 +91,7 @@ pub(super) async fn run(client: &Client, arguments: &Move, connect: &ConnectionA
     }
     let after = waited.as_ref().ok().and_then(Option::as_ref);
     let result = MoveResult::new(&before, after, &targets, arguments.execute);
-    connect.say(&result, result.text());
+    connect.print_result(&result, result.text());
     failed(&failures)?;
     waited.map(drop)
 }

@@ -40,6 +40,6 @@ pub async fn run(arguments: &PerfArguments) -> Outcome {
         PerfCommand::Produce(load) => with_hints(&client, Box::pin(produce::run(&client, load))).await?,
         PerfCommand::Consume(read) => with_hints(&client, Box::pin(consume::run(&client, read))).await?,
     };
-    connect.say(&report, report.text());
+    connect.print_result(&report, report.text());
     Ok(())
 }

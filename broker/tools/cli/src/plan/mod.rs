@@ -38,6 +38,6 @@ pub async fn run(arguments: &PlanArguments) -> Result<ExitCode, Box<dyn Error>> 
     let site = arguments.site(measured.as_ref())?;
     let plan = Plan::new(&site);
     let report = Report { fits: plan.fits(), site, measured, plan };
-    arguments.connection.say(&report, text::render(&report));
+    arguments.connection.print_result(&report, text::render(&report));
     Ok(if report.fits { ExitCode::SUCCESS } else { ExitCode::from(DOES_NOT_FIT) })
 }

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn lines_come_whole_with_their_numbers() {
+    async fn lines_are_read_whole_and_numbered() {
         let mut lines = Lines::new(&b"a\r\n\nb"[..]);
         let batch = lines.next_batch().await.expect("readable");
         assert_eq!(batch, [(1, "a".into()), (2, "".into()), (3, "b".into())]);

@@ -155,7 +155,7 @@ pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     let answer = ProduceSummary { topic: produce.topic.clone(), records, partitions: parts };
     produce
         .connect
-        .say(&answer, format!("wrote {} to topic '{}'", Counted(records, "record"), produce.topic));
+        .print_result(&answer, format!("wrote {} to topic '{}'", Counted(records, "record"), produce.topic));
     Ok(())
 }
 

@@ -101,7 +101,7 @@ pub(super) async fn show(client: &Client, arguments: &Offsets, connect: &Connect
         at_time: at_time.get(it).copied(),
     });
     let offsets: Vec<_> = offsets.collect();
-    connect.say(&offsets, offsets_text(&offsets, arguments.time.is_some()));
+    connect.print_result(&offsets, offsets_text(&offsets, arguments.time.is_some()));
     Ok(())
 }
 
@@ -167,7 +167,7 @@ pub(super) async fn delete_records(
     let deletion =
         Deletion { changed: executed && !after.is_empty(), executed, partitions: changes.collect() };
     if outcome.is_ok() || deletion.changed {
-        connect.say(&deletion, deletion.text());
+        connect.print_result(&deletion, deletion.text());
     }
     Ok(outcome?)
 }

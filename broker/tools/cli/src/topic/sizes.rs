@@ -56,7 +56,7 @@ pub(super) async fn show(client: &Client, arguments: &Sizes, connect: &Connectio
         warn(&format!("broker {} is down, so the sizes do not include its replicas", broker.id));
     }
     let rows = grouped(&by_broker, arguments.by);
-    connect.say(&rows, text(&rows, arguments.by));
+    connect.print_result(&rows, text(&rows, arguments.by));
     Ok(())
 }
 

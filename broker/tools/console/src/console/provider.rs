@@ -84,8 +84,9 @@ impl Console {
             return reply::redirect(&link("sign-in", &[]));
         };
         let query = query(request);
-        let refused =
-            |status, why: &str| self.say(status, &pages::sign_in(methods, &Fields::default(), Some(why)));
+        let refused = |status, why: &str| {
+            self.anonymous_page(status, &pages::sign_in(methods, &Fields::default(), Some(why)))
+        };
         // Without this comparison, another site could sign a visitor in to an account of its own choice.
         let attempt = cookie(request.headers(), &self.attempt_cookie_name()).and_then(Attempt::decode);
         let Some(attempt) = attempt.filter(|attempt| same(&attempt.state, query.text("state"))) else {
@@ -118,8 +119,10 @@ impl Console {
     fn continue_to(&self, to: &str) -> Reply {
         let body =
             html! { div.narrow { h1 { "Signed in" } p { a href=(to) { "Continue to the console" } } } };
-        let mut reply = self
-            .say(StatusCode::OK, &Page { title: "Signed in".to_owned(), section: Section::Nowhere, body });
+        let mut reply = self.anonymous_page(
+            StatusCode::OK,
+            &Page { title: "Signed in".to_owned(), section: Section::Nowhere, body },
+        );
         let refresh =
             HeaderValue::from_str(&format!("0; url={to}")).expect("destinations are printable ASCII");
         reply.headers_mut().insert(header::REFRESH, refresh);

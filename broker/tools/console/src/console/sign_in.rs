@@ -31,10 +31,11 @@ impl Console {
         peer: HttpPeer,
     ) -> Reply {
         if is_read(request.method()) {
-            return self.say(StatusCode::OK, &pages::sign_in(methods, &query(request), None));
+            return self.anonymous_page(StatusCode::OK, &pages::sign_in(methods, &query(request), None));
         }
         let form = Fields::parse(request.body());
-        let refused = |status, why: &str| self.say(status, &pages::sign_in(methods, &form, Some(why)));
+        let refused =
+            |status, why: &str| self.anonymous_page(status, &pages::sign_in(methods, &form, Some(why)));
         if !is_own_form(request.headers()) {
             let text = "This form was submitted from another site. Sign in on this page instead.";
             return refused(StatusCode::FORBIDDEN, text);
@@ -134,7 +135,7 @@ impl Console {
 
     pub(super) fn no_randomness(&self) -> Reply {
         let text = "Cannot create a session: the system's random number generator failed.";
-        self.say(StatusCode::INTERNAL_SERVER_ERROR, &pages::refused(text))
+        self.anonymous_page(StatusCode::INTERNAL_SERVER_ERROR, &pages::refused(text))
     }
 }
 

@@ -158,7 +158,7 @@ async fn pages_carry_the_headers_that_keep_scripts_and_other_sites_out() {
 }
 
 #[tokio::test]
-async fn an_open_cluster_can_be_looked_at_and_not_changed() {
+async fn an_open_cluster_is_read_only_and_rejects_proxied_requests() {
     let console = console(AccessMode::Open(Box::new(config())));
     let refused = asked(&console, Method::POST, "/console/topics/new", &[], "name=a").await;
     assert_eq!(refused.status(), StatusCode::FORBIDDEN);
@@ -172,7 +172,7 @@ async fn an_open_cluster_can_be_looked_at_and_not_changed() {
 }
 
 #[tokio::test]
-async fn who_has_not_signed_in_is_asked_to_and_goes_on_where_they_wanted() {
+async fn an_anonymous_request_is_redirected_to_the_sign_in_and_keeps_its_destination() {
     let console = with_login();
     let reply = asked(&console, Method::GET, "/console/topic?name=a%20b", &[], "").await;
     assert_eq!(reply.status(), StatusCode::SEE_OTHER);
@@ -195,7 +195,7 @@ async fn the_delay_between_sign_in_attempts_ignores_letter_case() {
 }
 
 #[tokio::test]
-async fn a_session_begins_with_a_cookie_that_scripts_and_other_sites_do_not_get() {
+async fn the_session_cookie_is_http_only_same_site_and_secure() {
     let console = with_login();
     for (wanted, gone_to) in [
         ("/console/topics", "/console/topics"),
@@ -216,7 +216,7 @@ async fn a_session_begins_with_a_cookie_that_scripts_and_other_sites_do_not_get(
 }
 
 #[tokio::test]
-async fn a_change_needs_what_only_our_own_forms_know() {
+async fn a_change_needs_the_csrf_token() {
     let console = with_login();
     let (name, cookie) = signed_in(&console);
     let cookie = [(name, cookie.as_str())];
@@ -236,7 +236,7 @@ async fn a_change_needs_what_only_our_own_forms_know() {
 }
 
 #[tokio::test]
-async fn what_became_of_a_change_is_said_once() {
+async fn the_outcome_of_a_change_is_shown_once() {
     let console = with_login();
     let (name, cookie) = signed_in(&console);
     let cookie = [(name, cookie.as_str())];
@@ -252,7 +252,7 @@ async fn what_became_of_a_change_is_said_once() {
 }
 
 #[test]
-fn forms_of_other_sites_are_told_from_ours() {
+fn cross_site_forms_are_detected() {
     let own = |headers: &[(&'static str, &str)]| {
         let headers = headers.iter().map(|(name, value)| {
             (HeaderName::from_static(name), HeaderValue::from_str(value).expect("plain letters"))

@@ -56,7 +56,7 @@ pub(crate) struct PageContext<'a> {
 impl PageContext<'_> {
     /// Queries the brokers whether the user may perform `operation` on the cluster.
     async fn may(&self, operation: AclOperation) -> Result<bool, PageError> {
-        Ok(self.client.cluster_rights().await?.contains(&operation))
+        Ok(self.client.cluster_permissions().await?.contains(&operation))
     }
 }
 

@@ -105,7 +105,7 @@ fn moves_that_were_not_applied_are_due_again() {
 }
 
 #[test]
-fn a_broker_that_leaves_is_emptied_at_once_even_if_balancing_is_disabled() {
+fn a_draining_broker_is_emptied_immediately_even_if_balancing_is_disabled() {
     let mut world = World { balancer: Balancer::new(false), ..World::spread(3, 6) };
     drain(&mut world, 1);
     assert_eq!(world.idle(60), [0]);

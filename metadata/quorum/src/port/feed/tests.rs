@@ -85,7 +85,7 @@ async fn finish(quorum: &Quorum, download: &mut Download) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reader_whose_release_could_not_follow_is_told_so() {
+async fn a_reader_whose_release_is_too_old_is_refused_with_the_reason() {
     let (node, random) = (NodeId(1), Random::seeded(1));
     let formation = Formation::Bootstrap([(node, String::new())].into());
     let config = QuorumConfig::new(node, Storage::Memory(MemoryStorage::new()), formation);

@@ -58,7 +58,7 @@ impl FileBackend {
     }
 
     /// Reports a missing store directory, instead of a missing object, if that is the cause.
-    async fn unless_away<T>(&self, read: Result<T, AttemptError>) -> Result<T, AttemptError> {
+    async fn explain_not_found<T>(&self, read: Result<T, AttemptError>) -> Result<T, AttemptError> {
         if read.as_ref().is_err_and(|failure| failure.kind == ErrorKind::NotFound) {
             self.check_root().await?;
         }
@@ -112,7 +112,7 @@ impl Backend for FileBackend {
             // Small reads are for indexes, and the adjacent bytes are usually read next.
             range => object::read(&self.files, key, range).await,
         };
-        self.unless_away(read).await
+        self.explain_not_found(read).await
     }
 
     async fn download(&self, key: &str, range: Range<u64>) -> Result<Body, AttemptError> {
@@ -126,7 +126,7 @@ impl Backend for FileBackend {
     }
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
-        self.unless_away(object::head(&self.files, key).await).await
+        self.explain_not_found(object::head(&self.files, key).await).await
     }
 
     async fn delete(&self, key: &str) -> Result<(), AttemptError> {
@@ -318,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_staged_here_is_taken_for_a_left_over() {
+    fn only_our_own_staging_names_are_recognized_as_leftovers() {
         assert_eq!(key_of_staged("a/b#0123456789abcdef"), Some("a/b"));
         for other in
             ["a/b", "notes#1", "team#1/a/b", "team#1/a/b#0123456789abcdef", "a/b#0123456789ABCDEF", "a#"]

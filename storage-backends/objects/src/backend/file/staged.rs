@@ -134,7 +134,7 @@ mod tests {
 
     /// Uses lengths around the chunk size and the alignment, and zero.
     #[test]
-    fn what_was_written_is_in_the_file_whatever_its_length() {
+    fn staged_files_of_any_length_round_trip() {
         let directory = tempfile::tempdir().unwrap();
         let buffers = BufferPool::new();
         for (n, length) in
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_given_once() {
+    fn publishing_never_replaces_an_existing_file() {
         let directory = tempfile::tempdir().unwrap();
         let buffers = BufferPool::new();
         let name = directory.path().join("a");

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn java_exceptions_are_told_apart_by_class_and_lose_their_stack() {
+    fn java_exceptions_are_classified_by_class_and_lose_their_stack_trace() {
         let stack = "Permission denied: user=x\n\tat org.apache.hadoop.Foo(Foo.java:1)".to_owned();
         let class = "org.apache.hadoop.security.AccessControlException".to_owned();
         let failure = failure(&HdfsError::RPCError(class, stack));

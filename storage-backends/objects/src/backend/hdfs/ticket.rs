@@ -156,14 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn the_login_counts_and_not_the_tickets_it_was_used_for() {
+    fn the_expiry_is_that_of_the_ticket_granting_ticket() {
         let file = cache(&[credential(b"krbtgt", 500), credential(b"nn", 900), credential(b"krbtgt", 700)]);
         assert_eq!(end_of_ticket(&file), Some(700));
         assert_eq!(end_of_ticket(&cache(&[credential(b"nn", 900)])), None);
     }
 
     #[test]
-    fn a_file_that_is_cut_off_anywhere_is_no_reason_to_fail() {
+    fn a_truncated_ticket_cache_causes_no_panic() {
         let file = cache(&[credential(b"krbtgt", 500), credential(b"krbtgt", 700)]);
         for length in 0..file.len() {
             assert!(end_of_ticket(&file[..length]) < Some(700), "{length}");
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cache_that_is_no_file_has_no_end() {
+    fn a_ticket_cache_that_is_not_a_file_has_no_known_expiry() {
         assert_eq!(end_ms("KEYRING:persistent:0"), None);
     }
 }

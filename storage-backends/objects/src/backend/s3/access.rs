@@ -185,7 +185,7 @@ mod tests {
         [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret"), ("AWS_SESSION_TOKEN", "token")];
 
     #[test]
-    fn what_no_option_says_is_read_from_the_environment() {
+    fn unset_options_are_read_from_the_environment() {
         let environment = [
             &KEYS[..],
             &[("AWS_ENDPOINT_URL", "http://all:1"), ("AWS_REGION", "here"), ("AWS_CA_BUNDLE", "/ca.pem")],
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_more_special_variable_wins_and_an_empty_one_is_none() {
+    fn the_more_specific_variable_wins_and_an_empty_one_is_ignored() {
         let endpoints = [("AWS_ENDPOINT_URL", "http://all:1"), ("AWS_ENDPOINT_URL_S3", "http://s3:1")];
         let regions = [("AWS_REGION", ""), ("AWS_DEFAULT_REGION", "there")];
         let environment = [&KEYS[..], &endpoints, &regions].concat();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn an_option_wins_over_the_environment_and_takes_no_stranger_s_token() {
+    fn options_override_the_environment_and_do_not_inherit_its_session_token() {
         let environment = [&KEYS[..], &[("AWS_ENDPOINT_URL_S3", "http://s3:1"), ("AWS_REGION", "here")]];
         let options = S3Options {
             endpoint: Some("http://option:1".to_owned()),
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn without_keys_a_token_of_the_platform_is_exchanged_for_some() {
+    fn without_keys_web_identity_or_container_credentials_are_used() {
         let identity = [("AWS_WEB_IDENTITY_TOKEN_FILE", "/token"), ("AWS_ROLE_ARN", "role")];
         let options = S3Options { endpoint: Some("http://minio:1".to_owned()), ..S3Options::default() };
         let access = find(&options, &identity).expect("all is given");
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_wrong_is_named_with_where_it_was_given() {
+    fn an_error_names_the_missing_or_invalid_option_or_variable() {
         let problem = |environment: &[_]| find(&S3Options::default(), environment).expect_err("it is wrong");
         assert!(problem(&[]).1.contains("AWS_ACCESS_KEY_ID"));
         assert_eq!(problem(&KEYS[..1]).0, "s3.secret.key");

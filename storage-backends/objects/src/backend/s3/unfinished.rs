@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_listing_has_no_uploads() {
+    fn a_malformed_listing_has_no_uploads() {
         let mut listing = Listing::begin("");
         assert_eq!(listing.take_page("<html>"), []);
         assert_eq!(listing.next_page(), None);

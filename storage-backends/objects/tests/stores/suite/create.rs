@@ -51,7 +51,7 @@ pub(crate) async fn an_empty_object_exists(subject: &Subject) {
     assert_eq!(error.kind, ErrorKind::Truncated);
 }
 
-pub(crate) async fn what_is_absent_is_not_found(subject: &Subject) {
+pub(crate) async fn a_missing_object_is_not_found(subject: &Subject) {
     let store = &subject.store;
     let errors = [
         store.head("absent/a").await.expect_err("absent"),
@@ -64,7 +64,7 @@ pub(crate) async fn what_is_absent_is_not_found(subject: &Subject) {
     }
 }
 
-pub(crate) async fn deleting_what_is_absent_succeeds(subject: &Subject) {
+pub(crate) async fn deleting_a_missing_object_succeeds(subject: &Subject) {
     subject.store.delete("absent/deep/er").await.expect("absent is fine");
     subject.store.discard("absent/deep/er").await.expect("absent is fine");
 }

@@ -23,7 +23,7 @@ pub(crate) async fn a_listing_is_whole_and_in_order(subject: &Subject) {
     assert!(store.list("").await.expect("it lists").len() >= keys.len());
 }
 
-pub(crate) async fn a_prefix_is_of_whole_segments(subject: &Subject) {
+pub(crate) async fn a_prefix_matches_whole_path_segments(subject: &Subject) {
     let store = &subject.store;
     for key in ["prefix/a/1", "prefix/ab/2", "prefix/a-b"] {
         store.put_new(key, Vec::new()).await.expect("it is new");

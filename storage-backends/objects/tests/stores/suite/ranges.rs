@@ -11,7 +11,7 @@ async fn written(subject: &Subject, key: &str) -> bytes::Bytes {
     whole
 }
 
-pub(crate) async fn a_range_is_exactly_what_was_asked_for(subject: &Subject) {
+pub(crate) async fn a_range_read_returns_exactly_the_requested_bytes(subject: &Subject) {
     let whole = written(subject, "ranges/exact").await;
     let ranges = [0..1, 0..SIZE, 1..2, SIZE - 1..SIZE, 65_535..65_537, 300_000..812_345];
     let reads = ranges
@@ -43,7 +43,7 @@ pub(crate) async fn an_empty_range_is_refused(subject: &Subject) {
     }
 }
 
-pub(crate) async fn a_read_larger_than_the_limit_goes_alone(subject: &Subject) {
+pub(crate) async fn a_read_larger_than_the_in_flight_limit_succeeds(subject: &Subject) {
     // The object far exceeds the suite's in-flight limits, which must not cause a deadlock.
     let whole = pattern(3, 40 << 20);
     subject.store.put_new("ranges/giant", vec![whole.clone()]).await.expect("it is new");

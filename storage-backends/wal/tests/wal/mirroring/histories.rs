@@ -125,7 +125,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn enough_mirrors_give_back_everything_acknowledged(
+    fn enough_mirrors_recover_every_acknowledged_record(
         seed in any::<u64>(),
         needed in 2..=3_usize,
         steps in prop::collection::vec(step(), 1..50),

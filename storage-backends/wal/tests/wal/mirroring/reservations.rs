@@ -33,12 +33,12 @@ async fn a_reservation_excludes_other_records_and_survives_a_roll() {
     let reserved = (500_000 + Record::OVERHEAD) as u64;
     assert!(wal.reserve(reserved));
     while wal.append(record(0, 100_000), ()).is_ok() {}
-    assert!(wal.has_room(reserved) && !wal.reserve(reserved), "only the reserved space is left");
+    assert!(wal.has_capacity(reserved) && !wal.reserve(reserved), "only the reserved space is left");
 
     wal.freeze().await.unwrap();
     wal.resume(20, ensemble(0)).await.unwrap();
     sleep(Duration::from_secs(1)).await;
-    assert!(!wal.has_room(1), "the new mirror has granted nothing yet");
+    assert!(!wal.has_capacity(1), "the new mirror has granted nothing yet");
     let grown = wal.append_reserved(record(1, 500_001), (), reserved);
     assert!(matches!(grown, Err(AppendError::Full { .. })), "{grown:?}");
     wal.append_reserved(record(1, 500_000), (), reserved).unwrap();

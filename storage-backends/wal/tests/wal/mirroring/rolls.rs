@@ -15,7 +15,7 @@ async fn synced(cluster: &Cluster, lsn: u64) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_lands_without_its_mirrors_and_a_roll_takes_nothing_of_that_back() {
+async fn a_record_is_synced_locally_without_its_mirrors_and_stays_synced_after_a_roll() {
     let mut cluster = Cluster::new(1, 3, 2).await;
     cluster.append(100);
     assert!(committed(&cluster, 0).await);
@@ -40,7 +40,7 @@ async fn a_record_lands_without_its_mirrors_and_a_roll_takes_nothing_of_that_bac
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_frozen_segment_has_in_flight_lands_and_what_comes_later_waits_for_the_next_one() {
+async fn a_frozen_segment_syncs_its_in_flight_records_and_later_ones_wait_for_the_roll() {
     let mut cluster = Cluster::new(1, 3, 2).await;
     cluster.append(100);
     assert!(committed(&cluster, 0).await);
@@ -57,7 +57,7 @@ async fn what_a_frozen_segment_has_in_flight_lands_and_what_comes_later_waits_fo
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_ends_when_its_disk_falls_silent_and_others_have_copies() {
+async fn a_mirrored_log_fails_when_its_disk_hangs() {
     let mut cluster = Cluster::new(1, 3, 2).await;
     cluster.append(100);
     assert!(committed(&cluster, 0).await);
@@ -70,7 +70,7 @@ async fn a_log_ends_when_its_disk_falls_silent_and_others_have_copies() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_waits_for_our_own_disk_in_a_log_that_has_ended() {
+async fn a_wait_for_a_local_sync_fails_when_the_log_is_fenced() {
     let mut cluster = Cluster::new(1, 3, 2).await;
     cluster.append(100);
     assert!(committed(&cluster, 0).await);
@@ -87,7 +87,7 @@ async fn nobody_waits_for_our_own_disk_in_a_log_that_has_ended() {
 
 /// Closing must not use up the shutdown timeout, because other components must stop too.
 #[tokio::test(start_paused = true)]
-async fn a_log_that_closes_does_not_wait_for_a_mirror_that_was_silent_before() {
+async fn closing_does_not_wait_for_a_mirror_that_is_already_slow() {
     let mut cluster = Cluster::new(5, 3, 2).await;
     cluster.append(100);
     assert!(committed(&cluster, 0).await);
@@ -103,7 +103,7 @@ async fn a_log_that_closes_does_not_wait_for_a_mirror_that_was_silent_before() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_that_closes_in_the_middle_of_a_roll_that_nobody_ends_gives_up_soon() {
+async fn closing_during_an_unfinished_roll_fails_quickly() {
     let mut cluster = Cluster::new(6, 3, 2).await;
     cluster.append(100);
     assert!(committed(&cluster, 0).await);
@@ -114,7 +114,7 @@ async fn a_log_that_closes_in_the_middle_of_a_roll_that_nobody_ends_gives_up_soo
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_of_several_rolls_in_a_row_ends_the_segment_that_the_one_before_began() {
+async fn each_consecutive_roll_closes_the_segment_of_the_previous_roll() {
     let mut cluster = Cluster::new(3_467_011_259_857_472_296, 2, 2).await;
     for round in 0..5_u64 {
         // Bytes in flight delay the start of the segment.
@@ -142,7 +142,7 @@ async fn a_record_is_acknowledged_when_every_member_has_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_of_three_are_enough_where_two_are_asked_for() {
+async fn two_of_three_copies_commit_a_record_if_two_are_required() {
     let mut cluster = Cluster::new(1, 2, 2).await;
     cluster.hosts[0].wire.stick();
     cluster.append(5_000);
@@ -150,7 +150,7 @@ async fn two_of_three_are_enough_where_two_are_asked_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_is_stuck_is_found_out_and_rolled_away_from() {
+async fn a_stuck_member_is_detected_and_a_roll_excludes_it() {
     let mut cluster = Cluster::new(1, 3, 2).await;
     cluster.append(100);
     assert!(committed(&cluster, 0).await);
@@ -158,7 +158,7 @@ async fn a_member_that_is_stuck_is_found_out_and_rolled_away_from() {
     let began = Instant::now();
     cluster.append(100);
     let mut health = cluster.wal.mirror_health();
-    let ailing = health.wait_for(|health| !health.is_well()).await.expect("alive").clone();
+    let ailing = health.wait_for(|health| !health.is_healthy()).await.expect("alive").clone();
     assert_eq!(ailing.slow[0], cluster.hosts[0].member());
     assert!((Duration::from_millis(300)..Duration::from_millis(400)).contains(&began.elapsed()));
     assert_eq!(cluster.wal.usage().committed, Lsn(1), "nothing is acknowledged by fewer");
@@ -171,7 +171,7 @@ async fn a_member_that_is_stuck_is_found_out_and_rolled_away_from() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_mirror_is_slow_where_all_disks_are() {
+async fn no_mirror_is_marked_as_slow_if_all_disks_are_slow() {
     let mut cluster = Cluster::new(1, 3, 2).await;
     let disks: Vec<_> = cluster.hosts.iter().map(|host| &host.disk).chain([&cluster.disk]).cloned().collect();
     let mut health = cluster.wal.mirror_health();
@@ -181,7 +181,7 @@ async fn no_mirror_is_slow_where_all_disks_are() {
         cluster.append(100);
         tokio::select! {
             done = committed(&cluster, lsn as u64) => assert!(done),
-            slow = health.wait_for(|health| !health.is_well()) => panic!("with {latency_ms} ms: {slow:?}"),
+            slow = health.wait_for(|health| !health.is_healthy()) => panic!("with {latency_ms} ms: {slow:?}"),
         }
     }
 }
@@ -210,7 +210,7 @@ async fn a_ring_full_of_small_segments_rolls_again_once_something_is_trimmed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rolls_that_come_faster_than_uploads_get_files_beyond_the_capacity_and_give_them_back() {
+async fn rolls_that_outpace_uploads_use_extra_files_and_release_them_later() {
     const FILES: u64 = 16;
     let mut cluster = Cluster::new(1, 3, 2).await;
     for last in 0..FILES + FILES / 2 {
@@ -235,7 +235,7 @@ async fn rolls_that_come_faster_than_uploads_get_files_beyond_the_capacity_and_g
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_segment_without_mirrors_had_in_flight_is_in_the_next_one() {
+async fn in_flight_records_of_a_segment_without_mirrors_are_committed_in_the_next_one() {
     let mut cluster = Cluster::new(275_276_888_756_179, 2, 2).await;
     cluster.hosts.iter_mut().for_each(|host| host.strike(false));
     cluster.append(65_496);
@@ -294,7 +294,7 @@ async fn catch_up(cluster: &mut Cluster) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_queued_while_frozen_finds_room_whatever_the_roll_gave_up() {
+async fn records_queued_while_frozen_fit_although_the_roll_wastes_space() {
     for filled in (0..60).step_by(3) {
         let mut cluster = Cluster::new(1, 1, 0).await;
         for lsn in 0..filled {
@@ -315,7 +315,7 @@ async fn what_was_queued_while_frozen_finds_room_whatever_the_roll_gave_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_larger_than_the_window_of_a_member_that_came_back_is_committed_bit_by_bit() {
+async fn a_queue_larger_than_the_window_of_a_returning_member_is_committed_in_parts() {
     let mut cluster = Cluster::new(1, 2, 1).await;
     cluster.hosts[0].strike(false);
     cluster.roll().await;
@@ -342,7 +342,7 @@ async fn a_frame_that_fills_a_window_ends_with_a_whole_record() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_window_of_any_size_has_room_to_tell_of_every_trim() {
+async fn a_window_of_any_size_has_space_for_every_trim_notice() {
     for segments in 3..24 {
         let mut cluster = Cluster::new(1, 1, 1).await;
         cluster.hosts[0].strike(false);
@@ -364,7 +364,7 @@ async fn a_window_of_any_size_has_room_to_tell_of_every_trim() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_record_of_most_of_a_window_has_room_once_what_was_there_is_trimmed() {
+async fn a_record_of_almost_a_whole_window_fits_once_earlier_records_are_trimmed() {
     let mut cluster = Cluster::new(1, 2, 1).await;
     (0..4).for_each(|_| cluster.append(50_000));
     assert!(committed(&cluster, 3).await);
@@ -394,7 +394,7 @@ async fn resting_and_busy(frames: u64, bytes: usize) -> (Cluster, Cluster, Mirro
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_mirror_takes_many_times_its_log_while_one_segment_rests() {
+async fn a_mirror_reuses_its_log_many_times_while_one_segment_is_idle() {
     // With many small frames, rewriting two of them for each new large frame would be too slow.
     let (mut resting, mut busy, store) = resting_and_busy(100, 100).await;
     let mut last = 0;

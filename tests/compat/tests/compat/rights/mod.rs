@@ -203,7 +203,7 @@ async fn settled(client: &mut Client, row: &Row) -> String {
 
 #[tokio::test]
 #[ignore = "needs the aquifer binary"]
-async fn each_api_answers_as_kafka_does_whoever_asks() {
+async fn each_api_authorizes_each_user_as_kafka_does() {
     let target = Target::chosen();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let users = Users::of(&rows(&Named::default()));

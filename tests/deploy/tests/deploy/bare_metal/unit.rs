@@ -9,7 +9,7 @@ use super::{played, stripped, variables};
 
 #[test]
 #[ignore = "needs systemd-analyze"]
-fn the_unit_is_clean_and_keeps_the_node_in() {
+fn the_unit_passes_the_verification_and_the_security_analysis_of_systemd() {
     let unit = aquifer_deploy::collection().join("roles/install/files/aquifer.service");
     let scratch = tempfile::tempdir().expect("a temporary directory");
     // The program need not be installed here.

@@ -147,7 +147,7 @@ fn an_older_epoch_commits_only_partitions_held_since_then() {
         let request =
             FetchOffsetsRequest { group_id: GROUP.into(), partitions: None, require_stable: true, member };
         assert_eq!(
-            matches!(scene.shard.look(Query::Offsets(request), scene.now()), View::Offsets(_)),
+            matches!(scene.shard.run_query(Query::Offsets(request), scene.now()), View::Offsets(_)),
             is_valid
         );
     }

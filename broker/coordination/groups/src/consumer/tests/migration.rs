@@ -164,7 +164,7 @@ fn an_empty_group_changes_its_kind_and_keeps_its_offsets() {
     new.leave(scene, -1).expect("left");
     scene.stable(&["old"]);
     scene.restart();
-    let View::Progress(progress) = scene.shard.look(Query::Progress(9), scene.now()) else {
+    let View::Progress(progress) = scene.shard.run_query(Query::Progress(9), scene.now()) else {
         panic!("no progress")
     };
     assert_eq!((progress.groups[0].kind, progress.groups[0].offsets.len()), (GroupKind::Classic, 1));

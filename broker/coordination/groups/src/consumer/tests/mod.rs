@@ -111,7 +111,7 @@ fn send(
 
 /// `None` if the group is not a consumer group.
 fn describe(scene: &Scene) -> Option<ConsumerDescription> {
-    match scene.shard.look(Query::DescribeConsumer(GROUP.into()), scene.now()) {
+    match scene.shard.run_query(Query::DescribeConsumer(GROUP.into()), scene.now()) {
         View::DescribeConsumer(description) => Some(description),
         _ => None,
     }

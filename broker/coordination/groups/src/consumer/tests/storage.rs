@@ -20,7 +20,7 @@ fn a_rejected_request_creates_no_group() {
         [stranger.heartbeat(scene).map(drop), stranger.leave(scene, -1)],
         [Err(GroupError::GroupIdNotFound); 2]
     );
-    assert_eq!(scene.shard.look(Query::List, scene.now()), View::List(Vec::new()));
+    assert_eq!(scene.shard.run_query(Query::List, scene.now()), View::List(Vec::new()));
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn deletion_leaves_no_record() {
     assert_eq!([a.leave(scene, -1), b.leave(scene, -1)], [Ok(()); 2]);
     assert_eq!(scene.call(Request::Delete(GROUP.into())), Response::Delete(Ok(())));
     scene.restart();
-    assert_eq!(scene.shard.look(Query::List, scene.now()), View::List(Vec::new()));
+    assert_eq!(scene.shard.run_query(Query::List, scene.now()), View::List(Vec::new()));
 }
 
 #[test]

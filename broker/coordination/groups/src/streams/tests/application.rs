@@ -131,7 +131,7 @@ impl Application {
     }
 
     pub(super) fn try_describe(&self) -> Option<StreamsGroupDescription> {
-        match self.scene.shard.look(Query::DescribeStreams(GROUP.into()), self.scene.now()) {
+        match self.scene.shard.run_query(Query::DescribeStreams(GROUP.into()), self.scene.now()) {
             View::DescribeStreams(description) => Some(*description),
             _ => None,
         }

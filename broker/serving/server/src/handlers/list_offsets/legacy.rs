@@ -9,7 +9,7 @@ use bytes::BufMut;
 use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError as Code;
 
-use super::{LOOKS_AT_ONCE, linked, spec};
+use super::{CONCURRENT_SEARCHES, linked, spec};
 use crate::arrival::{self, NO_EPOCH};
 use crate::call::{Answer, Call};
 use crate::errors::{ApiError, FatalRequestError, NONE, without_storage_error};
@@ -60,7 +60,7 @@ async fn answer(call: &Call, topics: &[Topic]) -> Result<Reply, FatalRequestErro
         wire::put_length(reply.tail(), false, partitions.len());
         let lookups = stream::iter(partitions.clone())
             .map(move |query: Query| async move { (query.index, offsets(call, name, query).await) });
-        let mut results = lookups.buffered(LOOKS_AT_ONCE);
+        let mut results = lookups.buffered(CONCURRENT_SEARCHES);
         while let Some((index, result)) = results.next().await {
             let out = reply.tail();
             out.put_i32(index);

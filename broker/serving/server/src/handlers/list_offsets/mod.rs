@@ -23,7 +23,7 @@ use crate::lists::{Occurrence, Occurrences};
 /// The newest version in `kafka-protocol`.
 const LAST_IN_CRATE: i16 = 10;
 /// The number of partitions that are searched concurrently.
-const LOOKS_AT_ONCE: usize = 8;
+const CONCURRENT_SEARCHES: usize = 8;
 /// From this version on, the response has each partition's leader epoch.
 const EPOCHS_FROM: i16 = 4;
 
@@ -87,7 +87,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
             };
             (place, query, found)
         });
-        let mut found: Vec<_> = stream::iter(looks).buffered(LOOKS_AT_ONCE).collect().await;
+        let mut found: Vec<_> = stream::iter(looks).buffered(CONCURRENT_SEARCHES).collect().await;
         let following = found.iter_mut().filter_map(|(_, query, found)| Some(((*query)?, found))).collect();
         linked::complete(&call, following).await;
         for ((topic, index), _, found) in found {

@@ -99,7 +99,7 @@ async fn append_one(
     let admitted = admitted.inspect_err(|_| partition.note_refusal(&batch.records))?;
     let bytes = batch.records.len();
     let until = began + hold_limit(batch.timeout_ms, is_idempotent(&batch.records), false);
-    let room = timeout_at(until, partitions.room(1, bytes)).await;
+    let room = timeout_at(until, partitions.reserve_wal_space(1, bytes)).await;
     let reserved_bytes = if room.is_ok() { bytes } else { 0 };
     let request = AppendRequest { admitted, reserved_bytes, ..append_request(batch.version, batch.acks, 0) };
     // The append changes the batch in place, and the original may have to be sent again.

@@ -141,7 +141,7 @@ fn admit(call: Call, mut request: ProduceRequest, targets: Vec<Target>, mut dive
         && !is_early
         && !matches!(guard, Some(None))
         && !partitions.holds_any()
-        && let Some(_room) = partitions.take_room(batches, bytes)
+        && let Some(_room) = partitions.try_reserve_wal_space(batches, bytes)
     {
         call.peer.set_starved(false);
         return append(call, request, targets, diverted, None, true);
@@ -163,7 +163,7 @@ fn admit(call: Call, mut request: ProduceRequest, targets: Vec<Target>, mut dive
         let partitions = &call.context.services.partitions;
         let room = match leads_any(&call, &request, &targets) {
             true => {
-                let room = timeout_at(until, partitions.room(batches, bytes)).await.ok();
+                let room = timeout_at(until, partitions.reserve_wal_space(batches, bytes)).await.ok();
                 call.peer.set_starved(room.is_none());
                 room
             }
