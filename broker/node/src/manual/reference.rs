@@ -56,7 +56,7 @@ fn section(command: &Command, common_rows: &[String]) -> String {
     let level = "#".repeat(name.split(' ').count());
     let about = sentence(command.get_long_about().or(command.get_about()));
     let mut blocks = vec![format!("{level} {name}\n\n{about}\n")];
-    if !command.has_subcommands() {
+    if !command.has_subcommands() || arguments(command).next().is_some() {
         let usage = command.clone().render_usage().to_string();
         blocks.push(format!("```text\n{}\n```\n", usage.trim_start_matches("Usage: ")));
         let (common, own): (Vec<_>, Vec<_>) =

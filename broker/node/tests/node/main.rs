@@ -9,6 +9,7 @@ mod damage;
 mod demo;
 mod durability;
 mod fixture;
+mod help;
 mod logging;
 mod process;
 mod recovery;

@@ -3,6 +3,7 @@
 mod alerts;
 mod arrows;
 mod builds;
+mod cycles;
 mod gates;
 mod layout;
 mod loggers;

@@ -1,5 +1,5 @@
 //! Every page of the manual can be found, every link and address leads to a section, and quoted messages exist.
-//! The changelog puts the required actions first.
+//! Each release in the changelog begins with a summary and the required actions.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -119,12 +119,15 @@ fn the_product_contains_the_messages_that_the_manual_quotes() {
 }
 
 #[test]
-fn every_release_begins_with_the_required_actions() {
+fn every_release_begins_with_a_summary_and_the_required_actions() {
     let changelog = read("CHANGELOG.md");
     let releases: Vec<_> = changelog.split("\n## ").skip(1).collect();
     assert!(!releases.is_empty(), "CHANGELOG.md lists no release");
     for release in releases {
         let name = release.lines().next().unwrap_or_default();
+        let summary = release.split("\n\n").nth(1).unwrap_or_default();
+        let describes_features = summary.contains(". ") && !summary.contains("aquifer.version");
+        assert!(describes_features, "begin {name} in CHANGELOG.md with a few sentences on what it brings");
         let first = release.lines().find(|line| line.starts_with(['#', '-', '|']));
         assert_eq!(first, Some("### Action required"), "the first section of {name} in CHANGELOG.md");
     }
