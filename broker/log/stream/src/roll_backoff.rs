@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn newly_available_mirrors_are_chosen_at_once_while_there_are_files() {
+    fn newly_available_mirrors_are_chosen_immediately_while_files_are_free() {
         assert!(is_skipped(Cause::LostMirror, SCARCE_PERCENT - 1));
         assert!(!is_skipped(Cause::LostMirror, SCARCE_PERCENT));
         assert!(!is_skipped(Cause::SlowMirror, 0));

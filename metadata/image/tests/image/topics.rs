@@ -53,7 +53,7 @@ fn names_that_metrics_cannot_tell_apart_collide() {
 }
 
 #[test]
-fn what_kafka_refuses_is_refused() {
+fn topics_that_kafka_rejects_are_rejected() {
     let mut cluster = Cluster::new();
     let illegal = cluster.refused(create_topic("no spaces", &[NODE]));
     assert!(matches!(illegal, Rejection::InvalidTopicName(_)), "{illegal}");
