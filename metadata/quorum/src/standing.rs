@@ -32,7 +32,7 @@ impl Standing {
     /// | `other` shows that | The member |
     /// |---|---|
     /// | it does not know the member | is not judged |
-    /// | the member once had an entry beyond its log | has lost that entry |
+    /// | the member had an entry beyond its log, and no later leader can have truncated it | has lost that entry |
     /// | the member was a candidate in a term beyond its vote | has lost its vote |
     /// | it leads, and its applied entries contradict the member's | has diverged |
     pub(crate) fn check(&self, member: u64, is_only_voter: bool, other: &Self) -> Option<Exclusion> {

@@ -10,7 +10,8 @@
 //! | A write fails in a way that a lack of space would explain. | It begins or continues. |
 //! | A write fails in another way, or the test of reads and deletions fails. | It ends at the second such sign of an outage within a minute. |
 //! | The test has first passed `patience` before the latest rejection. | The store counts as full. |
-//! | An object is written that is at least as large as the last rejected one. | It ends. |
+//! | An object is written, and no larger one was rejected within a minute. | It ends. |
+//! | The caller [rules out](Store::rule_out_full) a full store. | It ends. |
 //! | No write is rejected for a minute. | It ends. |
 
 use std::time::Duration;

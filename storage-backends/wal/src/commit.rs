@@ -8,6 +8,8 @@
 //! | All earlier frames are committed. | A recovery ends the log at the first missing frame. |
 //! | The frame is synced to the local disk. | The owner's copy is one of those that a takeover counts. |
 //! | Enough mirrors have synced it, or all if a producer [requires that](crate::all_copies). | Any set of copies that a takeover accepts then includes one with the frame. |
+//!
+//! The empty frame of an idle log is an exception. It has no records, so it is committed without the mirrors.
 
 use aquifer_disk::DiskError;
 use futures::FutureExt as _;

@@ -488,6 +488,7 @@ impl<T> Shared<T> {
 
     /// Moves the synced end.
     pub(crate) fn advance_synced(&self, end: u64) {
+        debug_assert!(end <= self.queue().next_lsn, "only appended records are synced");
         self.synced.advance(end);
     }
 

@@ -111,10 +111,6 @@ impl LogCache {
     /// Appends a batch, which must continue the stream. Returns the memory it takes.
     pub(crate) fn push(&mut self, batch: Batch, lsn: u64) -> u64 {
         assert!(batch.first == self.end && batch.first < batch.end, "appends are contiguous");
-        debug_assert!(
-            self.entries.back().is_none_or(|newest| newest.lsn < lsn),
-            "the oldest batch has the lowest LSN, up to which the WAL is trimmed"
-        );
         self.end = batch.end;
         self.unoffloaded_bytes += batch.payload.len() as u64;
         let entry = Entry { batch, lsn };

@@ -278,7 +278,8 @@ impl Roller {
                     Log::Ended => return Ok(()),
                 }
             }
-            let grow_at = if delayed { None } else { self.next_growth(&image) };
+            let planned_growth = self.next_growth(&image);
+            let grow_at = if delayed { None } else { planned_growth };
             if grow_at.is_some_and(|at| at <= Instant::now()) {
                 self.failed = FailedMirrors::default();
                 match self.roll(Vec::new(), None).await? {

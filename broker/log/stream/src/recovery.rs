@@ -32,7 +32,7 @@ pub(crate) enum Gaps {
 /// | The record | Result |
 /// |---|---|
 /// | belongs to a deleted stream, or is in a committed object | dropped |
-/// | continues its stream | kept |
+/// | continues its stream | kept, unless it is not a valid batch |
 /// | follows a gap in its stream | [`OpenError::Gap`], or dropped with [`Gaps::GivenUp`] |
 /// | repeats offsets of its stream | [`OpenError::Overlap`] |
 pub(crate) fn split(

@@ -3,6 +3,7 @@ mod coverage;
 mod cut;
 mod hand_over;
 mod owner;
+mod placement;
 mod retire;
 
 use std::fmt;
@@ -23,7 +24,7 @@ use crate::log_cache::{LogCache, Lookup};
 use crate::shared::{Committed, Shared};
 use crate::upload::RangeHistory;
 use crate::{
-    AppendError, Batch, Durability, OpenError, ReadError, ReadRequest, StreamRange, TimeQuery, TrimError,
+    AppendError, Batch, Durability, OpenError, ReadError, ReadRequest, TimeQuery, TrimError,
 };
 pub use aquifer_wal::{Lsn, WalDead};
 
@@ -169,6 +170,7 @@ impl StreamInner {
     /// Moves the high watermark. Called in order, by the WAL's sink or by the uploader.
     pub(crate) fn publish(&self, end: u64) {
         debug_assert!(self.committed_end() <= end, "the high watermark never goes back");
+        debug_assert!(end <= self.log.lock().cache.end(), "the high watermark is within the log");
         self.committed.store(end, Ordering::Release);
         if let Some(owner) = self.owner() {
             owner.high_watermark_advanced(end);
@@ -362,6 +364,7 @@ impl Stream {
                 return Err(self.refused(error));
             }
         };
+        debug_assert!(log.cache.oldest_unoffloaded_lsn() < Some(lsn.0), "a newer batch has a higher LSN");
         let charge = log.cache.push(batch, lsn.0);
         drop(log);
         shared.appended(bytes, charge);
@@ -475,31 +478,6 @@ impl Stream {
         self.0.log.lock().cache.offloaded()
     }
 
-    /// The offset before which all batches survive the loss of any one disk, because they are in the store or
-    /// spooled on several brokers.
-    pub fn redundant_end(&self) -> u64 {
-        // Read this before the image, so that the image contains the ranges of all these offloaded batches.
-        let offloaded = self.offloaded_end();
-        let image = self.0.shared.context.metadata.image();
-        let is_single = |object| image.parked(object).is_some_and(|parked| parked.holders.len() < 2);
-        if !image.backlog().any(|(object, _)| is_single(object)) {
-            return offloaded;
-        }
-        let single = image.ranges(self.0.data, 0).find(|range| is_single(range.object));
-        single.map_or(offloaded, |range| range.first.min(offloaded))
-    }
-
-    /// Whether the object with this offset exists only in the store, and the store is unavailable.
-    pub fn waits_for_store(&self, offset: u64) -> bool {
-        let shared = &self.0.shared;
-        shared.tier.access.outage.is_on() && {
-            let image = shared.context.metadata.image();
-            let is_on_brokers = |object| image.parked(object).is_some() || shared.tier.cold.is_cached(object);
-            image.range_at(self.0.data, offset).is_some_and(|range| !is_on_brokers(range.object))
-                || image.manifest_at(self.0.data, offset).is_some()
-        }
-    }
-
     /// Waits until the committed end exceeds `beyond`, or the stream is closed. Returns the committed end.
     pub async fn wait_committed(&self, beyond: u64) -> u64 {
         loop {
@@ -551,21 +529,6 @@ impl Stream {
     /// Payload bytes of the tail.
     pub fn tail_bytes(&self) -> u64 {
         self.0.log.lock().cache.unoffloaded_bytes()
-    }
-
-    /// The ranges that the metadata lists, in offset order. Sealed ranges are not included.
-    pub fn ranges(&self) -> Vec<StreamRange> {
-        let image = self.0.shared.context.metadata.image();
-        let ranges = image.ranges(self.0.data, 0);
-        ranges
-            .map(|range| StreamRange {
-                first: range.first,
-                end: range.end,
-                records: range.records,
-                bytes: range.bytes,
-                max_timestamp_ms: range.max_timestamp_ms,
-            })
-            .collect()
     }
 
     /// Finds a batch by timestamp among those that can be read.

@@ -1,5 +1,6 @@
 use std::io;
 
+use aquifer_pki::RejectedCertificate;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
 /// Whether TLS has caused `error`, for example by rejecting a certificate. Unlike an outage, such a failure needs an operator.
@@ -9,12 +10,12 @@ pub fn is_tls_failure(error: &(dyn std::error::Error + 'static)) -> bool {
         Some(error) => error.get_ref().map(|wrapped| wrapped as _),
         None => error.source(),
     };
-    error.is::<Error>() || cause.is_some_and(is_tls_failure)
+    error.is::<Error>() || error.is::<RejectedCertificate>() || cause.is_some_and(is_tls_failure)
 }
 
 /// Advice for a client whose connection failed with a TLS error; `None` for other errors, or if no remedy is known.
 ///
-/// A [`RejectedCertificate`](crate::RejectedCertificate) states its own remedy.
+/// A [`RejectedCertificate`] states its own remedy.
 pub fn remedy(error: &io::Error) -> Option<&'static str> {
     use CertificateError as Certificate;
     match error.get_ref()?.downcast_ref::<Error>()? {

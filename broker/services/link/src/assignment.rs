@@ -131,12 +131,10 @@ impl Assignment {
             else {
                 continue;
             };
-            let tracked = match self.partitions.get(key) {
-                Some(known) if is_still_valid(&known, &partition, link) => {
-                    known.state.lock().link = link.clone();
-                    known
-                }
-                _ => {
+            let continued = self.partitions.get(key).and_then(|known| continue_with(known, &partition, link));
+            let tracked = match continued {
+                Some(known) => known,
+ None => {
                     let pause = if link.state.follows() { Duration::ZERO } else { give_back::SETTLE_TIME };
                     Arc::new(Tracked::new(&self.context, partition, link.clone(), pause))
                 }
@@ -178,15 +176,21 @@ fn is_electing(view: &Result<Arc<View>>, tracked: &Tracked) -> bool {
     view.as_ref().is_ok_and(|view| view.topics.contains_key(&tracked.place.topic))
 }
 
-/// Whether the state of a tracked partition applies to the topic's new state.
-fn is_still_valid(tracked: &Tracked, partition: &Arc<Partition>, link: &TopicLink) -> bool {
-    let state = tracked.state.lock();
+/// Updates a tracked partition to the topic's new state. `None` if its own state is no longer valid.
+fn continue_with(tracked: Arc<Tracked>, partition: &Arc<Partition>, link: &Arc<TopicLink>) -> Option<Arc<Tracked>> {
+    // One lock covers the check and the update, because a lane may stop the partition at any time.
+    let mut state = tracked.state.lock();
     let is_reopened = !Arc::ptr_eq(&tracked.partition, partition);
     let has_changed_direction =
         state.link.state.follows() != link.state.follows() || state.link.reverts != link.reverts;
     // A stop that cites an earlier state has no effect, so the lane must find its cause again.
     let is_stop_outdated = state.is_stopped && state.link.since != link.since;
-    !is_reopened && !has_changed_direction && !is_stop_outdated
+    if is_reopened || has_changed_direction || is_stop_outdated {
+        return None;
+    }
+    state.link = link.clone();
+    drop(state);
+    Some(tracked)
 }
 
 fn lane_of(view: &View, tracked: &Tracked, link: &TopicLink) -> Result<LaneId> {

@@ -382,6 +382,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             }
             self.shared.backend.write(batch)?;
             for (entry, size) in sized {
+                let follows_last = state.last.is_none_or(|last| last.index + 1 == entry.log_id.index);
+                debug_assert!(follows_last, "the log has no gaps");
                 self.shared.sizes.lock().push(entry.log_id.index, size);
                 state.push(entry, size);
             }

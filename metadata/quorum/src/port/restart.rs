@@ -240,9 +240,11 @@ impl Poll {
 ///
 /// | Phase | The member supports | The phase ends when |
 /// |---|---|---|
-/// | 1 | no candidate | confirmed voters complete a majority with this member, or a majority has waited for its grace |
+/// | 1 | no candidate | this member and the confirmed voters are a majority, or a majority has waited for its grace |
 /// | 2 | only the most recent log among the running voters | [`PREFERENCE`] has passed |
 /// | 3 | any candidate that Raft's rules allow | the member leads, or has caught up |
+///
+/// With an even number of voters, half of them count as a majority here. An election then needs one more vote anyway.
 async fn guard_election(quorum: &Quorum, peers: &Peers) {
     let mut majority_since = None;
     let mut voting_since = None;

@@ -66,6 +66,8 @@ impl StreamInner {
     /// Cuts the stream for an upload. Returns `None` if no partition is attached, or if there are no new
     /// batches and `renew` is not set.
     pub(crate) fn cut(self: &Arc<Self>, renew: bool) -> Option<Cut> {
+        // Read before the log, because the next entry is known only after the stream is bound.
+        let attached = self.owner().zip(self.meta());
         let (coverage, next_entry) = {
             let mut log = self.log.lock();
             if self.is_retired() {
@@ -78,7 +80,7 @@ impl StreamInner {
             }
             (log.coverage, log.meta_next)
         };
-        let (owner, meta) = (self.owner()?, self.meta()?);
+        let (owner, meta) = attached?;
         let mut required = renew || self.needs_checkpoint(&coverage);
         let (deferrals, written_streams) = (coverage.deferrals, self.shared.dirty.lock().len());
         loop {

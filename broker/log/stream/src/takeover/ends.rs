@@ -109,7 +109,7 @@ impl CopyResponses {
     ///
     /// | Finding | Result |
     /// |---|---|
-    /// | The metadata has the segment's end, and a copy reaches it. | decided |
+    /// | The metadata has the segment's end, and a copy reaches it or the segment has no records. | decided |
     /// | Too few undamaged copies have responded. | [`Undecided::TooFew`] |
     /// | The longest copy ends before a known commit. | [`Undecided::Short`], unless the segment may be empty |
     /// | None of these | the result of [`choose`] |

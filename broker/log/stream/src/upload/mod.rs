@@ -281,7 +281,7 @@ impl Uploader {
                 usage.window_bytes.map_or(0, |_| usage.unoffloaded_bytes.saturating_sub(MIRRORS_KEEP_BYTES)),
             );
         if let Some(below) = self.trims.take(now, excess) {
-            debug_assert!(below <= self.trim_point, "only offloaded records are trimmed");
+            debug_assert!(below <= oldest_needed(&self.shared), "only offloaded records are trimmed");
             self.shared.wal.trim(Lsn(below));
         }
     }
