@@ -150,7 +150,7 @@ impl Script {
                 panic!("{} has not ended after {limit:?}, it said:\n{}", self.name, self.recent_output())
             }
             Ok(status) => {
-                assert!(status.success(), "{} failed ({status}):\n{}", self.name, self.recent_output())
+                assert!(status.success(), "{} failed ({status}):\n{}", self.name, self.recent_output());
             }
         }
         self.said

@@ -23,9 +23,7 @@ use crate::cold::read_ahead::ReadAhead;
 use crate::log_cache::{LogCache, Lookup};
 use crate::shared::{Committed, Shared};
 use crate::upload::RangeHistory;
-use crate::{
-    AppendError, Batch, Durability, OpenError, ReadError, ReadRequest, TimeQuery, TrimError,
-};
+use crate::{AppendError, Batch, Durability, OpenError, ReadError, ReadRequest, TimeQuery, TrimError};
 pub use aquifer_wal::{Lsn, WalDead};
 
 pub(crate) use self::cut::Cut;

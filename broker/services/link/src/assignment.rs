@@ -134,7 +134,7 @@ impl Assignment {
             let continued = self.partitions.get(key).and_then(|known| continue_with(known, &partition, link));
             let tracked = match continued {
                 Some(known) => known,
- None => {
+                None => {
                     let pause = if link.state.follows() { Duration::ZERO } else { give_back::SETTLE_TIME };
                     Arc::new(Tracked::new(&self.context, partition, link.clone(), pause))
                 }
@@ -177,7 +177,11 @@ fn is_electing(view: &Result<Arc<View>>, tracked: &Tracked) -> bool {
 }
 
 /// Updates a tracked partition to the topic's new state. `None` if its own state is no longer valid.
-fn continue_with(tracked: Arc<Tracked>, partition: &Arc<Partition>, link: &Arc<TopicLink>) -> Option<Arc<Tracked>> {
+fn continue_with(
+    tracked: Arc<Tracked>,
+    partition: &Arc<Partition>,
+    link: &Arc<TopicLink>,
+) -> Option<Arc<Tracked>> {
     // One lock covers the check and the update, because a lane may stop the partition at any time.
     let mut state = tracked.state.lock();
     let is_reopened = !Arc::ptr_eq(&tracked.partition, partition);

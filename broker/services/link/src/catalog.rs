@@ -5,10 +5,7 @@ use std::sync::Arc;
 
 use aquifer_controller::{place, place_more};
 use aquifer_groups::OFFSETS_TOPIC;
-use aquifer_image::{
-    ChangeLink, CreateTopic, FollowedTopic, Image, Link, LinkChange, LinkState, LinkStop, Topic, TopicLink,
-    is_internal,
-};
+use aquifer_image::{ChangeLink, CreateTopic, FollowedTopic, Image, LinkChange, LinkState, LinkStop, Topic};
 use aquifer_kafka_client::ResourceKind;
 use aquifer_partition::config::{ConfigSources, TopicConfig};
 use aquifer_types::{LeaderEpoch, TopicId};
@@ -21,7 +18,7 @@ use crate::progress::{PartitionProgress, Reporter};
 use crate::topic_configs::{self, Described, translate};
 use crate::topics::{check_clashes, clashes, is_first_copy, is_selected, tombstone_lifetime_ms};
 use crate::view::{SourceTopic, View};
-use crate::{ErrorKind, LinkError, Result, other};
+use crate::{LinkError, Result, other};
 
 /// The distance between a new topic's leader epoch and the source's. The source would need this many elections to reach it.
 const EPOCH_DISTANCE: i32 = 1_000_000;

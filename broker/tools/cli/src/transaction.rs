@@ -188,7 +188,7 @@ async fn execute(client: &Client, arguments: &TransactionArguments) -> Result<Ex
         }
         TransactionCommand::FindHanging(find) => return find_hanging(client, find, connect).await,
         TransactionCommand::Abort(arguments) => {
-            connect.print_changes([Ok(abort(client, arguments).await?)])?
+            connect.print_changes([Ok(abort(client, arguments).await?)])?;
         }
         TransactionCommand::Terminate { id, safeguards } => {
             connect.print_changes([Ok(terminate(client, id, *safeguards).await?)])?;

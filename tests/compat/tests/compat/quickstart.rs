@@ -208,7 +208,7 @@ async fn a_killed_node_restarts_with_the_printed_command_and_all_nodes_stop_toge
     first.until_logged("Node 3 exited").await;
     let log = dir.with_extension("again");
     let mut again = Process::start("node 3", &first.command_with("serve --config"), &log).expect("it starts");
-    let said = || fs::read_to_string(&log).unwrap_or_default();
+    let log_text = || fs::read_to_string(&log).unwrap_or_default();
     let deadline = tokio::time::Instant::now() + LIMIT;
     while !log_text().contains("serving") {
         assert!(again.ended().is_none() && tokio::time::Instant::now() < deadline, "{}", log_text());

@@ -12,9 +12,7 @@ use aquifer_image::{
     AccessChanges, Acl, ConfigResource, Configs, Image, Link, LinkChange, LinkState, Named, QuotaEntity,
     is_internal,
 };
-use aquifer_kafka_client::{
-    self as client, AclFilter, AclOperation, AclPermission, AclResource, Client, ResourceKind,
-};
+use aquifer_kafka_client::{AclFilter, AclOperation, AclPermission, AclResource, Client, ResourceKind};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::ApiKey;
 use tokio::sync::watch;

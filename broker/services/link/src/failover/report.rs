@@ -59,7 +59,7 @@ mod tests {
     use aquifer_types::TopicId;
 
     use super::*;
-    use crate::failover::survey::Position;
+    use crate::groups::Position;
 
     /// The next offset and the next position, for a copy that ends at 100.
     fn decided(source_end: Option<i64>, offset: i64, consumes_here: bool, gap: i64) -> (i64, i64) {

@@ -208,7 +208,7 @@ impl Lane<'_> {
                     advance(write, write.count);
                 }
                 Ok(offset) => {
-                    self.returner.stops.add(write.tracked, LinkStop::Diverged(offset.min(write.offset)))
+                    self.returner.stops.add(write.tracked, LinkStop::Diverged(offset.min(write.offset)));
                 }
                 Err(reason) => self.lose(write.tracked, reason),
             }

@@ -83,7 +83,7 @@ pub(super) async fn show(client: &Client, connect: &ConnectionArgs, query: &WhoC
     }
     match table.is_empty() {
         true => {
-            connect.print_result(&rows, format!("no ACL allows {} on {resource} '{name}'", query.operation))
+            connect.print_result(&rows, format!("no ACL allows {} on {resource} '{name}'", query.operation));
         }
         false => connect.print_result(&rows, table),
     }
