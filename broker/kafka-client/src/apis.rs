@@ -4,16 +4,8 @@ use std::ops::RangeInclusive;
 
 use aquifer_guard::{Shape, shapes::responses};
 use bytes::BytesMut;
+use kafka_protocol::messages as m;
 use kafka_protocol::protocol::{HeaderVersion, Request};
-
-/// The requests of both message crates.
-mod m {
-    pub(super) use aquifer_messages::apis::{
-        DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
-        StreamsGroupDescribeRequest,
-    };
-    pub(super) use kafka_protocol::messages::*;
-}
 
 /// A request that this client can send.
 pub trait Api: Request + Sync {

@@ -3,17 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use aquifer_messages::apis::share_acknowledge_request::{
-    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
-};
-use aquifer_messages::apis::share_fetch_request::{FetchPartition, FetchTopic};
-use aquifer_messages::apis::share_fetch_response::PartitionData;
-use aquifer_messages::apis::{ShareAcknowledgeRequest, ShareFetchRequest};
 use aquifer_record::{BatchError, Batches, Records};
 use aquifer_runtime::{Random, boxed};
 use futures::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use kafka_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::share_fetch_response::PartitionData;
+use kafka_protocol::messages::{
+    GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatResponse,
+};
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
@@ -150,13 +152,17 @@ impl<'a> ShareConsumer<'a> {
         for (index, first, last) in ranges {
             let kind = |offset| if delivered.contains(&(index, offset)) { outcome as i8 } else { GAP };
             let acknowledge_types = (first..=last).map(kind).collect();
-            let batch = AcknowledgementBatch { first_offset: first, last_offset: last, acknowledge_types };
+            let batch = AcknowledgementBatch::default()
+                .with_first_offset(first)
+                .with_last_offset(last)
+                .with_acknowledge_types(acknowledge_types);
             let partition = partitions.entry(index).or_default();
             partition.partition_index = index;
             partition.acknowledgement_batches.push(batch);
         }
-        let topic =
-            AcknowledgeTopic { topic_id: self.topic_id, partitions: partitions.into_values().collect() };
+        let topic = AcknowledgeTopic::default()
+            .with_topic_id(self.topic_id)
+            .with_partitions(partitions.into_values().collect());
         let epoch = self.sessions.get_mut().get_mut(&leader).map_or(FINAL_EPOCH, |session| {
             let epoch = session.next_epoch;
             session.next_epoch = following(epoch);
@@ -226,22 +232,20 @@ impl<'a> ShareConsumer<'a> {
             by_leader.into_iter().nth(self.turn % leaders).expect("the index is in range");
         let session = self.sessions.lock().remove(&leader).filter(|session| session.partitions == partitions);
         let epoch = session.map_or(FIRST_EPOCH, |session| session.next_epoch);
-        let wanted = partitions
-            .iter()
-            .map(|it| FetchPartition { partition_index: it.partition, ..FetchPartition::default() });
-        let request = ShareFetchRequest {
-            group_id: Some(self.group.clone()),
-            member_id: Some(self.member.clone()),
-            share_session_epoch: epoch,
-            max_wait_ms: (WAIT_MS / leaders) as i32,
-            min_bytes: 1,
-            max_bytes: MAX_BYTES,
-            max_records: limit,
-            batch_size: limit,
-            share_acquire_mode: RECORD_LIMIT,
-            topics: vec![FetchTopic { topic_id: self.topic_id, partitions: wanted.collect() }],
-            ..ShareFetchRequest::default()
-        };
+        let wanted = partitions.iter().map(|it| FetchPartition::default().with_partition_index(it.partition));
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(GroupId(self.group.clone())))
+            .with_member_id(Some(self.member.clone()))
+            .with_share_session_epoch(epoch)
+            .with_max_wait_ms((WAIT_MS / leaders) as i32)
+            .with_min_bytes(1)
+            .with_max_bytes(MAX_BYTES)
+            .with_max_records(limit)
+            .with_batch_size(limit)
+            .with_share_acquire_mode(RECORD_LIMIT)
+            .with_topics(vec![
+                FetchTopic::default().with_topic_id(self.topic_id).with_partitions(wanted.collect()),
+            ]);
         let response = self.client.at(leader, &request).await?;
         accepted(self.about(), response.error_code, response.error_message.as_deref())?;
         let found: Vec<_> = response.responses.into_iter().flat_map(|topic| topic.partitions).collect();
@@ -257,13 +261,11 @@ impl<'a> ShareConsumer<'a> {
     }
 
     fn acknowledgement(&self, epoch: i32, topics: Vec<AcknowledgeTopic>) -> ShareAcknowledgeRequest {
-        ShareAcknowledgeRequest {
-            group_id: Some(self.group.clone()),
-            member_id: Some(self.member.clone()),
-            share_session_epoch: epoch,
-            is_renew_ack: false,
-            topics,
-        }
+        ShareAcknowledgeRequest::default()
+            .with_group_id(Some(GroupId(self.group.clone())))
+            .with_member_id(Some(self.member.clone()))
+            .with_share_session_epoch(epoch)
+            .with_topics(topics)
     }
 
     fn about(&self) -> String {

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::*;
-use kafka_protocol::protocol::{Decodable, Encodable, Message};
+use kafka_protocol::protocol::{Decodable, Encodable};
 
 /// The result of decoding a body.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,9 +25,8 @@ pub fn is_decoded(key: i16, version: i16) -> bool {
         0 => version >= 3,
         1 => version >= 4,
         2 => version >= 1,
-        8 => (2..=9).contains(&version),
-        9 => (1..=9).contains(&version),
-        27 => version == 1,
+        8 => version >= 2,
+        9 => version >= 1,
         _ => true,
     }
 }
@@ -52,7 +51,7 @@ pub fn decoder(key: i16) -> Decoder {
         15 => decoded::<DescribeGroupsRequest>,
         16 => decoded::<ListGroupsRequest>,
         17 => decoded::<SaslHandshakeRequest>,
-        18 => decoded::<aquifer_messages::apis::ApiVersionsRequest>,
+        18 => decoded::<ApiVersionsRequest>,
         19 => decoded::<CreateTopicsRequest>,
         20 => decoded::<DeleteTopicsRequest>,
         21 => decoded::<DeleteRecordsRequest>,
@@ -62,21 +61,21 @@ pub fn decoder(key: i16) -> Decoder {
         25 => decoded::<AddOffsetsToTxnRequest>,
         26 => decoded::<EndTxnRequest>,
         27 => decoded::<WriteTxnMarkersRequest>,
-        28 => decoded::<aquifer_messages::apis::TxnOffsetCommitRequest>,
+        28 => decoded::<TxnOffsetCommitRequest>,
         29 => decoded::<DescribeAclsRequest>,
         30 => decoded::<CreateAclsRequest>,
         31 => decoded::<DeleteAclsRequest>,
         32 => decoded::<DescribeConfigsRequest>,
         33 => decoded::<AlterConfigsRequest>,
         34 => decoded::<AlterReplicaLogDirsRequest>,
-        35 => decoded::<aquifer_messages::apis::DescribeLogDirsRequest>,
+        35 => decoded::<DescribeLogDirsRequest>,
         36 => decoded::<SaslAuthenticateRequest>,
         37 => decoded::<CreatePartitionsRequest>,
         38 => decoded::<CreateDelegationTokenRequest>,
         39 => decoded::<RenewDelegationTokenRequest>,
         40 => decoded::<ExpireDelegationTokenRequest>,
         41 => decoded::<DescribeDelegationTokenRequest>,
-        42 => decoded::<aquifer_messages::apis::DeleteGroupsRequest>,
+        42 => decoded::<DeleteGroupsRequest>,
         43 => decoded::<ElectLeadersRequest>,
         44 => decoded::<IncrementalAlterConfigsRequest>,
         45 => decoded::<AlterPartitionReassignmentsRequest>,
@@ -99,33 +98,27 @@ pub fn decoder(key: i16) -> Decoder {
         75 => decoded::<DescribeTopicPartitionsRequest>,
         76 => decoded::<ShareGroupHeartbeatRequest>,
         77 => decoded::<ShareGroupDescribeRequest>,
-        78 => decoded::<aquifer_messages::apis::ShareFetchRequest>,
-        79 => decoded::<aquifer_messages::apis::ShareAcknowledgeRequest>,
-        80 => decoded::<aquifer_messages::apis::AddRaftVoterRequest>,
+        78 => decoded::<ShareFetchRequest>,
+        79 => decoded::<ShareAcknowledgeRequest>,
+        80 => decoded::<AddRaftVoterRequest>,
         81 => decoded::<RemoveRaftVoterRequest>,
         83 => decoded::<InitializeShareGroupStateRequest>,
         84 => decoded::<ReadShareGroupStateRequest>,
-        85 => decoded::<aquifer_messages::apis::WriteShareGroupStateRequest>,
+        85 => decoded::<WriteShareGroupStateRequest>,
         86 => decoded::<DeleteShareGroupStateRequest>,
-        87 => decoded::<aquifer_messages::apis::ReadShareGroupStateSummaryRequest>,
-        88 => decoded::<aquifer_messages::apis::StreamsGroupHeartbeatRequest>,
-        89 => decoded::<aquifer_messages::apis::StreamsGroupDescribeRequest>,
-        90 => decoded::<aquifer_messages::apis::DescribeShareGroupOffsetsRequest>,
+        87 => decoded::<ReadShareGroupStateSummaryRequest>,
+        88 => decoded::<StreamsGroupHeartbeatRequest>,
+        89 => decoded::<StreamsGroupDescribeRequest>,
+        90 => decoded::<DescribeShareGroupOffsetsRequest>,
         91 => decoded::<AlterShareGroupOffsetsRequest>,
         92 => decoded::<DeleteShareGroupOffsetsRequest>,
-        93 => decoded::<aquifer_messages::apis::StreamsGroupTopologyDescriptionUpdateRequest>,
-        94 => decoded::<aquifer_messages::apis::UnregisterControllerRequest>,
+        93 => decoded::<StreamsGroupTopologyDescriptionUpdateRequest>,
+        94 => decoded::<UnregisterControllerRequest>,
         key => panic!("add the decoder for API key {key} to tests/fuzz/src/decoders.rs"),
     }
 }
 
-/// The crate knows ListOffsets up to version 10; 11 has its layout, and the handler decodes it so.
-fn decoded<M: Decodable + Encodable + Message>(
-    mut body: Bytes,
-    version: i16,
-    again: Option<&mut BytesMut>,
-) -> Decoded {
-    let version = version.min(M::VERSIONS.max);
+fn decoded<M: Decodable + Encodable>(mut body: Bytes, version: i16, again: Option<&mut BytesMut>) -> Decoded {
     let Ok(message) = M::decode(&mut body, version) else { return Decoded::Refused };
     if let Some(again) = again {
         // Encoding can fail, because a version cannot represent all values of some fields.

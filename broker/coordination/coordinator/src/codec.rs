@@ -156,11 +156,6 @@ impl<'a> Reader<'a> {
         self.bounded(count as usize).map(Some)
     }
 
-    /// A `boolean`.
-    pub fn boolean(&mut self) -> Result<bool, SchemaError> {
-        Ok(self.array::<1>()? != [0])
-    }
-
     fn bounded(&self, count: usize) -> Result<usize, SchemaError> {
         if count > self.bytes.len() - self.at { Err(self.truncated()) } else { Ok(count) }
     }

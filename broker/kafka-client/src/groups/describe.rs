@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use aquifer_guard::{check_response, shapes::responses};
-use aquifer_messages::apis::{StreamsGroupDescribeRequest, streams_group_describe_response as streams};
 use aquifer_runtime::boxed;
 use bytes::{Buf, Bytes};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, ListGroupsRequest,
-    ShareGroupDescribeRequest, consumer_group_describe_response as consumer,
+    ShareGroupDescribeRequest, StreamsGroupDescribeRequest, consumer_group_describe_response as consumer,
     describe_groups_response as classic, share_group_describe_response as share,
+    streams_group_describe_response as streams,
 };
 use kafka_protocol::protocol::Decodable;
 
@@ -115,8 +115,7 @@ impl Client {
                 Ok(share_group(&found))
             }
             GroupKind::Streams => {
-                let request =
-                    StreamsGroupDescribeRequest { group_ids: vec![group_id(id).0], ..Default::default() };
+                let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![group_id(id)]);
                 let found = only(id, self.to(coordinator, &request).await?.groups)?;
                 accepted(about(id), found.error_code, found.error_message.as_deref())?;
                 Ok(streams_group(&found))

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use aquifer_messages::apis::DescribeShareGroupOffsetsRequest;
-use aquifer_messages::apis::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest};
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
+};
 
 use super::{GroupOffsets, about, group_id, only};
 use crate::client::{Client, topic_name};
@@ -17,8 +18,9 @@ use crate::metadata::TopicPartition;
 
 impl Client {
     pub(super) async fn share_offsets(&self, group: &str) -> Result<GroupOffsets, ClientError> {
-        let all_topics = DescribeShareGroupOffsetsRequestGroup { group_id: group_id(group).0, topics: None };
-        let request = DescribeShareGroupOffsetsRequest { groups: vec![all_topics] };
+        let all_topics =
+            DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group_id(group)).with_topics(None);
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![all_topics]);
         self.with_retries(|| async {
             let found = only(group, self.to(&self.coordinator(group).await?, &request).await?.groups)?;
             accepted(about(group), found.error_code, found.error_message.as_deref())?;

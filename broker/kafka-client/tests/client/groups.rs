@@ -1,11 +1,11 @@
 //! Groups on brokers that lack some of the group protocols.
 
 use aquifer_kafka_client::GroupKind;
-use aquifer_messages::apis::{StreamsGroupDescribeResponse, streams_group_describe_response};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupDescribeResponse, DescribeGroupsResponse, FindCoordinatorResponse, GroupId,
-    ListGroupsResponse, consumer_group_describe_response, describe_groups_response, list_groups_response,
+    ListGroupsResponse, StreamsGroupDescribeResponse, consumer_group_describe_response,
+    describe_groups_response, list_groups_response, streams_group_describe_response,
 };
 
 use crate::broker::{Answer, answered, with_broker_serving};
@@ -33,11 +33,9 @@ fn answer(key: i16, version: i16, port: u16, streams_code: i16) -> Answer {
             answered(&ListGroupsResponse::default().with_groups(vec![listed]), version)
         }
         _ => {
-            let group = streams_group_describe_response::DescribedGroup {
-                error_code: streams_code,
-                ..Default::default()
-            };
-            answered(&StreamsGroupDescribeResponse { throttle_time_ms: 0, groups: vec![group] }, version)
+            let group =
+                streams_group_describe_response::DescribedGroup::default().with_error_code(streams_code);
+            answered(&StreamsGroupDescribeResponse::default().with_groups(vec![group]), version)
         }
     }
 }
@@ -54,11 +52,10 @@ async fn kind(served: &[i16], streams_code: i16) -> Result<GroupKind, Option<Res
 
 #[tokio::test]
 async fn describing_skips_the_kinds_that_a_broker_lacks_or_has_disabled() {
-    const STREAMS_GROUP_DESCRIBE: i16 = 89;
     let [find, classic, consumer] =
         [ApiKey::FindCoordinator, ApiKey::DescribeGroups, ApiKey::ConsumerGroupDescribe]
             .map(|key| key as i16);
-    let served = [find, classic, consumer, STREAMS_GROUP_DESCRIBE];
+    let served = [find, classic, consumer, ApiKey::StreamsGroupDescribe as i16];
     assert_eq!(kind(&served[..2], 0).await, Err(Some(ResponseError::GroupIdNotFound)));
     assert_eq!(kind(&served[..3], 0).await, Err(Some(ResponseError::GroupIdNotFound)));
     assert_eq!(kind(&served, 0).await, Ok(GroupKind::Streams));

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Generates the frame guard's layouts and the structs of aquifer-messages from Apache Kafka's schemas.
+"""Generates the frame guard's layouts and the records of aquifer-messages from Apache Kafka's schemas.
 
 The output is committed. Run this script when Aquifer adopts a newer Kafka release. The schemas must be at
 least as new as those of the kafka-protocol crate: the guard must know every tag that the decoder knows.
@@ -54,7 +54,6 @@ def main() -> None:
     records |= read_schemas(find_jar(arguments.jars, "kafka-share-coordinator"))
     outputs = {
         "guard/src/shapes": shapes.generate(apis),
-        "messages/src/apis": structs.generate_apis(apis),
         "messages/src/records": structs.generate_records(records),
     }
     source = f"Kafka {clients.stem.removeprefix('kafka-clients-')}"

@@ -1,30 +1,12 @@
-"""Generates the structs of the messages and coordinator records that the kafka-protocol crate lacks."""
+"""Generates the structs of the coordinator records, which the kafka-protocol crate lacks."""
 
 from collections.abc import Iterator
 
 from schemas import Schema, check_encoding, field_versions, members, snake_case
 
-# APIs whose newest version the crate lacks. All their versions are generated.
-APIS = [
-    "ApiVersions",
-    "TxnOffsetCommit",
-    "DescribeLogDirs",
-    "DeleteGroups",
-    "ShareFetch",
-    "ShareAcknowledge",
-    "AddRaftVoter",
-    "WriteShareGroupState",
-    "ReadShareGroupStateSummary",
-    "StreamsGroupHeartbeat",
-    "StreamsGroupDescribe",
-    "DescribeShareGroupOffsets",
-    "StreamsGroupTopologyDescriptionUpdate",
-    "UnregisterController",
-]
 # The records of classic groups and of offsets have their codecs in aquifer-groups.
 RECORD_PREFIXES = ("ConsumerGroup", "ShareGroup", "StreamsGroup", "ShareSnapshot", "ShareUpdate")
 SCALARS = {
-    "bool": "bool",
     "int8": "i8",
     "int16": "i16",
     "uint16": "u16",
@@ -32,7 +14,7 @@ SCALARS = {
     "int64": "i64",
     "uuid": "Uuid",
     "bytes": "Bytes",
-    "records": "Bytes",
+    "string": "String",
 }
 PRELUDE = "use crate::prelude::*;\n"
 
@@ -46,17 +28,15 @@ def default_value(field: Schema) -> str | None:
     """The field's default, if it differs from the default of its Rust type."""
     default = str(field.get("default", ""))
     if "nullableVersions" in field:
-        return None if default == "null" or field["type"] == "records" else "Some(Default::default())"
-    if field["type"] == "bool":
-        return "true" if default.lower() == "true" else None
+        return None if default == "null" else "Some(Default::default())"
     if default in ("", "0"):
         return None
     return f'"{default}".into()' if field["type"] == "string" else default
 
 
-def field_line(field: Schema, text: str) -> str:
+def field_line(field: Schema) -> str:
     element = field["type"].removeprefix("[]")
-    rust = text if element == "string" else SCALARS.get(element, element)
+    rust = SCALARS.get(element, element)
     rust = f"Vec<{rust}>" if element != field["type"] else rust
     rust = f"Option<{rust}>" if "nullableVersions" in field else rust
     tag = f", tag {field['tag']}" if "tag" in field else ""
@@ -65,18 +45,18 @@ def field_line(field: Schema, text: str) -> str:
     return f"        {snake_case(field['name'])}: {rust} [{versions}{tag}]{default},"
 
 
-def struct_blocks(name: str, fields: list[Schema], message: Schema, text: str) -> Iterator[str]:
-    """The struct, followed by the structs that it contains. `text` is the Rust type of strings."""
-    yield "\n".join([f"    {name} {{", *(field_line(field, text) for field in fields), "    }"])
+def struct_blocks(name: str, fields: list[Schema], message: Schema) -> Iterator[str]:
+    """The struct, followed by the structs that it contains."""
+    yield "\n".join([f"    {name} {{", *(field_line(field) for field in fields), "    }"])
     for field in fields:
         check_encoding(field, message)
         element = field["type"].removeprefix("[]")
         if element[0].isupper():
-            yield from struct_blocks(element, members(field, message), message, text)
+            yield from struct_blocks(element, members(field, message), message)
 
 
-def definitions(message: Schema, text: str) -> str:
-    blocks = dict.fromkeys(struct_blocks(message["name"], message["fields"], message, text))
+def definitions(message: Schema) -> str:
+    blocks = dict.fromkeys(struct_blocks(message["name"], message["fields"], message))
     return "structs! {\n" + "\n\n".join(blocks) + "\n}\n"
 
 
@@ -92,22 +72,6 @@ def index(description: str, exports: dict[str, list[str]]) -> str:
     return "\n".join([f"//! {description}", "", *modules, "", *uses]) + "\n"
 
 
-def generate_apis(schemas: dict[str, Schema]) -> dict[str, str]:
-    """The text of each file, by its name."""
-    files, exports = {}, {}
-    for api in APIS:
-        request, response = schemas[f"{api}Request"], schemas[f"{api}Response"]
-        link = f"request!({api}Request, key {request['apiKey']}, super::{api}Response);\n"
-        for message, extra in ((request, link), (response, "")):
-            name = message["name"]
-            declaration = f"message!({name}, {versions_of(message)});\n{extra}"
-            files[f"{snake_case(name)}.rs"] = "\n".join(
-                [PRELUDE, declaration, definitions(message, "StrBytes")]
-            )
-            exports[snake_case(name)] = [name]
-    return files | {"mod.rs": index("Requests and responses, with one module for each.", exports)}
-
-
 def generate_records(schemas: dict[str, Schema]) -> dict[str, str]:
     """The text of each file, by its name."""
     files, exports = {}, {}
@@ -116,7 +80,7 @@ def generate_records(schemas: dict[str, Schema]) -> dict[str, str]:
         record = key["name"].removesuffix("Key")
         value = schemas[f"{record}Value"]
         declaration = f"record!({record}Key, type {key['apiKey']}, {record}Value, {versions_of(value)});\n"
-        parts = [PRELUDE, declaration, definitions(key, "String"), definitions(value, "String")]
+        parts = [PRELUDE, declaration, definitions(key), definitions(value)]
         files[f"{snake_case(record)}.rs"] = "\n".join(parts)
         exports[snake_case(record)] = [key["name"], value["name"]]
     return files | {"mod.rs": index("Coordinator records, with one module for each record type.", exports)}

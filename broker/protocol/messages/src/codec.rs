@@ -1,7 +1,6 @@
 //! The encodings of Kafka's primitive types, lists and tagged fields.
 
 use bytes::{Buf, BufMut, Bytes};
-use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 /// Why bytes cannot be decoded, or a value cannot be encoded.
@@ -63,16 +62,6 @@ macro_rules! integers {
     )*};
 }
 integers!(i8, i16, u16, i32, i64);
-
-impl Wire for bool {
-    fn put(&self, out: &mut Sink<'_>, format: Format) -> Result<()> {
-        i8::from(*self).put(out, format)
-    }
-
-    fn get(input: &mut Bytes, format: Format) -> Result<Self> {
-        Ok(i8::get(input, format)? != 0)
-    }
-}
 
 impl Wire for Uuid {
     fn put(&self, out: &mut Sink<'_>, _: Format) -> Result<()> {
@@ -149,7 +138,7 @@ macro_rules! sequences {
         }
     )*};
 }
-sequences!(for Bytes, for StrBytes, for String, <T> for Vec<T>);
+sequences!(for Bytes, for String, <T> for Vec<T>);
 
 macro_rules! byte_sequence {
     ($sequence:ty, short: $short:literal, $as_bytes:expr, $from_bytes:expr) => {
@@ -172,7 +161,6 @@ macro_rules! byte_sequence {
     };
 }
 byte_sequence!(Bytes, short: false, Bytes::as_ref, Some);
-byte_sequence!(StrBytes, short: true, str::as_bytes, |bytes| StrBytes::from_utf8(bytes).ok());
 byte_sequence!(String, short: true, str::as_bytes, |bytes: Bytes| String::from_utf8(bytes.to_vec()).ok());
 
 impl<T: Wire> Sequence for Vec<T> {

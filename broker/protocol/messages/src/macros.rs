@@ -60,63 +60,6 @@ macro_rules! structs {
     (@get $value:expr, $input:ident, $format:ident, $tag:literal) => {};
 }
 
-/// Implements the traits of `kafka-protocol` for a request or a response.
-macro_rules! message {
-    ($name:ident, versions $first:literal..=$last:literal, flexible from $flexible:literal) => {
-        const _: () = {
-            use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
-            use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, VersionRange};
-            use $crate::codec::{Format, Wire};
-
-            fn format(version: i16) -> Format {
-                Format { version, flexible: version >= $flexible }
-            }
-
-            impl Message for $name {
-                const VERSIONS: VersionRange = VersionRange { min: $first, max: $last };
-                const DEPRECATED_VERSIONS: Option<VersionRange> = None;
-            }
-
-            impl HeaderVersion for $name {
-                fn header_version(version: i16) -> i16 {
-                    $crate::macros::header_version(stringify!($name), format(version))
-                }
-            }
-
-            impl Encodable for $name {
-                fn encode<B: ByteBufMut>(&self, buffer: &mut B, version: i16) -> anyhow::Result<()> {
-                    Ok(self.put(&mut |bytes| buffer.put_slice(bytes), format(version))?)
-                }
-
-                fn compute_size(&self, version: i16) -> anyhow::Result<usize> {
-                    let mut size = 0;
-                    self.put(&mut |bytes| size += bytes.len(), format(version))?;
-                    Ok(size)
-                }
-            }
-
-            impl Decodable for $name {
-                fn decode<B: ByteBuf>(buffer: &mut B, version: i16) -> anyhow::Result<Self> {
-                    let mut input = buffer.peek_bytes(0..buffer.remaining());
-                    let message = Self::get(&mut input, format(version))?;
-                    buffer.advance(buffer.remaining() - input.len());
-                    Ok(message)
-                }
-            }
-        };
-    };
-}
-
-/// Connects a request with its API key and its response.
-macro_rules! request {
-    ($name:ident, key $key:literal, $response:ty) => {
-        impl kafka_protocol::protocol::Request for $name {
-            const KEY: i16 = $key;
-            type Response = $response;
-        }
-    };
-}
-
 /// Connects the key and the value of a coordinator record with its record type.
 macro_rules! record {
     ($key:ident, type $type:literal, $value:ident, versions 0..=$last:literal, flexible from 0) => {
@@ -144,13 +87,4 @@ macro_rules! record {
     };
 }
 
-pub(crate) use {message, record, request, structs};
-
-/// The version of the header that precedes the message with this name.
-pub(crate) fn header_version(message: &str, format: crate::codec::Format) -> i16 {
-    match message {
-        // A client reads this response before it knows the broker's versions.
-        "ApiVersionsResponse" => 0,
-        _ => i16::from(message.ends_with("Request")) + i16::from(format.flexible),
-    }
-}
+pub(crate) use {record, structs};

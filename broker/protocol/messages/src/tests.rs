@@ -1,65 +1,20 @@
-use bytes::Bytes;
-use kafka_protocol::messages as reference;
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message};
-
 use crate::records::consumer_group_member_metadata::ClassicMemberMetadata;
 use crate::records::{
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey, ConsumerGroupMetadataValue,
 };
-use crate::{Malformed, RecordError, RecordKey, RecordValue, apis, record_type};
-
-fn encoded(message: &impl Encodable, version: i16) -> Bytes {
-    let mut bytes = Vec::new();
-    message.encode(&mut bytes, version).expect("encodes");
-    assert_eq!(message.compute_size(version).expect("encodes"), bytes.len());
-    bytes.into()
-}
-
-/// Checks that both types have the same defaults and headers in all versions that `Theirs` has.
-fn compare<Ours, Theirs>()
-where
-    Ours: Default + Encodable + HeaderVersion,
-    Theirs: Default + Encodable + HeaderVersion + Message,
-{
-    for version in Theirs::VERSIONS.min..=Theirs::VERSIONS.max {
-        let name = std::any::type_name::<Ours>();
-        assert_eq!(
-            encoded(&Ours::default(), version),
-            encoded(&Theirs::default(), version),
-            "{name} {version}"
-        );
-        assert_eq!(Ours::header_version(version), Theirs::header_version(version), "{name} {version}");
-    }
-}
-
-#[test]
-fn shared_versions_match_the_kafka_protocol_crate() {
-    macro_rules! compare {
-        ($($name:ident)*) => { $(compare::<apis::$name, reference::$name>();)* };
-    }
-    compare! {
-        ApiVersionsRequest ApiVersionsResponse TxnOffsetCommitRequest TxnOffsetCommitResponse
-        DescribeLogDirsRequest DescribeLogDirsResponse DeleteGroupsRequest DeleteGroupsResponse
-        ShareFetchRequest ShareFetchResponse ShareAcknowledgeRequest ShareAcknowledgeResponse
-        AddRaftVoterRequest AddRaftVoterResponse DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse
-    }
-}
+use crate::{Malformed, RecordError, RecordKey, RecordValue, record_type};
 
 #[test]
 fn lists_and_tagged_fields_survive_a_round_trip() {
-    use reference::api_versions_response::{ApiVersion, FinalizedFeatureKey};
-    let theirs = reference::ApiVersionsResponse::default()
-        .with_api_keys(vec![ApiVersion::default().with_api_key(3).with_max_version(13); 200])
-        .with_finalized_features_epoch(7)
-        .with_finalized_features(vec![FinalizedFeatureKey::default().with_name("group.version".into())]);
-    let bytes = encoded(&theirs, 4);
-    let mut input = bytes.clone();
-    let ours = apis::ApiVersionsResponse::decode(&mut input, 4).expect("decodes");
-    assert!(input.is_empty());
-    assert_eq!((ours.api_keys.len(), ours.finalized_features_epoch), (200, 7));
-    assert_eq!(encoded(&ours, 4), bytes);
+    let value = ConsumerGroupMemberMetadataValue {
+        subscribed_topic_names: vec!["topic".to_owned(); 200],
+        classic_member_metadata: Some(ClassicMemberMetadata { session_timeout_ms: 9, ..Default::default() }),
+        ..Default::default()
+    };
+    let bytes = value.encode();
+    assert_eq!(ConsumerGroupMemberMetadataValue::decode(&bytes), Ok(value));
     for length in 0..bytes.len() {
-        assert!(apis::ApiVersionsResponse::decode(&mut bytes.slice(..length), 4).is_err(), "{length} bytes");
+        assert!(ConsumerGroupMemberMetadataValue::decode(&bytes[..length]).is_err(), "{length} bytes");
     }
 }
 

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use aquifer_image::{Image, Leaving, Topic};
-use aquifer_messages::apis::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
-};
-use aquifer_messages::apis::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use aquifer_server::handler::{Answer, ApiError, Call};
 use aquifer_server::view;
+use kafka_protocol::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 pub(crate) fn handle(call: Call) -> Answer {
     call.now(|call, request: DescribeLogDirsRequest| {
@@ -34,21 +34,16 @@ pub(crate) fn handle(call: Call) -> Answer {
         let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty()).collect();
         // As with a cordoned directory in Kafka, no partition is placed on a broker that an operator drains.
         let leaving = image.broker(call.config().node).and_then(|broker| broker.leaving);
-        let dir = DescribeLogDirsResult {
-            log_dir: view::text(&*call.config().log_dir),
-            topics,
-            is_cordoned: matches!(leaving, Some(Leaving::Drain | Leaving::Decommission)),
-            ..Default::default()
-        };
-        DescribeLogDirsResponse { results: vec![dir], ..Default::default() }
+        let dir = DescribeLogDirsResult::default()
+            .with_log_dir(view::text(&*call.config().log_dir))
+            .with_topics(topics)
+            .with_is_cordoned(matches!(leaving, Some(Leaving::Drain | Leaving::Decommission)));
+        DescribeLogDirsResponse::default().with_results(vec![dir])
     })
 }
 
 pub(crate) fn refuse(call: Call, failure: ApiError) -> Answer {
-    call.now(|_, _: DescribeLogDirsRequest| DescribeLogDirsResponse {
-        error_code: failure.code,
-        ..Default::default()
-    })
+    call.now(|_, _: DescribeLogDirsRequest| DescribeLogDirsResponse::default().with_error_code(failure.code))
 }
 
 fn sizes(
@@ -65,14 +60,14 @@ fn sizes(
     let partitions = here
         .map(|(index, partition)| {
             if partition.leader != Some(node) {
-                return DescribeLogDirsPartition { partition_index: index, ..Default::default() };
+                return DescribeLogDirsPartition::default().with_partition_index(index);
             }
             let offloaded = image.stream(partition.data).map_or(0, |stream| stream.bytes);
             let open = call.services().partitions.get(topic.id, index).ok();
             let waiting = open.map_or(0, |partition| partition.tail_bytes());
             let bytes = i64::try_from(offloaded.saturating_add(waiting)).unwrap_or(i64::MAX);
-            DescribeLogDirsPartition { partition_index: index, partition_size: bytes, ..Default::default() }
+            DescribeLogDirsPartition::default().with_partition_index(index).with_partition_size(bytes)
         })
         .collect();
-    DescribeLogDirsTopic { name: view::topic_name(&topic.name).0, partitions }
+    DescribeLogDirsTopic::default().with_name(view::topic_name(&topic.name)).with_partitions(partitions)
 }

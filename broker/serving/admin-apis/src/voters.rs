@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use aquifer_client::{Described, DescribedMember};
 use aquifer_image::{Image, Leaving, ResumeBroker};
-use aquifer_messages::apis::{
-    AddRaftVoterRequest, AddRaftVoterResponse, UnregisterControllerRequest, UnregisterControllerResponse,
-};
-use aquifer_messages::codes::CONTROLLER_ID_NOT_REGISTERED;
 use aquifer_server::handler::{Answer, ApiError, Call, NONE, invalid};
 use aquifer_types::NodeId;
 use kafka_protocol::ResponseError as Code;
-use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use kafka_protocol::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+    UnregisterControllerRequest, UnregisterControllerResponse,
+};
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -34,14 +33,14 @@ pub(crate) fn add(call: Call) -> Answer {
             joined(&call, started?, &request).await
         };
         let (error_code, error_message) = outcome(added.await);
-        AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }
+        AddRaftVoterResponse::default().with_error_code(error_code).with_error_message(error_message)
     })
 }
 
 pub(crate) fn refuse_addition(call: Call, failure: ApiError) -> Answer {
     call.now(|_, _: AddRaftVoterRequest| {
         let (error_code, error_message) = outcome(Err(failure));
-        AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }
+        AddRaftVoterResponse::default().with_error_code(error_code).with_error_message(error_message)
     })
 }
 
@@ -65,14 +64,14 @@ pub(crate) fn unregister(call: Call) -> Answer {
     call.later(|call, request: UnregisterControllerRequest| async move {
         let found = find_controller(&call, request.controller_id).await;
         let (error_code, error_message) = outcome(decommission(&call, request.controller_id, found).await);
-        UnregisterControllerResponse { throttle_time_ms: 0, error_code, error_message }
+        UnregisterControllerResponse::default().with_error_code(error_code).with_error_message(error_message)
     })
 }
 
 pub(crate) fn refuse_unregistration(call: Call, failure: ApiError) -> Answer {
     call.now(|_, _: UnregisterControllerRequest| {
         let (error_code, error_message) = outcome(Err(failure));
-        UnregisterControllerResponse { throttle_time_ms: 0, error_code, error_message }
+        UnregisterControllerResponse::default().with_error_code(error_code).with_error_message(error_message)
     })
 }
 
@@ -135,9 +134,8 @@ async fn find_controller(call: &Call, id: i32) -> Result<NodeId, ApiError> {
     let is_known = |node: &NodeId| {
         image.is_decommissioned(*node) || quorum.members.iter().any(|member| member.node == *node)
     };
-    NodeId::from_kafka(id).filter(is_known).ok_or_else(|| ApiError {
-        code: CONTROLLER_ID_NOT_REGISTERED,
-        message: format!("Controller {id} is not registered."),
+    NodeId::from_kafka(id).filter(is_known).ok_or_else(|| {
+        ApiError::new(Code::ControllerIdNotRegistered, format!("Controller {id} is not registered."))
     })
 }
 

@@ -2,9 +2,9 @@
 
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::Groups;
-use aquifer_messages::apis::delete_groups_response::DeletableGroupResult;
-use aquifer_messages::apis::{DeleteGroupsRequest, DeleteGroupsResponse};
 use aquifer_server::handler::{Answer, ApiError, Call, NONE, join_bounded};
+use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
+use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 use crate::errors;
 
@@ -21,14 +21,13 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
                     Err(failure) => Err(failure),
                 };
                 let error_code = deleted.as_ref().map_or_else(|failure| failure.code, |()| NONE);
-                call.audit(error_code, || (format!("group:{}", &*group_id), String::new()));
-                DeletableGroupResult {
-                    group_id,
-                    error_code,
-                    error_message: deleted.err().and_then(ApiError::text),
-                }
+                call.audit(error_code, || (format!("group:{}", group_id.as_str()), String::new()));
+                DeletableGroupResult::default()
+                    .with_group_id(group_id)
+                    .with_error_code(error_code)
+                    .with_error_message(deleted.err().and_then(ApiError::text))
             }
         });
-        DeleteGroupsResponse { throttle_time_ms: 0, results: join_bounded(results.collect()).await }
+        DeleteGroupsResponse::default().with_results(join_bounded(results.collect()).await)
     })
 }

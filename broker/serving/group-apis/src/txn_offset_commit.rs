@@ -3,15 +3,14 @@
 use aquifer_access::{Operation, Resource};
 use aquifer_coordinator::{OffsetsLog, TransactionalProducer};
 use aquifer_groups::{CommitRequest, GroupError, Groups, OFFSETS_TOPIC, OffsetToCommit, TopicPartition};
-use aquifer_messages::apis::txn_offset_commit_response::{
-    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-};
-use aquifer_messages::apis::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use aquifer_partition::VerificationGuard;
 use aquifer_server::handler::{Answer, ApiError, Call, VerifyOptions, owned};
 use aquifer_transactions::{Partitions, Producer};
 use kafka_protocol::ResponseError as Code;
-use kafka_protocol::messages::TopicName;
+use kafka_protocol::messages::txn_offset_commit_response::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use crate::errors;
 use crate::partition_codes::{PartitionCode, PartitionCodes, RequestedTopic};
@@ -34,7 +33,7 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
                 let said = (partition.committed_offset, partition.committed_leader_epoch);
                 (partition.partition_index, (said, partition.committed_metadata.clone()))
             });
-            (RequestedTopic { name: TopicName(topic.name.clone()), id: topic.topic_id }, partitions)
+            (RequestedTopic { name: topic.name.clone(), id: topic.topic_id }, partitions)
         });
         let (mut codes, existing) = PartitionCodes::new(&call, asked);
         if call.version() >= TOPIC_IDS_FROM {
@@ -57,7 +56,7 @@ pub(super) fn handle(call: Call, groups: Groups) -> Answer {
                 Err(code) => codes.refuse(code),
             }
         }
-        TxnOffsetCommitResponse { throttle_time_ms: 0, topics: codes.into_topics(topic) }
+        TxnOffsetCommitResponse::default().with_topics(codes.into_topics(topic))
     })
 }
 
@@ -71,7 +70,7 @@ async fn commit(
         true if call.version() < LOADING_FROM => Code::CoordinatorNotAvailable.code(),
         _ => code,
     };
-    let (id, epoch) = (request.producer_id, request.producer_epoch);
+    let (id, epoch) = (request.producer_id.0, request.producer_epoch);
     let options = VerifyOptions {
         join: call.version() >= JOINS_FROM,
         knows_abortable: call.version() >= ABORTABLE_FROM,
@@ -127,7 +126,12 @@ async fn verify(
 
 fn topic(asked: RequestedTopic, partitions: Vec<PartitionCode>) -> TxnOffsetCommitResponseTopic {
     let partitions = partitions.into_iter().map(|(partition_index, error_code)| {
-        TxnOffsetCommitResponsePartition { partition_index, error_code }
+        TxnOffsetCommitResponsePartition::default()
+            .with_partition_index(partition_index)
+            .with_error_code(error_code)
     });
-    TxnOffsetCommitResponseTopic { name: asked.name.0, topic_id: asked.id, partitions: partitions.collect() }
+    TxnOffsetCommitResponseTopic::default()
+        .with_name(asked.name)
+        .with_topic_id(asked.id)
+        .with_partitions(partitions.collect())
 }

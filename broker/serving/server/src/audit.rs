@@ -21,7 +21,7 @@ const UNCERTAIN: [Code; 6] = [
 ];
 
 /// APIs whose requests can make an audited change.
-const CHANGING: [ApiKey; 22] = [
+const CHANGING: [ApiKey; 23] = [
     ApiKey::Metadata,
     ApiKey::FindCoordinator,
     ApiKey::CreateTopics,
@@ -44,13 +44,13 @@ const CHANGING: [ApiKey; 22] = [
     ApiKey::AlterUserScramCredentials,
     ApiKey::UpdateFeatures,
     ApiKey::UnregisterBroker,
+    // It creates internal topics.
+    ApiKey::StreamsGroupHeartbeat,
 ];
 
 /// Whether a request with this API key must complete even if its connection closes, so that its change is audited.
 pub(crate) fn may_change(key: i16) -> bool {
-    /// This API creates internal topics. `kafka-protocol` has no name for its key.
-    const STREAMS_GROUP_HEARTBEAT: i16 = 88;
-    key == STREAMS_GROUP_HEARTBEAT || CHANGING.iter().any(|api| *api as i16 == key)
+    CHANGING.iter().any(|api| *api as i16 == key)
 }
 
 /// Records a refused login or TLS handshake. `user` is the name that the client gave, if any.

@@ -4,11 +4,13 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use aquifer_compat::{JavaTools, LIMIT, Node, Script, aquifer};
-use aquifer_messages::apis::streams_group_heartbeat_request::{Subtopology, Topology};
-use aquifer_messages::apis::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use aquifer_services::http;
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{RequestHeader, ResponseHeader};
+use kafka_protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology};
+use kafka_protocol::messages::{
+    GroupId, RequestHeader, ResponseHeader, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    TopicName,
+};
 use kafka_protocol::protocol::{Decodable, Encodable, Request};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -61,19 +63,15 @@ async fn page_with(node: &Node, path: &str, texts: &[&str]) -> String {
 
 /// Sends a heartbeat for the only member of the group `counter`. A Streams application would need another JVM.
 async fn streams_heartbeat(node: &Node, member_epoch: i32) -> StreamsGroupHeartbeatResponse {
-    let mut request = StreamsGroupHeartbeatRequest {
-        group_id: "counter".into(),
-        member_id: "thread-1".into(),
-        member_epoch,
-        ..Default::default()
-    };
+    let mut request = StreamsGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("counter".into()))
+        .with_member_id("thread-1".into())
+        .with_member_epoch(member_epoch);
     if member_epoch == 0 {
-        let subtopology = Subtopology {
-            subtopology_id: "0".into(),
-            source_topics: vec!["orders".into()],
-            ..Default::default()
-        };
-        request.topology = Some(Topology { epoch: 0, subtopologies: vec![subtopology] });
+        let subtopology = Subtopology::default()
+            .with_subtopology_id("0".into())
+            .with_source_topics(vec![TopicName("orders".into())]);
+        request.topology = Some(Topology::default().with_epoch(0).with_subtopologies(vec![subtopology]));
         request.process_id = Some("process".into());
         request.rebalance_timeout_ms = 60_000;
         for tasks in [&mut request.active_tasks, &mut request.standby_tasks, &mut request.warmup_tasks] {

@@ -64,11 +64,11 @@ const ALLOWED: &str = "
     groups: coordinator group-configs image messages options peer record runtime share-state types
     share-state: client controller coordinator group-configs image messages partition peer record runtime types
     transactions: client coordinator image options partition peer record runtime types
-    server: access audit client controller coordinator group-configs guard image ldap messages options partition record runtime sasl share-state tls transactions types
-    admin-apis: access client controller coordinator group-configs guard image messages options partition runtime sasl server share-state transactions types
-    group-apis: access coordinator groups guard image messages partition record server share-state shares transactions types
+    server: access audit client controller coordinator group-configs guard image ldap options partition record runtime sasl share-state tls transactions types
+    admin-apis: access client controller coordinator group-configs guard image options partition runtime sasl server share-state transactions types
+    group-apis: access coordinator groups guard image partition record server share-state shares transactions types
     shares: controller coordinator group-configs image partition peer record runtime share-state types
-    kafka-client: guard kerberos messages oauth options record runtime sasl tls types
+    kafka-client: guard kerberos oauth options record runtime sasl tls types
     schemas:
     console: kafka-client kerberos oauth options runtime schemas tls types
     planner: sizing
@@ -89,7 +89,7 @@ const ALLOWED: &str = "
     faults: harness image quorum runtime services types
     bench: checksum client controller disk format harness image maintenance objects peer quorum runtime services stream types wal
     model:
-    fuzz: admin-apis group-apis guard link messages record server
+    fuzz: admin-apis group-apis guard link record server
     sim: access admin-apis client controller coordinator disk format group-apis group-configs groups heartbeat image kafka-client lifecycle link mirror objects partition peer quorum rebalancing record recovery runtime server share-state shares sizing spool stream tier transactions types wal
 ";
 

@@ -1,4 +1,4 @@
-//! Decodes the request versions that `kafka-protocol` lacks: 0 and 1 for old clients, and 10, which names topics by id.
+//! Decodes the request versions that `kafka-protocol` lacks: 0 and 1, for old clients.
 
 use aquifer_coordinator::{Reader, SchemaError};
 use aquifer_server::handler::{Call, FatalRequestError, text};
@@ -7,13 +7,10 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
 
-const TOPIC_IDS_FROM: i16 = 10;
-
 /// Decodes the request in whatever version the call has.
 pub(super) fn decode(call: &mut Call) -> Result<OffsetCommitRequest, FatalRequestError> {
     match call.version() {
         old @ (0 | 1) => call.read(|reader| read_old(reader, old)),
-        TOPIC_IDS_FROM.. => call.read(read_with_ids),
         _ => call.decode(),
     }
 }
@@ -42,35 +39,8 @@ fn read_old(reader: &mut Reader<'_>, version: i16) -> Result<OffsetCommitRequest
     Ok(request)
 }
 
-fn read_with_ids(reader: &mut Reader<'_>) -> Result<OffsetCommitRequest, SchemaError> {
-    let mut request = OffsetCommitRequest::default()
-        .with_group_id(GroupId(text(reader.compact_string()?)))
-        .with_generation_id_or_member_epoch(reader.int32()?)
-        .with_member_id(text(reader.compact_string()?))
-        .with_group_instance_id(reader.compact_nullable_string()?.map(text));
-    for _ in 0..reader.compact_count()? {
-        let mut topic = OffsetCommitRequestTopic::default().with_topic_id(reader.uuid()?);
-        for _ in 0..reader.compact_count()? {
-            let partition = OffsetCommitRequestPartition::default()
-                .with_partition_index(reader.int32()?)
-                .with_committed_offset(reader.int64()?)
-                .with_committed_leader_epoch(reader.int32()?)
-                .with_committed_metadata(reader.compact_nullable_string()?.map(text));
-            reader.skip_tagged_fields()?;
-            topic.partitions.push(partition);
-        }
-        reader.skip_tagged_fields()?;
-        request.topics.push(topic);
-    }
-    reader.skip_tagged_fields()?;
-    Ok(request)
-}
-
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::protocol::Encodable;
-    use uuid::Uuid;
-
     use super::*;
 
     fn partition() -> OffsetCommitRequestPartition {
@@ -95,20 +65,5 @@ mod tests {
             \xff\xff\xff\xff\xff\xff\xff\xff\0\x04note";
         let member = request(topic).with_generation_id_or_member_epoch(2).with_member_id(text("m"));
         assert_eq!(read_old(&mut Reader::new("request", v1), 1), Ok(member));
-    }
-
-    #[test]
-    fn topic_ids_are_read_in_place_of_names() {
-        let named = request(OffsetCommitRequestTopic::default().with_name(TopicName(text("t"))));
-        let mut bytes = Vec::new();
-        named.encode(&mut bytes, 9).expect("encodable");
-        let id = Uuid::from_u128(7);
-        let name = bytes.windows(2).position(|two| two == b"\x02t").expect("the name is there");
-        bytes.splice(name..name + 2, id.into_bytes());
-        let with_id = request(OffsetCommitRequestTopic::default().with_topic_id(id));
-        assert_eq!(read_with_ids(&mut Reader::new("request", &bytes)), Ok(with_id));
-        for end in 0..bytes.len() {
-            assert!(read_with_ids(&mut Reader::new("request", &bytes[..end])).is_err());
-        }
     }
 }

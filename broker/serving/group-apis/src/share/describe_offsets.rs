@@ -2,19 +2,20 @@
 
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::{Groups, PartitionId};
-use aquifer_messages::apis::describe_share_group_offsets_request::{
+use aquifer_server::handler::{Answer, ApiError, Call, distinct, join_bounded};
+use aquifer_server::view::topic_name;
+use aquifer_share_state::PartitionProgress;
+use aquifer_types::TopicId;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup as RequestGroup,
     DescribeShareGroupOffsetsRequestTopic as RequestTopic,
 };
-use aquifer_messages::apis::describe_share_group_offsets_response::{
+use kafka_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as ResponseGroup,
     DescribeShareGroupOffsetsResponsePartition as ResponsePartition,
     DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
 };
-use aquifer_messages::apis::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
-use aquifer_server::handler::{Answer, ApiError, Call, distinct, join_bounded, text};
-use aquifer_share_state::PartitionProgress;
-use aquifer_types::TopicId;
+use kafka_protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 
 use super::{admit, error_fields, group_error, state_error};
 
@@ -31,19 +32,20 @@ pub(crate) fn handle(call: Call, groups: Groups) -> Answer {
             distinct(request.groups, |group: &RequestGroup| group.group_id.clone()).map(|group| {
                 let (call, groups) = (&call, &groups);
                 async move {
-                    let RequestGroup { group_id, topics } = group;
+                    let RequestGroup { group_id, topics, .. } = group;
                     let (topics, error) = match describe(call, groups, &group_id, topics).await {
                         Ok(topics) => (topics, None),
                         Err(error) => (Vec::new(), Some(error)),
                     };
                     let (error_code, error_message) = error_fields(error);
-                    ResponseGroup { group_id, topics, error_code, error_message }
+                    ResponseGroup::default()
+                        .with_group_id(group_id)
+                        .with_topics(topics)
+                        .with_error_code(error_code)
+                        .with_error_message(error_message)
                 }
             });
-        DescribeShareGroupOffsetsResponse {
-            throttle_time_ms: 0,
-            groups: join_bounded(described.collect()).await,
-        }
+        DescribeShareGroupOffsetsResponse::default().with_groups(join_bounded(described.collect()).await)
     })
 }
 
@@ -77,11 +79,10 @@ async fn describe(
             partition(index, progress)
         });
         let partitions = partitions.collect();
-        ResponseTopic {
-            topic_name: topic.topic_name,
-            topic_id: id.ok().flatten().unwrap_or_default().0,
-            partitions,
-        }
+        ResponseTopic::default()
+            .with_topic_name(topic.topic_name)
+            .with_topic_id(id.ok().flatten().unwrap_or_default().0)
+            .with_partitions(partitions)
     });
     Ok(topics.collect())
 }
@@ -102,7 +103,12 @@ fn visible(call: &Call, partitions: &[PartitionId]) -> Vec<Listed> {
     let listed = PartitionId::by_topic(partitions).into_iter().filter_map(|(id, partitions)| {
         let topic =
             image.topic(id).filter(|topic| call.may(Operation::Describe, Resource::Topic(&topic.name)))?;
-        Some(Listed { topic: RequestTopic { topic_name: text(&*topic.name), partitions }, id: Ok(Some(id)) })
+        Some(Listed {
+            topic: RequestTopic::default()
+                .with_topic_name(topic_name(&topic.name))
+                .with_partitions(partitions),
+            id: Ok(Some(id)),
+        })
     });
     listed.collect()
 }
@@ -111,12 +117,11 @@ fn partition(index: i32, progress: Result<PartitionProgress, ApiError>) -> Respo
     let PartitionProgress { start_offset, leader_epoch, lag } =
         progress.as_ref().copied().unwrap_or_default();
     let (error_code, error_message) = error_fields(progress.err());
-    ResponsePartition {
-        partition_index: index,
-        start_offset: start_offset.unwrap_or(-1),
-        leader_epoch,
-        lag: lag.unwrap_or(-1),
-        error_code,
-        error_message,
-    }
+    ResponsePartition::default()
+        .with_partition_index(index)
+        .with_start_offset(start_offset.unwrap_or(-1))
+        .with_leader_epoch(leader_epoch)
+        .with_lag(lag.unwrap_or(-1))
+        .with_error_code(error_code)
+        .with_error_message(error_message)
 }

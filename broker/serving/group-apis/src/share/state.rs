@@ -6,11 +6,6 @@
 use std::sync::Arc;
 
 use aquifer_access::{Operation, Resource};
-use aquifer_messages::apis::{
-    ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse, WriteShareGroupStateRequest,
-    WriteShareGroupStateResponse, read_share_group_state_summary_response as summary_response,
-    write_share_group_state_request as write_request, write_share_group_state_response as write_response,
-};
 use aquifer_server::handler::{Answer, ApiError, Call, join_bounded};
 use aquifer_share_state::{
     DeliveryState, ShareKey, ShareStateError, ShareStates, StateBatch, StateSummary, StateWrite,
@@ -19,9 +14,12 @@ use aquifer_types::TopicId;
 use kafka_protocol::messages::{
     DeleteShareGroupStateRequest, DeleteShareGroupStateResponse, InitializeShareGroupStateRequest,
     InitializeShareGroupStateResponse, ReadShareGroupStateRequest, ReadShareGroupStateResponse,
-    delete_share_group_state_response as delete_response,
+    ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse, WriteShareGroupStateRequest,
+    WriteShareGroupStateResponse, delete_share_group_state_response as delete_response,
     initialize_share_group_state_response as initialize_response,
     read_share_group_state_response as read_response,
+    read_share_group_state_summary_response as summary_response,
+    write_share_group_state_request as write_request, write_share_group_state_response as write_response,
 };
 use uuid::Uuid;
 
@@ -97,7 +95,8 @@ pub(crate) fn write(call: Call) -> Answer {
             run(&call, &request.group_id, topics, |states, key, write: Option<StateWrite>| async move {
                 states.write_external(&key, write.ok_or(ShareStateError::InvalidRequest)?).await
             });
-        WriteShareGroupStateResponse { results: results!(results.await, write_response::WriteStateResult) }
+        WriteShareGroupStateResponse::default()
+            .with_results(results!(results.await, write_response::WriteStateResult))
     })
 }
 
@@ -131,7 +130,7 @@ pub(crate) fn summary(call: Call) -> Answer {
                 partition.start_offset = summary.start_offset;
                 partition.delivery_complete_count = summary.delivery_complete_count;
             });
-        ReadShareGroupStateSummaryResponse { results }
+        ReadShareGroupStateSummaryResponse::default().with_results(results)
     })
 }
 

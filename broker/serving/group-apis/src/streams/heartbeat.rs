@@ -9,12 +9,12 @@ use aquifer_groups::streams::{
     StreamsHeartbeatRequest, Subtopology, Task, TaskId, TaskOffsets, TaskRole, Tasks, TopicConfig, TopicInfo,
     TopologySpec, UserEndpoint, check_topology_topics, topology_topics,
 };
-use aquifer_messages::apis::{
-    StreamsGroupHeartbeatRequest as Request, StreamsGroupHeartbeatResponse as Response,
-    streams_group_heartbeat_request as request, streams_group_heartbeat_response as response,
-};
 use aquifer_server::handler::{Answer, ApiError, Call, owned, text};
 use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::{
+    StreamsGroupHeartbeatRequest as Request, StreamsGroupHeartbeatResponse as Response, TopicName,
+    streams_group_heartbeat_request as request, streams_group_heartbeat_response as response,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use super::{api_error, check_enabled, internal_topics};
@@ -27,9 +27,7 @@ pub(crate) fn handle(call: Call, groups: Groups) -> Answer {
         let member_id = request.member_id.clone();
         match heartbeat(&call, &groups, request).await {
             Ok(accepted) => encode(call.version(), member_id, accepted),
-            Err(error) => {
-                Response { error_code: error.code, error_message: error.text(), ..Response::default() }
-            }
+            Err(error) => Response::default().with_error_code(error.code).with_error_message(error.text()),
         }
     })
 }
@@ -118,7 +116,7 @@ fn offsets(offsets: Vec<request::TaskOffset>) -> TaskOffsets {
 }
 
 fn topology(topology: request::Topology) -> TopologySpec {
-    let names = |names: Vec<StrBytes>| names.iter().map(|name| name.as_str().to_owned()).collect();
+    let names = |names: Vec<TopicName>| names.iter().map(|name| name.as_str().to_owned()).collect();
     let group = |group: request::CopartitionGroup| CopartitionGroup {
         source_topics: group.source_topics,
         source_topic_regex: group.source_topic_regex,
@@ -127,7 +125,7 @@ fn topology(topology: request::Topology) -> TopologySpec {
     let subtopologies = topology.subtopologies.into_iter().map(|it| Subtopology {
         subtopology_id: it.subtopology_id.to_string(),
         source_topics: names(it.source_topics),
-        source_topic_regex: names(it.source_topic_regex),
+        source_topic_regex: it.source_topic_regex.iter().map(ToString::to_string).collect(),
         state_changelog_topics: it.state_changelog_topics.into_iter().map(topic).collect(),
         repartition_sink_topics: names(it.repartition_sink_topics),
         repartition_source_topics: it.repartition_source_topics.into_iter().map(topic).collect(),
@@ -150,41 +148,48 @@ fn encode(version: i16, member_id: StrBytes, accepted: StreamsHeartbeat) -> Resp
     let statuses = accepted.statuses.into_iter();
     let statuses = statuses
         .filter(|it| it.code != StatusCode::MissingClientTags || version >= CLIENT_TAGS_STATUS_FROM)
-        .map(|it| response::Status { status_code: it.code as i8, status_detail: text(it.detail) });
+        .map(|it| {
+            response::Status::default().with_status_code(it.code as i8).with_status_detail(text(it.detail))
+        });
     let tasks = |role| {
         let lists = Task::by_subtopology(accepted.assignment.as_ref()?, role).into_iter();
         Some(
             lists
-                .map(|(id, partitions)| response::TaskIds { subtopology_id: text(id), partitions })
+                .map(|(id, partitions)| {
+                    response::TaskIds::default().with_subtopology_id(text(id)).with_partitions(partitions)
+                })
                 .collect(),
         )
     };
-    Response {
-        member_id,
-        member_epoch: accepted.member_epoch,
-        heartbeat_interval_ms: accepted.heartbeat_interval_ms,
-        task_offset_interval_ms: accepted.task_offset_interval_ms,
-        acceptable_recovery_lag: accepted.acceptable_recovery_lag.unwrap_or(-1),
-        status: Some(statuses.collect()),
-        active_tasks: tasks(TaskRole::Active),
-        standby_tasks: tasks(TaskRole::Standby),
-        warmup_tasks: tasks(TaskRole::Warmup),
-        endpoint_information_epoch: accepted.endpoint_epoch,
-        partitions_by_user_endpoint: accepted.endpoints.map(|all| all.iter().map(endpoint).collect()),
-        ..Response::default()
-    }
+    Response::default()
+        .with_member_id(member_id)
+        .with_member_epoch(accepted.member_epoch)
+        .with_heartbeat_interval_ms(accepted.heartbeat_interval_ms)
+        .with_task_offset_interval_ms(accepted.task_offset_interval_ms)
+        .with_acceptable_recovery_lag(accepted.acceptable_recovery_lag.unwrap_or(-1))
+        .with_status(Some(statuses.collect()))
+        .with_active_tasks(tasks(TaskRole::Active))
+        .with_standby_tasks(tasks(TaskRole::Standby))
+        .with_warmup_tasks(tasks(TaskRole::Warmup))
+        .with_endpoint_information_epoch(accepted.endpoint_epoch)
+        .with_partitions_by_user_endpoint(accepted.endpoints.map(|all| all.iter().map(endpoint).collect()))
 }
 
 fn endpoint(it: &EndpointPartitions) -> response::EndpointToPartitions {
     let partitions = |topics: &PartitionsByTopic| {
         let topics = topics.iter().cloned();
         topics
-            .map(|(topic, partitions)| response::TopicPartition { topic: text(topic), partitions })
+            .map(|(topic, partitions)| {
+                response::TopicPartition::default()
+                    .with_topic(TopicName(text(topic)))
+                    .with_partitions(partitions)
+            })
             .collect()
     };
-    response::EndpointToPartitions {
-        user_endpoint: response::Endpoint { host: text(&it.endpoint.host), port: it.endpoint.port },
-        active_partitions: partitions(&it.active),
-        standby_partitions: partitions(&it.standby),
-    }
+    response::EndpointToPartitions::default()
+        .with_user_endpoint(
+            response::Endpoint::default().with_host(text(&it.endpoint.host)).with_port(it.endpoint.port),
+        )
+        .with_active_partitions(partitions(&it.active))
+        .with_standby_partitions(partitions(&it.standby))
 }

@@ -3,12 +3,12 @@
 
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::Groups;
-use aquifer_messages::apis::{
+use aquifer_server::handler::{Answer, ApiError, Call};
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::{
     StreamsGroupTopologyDescriptionUpdateRequest as Request,
     StreamsGroupTopologyDescriptionUpdateResponse as Response,
 };
-use aquifer_server::handler::{Answer, ApiError, Call};
-use kafka_protocol::ResponseError as Code;
 
 pub(crate) fn handle(call: Call, groups: Groups) -> Answer {
     call.now(|call, request: Request| {
@@ -17,6 +17,6 @@ pub(crate) fn handle(call: Call, groups: Groups) -> Answer {
         let error = allowed.err().unwrap_or_else(|| {
             ApiError::new(Code::UnsupportedVersion, "This broker does not store topology descriptions.")
         });
-        Response { error_code: error.code, error_message: error.text(), ..Response::default() }
+        Response::default().with_error_code(error.code).with_error_message(error.text())
     })
 }

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use aquifer_image::Image;
 use aquifer_image::features::FEATURES;
-use aquifer_messages::apis::ApiVersionsRequest;
 use aquifer_types::NodeId;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
-use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::call::{Answer, Call};
@@ -26,8 +25,6 @@ const FEATURES_FROM: i16 = 3;
 /// The first version that may list a supported feature whose minimum level is 0. Java clients 3.3 to 3.7, which send
 /// version 3, reject the whole response if it has one (KAFKA-17011, KAFKA-17492).
 const LEVEL_ZERO_FROM: i16 = 4;
-/// The newest version of the response in `kafka-protocol`. Version 5 has the same layout.
-const NEWEST_RESPONSE: i16 = 4;
 const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_REQUEST: i16 = 42;
 const REBOOTSTRAP_REQUIRED: i16 = 129;
@@ -37,7 +34,6 @@ const NO_PAUSE: (Duration, ThrottleTime) = (Duration::ZERO, ThrottleTime::Absent
 pub(super) fn handle(mut call: Call) -> Answer {
     call.peer.negotiating_versions();
     let request = call.decode::<ApiVersionsRequest>();
-    call.treat_as_version(call.version.min(NEWEST_RESPONSE));
     Answer::Ready(request.and_then(|request| call.reply(&respond(&call, &request))))
 }
 

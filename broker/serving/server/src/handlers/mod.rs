@@ -23,7 +23,6 @@ pub(crate) mod verification;
 pub const CORE_APIS: &[Api] = &[
     Api::new(0, 0..=13, &shapes::PRODUCE, produce::handle),
     Api::new(1, 0..=18, &shapes::FETCH, fetch::handle),
-    // Version 11 (KIP-1023) has the layout of version 10 and one more special timestamp.
     Api::new(2, 0..=11, &shapes::LIST_OFFSETS, list_offsets::handle),
     Api::new(3, 0..=13, &shapes::METADATA, metadata::handle),
     Api::new(10, 0..=6, &shapes::FIND_COORDINATOR, find_coordinator::handle),

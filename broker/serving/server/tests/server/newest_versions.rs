@@ -1,17 +1,17 @@
 //! The newest versions of ApiVersions, DescribeLogDirs, DeleteGroups and TxnOffsetCommit.
 
 use aquifer_image::{DrainBroker, ResumeBroker};
-use aquifer_messages::apis::txn_offset_commit_request::{
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
-use aquifer_messages::apis::{
-    ApiVersionsRequest, DeleteGroupsRequest, DescribeLogDirsRequest, TxnOffsetCommitRequest,
+use kafka_protocol::messages::{
+    ApiVersionsRequest, DeleteGroupsRequest, DescribeLogDirsRequest, FindCoordinatorRequest, GroupId,
+    ProducerId, TxnOffsetCommitRequest,
 };
-use kafka_protocol::ResponseError as Code;
-use kafka_protocol::messages::FindCoordinatorRequest;
 use uuid::Uuid;
 
-use crate::client::{Client, text};
+use crate::client::{Client, text, topic};
 use crate::node::{NODE, Node};
 use crate::transactions;
 
@@ -33,12 +33,11 @@ async fn api_versions_5_checks_the_cluster_and_the_node() {
         (Some(&*own), -1, Some(Code::InvalidRequest)),
         (None, 1, Some(Code::InvalidRequest)),
     ] {
-        let request = ApiVersionsRequest {
-            client_software_name: text("test"),
-            client_software_version: text("1.0"),
-            cluster_id: cluster_id.map(text),
-            node_id,
-        };
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(text("test"))
+            .with_client_software_version(text("1.0"))
+            .with_cluster_id(cluster_id.map(text))
+            .with_node_id(node_id);
         let response = node.client().call(5, &request).await;
         assert_eq!(Code::try_from_code(response.error_code), expected, "{cluster_id:?} {node_id}");
         assert_eq!(response.finalized_features.is_empty(), expected.is_some());
@@ -65,8 +64,11 @@ async fn delete_groups_3_explains_a_failure() {
     let node = Node::start().await;
     let mut client = node.client();
     load_coordinator(&mut client).await;
-    let result =
-        client.call(3, &DeleteGroupsRequest { groups_names: vec![text("g")] }).await.results.remove(0);
+    let result = client
+        .call(3, &DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text("g"))]))
+        .await
+        .results
+        .remove(0);
     assert_eq!(result.error_code, Code::GroupIdNotFound.code());
     assert!(result.error_message.expect("a message").starts_with("The group was not deleted: "));
     node.stop().await;
@@ -86,16 +88,19 @@ async fn txn_offset_commit_6_names_topics_by_id_and_reports_an_unknown_group() {
         (5, Uuid::nil(), 3, Some(Code::IllegalGeneration)),
         (6, id, -1, None),
     ] {
-        let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
-        let request = TxnOffsetCommitRequest {
-            transactional_id: transactions::id().0,
-            group_id: text("g"),
-            producer_id,
-            producer_epoch,
-            generation_id_or_member_epoch: generation,
-            topics: vec![TxnOffsetCommitRequestTopic { name: text("t"), topic_id, partitions }],
-            ..Default::default()
-        };
+        let partitions = vec![TxnOffsetCommitRequestPartition::default().with_committed_offset(7)];
+        let request = TxnOffsetCommitRequest::default()
+            .with_transactional_id(transactions::id())
+            .with_group_id(GroupId(text("g")))
+            .with_producer_id(ProducerId(producer_id))
+            .with_producer_epoch(producer_epoch)
+            .with_generation_id_or_member_epoch(generation)
+            .with_topics(vec![
+                TxnOffsetCommitRequestTopic::default()
+                    .with_name(topic("t"))
+                    .with_topic_id(topic_id)
+                    .with_partitions(partitions),
+            ]);
         let topic = client.call(version, &request).await.topics.remove(0);
         assert_eq!(
             (topic.topic_id, Code::try_from_code(topic.partitions[0].error_code)),

@@ -5,20 +5,18 @@ use std::{sync::Arc, time::Duration};
 use aquifer_access::Operation::{Create, Describe, Read};
 use aquifer_access::Resource::{Cluster, Group, Topic};
 use aquifer_group_configs::GroupOptions;
-use aquifer_messages::apis::{
-    DescribeShareGroupOffsetsRequest, ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
-    describe_share_group_offsets_request as describe, read_share_group_state_summary_request as summary,
-    write_share_group_state_request as write,
-};
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
-    DeleteShareGroupStateRequest, FindCoordinatorRequest, GroupId, InitializeShareGroupStateRequest,
-    ReadShareGroupStateRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
-    ShareGroupHeartbeatResponse, alter_share_group_offsets_request as alter,
+    DeleteShareGroupStateRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, GroupId,
+    InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest,
+    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+    WriteShareGroupStateRequest, alter_share_group_offsets_request as alter,
     delete_share_group_offsets_request as delete_offsets, delete_share_group_state_request as delete,
-    initialize_share_group_state_request as initialize, read_share_group_state_request as read,
+    describe_share_group_offsets_request as describe, initialize_share_group_state_request as initialize,
+    read_share_group_state_request as read, read_share_group_state_summary_request as summary,
+    write_share_group_state_request as write,
 };
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -87,10 +85,20 @@ async fn delete_topic_offsets(client: &mut Client) -> i16 {
 /// The error, the start offset and the lag of some partitions of `t`, or of all partitions of the group.
 async fn offsets(client: &mut Client, version: i16, partitions: Option<Vec<i32>>) -> Vec<(i16, i64, i64)> {
     let topics = partitions.map(|partitions| {
-        vec![describe::DescribeShareGroupOffsetsRequestTopic { topic_name: text("t"), partitions }]
+        vec![
+            describe::DescribeShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(topic("t"))
+                .with_partitions(partitions),
+        ]
     });
-    let groups = vec![describe::DescribeShareGroupOffsetsRequestGroup { group_id: text("g"), topics }];
-    let group = client.call(version, &DescribeShareGroupOffsetsRequest { groups }).await.groups.remove(0);
+    let groups = vec![
+        describe::DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group()).with_topics(topics),
+    ];
+    let group = client
+        .call(version, &DescribeShareGroupOffsetsRequest::default().with_groups(groups))
+        .await
+        .groups
+        .remove(0);
     assert_eq!(group.error_code, 0);
     let partitions = group.topics.into_iter().flat_map(|topic| topic.partitions);
     partitions.map(|partition| (partition.error_code, partition.start_offset, partition.lag)).collect()
@@ -104,20 +112,20 @@ async fn state_life_cycle(client: &mut Client, topic_id: Uuid) -> [i16; 5] {
     let request = InitializeShareGroupStateRequest::default().with_group_id(text("g")).with_topics(topics);
     let initialized = client.call(0, &request).await.results.remove(0).partitions.remove(0);
 
-    let partition = write::PartitionData {
-        state_epoch: 5,
-        start_offset: 2,
-        delivery_complete_count: 1,
-        state_batches: vec![write::StateBatch {
-            first_offset: 3,
-            last_offset: 3,
-            delivery_state: 2,
-            delivery_count: 1,
-        }],
-        ..Default::default()
-    };
-    let topics = vec![write::WriteStateData { topic_id, partitions: vec![partition] }];
-    let request = WriteShareGroupStateRequest { group_id: text("g"), topics };
+    let partition = write::PartitionData::default()
+        .with_state_epoch(5)
+        .with_start_offset(2)
+        .with_delivery_complete_count(1)
+        .with_state_batches(vec![
+            write::StateBatch::default()
+                .with_first_offset(3)
+                .with_last_offset(3)
+                .with_delivery_state(2)
+                .with_delivery_count(1),
+        ]);
+    let topics =
+        vec![write::WriteStateData::default().with_topic_id(topic_id).with_partitions(vec![partition])];
+    let request = WriteShareGroupStateRequest::default().with_group_id(text("g")).with_topics(topics);
     let written = client.call(1, &request).await.results.remove(0).partitions.remove(0);
 
     let partitions = vec![read::PartitionData::default().with_leader_epoch(3)];
@@ -125,9 +133,12 @@ async fn state_life_cycle(client: &mut Client, topic_id: Uuid) -> [i16; 5] {
     let request = ReadShareGroupStateRequest::default().with_group_id(text("g")).with_topics(topics);
     let state = client.call(0, &request).await.results.remove(0).partitions.remove(0);
 
-    let topics =
-        vec![summary::ReadStateSummaryData { topic_id, partitions: vec![summary::PartitionData::default()] }];
-    let request = ReadShareGroupStateSummaryRequest { group_id: text("g"), topics };
+    let topics = vec![
+        summary::ReadStateSummaryData::default()
+            .with_topic_id(topic_id)
+            .with_partitions(vec![summary::PartitionData::default()]),
+    ];
+    let request = ReadShareGroupStateSummaryRequest::default().with_group_id(text("g")).with_topics(topics);
     let summary = client.call(1, &request).await.results.remove(0).partitions.remove(0);
     if summary.error_code == 0 {
         assert_eq!((state.start_offset, state.state_batches.len(), state.state_epoch), (2, 1, 5));

@@ -6,19 +6,19 @@ use std::time::Duration;
 use aquifer_access::Operation::{Create, Describe, Read};
 use aquifer_access::Resource;
 use aquifer_image::{AlterConfigs, ConfigResource, features::STREAMS_VERSION};
-use aquifer_messages::apis::streams_group_describe_response::DescribedGroup;
-use aquifer_messages::apis::streams_group_heartbeat_request::{
+use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
+use kafka_protocol::messages::streams_group_heartbeat_request::{
     Endpoint, KeyValue, Subtopology, TopicInfo, Topology,
 };
-use aquifer_messages::apis::{
-    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest as Heartbeat,
-    StreamsGroupHeartbeatResponse as HeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest,
+use kafka_protocol::messages::{
+    FindCoordinatorRequest, GroupId, ListGroupsRequest, StreamsGroupDescribeRequest,
+    StreamsGroupHeartbeatRequest as Heartbeat, StreamsGroupHeartbeatResponse as HeartbeatResponse,
+    StreamsGroupTopologyDescriptionUpdateRequest,
 };
-use kafka_protocol::ResponseError as Code;
-use kafka_protocol::messages::{FindCoordinatorRequest, ListGroupsRequest};
 use tokio::time::sleep;
 
-use crate::client::{Client, text};
+use crate::client::{Client, text, topic};
 use crate::node::{Node, Setup};
 use crate::quotas::limit;
 use crate::rights::Rights;
@@ -29,37 +29,40 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// A word count whose changelog topic has the given `cleanup.policy`.
 fn join(policy: &str) -> Heartbeat {
     let internal = |name, topic_configs| {
-        vec![TopicInfo { name: text(name), partitions: 0, replication_factor: -1, topic_configs }]
+        vec![
+            TopicInfo::default()
+                .with_name(topic(name))
+                .with_partitions(0)
+                .with_replication_factor(-1)
+                .with_topic_configs(topic_configs),
+        ]
     };
-    let split = Subtopology {
-        subtopology_id: text("0"),
-        source_topics: vec![text("lines")],
-        repartition_sink_topics: vec![text("words")],
-        ..Default::default()
-    };
-    let count = Subtopology {
-        subtopology_id: text("1"),
-        repartition_source_topics: internal("words", vec![]),
-        state_changelog_topics: internal(
+    let split = Subtopology::default()
+        .with_subtopology_id(text("0"))
+        .with_source_topics(vec![topic("lines")])
+        .with_repartition_sink_topics(vec![topic("words")]);
+    let count = Subtopology::default()
+        .with_subtopology_id(text("1"))
+        .with_repartition_source_topics(internal("words", vec![]))
+        .with_state_changelog_topics(internal(
             "log",
-            vec![KeyValue { key: text("cleanup.policy"), value: text(policy) }],
-        ),
-        ..Default::default()
-    };
-    Heartbeat {
-        rebalance_timeout_ms: 60_000,
-        topology: Some(Topology { epoch: 0, subtopologies: vec![split, count] }),
-        active_tasks: Some(vec![]),
-        standby_tasks: Some(vec![]),
-        warmup_tasks: Some(vec![]),
-        process_id: Some(text("process")),
-        user_endpoint: Some(Endpoint { host: text("host"), port: 7070 }),
-        ..at_epoch(0)
-    }
+            vec![KeyValue::default().with_key(text("cleanup.policy")).with_value(text(policy))],
+        ));
+    at_epoch(0)
+        .with_rebalance_timeout_ms(60_000)
+        .with_topology(Some(Topology::default().with_epoch(0).with_subtopologies(vec![split, count])))
+        .with_active_tasks(Some(vec![]))
+        .with_standby_tasks(Some(vec![]))
+        .with_warmup_tasks(Some(vec![]))
+        .with_process_id(Some(text("process")))
+        .with_user_endpoint(Some(Endpoint::default().with_host(text("host")).with_port(7070)))
 }
 
 fn at_epoch(member_epoch: i32) -> Heartbeat {
-    Heartbeat { group_id: text("app"), member_id: text("m"), member_epoch, ..Default::default() }
+    Heartbeat::default()
+        .with_group_id(GroupId(text("app")))
+        .with_member_id(text("m"))
+        .with_member_epoch(member_epoch)
 }
 
 /// Creates the source topic, and waits until the coordinator has loaded.
@@ -81,11 +84,10 @@ async fn next(client: &mut Client, previous: &HeartbeatResponse) -> HeartbeatRes
 }
 
 async fn describe(client: &mut Client, version: i16) -> DescribedGroup {
-    let request = StreamsGroupDescribeRequest {
-        group_ids: vec![text("app")],
-        include_authorized_operations: false,
-        include_topology_description: true,
-    };
+    let request = StreamsGroupDescribeRequest::default()
+        .with_group_ids(vec![GroupId(text("app"))])
+        .with_include_authorized_operations(false)
+        .with_include_topology_description(version >= 1);
     client.call(version, &request).await.groups.remove(0)
 }
 
@@ -205,7 +207,7 @@ async fn invalid_heartbeats_get_the_error_codes_of_kafka() {
         (Code::InvalidRequest, |it| it.member_epoch = 1),
         (Code::InvalidRequest, |it| it.process_id = Some(text(&"p".repeat(20_000)))),
         (Code::InvalidRequest, |it| first(it).source_topic_regex.push(text("l.*"))),
-        (Code::StreamsInvalidTopology, |it| first(it).source_topics.push(text("__consumer_offsets"))),
+        (Code::StreamsInvalidTopology, |it| first(it).source_topics.push(topic("__consumer_offsets"))),
         (Code::StreamsInvalidTopology, |it| first(it).repartition_sink_topics.clear()),
     ];
     for (at, (code, damage)) in cases.into_iter().enumerate() {

@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use aquifer_access::{Operation, Resource};
 use aquifer_client::{ClientConfig, MetadataClient};
-use aquifer_messages::apis::add_raft_voter_request::Listener;
-use aquifer_messages::apis::{AddRaftVoterRequest, UnregisterControllerRequest};
-use aquifer_messages::codes::CONTROLLER_ID_NOT_REGISTERED;
 use aquifer_quorum::{Formation, MemoryStorage, Peer, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Random, TaskGroup};
 use aquifer_types::NodeId;
 use kafka_protocol::ResponseError as Code;
-use kafka_protocol::messages::RemoveRaftVoterRequest;
+use kafka_protocol::messages::add_raft_voter_request::Listener;
+use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, UnregisterControllerRequest};
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -62,19 +60,27 @@ impl Cluster {
     }
 
     async fn add(&self, cluster_id: Option<&str>, directory: u32) -> Option<Code> {
-        let request = AddRaftVoterRequest {
-            cluster_id: cluster_id.map(text),
-            timeout_ms: 30_000,
-            voter_id: 8,
-            voter_directory_id: Uuid::from_u128(directory.into()),
-            listeners: vec![Listener { name: text("CONTROLLER"), host: text("localhost"), port: 9093 }],
-            ack_when_committed: true,
-        };
+        let request = AddRaftVoterRequest::default()
+            .with_cluster_id(cluster_id.map(text))
+            .with_timeout_ms(30_000)
+            .with_voter_id(8)
+            .with_voter_directory_id(Uuid::from_u128(directory.into()))
+            .with_listeners(vec![
+                Listener::default()
+                    .with_name(text("CONTROLLER"))
+                    .with_host(text("localhost"))
+                    .with_port(9093),
+            ])
+            .with_ack_when_committed(true);
         Code::try_from_code(self.node.client().call(1, &request).await.error_code)
     }
 
     async fn unregister(&self, controller_id: i32) -> i16 {
-        self.node.client().call(0, &UnregisterControllerRequest { controller_id }).await.error_code
+        self.node
+            .client()
+            .call(0, &UnregisterControllerRequest::default().with_controller_id(controller_id))
+            .await
+            .error_code
     }
 
     fn is_decommissioned(&self) -> bool {
@@ -143,7 +149,7 @@ async fn invalid_requests_change_nothing() {
         "{message}"
     );
     assert_eq!(cluster.unregister(1).await, Code::InvalidRequest.code());
-    assert_eq!(cluster.unregister(9).await, CONTROLLER_ID_NOT_REGISTERED);
+    assert_eq!(cluster.unregister(9).await, Code::ControllerIdNotRegistered.code());
     assert_eq!(cluster.add(Some("another"), directory).await, Some(Code::InconsistentClusterId));
     assert_eq!(cluster.add(None, directory ^ 1).await, Some(Code::DuplicateVoter));
     assert_eq!(cluster.add(None, directory).await, None, "it has joined by itself");

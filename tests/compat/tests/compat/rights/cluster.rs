@@ -1,20 +1,19 @@
 //! Requests of operators: configurations, users, ACLs, quotas, replicas, features and delegation tokens.
 
-use aquifer_messages::apis::{AddRaftVoterRequest, UnregisterControllerRequest};
 use bytes::Bytes;
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
+    AddRaftVoterRequest, AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionReassignmentsRequest,
     AlterReplicaLogDirsRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
     CreateDelegationTokenRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClientQuotasRequest,
     DescribeClusterRequest, DescribeConfigsRequest, DescribeDelegationTokenRequest, DescribeLogDirsRequest,
     DescribeQuorumRequest, DescribeUserScramCredentialsRequest, ElectLeadersRequest,
     ExpireDelegationTokenRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
     ListPartitionReassignmentsRequest, RemoveRaftVoterRequest, RenewDelegationTokenRequest,
-    UnregisterBrokerRequest, UpdateFeaturesRequest, alter_client_quotas_request as quotas,
-    alter_configs_request as alter, alter_partition_reassignments_request as reassign,
-    alter_replica_log_dirs_request as dirs, alter_user_scram_credentials_request as scram,
-    create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
-    describe_configs_request::DescribeConfigsResource,
+    UnregisterBrokerRequest, UnregisterControllerRequest, UpdateFeaturesRequest,
+    alter_client_quotas_request as quotas, alter_configs_request as alter,
+    alter_partition_reassignments_request as reassign, alter_replica_log_dirs_request as dirs,
+    alter_user_scram_credentials_request as scram, create_acls_request::AclCreation,
+    delete_acls_request::DeleteAclsFilter, describe_configs_request::DescribeConfigsResource,
     describe_delegation_token_request::DescribeDelegationTokenOwner,
     describe_log_dirs_request::DescribableLogDirTopic, describe_quorum_request as quorum,
     elect_leaders_request as elect, incremental_alter_configs_request as incremental,
@@ -53,12 +52,17 @@ fn set(kind: i8, name: &'static str, config: (&'static str, &'static str)) -> In
 /// Requests that would change the controller quorum. They name another cluster or an unknown node.
 pub(crate) fn rows_of_voters() -> Vec<Row> {
     let cluster_id = || Some(text("AAAAAAAAAAAAAAAAAAAAAQ"));
-    let add = AddRaftVoterRequest { cluster_id: cluster_id(), voter_id: 99, ..Default::default() };
+    let add = AddRaftVoterRequest::default().with_cluster_id(cluster_id()).with_voter_id(99);
     let remove = RemoveRaftVoterRequest::default().with_cluster_id(cluster_id()).with_voter_id(99);
     vec![
         row("AddRaftVoter", &[ALTERS], 1, add),
         row("RemoveRaftVoter", &[ALTERS], 0, remove),
-        row("UnregisterController", &[ALTERS], 0, UnregisterControllerRequest { controller_id: 99 }),
+        row(
+            "UnregisterController",
+            &[ALTERS],
+            0,
+            UnregisterControllerRequest::default().with_controller_id(99),
+        ),
     ]
 }
 

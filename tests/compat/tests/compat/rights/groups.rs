@@ -1,6 +1,5 @@
 //! Requests of consumer groups and of transactions.
 
-use aquifer_messages::apis::{self, txn_offset_commit_request as txn_by_id};
 use bytes::Bytes;
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ConsumerGroupDescribeRequest,
@@ -106,14 +105,14 @@ pub(crate) fn rows_of_kafka_4(topic_id: Uuid) -> Vec<Row> {
         .with_member_id(text("nobody"))
         .with_member_epoch(1)
         .with_subscribed_topic_names(Some(vec![topic("t")]));
-    let partitions = vec![txn_by_id::TxnOffsetCommitRequestPartition::default()];
-    let commit = apis::TxnOffsetCommitRequest {
-        transactional_id: text("tx"),
-        group_id: text("g"),
-        producer_id: NOBODY.0,
-        topics: vec![txn_by_id::TxnOffsetCommitRequestTopic { topic_id, partitions, ..Default::default() }],
-        ..Default::default()
-    };
+    let partitions = vec![txn::TxnOffsetCommitRequestPartition::default()];
+    let commit = TxnOffsetCommitRequest::default()
+        .with_transactional_id(TransactionalId(text("tx")))
+        .with_group_id(group("g"))
+        .with_producer_id(NOBODY)
+        .with_topics(vec![
+            txn::TxnOffsetCommitRequestTopic::default().with_topic_id(topic_id).with_partitions(partitions),
+        ]);
     vec![
         row("ConsumerGroupHeartbeat", &[(Read, Group("gone")), (Describe, Topic("t"))], 1, heartbeat),
         row("ConsumerGroupDescribe", &[(Describe, Group("gone"))], 1, {
@@ -121,7 +120,7 @@ pub(crate) fn rows_of_kafka_4(topic_id: Uuid) -> Vec<Row> {
         }),
         row("TxnOffsetCommit by topic id", &[WRITES_TRANSACTIONS, READS_GROUP, READS_TOPIC], 6, commit),
         row("DeleteGroups with messages", &[(Delete, Group("gone"))], 3, {
-            apis::DeleteGroupsRequest { groups_names: vec![text("gone")] }
+            DeleteGroupsRequest::default().with_groups_names(vec![group("gone")])
         }),
     ]
 }
@@ -145,7 +144,8 @@ pub(crate) fn rows_of_transactions() -> Vec<Row> {
     let committed =
         txn::TxnOffsetCommitRequestTopic::default().with_name(topic("t")).with_partitions(vec![committed]);
     let commit = TxnOffsetCommitRequest::default().with_transactional_id(id()).with_group_id(group("g"));
-    let commit = commit.with_producer_id(NOBODY).with_generation_id(-1).with_topics(vec![committed]);
+    let commit =
+        commit.with_producer_id(NOBODY).with_generation_id_or_member_epoch(-1).with_topics(vec![committed]);
     let marked = markers::WritableTxnMarkerTopic::default().with_name(topic("gone"));
     let marked =
         markers::WritableTxnMarker::default().with_topics(vec![marked.with_partition_indexes(vec![0])]);

@@ -1,18 +1,15 @@
 //! Requests of share groups.
 
-use aquifer_messages::apis::{
-    DescribeShareGroupOffsetsRequest, ReadShareGroupStateSummaryRequest, ShareAcknowledgeRequest,
-    ShareFetchRequest, WriteShareGroupStateRequest, describe_share_group_offsets_request as describe,
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DeleteShareGroupStateRequest,
+    DescribeShareGroupOffsetsRequest, GroupId, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest,
+    ShareGroupHeartbeatRequest, WriteShareGroupStateRequest, alter_share_group_offsets_request as alter,
+    delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
+    delete_share_group_state_request as delete, describe_share_group_offsets_request as describe,
+    initialize_share_group_state_request as initialize, read_share_group_state_request as read,
     read_share_group_state_summary_request as summary, share_acknowledge_request as acknowledge,
     share_fetch_request as fetch, write_share_group_state_request as write,
-};
-use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DeleteShareGroupStateRequest, GroupId,
-    InitializeShareGroupStateRequest, ReadShareGroupStateRequest, ShareGroupDescribeRequest,
-    ShareGroupHeartbeatRequest, alter_share_group_offsets_request as alter,
-    delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
-    delete_share_group_state_request as delete, initialize_share_group_state_request as initialize,
-    read_share_group_state_request as read,
 };
 use uuid::Uuid;
 
@@ -37,29 +34,28 @@ pub(crate) fn rows_of_consumers(topic_id: Uuid) -> Vec<Row> {
         .with_member_id(text("nobody"))
         .with_member_epoch(1)
         .with_subscribed_topic_names(Some(vec![topic("t")]));
-    let (group_id, member_id) = (Some(text(GROUP)), Some(text("member")));
-    let partitions = vec![fetch::FetchPartition { partition_index: ABSENT, ..Default::default() }];
-    let fetch = ShareFetchRequest {
-        group_id: group_id.clone(),
-        member_id: member_id.clone(),
-        max_records: 1,
-        batch_size: 1,
-        topics: vec![fetch::FetchTopic { topic_id, partitions }],
-        ..Default::default()
-    };
-    let accept = acknowledge::AcknowledgementBatch { acknowledge_types: vec![1], ..Default::default() };
-    let partitions = vec![acknowledge::AcknowledgePartition {
-        partition_index: ABSENT,
-        acknowledgement_batches: vec![accept],
-    }];
+    let (group_id, member_id) = (Some(GroupId(text(GROUP))), Some(text("member")));
+    let partitions = vec![fetch::FetchPartition::default().with_partition_index(ABSENT)];
+    let fetch = ShareFetchRequest::default()
+        .with_group_id(group_id.clone())
+        .with_member_id(member_id.clone())
+        .with_max_records(1)
+        .with_batch_size(1)
+        .with_topics(vec![fetch::FetchTopic::default().with_topic_id(topic_id).with_partitions(partitions)]);
+    let accept = acknowledge::AcknowledgementBatch::default().with_acknowledge_types(vec![1]);
+    let partitions = vec![
+        acknowledge::AcknowledgePartition::default()
+            .with_partition_index(ABSENT)
+            .with_acknowledgement_batches(vec![accept]),
+    ];
     // The first request that may read the group uses this epoch of the fetch's session.
-    let acknowledge = ShareAcknowledgeRequest {
-        group_id,
-        member_id,
-        share_session_epoch: 1,
-        is_renew_ack: false,
-        topics: vec![acknowledge::AcknowledgeTopic { topic_id, partitions }],
-    };
+    let acknowledge = ShareAcknowledgeRequest::default()
+        .with_group_id(group_id)
+        .with_member_id(member_id)
+        .with_share_session_epoch(1)
+        .with_topics(vec![
+            acknowledge::AcknowledgeTopic::default().with_topic_id(topic_id).with_partitions(partitions),
+        ]);
     vec![
         row("ShareGroupHeartbeat", &[READS_GROUP, DESCRIBES_TOPIC], 1, heartbeat),
         row("ShareFetch", &[READS_GROUP, READS_TOPIC], 2, fetch),
@@ -73,12 +69,12 @@ pub(crate) fn rows_of_administrators() -> Vec<Row> {
     let altered = alter::AlterShareGroupOffsetsRequestTopic::default()
         .with_topic_name(topic("t"))
         .with_partitions(vec![alter::AlterShareGroupOffsetsRequestPartition::default()]);
-    let described =
-        describe::DescribeShareGroupOffsetsRequestTopic { topic_name: text("t"), partitions: vec![0] };
-    let described = describe::DescribeShareGroupOffsetsRequestGroup {
-        group_id: text(GROUP),
-        topics: Some(vec![described]),
-    };
+    let described = describe::DescribeShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(topic("t"))
+        .with_partitions(vec![0]);
+    let described = describe::DescribeShareGroupOffsetsRequestGroup::default()
+        .with_group_id(group())
+        .with_topics(Some(vec![described]));
     let deleted = DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic("t"));
     vec![
         row("AlterShareGroupOffsets", &[READS_GROUP, READS_TOPIC], 0, {
@@ -89,7 +85,7 @@ pub(crate) fn rows_of_administrators() -> Vec<Row> {
             request.with_include_authorized_operations(true)
         }),
         row("DescribeShareGroupOffsets", &[DESCRIBES_GROUP, DESCRIBES_TOPIC], 1, {
-            DescribeShareGroupOffsetsRequest { groups: vec![described] }
+            DescribeShareGroupOffsetsRequest::default().with_groups(vec![described])
         }),
         row("DeleteShareGroupOffsets", &[(Delete, Group(GROUP)), READS_TOPIC], 0, {
             DeleteShareGroupOffsetsRequest::default().with_group_id(group()).with_topics(vec![deleted])
@@ -105,8 +101,11 @@ pub(crate) fn rows_of_brokers(topic_id: Uuid) -> Vec<Row> {
     let initialized = initialized.with_partitions(vec![Default::default()]);
     let read =
         read::ReadStateData::default().with_topic_id(topic_id).with_partitions(vec![Default::default()]);
-    let written = write::WriteStateData { topic_id, partitions: vec![Default::default()] };
-    let summarized = summary::ReadStateSummaryData { topic_id, partitions: vec![Default::default()] };
+    let written =
+        write::WriteStateData::default().with_topic_id(topic_id).with_partitions(vec![Default::default()]);
+    let summarized = summary::ReadStateSummaryData::default()
+        .with_topic_id(topic_id)
+        .with_partitions(vec![Default::default()]);
     let deleted = delete::DeleteStateData::default().with_topic_id(topic_id);
     let deleted = deleted.with_partitions(vec![Default::default()]);
     vec![
@@ -117,10 +116,10 @@ pub(crate) fn rows_of_brokers(topic_id: Uuid) -> Vec<Row> {
             ReadShareGroupStateRequest::default().with_group_id(group()).with_topics(vec![read])
         }),
         row("WriteShareGroupState", BROKER, 1, {
-            WriteShareGroupStateRequest { group_id: group(), topics: vec![written] }
+            WriteShareGroupStateRequest::default().with_group_id(group()).with_topics(vec![written])
         }),
         row("ReadShareGroupStateSummary", BROKER, 1, {
-            ReadShareGroupStateSummaryRequest { group_id: group(), topics: vec![summarized] }
+            ReadShareGroupStateSummaryRequest::default().with_group_id(group()).with_topics(vec![summarized])
         }),
         row("DeleteShareGroupState", BROKER, 0, {
             DeleteShareGroupStateRequest::default().with_group_id(group()).with_topics(vec![deleted])

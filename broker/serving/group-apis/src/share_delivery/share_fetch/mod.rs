@@ -14,11 +14,11 @@ use std::mem::take;
 use std::pin::pin;
 use std::time::Duration;
 
-use aquifer_messages::apis::ShareFetchRequest;
 use aquifer_server::handler::{Answer, ApiError, Call, FatalRequestError, MemoryClaim, Reply};
 use aquifer_shares::{AcquireLimits, AcquireMode, DeliveryRules};
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::ShareFetchRequest;
 use tokio::time::{Instant, timeout};
 
 use self::pass::{Fetch, Limits, Slot};
@@ -102,7 +102,8 @@ fn begin(
     request: &ShareFetchRequest,
     limits: &Limits,
 ) -> Result<Begun, ApiError> {
-    let member = Member::authorize(call, request.group_id.as_deref(), request.member_id.as_deref())?;
+    let group_id = request.group_id.as_ref().map(|id| id.as_str());
+    let member = Member::authorize(call, group_id, request.member_id.as_deref())?;
     if request.is_renew_ack
         && [request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms] != [0; 4]
     {

@@ -20,8 +20,6 @@ use crate::call::{Answer, Call};
 use crate::errors::{ApiError, invalid};
 use crate::lists::{Occurrence, Occurrences};
 
-/// The newest version in `kafka-protocol`.
-const LAST_IN_CRATE: i16 = 10;
 /// The number of partitions that are searched concurrently.
 const CONCURRENT_SEARCHES: usize = 8;
 /// From this version on, the response has each partition's leader epoch.
@@ -32,13 +30,11 @@ const DEBUGGING_REPLICA: i32 = -2;
 /// With this replica id, Aquifer's tools get the offsets of the copy instead of those of a link's source.
 const COPY_REPLICA: i32 = -100;
 
-pub(super) fn handle(mut call: Call) -> Answer {
+pub(super) fn handle(call: Call) -> Answer {
     if call.version == 0 {
         return legacy::handle(call);
     }
-    let asked_version = call.version;
-    call.version = call.version.min(LAST_IN_CRATE);
-    call.later(move |call, request: ListOffsetsRequest| async move {
+    call.later(|call, request: ListOffsetsRequest| async move {
         let mut early = Vec::new();
         for topic in &request.topics {
             for asked in &topic.partitions {
@@ -61,7 +57,7 @@ pub(super) fn handle(mut call: Call) -> Answer {
                 topic.partitions.iter().map(|asked| asked.partition_index).collect();
             for asked in topic.partitions {
                 let look = match occurrences.next(&asked.partition_index) {
-                    Occurrence::Only => OffsetLookup::new(&call, &topic.name, &asked, asked_version),
+                    Occurrence::Only => OffsetLookup::new(&call, &topic.name, &asked, version),
                     Occurrence::First => Err(invalid("The partition appears more than once in the request.")),
                     Occurrence::Again => continue,
                 };

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use aquifer_image::{AlterConfigs, ConfigResource};
-use aquifer_messages::apis::share_acknowledge_request::{
-    self as ack, AcknowledgePartition, AcknowledgeTopic,
-};
-use aquifer_messages::apis::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
-use aquifer_messages::apis::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
 use aquifer_share_state::ShareKey;
 use aquifer_types::TopicId;
+use kafka_protocol::messages::share_acknowledge_request::{
+    self as ack, AcknowledgePartition, AcknowledgeTopic,
+};
+use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
+use kafka_protocol::messages::{GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
 use uuid::Uuid;
 
 use crate::client::{Client, batch, text};
@@ -106,17 +106,17 @@ impl Consumer {
     /// The next request of the session: for up to `max_records` of partition 0, without a wait.
     pub(super) fn request(&mut self, max_records: i32, acks: &[(i64, i64, i8)]) -> ShareFetchRequest {
         self.epoch += 1;
-        ShareFetchRequest {
-            group_id: Some(text("g")),
-            member_id: Some(text(self.member)),
-            share_session_epoch: self.epoch - 1,
-            min_bytes: 1,
-            max_records,
-            batch_size: max_records,
-            share_acquire_mode: 1,
-            topics: vec![FetchTopic { topic_id: self.topic, partitions: vec![fetched(0, acks)] }],
-            ..Default::default()
-        }
+        ShareFetchRequest::default()
+            .with_group_id(Some(GroupId(text("g"))))
+            .with_member_id(Some(text(self.member)))
+            .with_share_session_epoch(self.epoch - 1)
+            .with_min_bytes(1)
+            .with_max_records(max_records)
+            .with_batch_size(max_records)
+            .with_share_acquire_mode(1)
+            .with_topics(vec![
+                FetchTopic::default().with_topic_id(self.topic).with_partitions(vec![fetched(0, acks)]),
+            ])
     }
 
     /// The same for as many partitions as there are lists of acknowledgements.
@@ -133,7 +133,7 @@ impl Consumer {
 
     /// Sends a fetch that waits for up to 100 s, and returns its correlation id.
     pub(super) async fn begin_waiting(&mut self, acks: &[(i64, i64, i8)]) -> i32 {
-        let request = ShareFetchRequest { max_wait_ms: 100_000, ..self.request(500, acks) };
+        let request = self.request(500, acks).with_max_wait_ms(100_000);
         self.client.send(2, &request).await
     }
 
@@ -143,15 +143,20 @@ impl Consumer {
 
     /// Returns the error code of the request, or else that of the partition.
     pub(super) async fn acknowledge(&mut self, first_offset: i64, last_offset: i64, kind: i8) -> i16 {
-        let batch = ack::AcknowledgementBatch { first_offset, last_offset, acknowledge_types: vec![kind] };
-        let partition = AcknowledgePartition { partition_index: 0, acknowledgement_batches: vec![batch] };
-        let request = ShareAcknowledgeRequest {
-            group_id: Some(text("g")),
-            member_id: Some(text(self.member)),
-            share_session_epoch: self.epoch,
-            is_renew_ack: kind == RENEW,
-            topics: vec![AcknowledgeTopic { topic_id: self.topic, partitions: vec![partition] }],
-        };
+        let batch = ack::AcknowledgementBatch::default()
+            .with_first_offset(first_offset)
+            .with_last_offset(last_offset)
+            .with_acknowledge_types(vec![kind]);
+        let partition =
+            AcknowledgePartition::default().with_partition_index(0).with_acknowledgement_batches(vec![batch]);
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(GroupId(text("g"))))
+            .with_member_id(Some(text(self.member)))
+            .with_share_session_epoch(self.epoch)
+            .with_is_renew_ack(kind == RENEW)
+            .with_topics(vec![
+                AcknowledgeTopic::default().with_topic_id(self.topic).with_partitions(vec![partition]),
+            ]);
         self.epoch += 1;
         let response = self.client.call(2, &request).await;
         response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code)
@@ -159,12 +164,15 @@ impl Consumer {
 }
 
 fn fetched(partition_index: i32, acks: &[(i64, i64, i8)]) -> FetchPartition {
-    let batches = acks.iter().map(|&(first_offset, last_offset, kind)| AcknowledgementBatch {
-        first_offset,
-        last_offset,
-        acknowledge_types: vec![kind],
+    let batches = acks.iter().map(|&(first_offset, last_offset, kind)| {
+        AcknowledgementBatch::default()
+            .with_first_offset(first_offset)
+            .with_last_offset(last_offset)
+            .with_acknowledge_types(vec![kind])
     });
-    FetchPartition { partition_index, acknowledgement_batches: batches.collect(), ..Default::default() }
+    FetchPartition::default()
+        .with_partition_index(partition_index)
+        .with_acknowledgement_batches(batches.collect())
 }
 
 /// The acquired records of a response without errors.

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use aquifer_image::DeleteTopic;
-use aquifer_messages::apis::ShareFetchRequest;
-use aquifer_messages::apis::share_fetch_request::FetchPartition;
 use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord};
 use aquifer_stream::StreamsConfig;
 use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_protocol::messages::share_fetch_request::FetchPartition;
 use tokio::time::{Instant, sleep};
 
 use super::consumer::{ACCEPT, Queue, REJECT, RELEASE, RENEW, acquired};
@@ -204,7 +203,7 @@ async fn partitions_take_turns_whether_their_records_are_cached_or_in_the_store(
     for _ in 0..6 {
         let mut request = a.request(1, &[]);
         let partitions =
-            (0..3).map(|partition_index| FetchPartition { partition_index, ..Default::default() });
+            (0..3).map(|partition_index| FetchPartition::default().with_partition_index(partition_index));
         request.topics[0].partitions = partitions.collect();
         let partitions = a.client.call(2, &request).await.responses.remove(0).partitions;
         served.extend(
@@ -222,7 +221,7 @@ async fn a_fetch_waits_for_its_minimum_size_without_locking_records() {
     let mut queue = Queue::start().await;
     queue.produce(1).await;
     let (mut a, mut b) = (queue.consumer("a"), queue.consumer("b"));
-    let request = ShareFetchRequest { min_bytes: 500, max_wait_ms: 100_000, ..a.request(500, &[]) };
+    let request = a.request(500, &[]).with_min_bytes(500).with_max_wait_ms(100_000);
     let waiting = a.client.send(2, &request).await;
     sleep(SECOND).await;
     assert_eq!(b.fetch(9).await, [(0, 0, 1)]);

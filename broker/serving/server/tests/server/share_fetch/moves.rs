@@ -7,7 +7,6 @@ use std::time::Duration;
 use aquifer_client::{ClientConfig, MetadataClient};
 use aquifer_image::features::newest_levels;
 use aquifer_image::{ConfigResource, MovePartition, MovePartitions, SHARE_STATE_TOPIC};
-use aquifer_messages::apis::ShareFetchRequest;
 use aquifer_peer::SimulatedNetwork;
 use aquifer_quorum::{Formation, MemoryStorage, Quorum, QuorumConfig, Router, Storage};
 use aquifer_runtime::{Random, TaskGroup};
@@ -49,7 +48,7 @@ async fn a_move_waits_briefly_for_acknowledgements_and_costs_no_delivery_attempt
         (partition.error_code, partition.acknowledge_error_code),
         (Code::NotLeaderOrFollower.code(), 0)
     );
-    assert_eq!((partition.current_leader.leader_id, response.node_endpoints[0].node_id), (2, 2));
+    assert_eq!((partition.current_leader.leader_id, response.node_endpoints[0].node_id.0), (2, 2));
     assert_eq!(acquired(&early.end_waiting(arriving).await), [(0, 1, 1), (4, 5, 1)]);
     assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
     assert_eq!(slow.acknowledge(0, 1, ACCEPT).await, Code::NotLeaderOrFollower.code());
@@ -118,7 +117,7 @@ async fn a_leader_without_the_quorum_delivers_only_while_its_share_coordinator_c
     router.isolate(NodeId(1));
     let mut fetch_later = async || {
         sleep(Duration::from_secs(2)).await;
-        let request = ShareFetchRequest { max_wait_ms: 5_000, ..a.request(2, &[]) };
+        let request = a.request(2, &[]).with_max_wait_ms(5_000);
         acquired(&a.client.call(2, &request).await)
     };
     assert_eq!(fetch_later().await, [(2, 3, 1)]);

@@ -6,9 +6,9 @@ use std::time::Duration;
 use aquifer_access::{Operation, Resource};
 use aquifer_group_configs::GroupOptions;
 use aquifer_image::features::{SHARE_VERSION, newest_levels};
-use aquifer_messages::apis::ShareFetchRequest;
-use aquifer_messages::apis::share_fetch_request::ForgottenTopic;
 use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::GroupId;
+use kafka_protocol::messages::share_fetch_request::ForgottenTopic;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -25,21 +25,18 @@ async fn invalid_requests_get_kafkas_errors() {
     assert_eq!(a.acknowledge(0, 0, ACCEPT).await, Code::ShareSessionNotFound.code());
     a.epoch = 0;
     let (first, with_acks) = (a.request(1, &[]), a.request(1, &[(0, 0, ACCEPT)]));
-    let with_epoch = |share_session_epoch| ShareFetchRequest { share_session_epoch, ..first.clone() };
+    let with_epoch = |share_session_epoch| first.clone().with_share_session_epoch(share_session_epoch);
     let cases = [
         (with_epoch(1), Some(Code::ShareSessionNotFound)),
         (with_epoch(-1), Some(Code::ShareSessionNotFound)),
-        (ShareFetchRequest { group_id: None, ..first.clone() }, Some(Code::InvalidRequest)),
+        (first.clone().with_group_id(None), Some(Code::InvalidRequest)),
+        (first.clone().with_member_id(Some(text(&"m".repeat(37)))), Some(Code::InvalidRequest)),
         (
-            ShareFetchRequest { member_id: Some(text(&"m".repeat(37))), ..first.clone() },
+            first.clone().with_group_id(Some(GroupId(text(&"g".repeat(16 * 1024 + 1))))),
             Some(Code::InvalidRequest),
         ),
-        (
-            ShareFetchRequest { group_id: Some(text(&"g".repeat(16 * 1024 + 1))), ..first.clone() },
-            Some(Code::InvalidRequest),
-        ),
-        (ShareFetchRequest { is_renew_ack: true, ..first.clone() }, Some(Code::InvalidRequest)),
-        (ShareFetchRequest { share_session_epoch: 0, ..with_acks }, Some(Code::InvalidRequest)),
+        (first.clone().with_is_renew_ack(true), Some(Code::InvalidRequest)),
+        (with_acks.with_share_session_epoch(0), Some(Code::InvalidRequest)),
         (with_epoch(0), None),
         (with_epoch(2), Some(Code::InvalidShareSessionEpoch)),
         (with_epoch(1), None),
@@ -88,8 +85,9 @@ async fn the_final_request_releases_the_records_of_forgotten_partitions_too() {
     assert_eq!(earlier.fetch(1).await, [(0, 0, 1)]);
     assert_eq!(a.fetch(1).await, [(1, 1, 1)]);
     drop(earlier);
-    let forgotten_topics_data = vec![ForgottenTopic { topic_id: queue.topic, partitions: vec![0] }];
-    let request = ShareFetchRequest { topics: Vec::new(), forgotten_topics_data, ..a.request(9, &[]) };
+    let forgotten_topics_data =
+        vec![ForgottenTopic::default().with_topic_id(queue.topic).with_partitions(vec![0])];
+    let request = a.request(9, &[]).with_topics(Vec::new()).with_forgotten_topics_data(forgotten_topics_data);
     assert_eq!(a.client.call(2, &request).await.responses, []);
     a.epoch = -1;
     assert_eq!(a.acknowledge(1, 1, ACCEPT).await, 0);
@@ -105,7 +103,7 @@ async fn a_session_beyond_the_limit_is_refused_after_the_wait() {
     let queue = Queue::start_as(setup, 1).await;
     let (mut a, mut b) = (queue.consumer("a"), queue.consumer("b"));
     assert_eq!(a.fetch(1).await, []);
-    let (request, began) = (ShareFetchRequest { max_wait_ms: 3_000, ..b.request(1, &[]) }, Instant::now());
+    let (request, began) = (b.request(1, &[]).with_max_wait_ms(3_000), Instant::now());
     assert_eq!(b.client.call(2, &request).await.error_code, Code::ShareSessionLimitReached.code());
     assert_eq!(began.elapsed().as_secs(), 3);
     drop(a);

@@ -1,7 +1,5 @@
 //! OffsetFetch: the committed offsets of one group, or of several since version 8.
 
-mod versions;
-
 use aquifer_access::{Operation, Resource};
 use aquifer_groups::{FetchOffsetsRequest, FetchedOffset, FetchingMember, Groups, TopicPartition};
 use aquifer_image::Image;
@@ -41,8 +39,9 @@ struct GroupQuery {
 type Topic = (RequestedTopic, Vec<(FetchedOffset, i16)>);
 
 pub(super) fn handle(mut call: Call, groups: Groups) -> Answer {
-    let request = versions::decode(&mut call);
-    call.later_to(request, |call, request: OffsetFetchRequest| async move {
+    // Version 0 has the layout of version 1.
+    call.treat_as_version(call.version().max(1));
+    call.later(|call, request: OffsetFetchRequest| async move {
         let require_stable = request.require_stable;
         if call.version() < GROUPS_FROM {
             let topics = request.topics.map(|topics| {
