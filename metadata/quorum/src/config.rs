@@ -31,6 +31,8 @@ pub const DISK_RESERVE_BYTES: u64 = 16 << 20;
 pub(crate) const NEW_VOTER_LAG: u64 = 500;
 /// Maximum number of entries in one append request.
 pub(crate) const MAX_APPEND_ENTRIES: u64 = 64;
+/// The leader's lease, in heartbeat intervals. It is also the longest election timeout.
+pub(crate) const LEASE_HEARTBEATS: u32 = 8;
 /// How long the start of a single voter may make no progress before it is an error.
 pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
 
@@ -96,9 +98,6 @@ pub struct QuorumConfig {
     pub features: Vec<(String, i16)>,
     /// The SCRAM credentials of the initial users, if this member bootstraps the cluster.
     pub credentials: Vec<ScramChange>,
-    /// A planted bug for the simulation only: a restarted leader continues its term, although it may have
-    /// lost entries that other members have.
-    pub leads_on_after_restart: bool,
 }
 
 impl QuorumConfig {
@@ -126,7 +125,6 @@ impl QuorumConfig {
             heartbeat: Duration::from_millis(150),
             features: newest_levels(),
             credentials: Vec::new(),
-            leads_on_after_restart: false,
         }
     }
 }

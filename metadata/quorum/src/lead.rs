@@ -40,8 +40,11 @@ impl Quorum {
     pub fn resign(&self, limit: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let status = self.status();
-            let another =
-                |voters: &[NodeId]| voters.iter().copied().find(|voter| *voter != self.inner().node);
+            // The next voter in the order of ids, so that two controllers that keep resigning do not take turns.
+            let me = self.inner().node;
+            let another = |voters: &[NodeId]| {
+                voters.iter().copied().filter(|voter| *voter != me).min_by_key(|voter| (*voter < me, *voter))
+            };
             let current = self.current_voters(HEIR_SILENCE, HEIR_LAG);
             let heir = another(&current).or_else(|| another(&status.voters));
             let (true, Some(heir)) = (status.role == Role::Leader, heir) else { return };

@@ -39,6 +39,7 @@ mod level;
 mod log;
 mod machine;
 mod membership;
+mod minority;
 mod network;
 mod observers;
 mod open;
@@ -50,6 +51,8 @@ mod read_index;
 mod retention;
 mod room;
 mod router;
+#[cfg(test)]
+mod samples;
 mod silence;
 mod snapshot;
 mod standing;
@@ -57,6 +60,7 @@ mod start;
 mod survivor;
 mod transfer;
 mod transport;
+mod wire;
 mod witness;
 
 pub use config::{

@@ -8,19 +8,18 @@ use aquifer_image::{Outcome, Rejection, Supported};
 use aquifer_types::{ClusterId, LogIndex, NodeId};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
-};
-
 use serde::{Deserialize, Serialize};
 
 use crate::describe::Described;
 use crate::error::{ProposeError, ReadIndexError};
 use crate::history::Checksums;
 use crate::observers::Observer;
-use crate::raft::{Proposal, SnapshotMeta, TypeConfig, Vote};
+use crate::raft::Proposal;
 use crate::transfer::SnapshotPart;
+use crate::wire::{
+    AppendRequest, AppendResponse, SnapshotMeta, SnapshotResponse, TransferError, TransferRequest, Vote,
+    VoteRequest, VoteResponse,
+};
 
 /// A member as the membership knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,11 +52,11 @@ pub struct Joining {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
     /// Entries, or a heartbeat.
-    Append(AppendEntriesRequest<TypeConfig>),
+    Append(AppendRequest),
     /// Requests a vote.
-    Vote(VoteRequest<TypeConfig>),
+    Vote(VoteRequest),
     /// Checks whether the member would grant a vote.
-    PreVote(VoteRequest<TypeConfig>),
+    PreVote(VoteRequest),
     /// The whole image, for a member whose entries were purged.
     Snapshot {
         /// The leader's vote.
@@ -69,7 +68,7 @@ pub enum Request {
         image: Bytes,
     },
     /// Transfers leadership.
-    TransferLeader(TransferLeaderRequest<TypeConfig>),
+    TransferLeader(TransferRequest),
     /// A command, forwarded once to the leader.
     Propose(Proposal),
     /// Requests the commit index from the leader.
@@ -109,13 +108,13 @@ pub enum Request {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Response {
     /// The response to entries or a heartbeat.
-    Append(AppendEntriesResponse<TypeConfig>),
+    Append(AppendResponse),
     /// The response to a vote or a pre-vote.
-    Vote(VoteResponse<TypeConfig>),
+    Vote(VoteResponse),
     /// The image is installed, or refused by a higher vote.
-    Snapshot(SnapshotResponse<TypeConfig>),
+    Snapshot(SnapshotResponse),
     /// The response to a leadership transfer.
-    TransferLeader(TransferLeaderResponse<TypeConfig>),
+    TransferLeader(Result<(), TransferError>),
     /// The result of a forwarded command.
     Propose(Result<(LogIndex, Result<Outcome, Rejection>), ProposeError>),
     /// The last committed entry.

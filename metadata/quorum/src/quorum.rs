@@ -21,10 +21,12 @@ use crate::error::{FeedEnded, ProposeError};
 use crate::exclusion::{Exclusion, ExclusionPlace};
 use crate::log::{LogBackend as _, LogView, Watched};
 use crate::machine::Machine;
+use crate::minority::PausedTerm;
 use crate::network::{CallError, Network, NotJoined, Peer, Request, Response};
 use crate::observers::Observers;
 use crate::raft::{Proposal, Reply, TypeConfig};
 use crate::retention::Holds;
+use crate::silence::Silences;
 use crate::standing::Voting;
 use crate::transfer::Assembly;
 use crate::transport::{directory_of, node_id, peer, raft_id};
@@ -52,6 +54,8 @@ pub(crate) struct Inner {
     pub(crate) raft: Raft<TypeConfig, Machine>,
     pub(crate) machine: Machine,
     pub(crate) network: Arc<dyn Network>,
+    pub(crate) silences: Silences,
+    pub(crate) paused: PausedTerm,
     pub(crate) backend: Watched,
     pub(crate) log: LogView,
     pub(crate) holds: Holds,
@@ -211,22 +215,28 @@ impl Quorum {
             }
             if let Request::Vote(rpc) | Request::PreVote(rpc) = &request {
                 self.inner.has_candidate.store(true, Ordering::Relaxed);
-                self.check_candidate(rpc.last_log_id)?;
+                self.check_candidate(rpc.last_log_id.map(Into::into))?;
             }
             match request {
-                Request::Append(sent) => self.follow(sent).await.map(Response::Append),
-                Request::Vote(rpc) => raft.vote(rpc).await.map(Response::Vote).map_err(refused),
-                Request::PreVote(rpc) => raft.pre_vote(rpc).await.map(Response::Vote).map_err(refused),
-                Request::Snapshot { vote, meta, image } => self.receive_snapshot(vote, meta, image).await,
+                Request::Append(sent) => self.follow(sent.into()).await.map(Response::Append),
+                Request::Vote(rpc) => self.vote(rpc).await.map(Response::Vote),
+                Request::PreVote(rpc) => {
+                    let response = raft.pre_vote(rpc.overriding(None)).await.map_err(refused)?;
+                    Ok(Response::Vote(response.into()))
+                }
+                Request::Snapshot { vote, meta, image } => {
+                    self.receive_snapshot(vote.into(), meta.into(), image).await
+                }
                 Request::SnapshotPart { vote, meta, part, data } => {
-                    self.receive_part(vote, meta, part, data).await
+                    self.receive_part(vote.into(), meta.into(), part, data).await
                 }
                 Request::TransferLeader(request) => {
                     // With a full disk, this member would lead but reject every proposal.
-                    if *request.to_node_id() == self.inner.member {
+                    if request.to_node_id == self.inner.member {
                         self.check_space().map_err(|full| CallError::NotDelivered(full.to_string()))?;
                     }
-                    raft.handle_transfer_leader(request).await.map(Response::TransferLeader).map_err(refused)
+                    let result = raft.handle_transfer_leader(request.into()).await.map_err(refused)?;
+                    Ok(Response::TransferLeader(result.map_err(Into::into)))
                 }
                 // A second hop would only chase a leader that is changing.
                 Request::Propose(proposal) => Ok(Response::Propose(self.propose_here(proposal).await)),
@@ -264,7 +274,7 @@ impl Quorum {
             leader: metrics.current_leader.map(node_id),
             term: metrics.current_term,
             voters: in_order(membership.voter_ids()),
-            learners: in_order(membership.learner_ids()),
+            learners: in_order(membership.non_write_voter_ids()),
             last_log: LogIndex(metrics.last_log_index.unwrap_or(0)),
             applied: LogIndex(metrics.last_applied.map_or(0, |last| last.index)),
             snapshot: metrics.snapshot.map(|last| LogIndex(last.index)),
@@ -378,7 +388,7 @@ impl Quorum {
         let metrics = receiver.borrow_watched();
         let Some(heard) = &metrics.heartbeat else { return Vec::new() };
         let is_silent = |id: &u64| heard.get(id).copied().flatten().is_none_or(|at| at.elapsed() > silence);
-        in_order(metrics.membership_config.membership().learner_ids().filter(is_silent))
+        in_order(metrics.membership_config.membership().non_write_voter_ids().filter(is_silent))
     }
 
     /// Begins a snapshot now instead of after `snapshot_every` entries.

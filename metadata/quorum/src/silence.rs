@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::network::{CallError, Peer};
+use crate::quorum::raft_id_of;
 
 /// Shorter silences, such as a restart, are not logged.
 const LOG_AFTER: Duration = Duration::from_secs(3);
@@ -21,8 +25,20 @@ struct Silence {
 }
 
 impl Silences {
+    /// Records the result of a call to `peer`, and logs the start or the end of an outage.
+    pub(crate) fn record(&self, peer: &Peer, failure: Option<&CallError>) {
+        let Peer { node, address, .. } = peer;
+        if let Some(error) = failure {
+            if let Some(lasted) = self.record_failure(raft_id_of(peer)) {
+                warn!(controller = %node, %address, ?lasted, %error, "the quorum leader cannot reach a controller");
+            }
+        } else if let Some(after) = self.ends(raft_id_of(peer)) {
+            info!(controller = %node, %address, ?after, "the quorum leader can reach a controller again");
+        }
+    }
+
     /// Records a failed call to `member`. Returns the duration of its silence if that should be logged now.
-    pub(crate) fn record_failure(&self, member: u64) -> Option<Duration> {
+    fn record_failure(&self, member: u64) -> Option<Duration> {
         let mut silences = self.lock();
         let silence = silences.entry(member).or_insert(Silence { since: Instant::now(), told: false });
         let lasted = silence.since.elapsed();

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use crate::directory::{read_error, sync_directory};
 use crate::error::StartError;
 use crate::raft::{Snapshot, SnapshotMeta};
+use crate::wire;
 
 const MAGIC: &[u8; 8] = b"AQFSNAP\n";
 const FORMAT: u32 = 1;
@@ -299,7 +300,8 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 
 /// The bytes before the image.
 fn header(meta: &SnapshotMeta) -> Vec<u8> {
-    let meta = rmp_serde::to_vec_named(meta).expect("a snapshot's meta of numbers and texts always encodes");
+    let meta = rmp_serde::to_vec_named(&wire::SnapshotMeta::from(meta))
+        .expect("a snapshot's meta of numbers and texts always encodes");
     let meta_length = u32::try_from(meta.len()).expect("a membership of at most a few voters is small");
     let mut bytes = Vec::with_capacity(HEADER + meta.len());
     bytes.extend_from_slice(MAGIC);
@@ -333,7 +335,7 @@ fn decode(path: &Path, bytes: &Bytes) -> Result<(SnapshotMeta, Bytes), StartErro
     if meta_end > end {
         return Err(damaged("the snapshot's sections exceed the length of the file".to_owned()));
     }
-    let meta = rmp_serde::from_slice(&bytes[HEADER..meta_end])
+    let meta: wire::SnapshotMeta = rmp_serde::from_slice(&bytes[HEADER..meta_end])
         .map_err(|error| damaged(format!("could not decode the snapshot's metadata: {error}")))?;
-    Ok((meta, bytes.slice(meta_end..end)))
+    Ok((meta.into(), bytes.slice(meta_end..end)))
 }

@@ -10,16 +10,17 @@ use crate::exclusion::Exclusion;
 use crate::history::contradict;
 use crate::network::CallError;
 use crate::quorum::Quorum;
-use crate::raft::{LogId, Vote};
+use crate::raft::LogId;
+use crate::wire;
 
 /// A member's state, as it reports it to the others.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Standing {
-    vote: Vote,
-    pub(crate) last: Option<LogId>,
-    applied: Option<LogId>,
+    pub(crate) vote: wire::Vote,
+    pub(crate) last: Option<wire::LogId>,
+    pub(crate) applied: Option<wire::LogId>,
     /// The members, each with the last entry that it has acknowledged to this member in its current term as the leader.
-    members: BTreeMap<u64, Option<LogId>>,
+    pub(crate) members: BTreeMap<u64, Option<wire::LogId>>,
     pub(crate) leads: bool,
     /// Whether this process has led, or has caught up with a leader.
     pub(crate) is_confirmed: bool,
@@ -62,7 +63,7 @@ impl Standing {
 
         if other.leads
             && let (Some(own), Some(theirs)) = (self.applied, other.applied)
-            && contradict(own, theirs)
+            && contradict(own.into(), theirs.into())
         {
             return Some(Exclusion::diverged_at(own.index.min(theirs.index)));
         }
@@ -94,15 +95,15 @@ impl Voting {
 impl Quorum {
     pub(crate) fn standing(&self) -> Standing {
         let inner = self.inner();
-        let last = inner.log.last();
-        let applied = inner.machine.last_applied();
+        let last = inner.log.last().map(Into::into);
+        let applied = inner.machine.last_applied().map(Into::into);
         let is_confirmed = self.is_confirmed();
         let receiver = inner.raft.metrics();
         let metrics = receiver.borrow_watched();
-        let acknowledged = |id| *metrics.replication.as_ref()?.get(id)?;
+        let acknowledged = |id| metrics.replication.as_ref()?.get(id)?.map(Into::into);
         let members = metrics.membership_config.membership().nodes().map(|(id, _)| (*id, acknowledged(id)));
         let leads = metrics.replication.is_some();
-        Standing { vote: metrics.vote, last, applied, members: members.collect(), leads, is_confirmed }
+        Standing { vote: metrics.vote.into(), last, applied, members: members.collect(), leads, is_confirmed }
     }
 
     pub(crate) fn is_confirmed(&self) -> bool {

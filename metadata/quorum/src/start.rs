@@ -17,16 +17,19 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::config::{
-    Formation, MAX_APPEND_ENTRIES, MAX_PENDING_PROPOSALS, NEW_VOTER_LAG, QuorumConfig, START_LIMIT,
+    Formation, LEASE_HEARTBEATS, MAX_APPEND_ENTRIES, MAX_PENDING_PROPOSALS, NEW_VOTER_LAG, QuorumConfig,
+    START_LIMIT,
 };
 use crate::error::{FeedEnded, StartError};
 use crate::exclusion::Exclusion;
 use crate::log::LogBackend as _;
+use crate::minority::PausedTerm;
 use crate::network::Network;
 use crate::observers::Observers;
 use crate::open::{OpenLog, Opened, open, report};
 use crate::quorum::{Inner, Quorum, failure_of};
 use crate::retention::{Holds, RetentionPolicy};
+use crate::silence::Silences;
 use crate::standing::{Standing, Voting};
 use crate::transfer::SnapshotSender;
 use crate::transport::{Transports, raft_id};
@@ -105,18 +108,17 @@ impl Quorum {
         let member = raft_id(config.node, opened.identity.directory);
         let (log, holds) = (raft_log.view(), Holds::default());
         let snapshot_part_bytes = config.snapshot_part_bytes.max(1);
-        let raft = Raft::new(
-            member,
-            Arc::new(settings),
-            Transports::new(
-                network.clone(),
-                raft_log.term(),
-                SnapshotSender::new(holds.clone(), snapshot_part_bytes),
-            ),
-            raft_log,
-            opened.machine.clone(),
-        )
-        .await;
+        let (silences, paused) = (Silences::default(), PausedTerm::default());
+        let stopped = CancellationToken::new();
+        let transports = Transports {
+            network: network.clone(),
+            silences: silences.clone(),
+            paused: paused.clone(),
+            snapshots: SnapshotSender::new(holds.clone(), snapshot_part_bytes),
+            acknowledged: Arc::default(),
+            stopped: stopped.clone(),
+        };
+        let raft = Raft::new(member, Arc::new(settings), transports, raft_log, opened.machine.clone()).await;
         let raft = match raft {
             Ok(raft) => raft,
             Err(error) => {
@@ -136,6 +138,8 @@ impl Quorum {
             raft,
             machine: opened.machine,
             network,
+            silences,
+            paused,
             backend,
             log,
             holds,
@@ -145,7 +149,7 @@ impl Quorum {
             pending: Semaphore::new(MAX_PENDING_PROPOSALS),
             propose_limit: config.propose_limit,
             tasks: group,
-            stopped: CancellationToken::new(),
+            stopped,
             full_told: Mutex::default(),
             snapshot_bytes: Default::default(),
             heard: Mutex::new(Instant::now()),
@@ -180,6 +184,8 @@ impl Quorum {
         let retention = self.clone().enforce_retention(RetentionPolicy::new(config));
         inner.tasks.spawn("metadata-retention", OnEnd::Continue, retention);
         inner.tasks.spawn("metadata-comparison", OnEnd::Continue, self.clone().compare_with_leader());
+        let minority = self.clone().pause_without_majority(config.heartbeat);
+        inner.tasks.spawn("metadata-majority", OnEnd::Continue, minority);
         let first = Bootstrap {
             cluster_id,
             features: config.features.clone(),
@@ -246,7 +252,7 @@ impl Quorum {
             return Ok(());
         }
         // Nobody else could be leading, so there is no timeout to wait for.
-        if role != ServerState::Leader {
+        if !matches!(role, ServerState::Leader | ServerState::Candidate) {
             raft.trigger().elect(false).await.map_err(|error| failed(error.to_string()))?;
         }
         let recovered = async {
@@ -371,7 +377,7 @@ fn raft_config(config: &QuorumConfig) -> Result<Config, StartError> {
         cluster_name: "metadata".to_owned(),
         heartbeat_interval: heartbeat,
         election_timeout_min: heartbeat.saturating_mul(5),
-        election_timeout_max: heartbeat.saturating_mul(8),
+        election_timeout_max: heartbeat.saturating_mul(LEASE_HEARTBEATS.into()),
         // `RetentionPolicy` decides on snapshots and purges, because Raft's policy counts only entries.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
@@ -380,10 +386,8 @@ fn raft_config(config: &QuorumConfig) -> Result<Config, StartError> {
         // `Transport` excludes a member that has lost entries. If its release is too old for that, the leader must continue.
         allow_log_reversion: Some(true),
         enable_pre_vote: Some(true),
-        // Entries are replicated concurrently with the leader's own sync, so a killed leader may lose entries
-        // that followers have. If it continued its term, it would reuse their ids for other entries,
-        // undetectably.
-        enable_leader_restore: Some(config.leads_on_after_restart),
+        // A restarted leader would otherwise campaign immediately, before it was compared with the other voters, and without a pre-vote.
+        enable_leader_restore: Some(false),
         // Entries are small on the whole; with the largest ones a batch still fits a frame.
         max_payload_entries: MAX_APPEND_ENTRIES,
         ..Config::default()

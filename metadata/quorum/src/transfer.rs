@@ -132,7 +132,7 @@ impl SnapshotSender {
         match response {
             Response::Snapshot(response) => {
                 self.holds.hold_log(peer.node, snapshot.index());
-                Ok(response)
+                Ok(response.into())
             }
             _ => Err(CallError::NoAnswer("unexpected response type for a snapshot".to_owned())),
         }
@@ -156,8 +156,10 @@ impl SnapshotSender {
             if offset + data.len() as u64 >= snapshot.image.bytes {
                 limit += load_limit(snapshot.image.bytes);
             }
-            let (meta, part) = (snapshot.meta.clone(), SnapshotPart::of(snapshot, offset));
-            match network.call(peer, Request::SnapshotPart { vote, meta, part, data }, limit).await {
+            let part = SnapshotPart::of(snapshot, offset);
+            let request =
+                Request::SnapshotPart { vote: vote.into(), meta: (&snapshot.meta).into(), part, data };
+            match network.call(peer, request, limit).await {
                 Ok(Response::SnapshotPart(next)) => (offset, failures) = (next.min(snapshot.image.bytes), 0),
                 Ok(response) => return Ok(response),
                 Err(error) => {
@@ -194,7 +196,7 @@ impl SnapshotSender {
         if bytes > self.part_bytes as u64 {
             self.holds.hold_snapshot(peer.node, snapshot);
         }
-        let request = Request::Snapshot { vote, meta: snapshot.meta.clone(), image };
+        let request = Request::Snapshot { vote: vote.into(), meta: (&snapshot.meta).into(), image };
         network.call(peer, request, request_limit(bytes) + load_limit(bytes)).await
     }
 }
@@ -285,7 +287,7 @@ impl Quorum {
         let answer = self.inner().raft.install_full_snapshot(vote, snapshot).await.map_err(refused)?;
         self.inner().snapshot_bytes.store(0, Ordering::Relaxed);
         self.heard();
-        Ok(Response::Snapshot(answer))
+        Ok(Response::Snapshot(answer.into()))
     }
 }
 

@@ -3,25 +3,27 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use aquifer_runtime::CancellationToken;
 use aquifer_types::NodeId;
+use openraft::BasicNode;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, EntryPayload};
 use parking_lot::Mutex;
-use tracing::{info, warn};
+use tracing::warn;
 
+use crate::minority::PausedTerm;
 use crate::network::{CallError, Network, Peer, Request, Response};
-use crate::raft::{Entry, LogId, Snapshot, TypeConfig, Vote};
+use crate::raft::{LogId, Snapshot, TypeConfig, Vote};
 use crate::silence::Silences;
 use crate::snapshot::{EncodedImage, StoredSnapshot};
 use crate::transfer::SnapshotSender;
+use crate::wire::AppendRequest;
 
 /// Time limit for another member to sync entries. With a shorter limit, retries would add ever more work to a
 /// slow disk. A dead member is detected through its connection instead.
@@ -33,28 +35,20 @@ type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 type Acknowledged = Arc<Mutex<BTreeMap<u64, (u64, Option<LogId>)>>>;
 
 /// Makes the [`Transport`]s: raft wants several per peer.
+#[derive(Clone)]
 pub(crate) struct Transports {
-    network: Arc<dyn Network>,
-    /// This member's term.
-    term: Arc<AtomicU64>,
-    silences: Silences,
-    snapshots: SnapshotSender,
-    acknowledged: Acknowledged,
-}
-
-impl Transports {
-    pub(crate) fn new(network: Arc<dyn Network>, term: Arc<AtomicU64>, snapshots: SnapshotSender) -> Self {
-        Self { network, term, snapshots, silences: Silences::default(), acknowledged: Arc::default() }
-    }
+    pub(crate) network: Arc<dyn Network>,
+    pub(crate) silences: Silences,
+    pub(crate) paused: PausedTerm,
+    pub(crate) snapshots: SnapshotSender,
+    pub(crate) acknowledged: Acknowledged,
+    /// Ends all calls. Raft waits for their responses even after its shutdown, and keeps the log open meanwhile.
+    pub(crate) stopped: CancellationToken,
 }
 
 /// Calls to one peer.
 pub(crate) struct Transport {
-    network: Arc<dyn Network>,
-    term: Arc<AtomicU64>,
-    silences: Silences,
-    snapshots: SnapshotSender,
-    acknowledged: Acknowledged,
+    shared: Transports,
     id: u64,
     peer: Peer,
 }
@@ -65,15 +59,7 @@ impl RaftNetworkFactory<TypeConfig> for Transports {
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Transport {
         // A member that was silent in an earlier term may have responded to another leader since.
         self.silences.ends(target);
-        Transport {
-            network: self.network.clone(),
-            term: self.term.clone(),
-            silences: self.silences.clone(),
-            snapshots: self.snapshots.clone(),
-            acknowledged: self.acknowledged.clone(),
-            id: target,
-            peer: peer(target, node),
-        }
+        Transport { shared: self.clone(), id: target, peer: peer(target, node) }
     }
 }
 
@@ -99,36 +85,26 @@ pub(crate) fn node_id(id: u64) -> NodeId {
 }
 
 impl Transport {
-    async fn call(&self, request: Request, limit: Duration) -> RpcResult<Response> {
-        self.network.call(&self.peer, request, limit).await.map_err(rpc_error)
+    async fn call(&self, request: Request, limit: Duration) -> Result<Response, CallError> {
+        let call = self.shared.network.call(&self.peer, request, limit);
+        let answer = self.shared.stopped.run_until_cancelled(call).await;
+        answer.unwrap_or_else(|| Err(CallError::NoAnswer("the quorum member has stopped".to_owned())))
     }
 
     /// Sends entries or a heartbeat. These calls are frequent, so a series of failures is logged only once.
-    async fn append(&self, entries: Request, limit: Duration) -> RpcResult<Response> {
-        let answer = self.call(entries, limit).await;
-        let Peer { node, address, .. } = &self.peer;
-        match &answer {
-            Ok(_) => {
-                if let Some(after) = self.silences.ends(self.id) {
-                    info!(controller = %node, %address, ?after, "the quorum leader can reach a controller again");
-                }
-            }
-            Err(error) => {
-                if let Some(lasted) = self.silences.record_failure(self.id) {
-                    warn!(controller = %node, %address, ?lasted, %error, "the quorum leader cannot reach a controller");
-                }
-            }
-        }
-        answer
+    async fn append(&self, entries: AppendRequest, limit: Duration) -> RpcResult<Response> {
+        let answer = self.call(Request::Append(entries), limit).await;
+        self.shared.silences.record(&self.peer, answer.as_ref().err());
+        answer.map_err(rpc_error)
     }
 
     /// Notifies a member that it has lost an entry, so that it stops and repairs itself. A member of an earlier release declines, and
     /// receives the entries again.
     async fn report_loss(&self, index: u64) -> RpcResult<()> {
         warn!(controller = %self.peer.node, index, "a controller has lost a metadata entry that it had acknowledged; check its disk");
-        match self.network.call(&self.peer, Request::Lost { member: self.id, index }, SYNC_LIMIT).await {
+        match self.call(Request::Lost { member: self.id, index }, SYNC_LIMIT).await {
             Err(CallError::NotDelivered(_)) => {
-                self.acknowledged.lock().remove(&self.id);
+                self.shared.acknowledged.lock().remove(&self.id);
                 Ok(())
             }
             _ => Err(Unreachable::from_string("the controller has lost entries").into()),
@@ -149,14 +125,6 @@ fn mismatch(asked: &str) -> RPCError<TypeConfig> {
     NetworkError::from_string(format!("unexpected response type for {asked}")).into()
 }
 
-/// Encoded bytes of the command in an entry.
-fn encoded_bytes(entry: &Entry) -> usize {
-    match &entry.payload {
-        EntryPayload::Normal(proposal) => proposal.encoded().len(),
-        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-    }
-}
-
 impl RaftNetworkV2<TypeConfig> for Transport {
     type SnapshotData = EncodedImage;
 
@@ -164,36 +132,36 @@ impl RaftNetworkV2<TypeConfig> for Transport {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
-        // Raft reads the commit index after checking that it still leads. If this member lost and regained
-        // leadership in between, a request of the old term must not carry the new term's commit index.
-        if rpc.vote.leader_id.term < self.term.load(Ordering::SeqCst) {
-            return Err(Unreachable::from_string("this node is no longer the leader for this term").into());
+    ) -> RpcResult<AppendResult<TypeConfig>> {
+        let term = rpc.vote.leader_id.term;
+        if self.shared.paused.is(term) {
+            return Err(Unreachable::from_string("the leader cannot reach a majority of the voters").into());
         }
+        let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
+        let sync_limit = if rpc.entries.is_empty() { Duration::ZERO } else { SYNC_LIMIT };
+        let request = AppendRequest::from(rpc);
         // Raft's timeout is one heartbeat interval, which is too short for large entries on a slow or busy
         // link. Add one second per megabyte.
-        let bytes: usize = rpc.entries.iter().map(encoded_bytes).sum();
-        let sync_limit = if rpc.entries.is_empty() { Duration::ZERO } else { SYNC_LIMIT };
+        let bytes: usize = request.proposals().map(|proposal| proposal.encoded().len()).sum();
         let limit = option.soft_ttl() + Duration::from_micros(bytes as u64) + sync_limit;
-        let (term, previous) = (rpc.vote.leader_id.term, rpc.prev_log_id);
-        let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
         // Only an acknowledgement from before the request counts, because calls may overtake each other.
-        let known = self.acknowledged.lock().get(&self.id).copied().unwrap_or_default();
-        let Response::Append(response) = self.append(Request::Append(rpc), limit).await? else {
+        let known = self.shared.acknowledged.lock().get(&self.id).copied().unwrap_or_default();
+        let Response::Append(response) = self.append(request, limit).await? else {
             return Err(mismatch("entries"));
         };
-        match (&response, previous) {
-            (AppendEntriesResponse::Success, _) => {
-                let mut acknowledged = self.acknowledged.lock();
+        let result = response.into_result(previous, last).ok_or_else(|| mismatch("entries"))?;
+        match &result {
+            Ok(synced) => {
+                let mut acknowledged = self.shared.acknowledged.lock();
                 let newest = acknowledged.entry(self.id).or_default();
-                *newest = (term, last).max(*newest);
+                *newest = (term, *synced).max(*newest);
             }
-            (AppendEntriesResponse::Conflict, Some(lost)) if known.0 == term && previous <= known.1 => {
+            Err(AppendError::Conflict { log_id: lost, .. }) if known.0 == term && previous <= known.1 => {
                 self.report_loss(lost.index).await?;
             }
-            _ => {}
+            Err(_) => {}
         }
-        Ok(response)
+        Ok(result)
     }
 
     async fn vote(
@@ -201,8 +169,8 @@ impl RaftNetworkV2<TypeConfig> for Transport {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        match self.call(Request::Vote(rpc), option.soft_ttl()).await? {
-            Response::Vote(response) => Ok(response),
+        match self.call(Request::Vote(rpc.into()), option.soft_ttl()).await.map_err(rpc_error)? {
+            Response::Vote(response) => Ok(response.into()),
             _ => Err(mismatch("a vote request")),
         }
     }
@@ -212,8 +180,8 @@ impl RaftNetworkV2<TypeConfig> for Transport {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        match self.call(Request::PreVote(rpc), option.soft_ttl()).await? {
-            Response::Vote(response) => Ok(response),
+        match self.call(Request::PreVote(rpc.into()), option.soft_ttl()).await.map_err(rpc_error)? {
+            Response::Vote(response) => Ok(response.into()),
             _ => Err(mismatch("a pre-vote request")),
         }
     }
@@ -229,7 +197,7 @@ impl RaftNetworkV2<TypeConfig> for Transport {
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
-            sent = self.snapshots.send(&*self.network, &self.peer, vote, &snapshot) => {
+            sent = self.shared.snapshots.send(&*self.shared.network, &self.peer, vote, &snapshot) => {
                 sent.map_err(|error| rpc_error(error).into())
             }
         }
@@ -240,38 +208,13 @@ impl RaftNetworkV2<TypeConfig> for Transport {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
-        match self.call(Request::TransferLeader(request), option.soft_ttl()).await? {
-            Response::TransferLeader(response) => Ok(response),
+        match self
+            .call(Request::TransferLeader(request.into()), option.soft_ttl())
+            .await
+            .map_err(rpc_error)?
+        {
+            Response::TransferLeader(result) => Ok(result.map_err(Into::into)),
             _ => Err(mismatch("a leadership transfer")),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use aquifer_runtime::Random;
-
-    use super::*;
-    use crate::Router;
-
-    #[tokio::test]
-    async fn a_former_leader_sends_no_requests_of_its_old_term() {
-        let term = Arc::new(AtomicU64::new(3));
-        let snapshots = SnapshotSender::new(Default::default(), 1);
-        let mut transports =
-            Transports::new(Router::new(Random::seeded(1)).endpoint(NodeId(1)), term.clone(), snapshots);
-        let mut transport = transports.new_client(2, &BasicNode::default()).await;
-        let heartbeat = AppendEntriesRequest {
-            vote: Vote::new_committed(3, 1),
-            prev_log_id: None,
-            entries: Vec::new(),
-            leader_commit: None,
-        };
-        let option = RPCOption::new(Duration::from_millis(10));
-        let sent = transport.append_entries(heartbeat.clone(), option.clone()).await;
-        assert!(sent.expect_err("nobody is there").to_string().contains("is not running"));
-        term.store(4, Ordering::SeqCst);
-        let kept = transport.append_entries(heartbeat, option).await;
-        assert!(kept.expect_err("it has ended").to_string().contains("no longer the leader"));
     }
 }

@@ -1,8 +1,7 @@
 //! Bugs planted on purpose, to see that the checkers find them.
 //!
 //! The bugs are in the test code: simulated components that break their contracts, and clients or nodes that
-//! are wired incorrectly. The product has no code for them, except for the quorum setting that
-//! [`Planted::LeadsOn`] changes.
+//! are wired incorrectly. The product has no code for them.
 
 use std::str::FromStr;
 
@@ -39,8 +38,6 @@ pub enum Planted {
     RepeatedForward,
     /// Two producers are given the same id.
     SharedProducerId,
-    /// A restarted quorum leader continues to lead in its old term.
-    LeadsOn,
     /// A controller whose disk was replaced returns with its old voter identity.
     BlankVoter,
     /// A controller does not notice that its log was shortened, and votes.
@@ -125,7 +122,7 @@ pub enum Planted {
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 55] = [
+    pub const ALL: [Planted; 54] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -140,7 +137,6 @@ impl Planted {
         Planted::UnmarkedRetry,
         Planted::RepeatedForward,
         Planted::SharedProducerId,
-        Planted::LeadsOn,
         Planted::BlankVoter,
         Planted::NoWitness,
         Planted::IdleController,
@@ -254,7 +250,6 @@ impl Planted {
             Self::UnmarkedRetry => "unmarked-retry",
             Self::RepeatedForward => "repeated-forward",
             Self::SharedProducerId => "shared-producer-id",
-            Self::LeadsOn => "leads-on",
             Self::BlankVoter => "blank-voter",
             Self::NoWitness => "no-witness",
             Self::IdleController => "idle-controller",

@@ -155,7 +155,6 @@ async fn start_controller(
 ) -> Result<Quorum> {
     let formation = quorum::formation(port, servers, !machine.storage.is_blank()).await;
     let mut config = QuorumConfig {
-        leads_on_after_restart: machine.planted == Some(Planted::LeadsOn),
         // Often enough that a lagging follower receives a snapshot.
         snapshot_every: 200,
         log_keep: 50,

@@ -13,7 +13,6 @@ use aquifer_quorum::{CallError, Network, Peer, PeerNetwork, Request, Response};
 use aquifer_types::NodeId;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use openraft::EntryPayload;
 use parking_lot::Mutex;
 
 use crate::trace::Trace;
@@ -89,13 +88,7 @@ impl Watched {
                 return (proposal.command().level() > Level::FIRST)
                     .then(|| "it does not know the command".to_owned());
             }
-            Request::Append(append) => {
-                let commands = append.entries.iter().filter_map(|entry| match &entry.payload {
-                    EntryPayload::Normal(proposal) => Some(proposal.command().level()),
-                    _ => None,
-                });
-                commands.max()
-            }
+            Request::Append(append) => append.proposals().map(|proposal| proposal.command().level()).max(),
             Request::SnapshotPart { .. } => Some(Level::SCALE),
             Request::Snapshot { image, .. } => decode_snapshot(image).ok().map(|image| image.level()),
             _ => None,

@@ -301,24 +301,9 @@ impl Scenario {
             upgrade,
             planted,
         };
-        if planted == Some(Planted::LeadsOn) {
-            return scenario.with_leader_power_cuts();
-        }
         let scenario = scenario.with_racks(&Random::seeded(seed.wrapping_mul(29).wrapping_add(19)));
         let scenario = scenario.with_spools(&Random::seeded(seed.wrapping_mul(13).wrapping_add(7)));
         scenario.with_steering(&Random::seeded(seed.wrapping_mul(37).wrapping_add(29)))
-    }
-
-    /// Makes it likely that the quorum's leader loses entries that its followers have, and returns before they elect another one.
-    fn with_leader_power_cuts(self) -> Self {
-        Self {
-            controllers: 3,
-            faults: [Fault::LeaderPowerCut].into(),
-            calm: Duration::from_secs(1),
-            log_sync: Duration::from_millis(100),
-            network_delay: Duration::from_millis(5),
-            ..self
-        }
     }
 
     /// Draws the size of the spools, and whether the store is unavailable for most of the run.

@@ -14,7 +14,8 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry as _;
 use openraft::vote::RaftLeaderId as _;
 
-use crate::raft::{Entry, LogId, Proposal, TypeConfig};
+use crate::raft::{Entry, LeaderId, LogId, Proposal};
+use crate::wire;
 
 /// The format written by this release.
 pub(crate) const FORMAT: u8 = 1;
@@ -46,7 +47,7 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
         EntryPayload::Normal(proposal) => (COMMAND, proposal.encoded().clone()),
         EntryPayload::Membership(membership) => (
             MEMBERSHIP,
-            rmp_serde::to_vec_named(&membership)
+            rmp_serde::to_vec_named(&wire::Membership(membership.clone()))
                 .expect("a membership of numbers and texts always encodes")
                 .into(),
         ),
@@ -90,9 +91,7 @@ fn split(index: u64, bytes: Vec<u8>) -> Result<(LogId, u8, Bytes), EntryError> {
     if number(22) != index {
         return Err(damaged(&format!("identifies itself as entry {}", number(22))));
     }
-    let leader =
-        <TypeConfig as openraft::RaftTypeConfig>::LeaderId::new(number(6), number(14)).to_committed();
-    let log_id = LogId::new(leader, index);
+    let log_id = LogId::new(LeaderId::new(number(6), number(14)), index);
     let kind = bytes[1];
     Ok((log_id, kind, Bytes::from(bytes).slice(HEADER..)))
 }
@@ -108,9 +107,12 @@ pub(super) fn decode(index: u64, bytes: Vec<u8>) -> Result<Entry, EntryError> {
                 "entry {index} contains a command that cannot be decoded: {error}"
             ))
         })?),
-        MEMBERSHIP => EntryPayload::Membership(rmp_serde::from_slice(&body).map_err(|error| {
-            damaged(&format!("contains a quorum membership that cannot be decoded: {error}"))
-        })?),
+        MEMBERSHIP => {
+            let wire::Membership(membership) = rmp_serde::from_slice(&body).map_err(|error| {
+                damaged(&format!("contains a quorum membership that cannot be decoded: {error}"))
+            })?;
+            EntryPayload::Membership(membership)
+        }
         other => return Err(damaged(&format!("has the unknown type {other}"))),
     };
     Ok(Entry::new(log_id, payload))

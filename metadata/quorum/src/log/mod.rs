@@ -31,4 +31,6 @@ pub(crate) use watched::Watched;
 #[cfg(test)]
 mod history;
 #[cfg(test)]
+mod released;
+#[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use futures::{Stream, TryStreamExt as _, stream};
 use openraft::entry::RaftEntry as _;
@@ -21,6 +21,7 @@ use super::sizes::EntrySizes;
 use super::sync::{self, Progress, SyncQueue, Waiter};
 use super::view::LogView;
 use crate::raft::{Entry, LogId, TypeConfig, Vote};
+use crate::wire;
 use crate::witness::{Position, Witness};
 
 /// The number of decoded entries in the cache, which serves nearly all reads for applying and replication.
@@ -48,8 +49,6 @@ struct Shared {
     state: Mutex<State>,
     /// Has its own lock, so that its readers never wait for the disk.
     sizes: Arc<Mutex<EntrySizes>>,
-    /// The term of the vote, readable without waiting for the disk.
-    term: Arc<AtomicU64>,
     progress: Arc<Progress>,
 }
 
@@ -72,13 +71,13 @@ impl RaftLog {
     pub(crate) fn open(
         backend: Arc<dyn LogBackend>,
     ) -> Result<(Self, impl Future<Output = io::Result<()>> + Send + 'static), EntryError> {
-        let purged: Option<LogId> = read_state(&*backend, StateKey::Purged)?;
+        let purged = read_state::<wire::LogId>(&*backend, StateKey::Purged)?.map(LogId::from);
         let mut state = State {
             purged,
             first: None,
             last: purged,
-            vote: read_state(&*backend, StateKey::Vote)?,
-            committed: read_state(&*backend, StateKey::Committed)?,
+            vote: read_state::<wire::Vote>(&*backend, StateKey::Vote)?.map(Vote::from),
+            committed: read_state::<wire::LogId>(&*backend, StateKey::Committed)?.map(LogId::from),
             cache: VecDeque::new(),
             cache_bytes: 0,
         };
@@ -114,9 +113,8 @@ impl RaftLog {
         let progress = Arc::new(Progress::default());
         state.publish(&progress);
         let run = sync::run(backend.clone(), progress.clone(), waiting);
-        let term = Arc::new(AtomicU64::new(state.vote.map_or(0, |vote| vote.leader_id.term)));
         let (state, sizes) = (Mutex::new(state), Arc::new(Mutex::new(sizes)));
-        Ok((Self { shared: Arc::new(Shared { backend, sync, state, sizes, term, progress }) }, run))
+        Ok((Self { shared: Arc::new(Shared { backend, sync, state, sizes, progress }) }, run))
     }
 
     /// From now on, each sync records its position in `witness`.
@@ -140,9 +138,9 @@ impl RaftLog {
 
     /// Makes an empty store a log that is committed and purged through `last`. Blocks.
     pub(crate) fn create_after(backend: &dyn LogBackend, vote: &Vote, last: &LogId) -> io::Result<()> {
-        backend.write(state_write(StateKey::Vote, vote))?;
-        backend.write(state_write(StateKey::Committed, last))?;
-        backend.write(state_write(StateKey::Purged, last))?;
+        backend.write(state_write(StateKey::Vote, &wire::Vote::from(*vote)))?;
+        backend.write(state_write(StateKey::Committed, &wire::LogId::from(*last)))?;
+        backend.write(state_write(StateKey::Purged, &wire::LogId::from(*last)))?;
         backend.sync()
     }
 
@@ -171,11 +169,6 @@ impl RaftLog {
     /// The last entry present, or the last one purged.
     fn last_index(&self) -> u64 {
         self.state().last.map_or(0, |last| last.index)
-    }
-
-    /// The term of the last vote, from the moment on that it is written.
-    pub(crate) fn term(&self) -> Arc<AtomicU64> {
-        self.shared.term.clone()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -279,7 +272,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         self.read(range)
     }
 
-    /// Reads in steps, because a member that catches up may have to apply more entries than fit in memory.
+    /// Reads in steps, so that a long read from the disk does not hold the log's lock throughout.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + Send
     where
         RB: RangeBounds<u64> + Clone + Debug + Send,
@@ -336,8 +329,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             let mut state = self.state();
             let previous = state.vote.map(|previous| previous.leader_id);
             debug_assert!(previous <= Some(vote.leader_id), "a member never returns to an earlier vote");
-            self.shared.term.store(vote.leader_id.term, Ordering::SeqCst);
-            self.shared.backend.write(state_write(StateKey::Vote, vote))?;
+            self.shared.backend.write(state_write(StateKey::Vote, &wire::Vote::from(*vote)))?;
             state.vote = Some(*vote);
             state.publish(&self.shared.progress);
         }
@@ -350,8 +342,9 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         // Not synced: with a stale value, a restarted member only has to relearn which entries are committed.
         if let Some(committed) = committed {
             let mut state = self.state();
-            self.shared.backend.write(state_write(StateKey::Committed, &committed))?;
+            self.shared.backend.write(state_write(StateKey::Committed, &wire::LogId::from(committed)))?;
             state.committed = Some(committed);
+            self.shared.progress.committed.store(committed.index, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -420,7 +413,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             return Ok(());
         }
         let start = state.purged.map_or(0, |purged| purged.index + 1);
-        let mut batch = state_write(StateKey::Purged, &upto);
+        let mut batch = state_write(StateKey::Purged, &wire::LogId::from(upto));
         batch.remove = start..upto.index + 1;
         self.shared.backend.write(batch)?;
         self.shared.sizes.lock().purge(upto.index);

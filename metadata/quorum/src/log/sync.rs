@@ -1,4 +1,5 @@
 use std::io;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use openraft::storage::IOFlushed;
@@ -25,6 +26,8 @@ pub(super) enum Waiter {
 pub(super) struct Progress {
     /// The position, and the last entry present or purged.
     pub(super) written: Mutex<(Position, Option<LogId>)>,
+    /// The last entry that Raft has passed to the state machine since the start, or 0.
+    pub(super) committed: AtomicU64,
     pub(super) witness: OnceLock<Arc<dyn Witness>>,
 }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use aquifer_types::LogIndex;
 use parking_lot::Mutex;
@@ -43,6 +44,12 @@ impl LogView {
 
     pub(crate) fn with_sizes<T>(&self, read: impl FnOnce(&EntrySizes) -> T) -> T {
         read(&self.sizes.lock())
+    }
+
+    /// The size of the committed entries after entry `after`.
+    pub(crate) fn committed_bytes_after(&self, after: LogIndex) -> u64 {
+        let committed = self.progress.committed.load(Ordering::Relaxed);
+        self.with_sizes(|sizes| sizes.end_of(committed).saturating_sub(sizes.end_of(after.get())))
     }
 
     /// Whether the log has entries, and none after entry `after` was purged.

@@ -10,11 +10,11 @@ mod feed;
 mod formation;
 mod join;
 mod network;
+#[cfg(test)]
+mod released;
 mod remote;
 mod restart;
 mod succession;
-#[cfg(test)]
-mod wire;
 
 use aquifer_peer::codec::{Empty, Framed, Raw};
 use aquifer_peer::{MAX_PAYLOAD_BYTES, Rpc, channels};

@@ -16,7 +16,7 @@ use crate::network::{CallError, Network, Peer, Request, Response};
 use crate::quorum::{Quorum, WeakQuorum};
 
 /// A request, and which storage of the node it is for.
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Envelope {
     /// `None` addresses the node's current storage.
     pub(super) directory: Option<u32>,

@@ -227,7 +227,7 @@ impl Poll {
                 Presence::Running(Some(standing)) => {
                     poll.running += 1;
                     poll.confirmed += usize::from(standing.is_confirmed);
-                    poll.most_recent = poll.most_recent.max(standing.last);
+                    poll.most_recent = poll.most_recent.max(standing.last.map(Into::into));
                 }
             }
         }

@@ -7,6 +7,7 @@ mod damaged_files;
 mod disk_full;
 mod killed;
 mod levels;
+mod majority;
 mod port;
 mod refusals;
 mod reverted;

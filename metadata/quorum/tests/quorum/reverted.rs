@@ -73,7 +73,7 @@ async fn a_reverted_voter_elects_the_most_recent_log_that_appears_within_the_gra
 async fn the_grace_delays_only_a_restarted_majority_that_lacks_a_voter() {
     let (mut site, _) = form::<3>(1).await;
     for (killed, started, seconds) in
-        [(ALL, ALL, 0..2), (ALL, &[0, 1], 5..8), (&[0], &[0], 0..3), (&[1], &[1], 0..3)]
+        [(ALL, ALL, 0..3), (ALL, &[0, 1], 5..8), (&[0], &[0], 0..3), (&[1], &[1], 0..3)]
     {
         site.kill(killed).await;
         let began = Instant::now();

@@ -1,4 +1,4 @@
-//! Three controllers on a simulated network: their processes die, and links are cut.
+//! Controllers on a simulated network: their processes die, and links are cut.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,20 +18,24 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::{agree, commit, get, leader_of, set, until};
 
-/// Controllers 1, 2 and 3, and the network between them.
-struct Controllers {
-    network: SimulatedNetwork,
-    members: Vec<Quorum>,
-    disks: Vec<MemoryStorage>,
+/// Controllers with the ids from 1 on, and the network between them.
+pub(crate) struct Controllers {
+    pub(crate) network: SimulatedNetwork,
+    pub(crate) members: Vec<Quorum>,
+    pub(crate) disks: Vec<MemoryStorage>,
     _listeners: Vec<Listener>,
     tasks: TaskGroup,
 }
 
 impl Controllers {
     async fn start(seed: u64) -> Self {
+        Self::start_voters(3, seed).await
+    }
+
+    pub(crate) async fn start_voters(count: u32, seed: u64) -> Self {
         let (random, tasks) = (Random::seeded(seed), TaskGroup::new());
         let network = SimulatedNetwork::new(random.clone());
-        let voters: BTreeMap<_, _> = (1..=3).map(|node| (NodeId(node), address(NodeId(node)))).collect();
+        let voters: BTreeMap<_, _> = (1..=count).map(|node| (NodeId(node), address(NodeId(node)))).collect();
         let (mut members, mut disks, mut listeners) = (Vec::new(), Vec::new(), Vec::new());
         for node in voters.keys().copied() {
             let (peers, listener) = open(&network, node, &tasks);
@@ -59,18 +63,22 @@ impl Controllers {
         leader
     }
 
-    fn others(&self, node: NodeId) -> Vec<Quorum> {
+    pub(crate) fn others(&self, node: NodeId) -> Vec<Quorum> {
         self.members.iter().filter(|member| member.node() != node).cloned().collect()
     }
 
-    fn cut_off(&self, node: NodeId) {
+    pub(crate) fn cut_off(&self, node: NodeId) {
         for other in self.others(node) {
-            self.network.set_cut(node, other.node(), true);
-            self.network.set_cut(other.node(), node, true);
+            self.cut(node, other.node());
         }
     }
 
-    async fn stop(self) {
+    pub(crate) fn cut(&self, one: NodeId, other: NodeId) {
+        self.network.set_cut(one, other, true);
+        self.network.set_cut(other, one, true);
+    }
+
+    pub(crate) async fn stop(self) {
         for member in &self.members {
             member.shutdown().await;
         }
@@ -131,7 +139,7 @@ fn open(network: &SimulatedNetwork, node: NodeId, tasks: &TaskGroup) -> (Peers, 
     (peers, listener)
 }
 
-fn address(node: NodeId) -> String {
+pub(crate) fn address(node: NodeId) -> String {
     format!("host-{node}:9093")
 }
 

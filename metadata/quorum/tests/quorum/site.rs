@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use aquifer_peer::{Listener, Peers, SimulatedNetwork, channels};
 use aquifer_quorum::{
@@ -10,8 +11,9 @@ use aquifer_quorum::{
 };
 use aquifer_runtime::{OnEnd, Random, TaskGroup};
 use aquifer_types::NodeId;
+use tokio::time::{sleep, timeout};
 
-use crate::support::{PATIENCE, agree, until};
+use crate::support::{PATIENCE, agree, set, until};
 
 /// Node ids start at 0, and node 0 founds the cluster.
 pub(crate) struct Site {
@@ -91,7 +93,13 @@ impl Site {
     pub(crate) async fn settle(&self, nodes: &[usize]) -> Vec<Quorum> {
         let members = futures::future::join_all(nodes.iter().map(|node| self.member(*node))).await;
         until("all vote", || members.iter().all(Quorum::is_voter)).await;
-        crate::support::commit(&members[0], crate::support::set("settled", "yes")).await;
+        // The first election may end while a proposal is being forwarded, whose outcome is then unknown.
+        let settling = async {
+            while members[0].propose(set("settled", "yes")).await.is_err() {
+                sleep(Duration::from_millis(5)).await;
+            }
+        };
+        timeout(PATIENCE, settling).await.expect("a leader within the patience");
         agree(&members).await;
         members
     }

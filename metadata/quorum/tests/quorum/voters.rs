@@ -97,16 +97,25 @@ async fn the_leader_tracks_current_voters_and_a_decommissioned_node_cannot_join(
 async fn a_join_that_completes_the_removal_of_a_vote_keeps_only_a_decommissioned_node_as_a_learner() {
     for is_decommissioned in [true, false] {
         let lab = Lab::new();
-        let (_storages, members) = three_in_memory(&lab).await;
+        let (_storages, mut members) = three_in_memory(&lab).await;
         let leader = leader_of(&members).await;
         let leaving = members.iter().map(Quorum::node).find(|node| *node != leader.node()).unwrap();
         commit(&leader, set("before", "x")).await;
         if is_decommissioned {
             commit(&leader, UnregisterBroker { node: leaving }.into()).await;
         }
-        // The dropped future has proposed only the first of its two steps.
-        assert!(leader.demote_voter(leaving, PATIENCE).now_or_never().is_none());
-        until("the joint configuration is in force", || !leader.is_voter()).await;
+        // Unlike the removal of one voter, its replacement takes two steps. The dropped future has proposed only the first one.
+        let wiped = QuorumConfig::new(leaving, Storage::Memory(MemoryStorage::new()), Formation::Join);
+        let wiped = lab.start(wiped).await.unwrap();
+        let replacement = Peer { node: leaving, directory: wiped.directory(), address: String::new() };
+        members.push(wiped);
+        let mut change = leader.add_voter(replacement, PATIENCE);
+        until("the joint configuration is in force", || {
+            !leader.is_voter() || (&mut change).now_or_never().is_some()
+        })
+        .await;
+        drop(change);
+        assert!(!leader.is_voter());
         commit(&leader, set("joint", "x")).await;
 
         let itself = leader.members().into_iter().find(|peer| peer.node == leader.node()).unwrap();
@@ -115,6 +124,19 @@ async fn a_join_that_completes_the_removal_of_a_vote_keeps_only_a_decommissioned
         assert_eq!(leader.status().learners.contains(&leaving), is_decommissioned);
         stop(&members).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_stops_without_waiting_for_unresponsive_followers() {
+    let lab = Lab::new();
+    let (_storages, members) = three_in_memory(&lab).await;
+    let leader = leader_of(&members).await;
+    commit(&leader, set("before", "x")).await;
+    lab.router.isolate(leader.node());
+    let moment = Duration::from_millis(500);
+    timeout(moment, leader.propose(set("stuck", "x"))).await.unwrap_err();
+    timeout(moment, leader.shutdown()).await.expect("no wait for a response");
+    stop(&members).await;
 }
 
 #[tokio::test(start_paused = true)]
