@@ -30,7 +30,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             flight.synced = true;
             let took = flight.issued.elapsed();
             self.shared.sync_times.add(took);
-            self.ack_timeout.observe(took, Instant::now());
+            self.ack_timeout.observe_disk(took, Instant::now());
             synced = self.local_writes.next().now_or_never().flatten();
         }
         self.commit();
@@ -50,6 +50,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         if self.frozen {
             return self.free_announced();
         }
+        self.observe_fastest_mirror();
         let needs_all = self.shared.all_copies.reaches(self.shared.committed_end());
         let mirrored = if needs_all { self.ensemble.durable_on_all() } else { self.ensemble.durable() };
         let is_durable = |frame: &mut FrameInFlight<T>| frame.synced && frame.sequence < mirrored;
@@ -57,7 +58,9 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         while let Some(mut flight) = self.in_flight.pop_front_if(is_durable) {
             committed = Some((flight.end, flight.trimmed));
             self.end_wait(&flight);
-            self.shared.commit_times.add(flight.issued.elapsed());
+            let took = flight.issued.elapsed();
+            self.shared.commit_times.add(took);
+            self.ack_timeout.observe_commit(took, Instant::now());
             self.durable.append(&mut flight.tags);
             self.spare_tags.push(flight.tags);
         }
@@ -77,6 +80,16 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
         self.free(trimmed);
         if self.in_flight.is_empty() && self.needs_idle_frame {
             self.idle_frame_at = Some(Instant::now() + self.idle_frame);
+        }
+    }
+
+    fn observe_fastest_mirror(&mut self) {
+        let mirrored = self.ensemble.durable_on_any();
+        let arrived =
+            self.in_flight.iter_mut().filter(|flight| flight.sequence < mirrored && !flight.is_on_a_mirror);
+        for flight in arrived {
+            flight.is_on_a_mirror = true;
+            self.ack_timeout.observe_fastest_mirror(flight.issued.elapsed(), Instant::now());
         }
     }
 

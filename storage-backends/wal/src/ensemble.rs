@@ -67,7 +67,7 @@ pub struct MirrorHealth {
     pub segment: u64,
     /// Members that get no more frames, with the reasons.
     pub lost: Vec<(Member, String)>,
-    /// Members that have not acknowledged in time: within 300 ms, or longer if the owner's own disk is slow.
+    /// Members that have not acknowledged in time: within 300 ms, or longer if the other copies are slow too.
     pub slow: Vec<Member>,
 }
 
@@ -163,6 +163,11 @@ impl Ensemble {
     /// The same for frames that every member must acknowledge.
     pub(crate) fn durable_on_all(&self) -> u64 {
         self.durable_on(self.replicas.len())
+    }
+
+    /// At least one member has the frames below this number.
+    pub(crate) fn durable_on_any(&self) -> u64 {
+        self.replicas.iter().map(|replica| replica.frames).max().unwrap_or(0)
     }
 
     fn durable_on(&self, members: usize) -> u64 {
@@ -287,6 +292,12 @@ impl Ensemble {
     /// Since when the longest waiting acknowledgement is owed, slow members not included.
     pub(crate) fn owing_since(&self) -> Option<Instant> {
         self.present().filter(|replica| !replica.slow).filter_map(|replica| replica.owing_since).min()
+    }
+
+    /// Since when no member has sent the acknowledgement that it owes, if there are several members to compare.
+    pub(crate) fn all_owing_since(&self) -> Option<Instant> {
+        self.present().nth(1)?;
+        self.present().try_fold(None, |latest, replica| Some(latest.max(Some(replica.owing_since?))))?
     }
 
     /// The state of the members. What a lost member has acknowledged still counts.

@@ -98,6 +98,8 @@ pub(crate) struct FrameInFlight<T> {
     pub(crate) issued: Instant,
     /// Whether it is synced to the local disk.
     pub(crate) synced: bool,
+    /// Whether a mirror has acknowledged it.
+    pub(crate) is_on_a_mirror: bool,
     /// Whether its wait counts as a [delay](crate::delays).
     pub(crate) is_judged: bool,
     /// The LSN after its last whole record.
@@ -246,7 +248,11 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
 
     /// How long a mirror may owe an acknowledgement before it counts as slow.
     pub(crate) fn ack_timeout(&self, now: Instant) -> Duration {
-        let in_flight = self.oldest_write().map(|flight| now.duration_since(flight.issued));
+        let on_own_disk = self.oldest_write().map(|flight| flight.issued);
+        // A log that closes must not wait long for mirrors that may have stopped too.
+        let on_all_mirrors = if self.closing { None } else { self.ensemble.all_owing_since() };
+        let oldest = on_own_disk.into_iter().chain(on_all_mirrors).min();
+        let in_flight = oldest.map(|since| now.duration_since(since));
         self.ack_timeout.get(in_flight.unwrap_or_default())
     }
 
@@ -410,6 +416,7 @@ impl<T, S: FnMut(&mut Vec<T>)> Writer<T, S> {
             sequence,
             issued,
             synced: false,
+            is_on_a_mirror: false,
             is_judged,
             end: self.next_frame.lsn,
             trimmed,

@@ -21,8 +21,13 @@ pub(crate) struct Wire {
 impl Wire {
     pub(crate) fn new(latency_ms: u64) -> Self {
         let wire = Self::default();
-        wire.latency_ms.store(latency_ms, Ordering::Relaxed);
+        wire.set_latency_ms(latency_ms);
         wire
+    }
+
+    /// Sets the time that each frame and each acknowledgement takes. They do not overlap, as on a saturated link.
+    pub(crate) fn set_latency_ms(&self, latency_ms: u64) {
+        self.latency_ms.store(latency_ms, Ordering::Relaxed);
     }
 
     /// Stops all delivery without reporting an error.

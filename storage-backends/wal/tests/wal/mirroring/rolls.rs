@@ -186,6 +186,29 @@ async fn no_mirror_is_marked_as_slow_if_all_disks_are_slow() {
     }
 }
 
+/// Appends a record, and returns whether a mirror counted as slow before the record was committed.
+async fn finds_a_slow_mirror(cluster: &mut Cluster) -> bool {
+    let (mut health, lsn) = (cluster.wal.mirror_health(), cluster.wal.usage().appended.0);
+    cluster.append(100);
+    tokio::select! {
+        biased;
+        _ = health.wait_for(|health| !health.is_healthy()) => true,
+        _ = committed(cluster, lsn) => false,
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_mirror_is_marked_as_slow_if_the_links_to_all_are_congested() {
+    let mut cluster = Cluster::new(1, 3, 2).await;
+    assert!(!finds_a_slow_mirror(&mut cluster).await);
+    for latencies_ms in [[400, 700], [900, 100], [100, 1_200]] {
+        cluster.hosts.iter().zip(latencies_ms).for_each(|(host, ms)| host.wire.set_latency_ms(ms));
+        assert!(!finds_a_slow_mirror(&mut cluster).await, "{latencies_ms:?}");
+    }
+    cluster.hosts[0].wire.stick();
+    assert!(finds_a_slow_mirror(&mut cluster).await, "a dead mirror is still replaced");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_ring_full_of_small_segments_rolls_again_once_something_is_trimmed() {
     let mut cluster = Cluster::new(1, 3, 2).await;
