@@ -343,6 +343,7 @@ impl Client {
     }
 
     fn learn(&self, nodes: &[Node]) {
+        nodes.iter().for_each(|node| self.pool.prefetch(&node.address));
         *self.nodes.lock() = nodes.to_vec();
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_guard::check_response;
-use aquifer_runtime::boxed;
+use aquifer_runtime::{Resolver, boxed};
 use aquifer_tls::{ClientTls, is_tls_failure, remedy};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::future::try_join;
@@ -15,7 +15,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use crate::apis::{AnyRequest, Api};
@@ -30,7 +29,7 @@ const MOST_ANSWER_BYTES: usize = 256 << 20;
 const READ_AHEAD_BYTES: usize = 32 << 20;
 
 const CHECK_PROTOCOL: &str = "the connection was closed; check that security.protocol matches the listener, which may require TLS or \
-    SASL, and see the broker's log";
+    SASL, and see the broker's log, which also shows whether it has reached max.connections";
 const CLOSED: &str = "the connection was closed; the broker may have stopped, so see its log";
 /// A broker that cannot verify a login closes the connection, because clients treat an authentication error as permanent.
 const LOGIN_UNDECIDED: &str = "the broker closed the connection without accepting or rejecting the credentials; it may be unable to \
@@ -116,11 +115,18 @@ impl Connector {
         Ok(connection)
     }
 
+    /// Resolves the name in `address` in the background, so that a later connection does not depend on the name servers.
+    pub(crate) fn prefetch(&self, address: &str) {
+        if self.dialer.is_none() {
+            Resolver::system().prefetch_with_port(address);
+        }
+    }
+
     async fn open(&self, address: &str) -> io::Result<Box<dyn ByteStream>> {
         if let Some(dialer) = &self.dialer {
             return dialer.dial(address).await;
         }
-        let stream = TcpStream::connect(address).await?;
+        let stream = Resolver::system().connect(address).await?;
         stream.set_nodelay(true)?;
         let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
         Ok(Box::new(tls.connect(host(address), stream).await?))

@@ -30,6 +30,11 @@ impl Pool {
         Self { connector, idle: Mutex::default() }
     }
 
+    /// Prepares for a later connection to `address`.
+    pub(crate) fn prefetch(&self, address: &str) {
+        self.connector.prefetch(address);
+    }
+
     /// Sends `request` to the broker at `address`.
     #[boxed]
     pub(crate) async fn send(

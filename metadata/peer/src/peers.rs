@@ -124,6 +124,7 @@ impl Peers {
     /// Records an address (`host:port`) of `node`. A new address is tried first, and earlier addresses are
     /// the fallback. Open connections are unaffected.
     pub fn set_address(&self, node: NodeId, address: &str) {
+        self.inner.transport.prefetch(address);
         self.learn(node, |addresses| addresses.note_reported(address));
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_pki::{RejectedCertificate, Role};
-use aquifer_runtime::ReadAhead;
+use aquifer_runtime::{ReadAhead, Resolver};
 use aquifer_types::NodeId;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -164,7 +164,7 @@ impl Transport for TcpTransport {
                 _ => DialError::Unreachable { address: address.to_owned(), reason: error.to_string() },
             };
             let stranger = |reason: String| DialError::Stranger { address: address.to_owned(), reason };
-            let socket = TcpStream::connect(address).await.map_err(failed)?;
+            let socket = Resolver::system().connect(address).await.map_err(failed)?;
             prepare(&socket).map_err(failed)?;
             let Some(tls) = &self.tls else {
                 if !socket.peer_addr().map_err(failed)?.ip().is_loopback() {
@@ -188,6 +188,10 @@ impl Transport for TcpTransport {
             Ok(Wire { io: Box::new(stream), proven: Some(node), sealed: true })
         }
         .boxed()
+    }
+
+    fn prefetch(&self, address: &str) {
+        Resolver::system().prefetch_with_port(address);
     }
 
     fn accept(&self) -> BoxFuture<'_, io::Result<(Option<IpAddr>, Arrival)>> {

@@ -39,6 +39,9 @@ pub trait Transport: Send + Sync + 'static {
     /// Connects to `address`. May hang when the host is silent; the caller limits it.
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Wire, DialError>>;
 
+    /// Resolves the name in `address` in the background, so that a later dial does not depend on the name servers.
+    fn prefetch(&self, _address: &str) {}
+
     /// Accepts the next connection, with the peer's address if the network has addresses. The handshake runs
     /// in the returned future, so a slow handshake does not delay other connections.
     ///

@@ -1,4 +1,4 @@
-//! Time, randomness, tasks, threads, retry delays, rate limits, and efficient reads from sockets.
+//! Time, randomness, tasks, threads, retry delays, rate limits, name resolution, and efficient reads from sockets.
 //!
 //! Other crates receive clocks and random sources as values, so that the simulator can replace them and a run depends only on its
 //! seed.
@@ -11,6 +11,7 @@
 //!   Pool ── run(future, moves) ──> other threads, once the work becomes expensive
 //!   ReadAhead, LowWater ── a socket ──> few large reads, and few wake-ups for a large message
 //!   PendingConnections ── admit(address) ──> a slot; an old connection is evicted when the port is full
+//!   Resolver ── resolve(host) ──> addresses; the last known ones while the name servers are slow
 //!   Backoff ── next_delay() ──> exponential delays between retries
 //!   RateLimiter ── acquire(bytes) ──> background work at a limited byte rate
 //!   Times ── add(how long it took) ──> a histogram for the metrics page
@@ -31,6 +32,7 @@ mod pool;
 mod random;
 mod rate_limiter;
 mod read_ahead;
+mod resolver;
 mod tasks;
 mod times;
 
@@ -42,10 +44,11 @@ pub use clock_guard::{ClockGuard, TimeBounds};
 pub use damage_report::{DamageReport, is_drive_fault};
 pub use low_water::{ExpectedBytes, LowWater};
 pub use pending::{BusyGuard, PendingConnections, PendingSlot};
-pub use pool::{Pool, runtime_builder};
+pub use pool::{Pool, runtime_builder, threads_per_pool};
 pub use random::Random;
 pub use rate_limiter::RateLimiter;
 pub use read_ahead::ReadAhead;
+pub use resolver::{Lookup, LookupTrouble, NameService, Resolver};
 pub use tasks::{Failure, OnEnd, TaskGroup};
 pub use times::{Histogram, Times};
 pub use tokio_util::sync::CancellationToken;

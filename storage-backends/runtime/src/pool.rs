@@ -1,5 +1,6 @@
 use std::future::{Future, poll_fn};
 use std::io;
+use std::num::NonZero;
 use std::ops::ControlFlow;
 use std::panic::resume_unwind;
 use std::pin::Pin;
@@ -23,7 +24,17 @@ const IDLE_THREADS_END_AFTER: Duration = Duration::from_millis(100);
 pub fn runtime_builder(thread_name: &str) -> Builder {
     let mut builder = Builder::new_multi_thread();
     builder.enable_all().thread_name(thread_name).thread_keep_alive(IDLE_THREADS_END_AFTER);
+    builder.worker_threads(threads_per_pool());
     builder
+}
+
+/// The number of threads of the caller's runtime, so that the size of a node's main runtime limits all of its pools. Without a
+/// multi-threaded runtime, it is the number of processors.
+pub fn threads_per_pool() -> usize {
+    match Pool::current().handle() {
+        Some(handle) => handle.metrics().num_workers(),
+        None => std::thread::available_parallelism().map_or(1, NonZero::get),
+    }
 }
 
 /// A separate thread pool for tasks that process many bytes.
@@ -41,7 +52,7 @@ struct Owned {
 }
 
 impl Pool {
-    /// Starts one thread with this name for each processor.
+    /// Starts [as many threads](threads_per_pool) as the caller's runtime has, with this name.
     ///
     /// # Errors
     /// Threads cannot be made.
@@ -240,6 +251,12 @@ mod tests {
         let (home, pool) = (Pool::current(), Pool::start("a pool").expect("threads"));
         let both = async move { (on_pool(), home.run(async { on_pool() }, || true).await) };
         assert_eq!(pool.run(both, || true).await, (true, false));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+    async fn a_pool_has_as_many_threads_as_the_runtime_that_starts_it() {
+        let pool = Pool::background("background").expect("threads");
+        assert_eq!(pool.handle().expect("it has threads").metrics().num_workers(), 3);
     }
 
     #[tokio::test]

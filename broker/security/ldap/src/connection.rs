@@ -4,9 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use aquifer_runtime::Resolver;
 use aquifer_tls::RejectedCertificate;
 use ldap3::controls::{Control, ControlType, PagedResults, RawControl};
-use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapResult, Scope, SearchEntry, SearchOptions};
+use ldap3::{
+    Ldap, LdapConnAsync, LdapConnSettings, LdapResult, Scope, SearchEntry, SearchOptions, StdStream,
+};
 use rustls::ClientConfig;
 use tokio::time::timeout;
 
@@ -70,6 +73,13 @@ impl Verdict {
     }
 }
 
+/// The `host:port` of a server's URL.
+pub(crate) fn address(url: &str) -> Option<String> {
+    let url = url::Url::parse(url).ok()?;
+    let default_port = if url.scheme() == "ldaps" { 636 } else { 389 };
+    Some(format!("{}:{}", url.host_str()?, url.port().unwrap_or(default_port)))
+}
+
 /// Concurrent searches share a connection. Referrals are not followed.
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -83,8 +93,16 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) async fn open(server: usize, url: &str, tls: Arc<ClientConfig>) -> Result<Self, LdapError> {
-        let settings = LdapConnSettings::new().set_config(tls).set_starttls(true);
-        let (connection, ldap) = timeout(LIMIT, Box::pin(LdapConnAsync::with_settings(settings, url)))
+        let opening = async {
+            let mut settings = LdapConnSettings::new().set_config(tls).set_starttls(true);
+            // Without an address, the library reports what is wrong with the URL.
+            if let Some(address) = address(url) {
+                let socket = Resolver::system().connect(&address).await?;
+                settings = settings.set_std_stream(StdStream::Tcp(socket.into_std()?));
+            }
+            LdapConnAsync::with_settings(settings, url).await
+        };
+        let (connection, ldap) = timeout(LIMIT, Box::pin(opening))
             .await
             .map_err(|_| LdapError::Unreachable(format!("no response within {LIMIT:?}; {PORT_REMEDY}")))?
             .map_err(|error| LdapError::Unreachable(described(&error)))?;

@@ -87,6 +87,9 @@ impl Servers {
             servers: options.urls.iter().map(|_| Server::default()).collect(),
         };
         servers.load_password()?;
+        for address in options.urls.iter().filter_map(|url| crate::connection::address(url)) {
+            aquifer_runtime::Resolver::system().prefetch_with_port(&address);
+        }
         Ok(servers)
     }
 

@@ -75,6 +75,7 @@ impl TokenEndpoint {
     /// The URL or the truststore cannot be used.
     pub fn new(url: &str, client: OAuthClient, trust: &TlsOptions) -> Result<Self, String> {
         let url = http_url(url).ok_or("expected a URL such as https://host/path")?;
+        aquifer_runtime::Resolver::system().prefetch(url.host_str().unwrap_or_default());
         let mut http = http_client(None).timeout(REQUEST_LIMIT);
         if url.scheme() == "https" {
             http = http

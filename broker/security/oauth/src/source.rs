@@ -76,6 +76,7 @@ impl KeySource {
         let tls = https_client_config(trust).map_err(|error| error.to_string())?;
         let client = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)
+            .dns_resolver(std::sync::Arc::new(aquifer_tls::HttpResolver))
             // A site's own provider is not behind the proxy that the environment may name for the internet.
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())

@@ -3,10 +3,13 @@
 use std::error::Error;
 use std::io;
 use std::iter::successors;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use aquifer_pki::RejectedCertificate;
+use aquifer_runtime::Resolver;
 use reqwest::ClientBuilder;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use rustls::{ClientConfig, InvalidMessage, RootCertStore};
 
 use crate::{ClientTls, remedy};
@@ -18,10 +21,25 @@ pub fn http_client(tls: Option<&ClientTls>) -> ClientBuilder {
     let config = tls.map_or_else(trusting_nothing, ClientTls::config);
     reqwest::Client::builder()
         .tls_backend_preconfigured(config)
+        .dns_resolver(Arc::new(HttpResolver))
         .http1_only()
         .no_proxy()
         .redirect(reqwest::redirect::Policy::none())
         .pool_max_idle_per_host(0)
+}
+
+/// Makes an HTTP client use the process's [`Resolver`].
+#[derive(Debug)]
+pub struct HttpResolver;
+
+impl Resolve for HttpResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move {
+            let addresses = Resolver::system().resolve(name.as_str()).await?;
+            // The client replaces port 0 with that of the URL.
+            Ok(Box::new(addresses.into_iter().map(|ip| SocketAddr::new(ip, 0))) as Addrs)
+        })
+    }
 }
 
 fn trusting_nothing() -> ClientConfig {

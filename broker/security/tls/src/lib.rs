@@ -26,7 +26,7 @@ mod tls;
 pub use aquifer_pki::{Reason, RejectedCertificate, Revocations, Truststore, serial_from};
 pub use client::{ClientTls, https_client_config};
 pub use error::{StoreSource, TlsError, ValidityProblem};
-pub use http::{http_client, http_failure};
+pub use http::{HttpResolver, http_client, http_failure};
 pub use java::JAVA_TLS_OPTIONS;
 pub use material::{Certificate, first_certificate, pem_certificate};
 pub use options::TlsOptions;

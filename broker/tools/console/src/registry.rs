@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_options::Secret;
+use aquifer_runtime::Resolver;
 use aquifer_schemas::{Result, Schema, SchemaError, SchemaId, Source};
 use aquifer_tls::{ClientTls, TlsOptions, http_client, http_failure};
 use parking_lot::Mutex;
@@ -89,6 +90,7 @@ impl Registry {
                 return Err(SchemaError::new("the URL must start with http:// or https://"));
             }
         };
+        Resolver::system().prefetch(url.host_str().unwrap_or_default());
         let http = http_client(tls.as_ref()).build().map_err(SchemaError::new)?;
         let (user_info, loading) = (config.user_info.clone(), Arc::new(Semaphore::new(1)));
         Ok(Self(Arc::new(Shared { url, user_info, http, cache: Mutex::default(), loading })))

@@ -30,6 +30,8 @@ const KERBEROS_LIBRARY: &str = "broker/security/kerberos/src/library.rs";
 const LOW_WATER_MARK: &str = "storage-backends/runtime/src/low_water.rs";
 /// Sets when the allocator returns memory, which no library wraps.
 const ALLOCATOR: &str = "broker/serving/daemon/src/memory/allocator.rs";
+/// Keeps the last results of the C library's resolver, which belongs to the process.
+const RESOLVER: &str = "storage-backends/runtime/src/resolver.rs";
 /// Receives a signal through the logger of the `log` crate, which belongs to the process.
 const HDFS_CORRUPTION: &str = "storage-backends/objects/src/backend/hdfs/corruption.rs";
 
@@ -58,7 +60,7 @@ fn unsafe_code_is_confined_to_the_allowed_files() {
 fn there_are_no_globals() {
     let markers = [word("static mut", " "), word("thread_", "local!"), word("lazy_", "static!")];
     let mut offences = Vec::new();
-    for file in rust_files().into_iter().filter(|file| file.path != HDFS_CORRUPTION) {
+    for file in rust_files().into_iter().filter(|file| ![HDFS_CORRUPTION, RESOLVER].contains(&&*file.path)) {
         for (number, line) in product_lines(&file) {
             let declares =
                 line.trim_start().starts_with("static ") || line.trim_start().starts_with("pub static ");
