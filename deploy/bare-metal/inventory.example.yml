@@ -28,6 +28,7 @@ aquifer:
     # Any options from docs/reference/configuration.md.
     aquifer_options:
       store.url: s3://aquifer/cluster-1
+      # One URL, or a list with the URL of each server of the store.
       store.s3.endpoint: https://s3.example.com:9000
       store.s3.ca.file: /etc/aquifer/store-ca.pem
       store.s3.access.key: aquifer

@@ -20,7 +20,7 @@ store:
   # s3://BUCKET/PREFIX, hdfs://NAMESERVICE/PATH, or file:///PATH on a volume that all pods share.
   url: ""
   s3:
-    # Such as https://minio.example.com:9000.
+    # Such as https://minio.example.com:9000, or a list with the URL of each server.
     endpoint: ""
     # A Secret with the credentials, and the names of its two keys.
     existingSecret: ""

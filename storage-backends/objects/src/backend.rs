@@ -24,11 +24,14 @@ pub use hdfs::forward_library_logs;
 pub(crate) use isolated::IsolatedBackend;
 pub(crate) use memory::MemoryBackend;
 pub(crate) use s3::S3Backend;
+pub use s3::check_endpoints;
 pub(crate) use simulated::SimulatedBackend;
 
 use crate::directory::Directory;
 use crate::error::{AttemptError, ErrorKind};
+use crate::lookups::LookupAllowance;
 use crate::probe::Check;
+use crate::servers::ServerStatus;
 use crate::store::{ObjectInfo, Priority};
 
 /// A store. Keys and ranges are checked by the caller.
@@ -90,6 +93,21 @@ pub(crate) trait Backend: Debug + Send + Sync {
     fn credentials_end_ms(&self) -> Option<i64> {
         None
     }
+
+    /// The time that attempts need in addition while the name servers are slow.
+    fn lookup_allowance(&self) -> LookupAllowance {
+        LookupAllowance::default()
+    }
+
+    /// See [`Store::servers`](crate::Store::servers).
+    fn servers(&self) -> Vec<ServerStatus> {
+        Vec::new()
+    }
+
+    /// See [`Store::is_degraded`](crate::Store::is_degraded).
+    fn is_degraded(&self) -> bool {
+        false
+    }
 }
 
 /// A streaming upload. Its parts may be sent in any order if [`Session::parallel`] is above one.
@@ -121,6 +139,8 @@ pub(crate) enum Inspection {
     Checksum,
     /// Whether the store has rejected a request because of its size.
     RequestSize,
+    /// The state of each server, if there are several. The key is ignored.
+    Servers,
     /// This may delete the object.
     ConditionalDelete,
 }
@@ -133,6 +153,7 @@ impl Inspection {
             Self::Expiry => "bucket rules",
             Self::Checksum => "checksum: a damaged upload is rejected",
             Self::RequestSize => "size limit of requests",
+            Self::Servers => "servers",
             Self::ConditionalDelete => "conditional delete (not used)",
         }
     }

@@ -20,10 +20,12 @@
 //! The entry point is [`open()`]. [`probe()`] tests the capabilities of a store and measures its speed.
 
 mod backend;
+mod contact;
 mod directory;
 mod download;
 mod error;
 mod key;
+mod lookups;
 mod metrics;
 mod open;
 mod options;
@@ -31,18 +33,21 @@ mod pressure;
 mod probe;
 mod refusal;
 mod retry;
+mod servers;
 mod simulated;
 mod store;
 mod upload;
 
 pub use aquifer_options::Secret;
-pub use backend::forward_library_logs;
+pub use backend::{check_endpoints, forward_library_logs};
+pub use contact::{Contact, LARGE_BYTES};
 pub use download::Download;
 pub use error::{Effect, ErrorKind, OpenError, StoreError};
 pub use metrics::{Operation, OperationSnapshot, StoreSnapshot};
 pub use open::{check_url, is_on_file_system_of, open};
 pub use options::{HdfsOptions, RetryLimits, S3Encryption, S3Options, StoreOptions};
 pub use probe::{Check, LARGEST_PUT_BYTES, Measurement, Outcome, ProbeReport, probe, try_out};
+pub use servers::{MARKER_KEY, ServerStatus};
 pub use simulated::{SimulatedStore, StoreFaults, StoreLatency, StoreTraffic};
 pub use store::{ObjectInfo, Store, Swept, VERSIONING_ADVICE};
 pub use upload::Upload;

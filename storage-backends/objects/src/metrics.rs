@@ -2,7 +2,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use aquifer_runtime::{Histogram, Times};
+use parking_lot::Mutex;
 
+use crate::contact::Contact;
 use crate::error::ErrorKind;
 
 /// A store operation, as named in metrics and errors.
@@ -71,6 +73,7 @@ pub(crate) struct Metrics {
     reduced_writes: AtomicU64,
     corrupt_replica_reads: AtomicU64,
     swept: AtomicU64,
+    pub(crate) contact: Mutex<Contact>,
 }
 
 impl Metrics {
@@ -79,15 +82,16 @@ impl Metrics {
         let metrics = &self.operations[operation as usize];
         metrics.attempts.fetch_add(1, Relaxed);
         match result {
-            Ok(bytes) => metrics.bytes.fetch_add(bytes, Relaxed),
-            Err(kind) => metrics.failures[kind as usize].fetch_add(1, Relaxed),
-        };
+            Ok(bytes) => self.transferred(operation, bytes),
+            Err(kind) => _ = metrics.failures[kind as usize].fetch_add(1, Relaxed),
+        }
         metrics.times.add(took);
     }
 
     /// Counts further bytes of an attempt whose response is consumed gradually.
     pub(crate) fn transferred(&self, operation: Operation, bytes: u64) {
         self.operations[operation as usize].bytes.fetch_add(bytes, Relaxed);
+        self.contact.lock().succeeded(operation, bytes);
     }
 
     pub(crate) fn retry(&self, wait: Duration) {

@@ -5,7 +5,6 @@ use aquifer_disk::Drives;
 use aquifer_options::redact_url;
 use aquifer_runtime::{Clock, Pool, Random};
 use futures::future::BoxFuture;
-use tokio::runtime::{Handle, RuntimeFlavor};
 use url::Url;
 
 use crate::backend::{Backend, FileBackend, HdfsBackend, IsolatedBackend, MemoryBackend, S3Backend};
@@ -46,18 +45,24 @@ pub fn open<'a>(
         let metrics = Arc::<Metrics>::default();
         let backend: Box<dyn Backend> = match parsed.scheme() {
             "memory" => Box::new(MemoryBackend::default()),
-            "file" => in_background(open_file(&parsed, random.clone(), options.drives.clone()).await?)
-                .map_err(no_threads)?,
+            "file" => {
+                let backend = open_file(&parsed, random.clone(), options.drives.clone()).await?;
+                isolate(backend, store_threads().map_err(no_threads)?)
+            }
             "s3" => {
-                let backend = S3Backend::open(&parsed, &options.s3, clock.clone()).map_err(option)?;
-                in_background(backend).map_err(no_threads)?
+                let threads = store_threads().map_err(no_threads)?;
+                let (url, options) = (parsed.clone(), options.clone());
+                let (clock, random) = (clock.clone(), random.clone());
+                // Its checks open connections that transfers use later, and a connection stays on its runtime.
+                let opening = async move { S3Backend::open(&url, &options, clock, &random) };
+                isolate(threads.run(opening, || true).await.map_err(option)?, threads)
             }
             "hdfs" => {
                 let threads = Pool::background("aquifer-hdfs").map_err(no_threads)?;
-                let (url, time_limit, options) = (parsed.clone(), options.time_limit, options.hdfs.clone());
+                let (url, options) = (parsed.clone(), options.clone());
                 let (random, metrics) = (random.clone(), Arc::clone(&metrics));
                 // It reads files.
-                let opening = async move { HdfsBackend::open(&url, &options, time_limit, random, metrics) };
+                let opening = async move { HdfsBackend::open(&url, &options, random, metrics) };
                 Box::new(IsolatedBackend::new(threads.run(opening, || true).await.map_err(option)?, threads))
             }
             scheme => unreachable!("{scheme} is no scheme that parse() lets pass"),
@@ -66,13 +71,16 @@ pub fn open<'a>(
     })
 }
 
-/// Moves a backend's work, such as hashing, encrypting and copying whole objects, off the threads that serve clients. A single-threaded
-/// runtime keeps the work, because its clock may be simulated.
-fn in_background(backend: impl Backend + 'static) -> std::io::Result<Box<dyn Backend>> {
-    Ok(match Handle::current().runtime_flavor() {
-        RuntimeFlavor::CurrentThread => Box::new(backend),
-        _ => Box::new(IsolatedBackend::new(backend, Pool::background("aquifer-store")?)),
-    })
+/// The threads for a backend's work, such as hashing, encrypting and copying whole objects, which must not delay clients.
+fn store_threads() -> std::io::Result<Pool> {
+    Pool::background_unless_simulated("aquifer-store")
+}
+
+fn isolate(backend: impl Backend + 'static, threads: Pool) -> Box<dyn Backend> {
+    match threads.handle() {
+        Some(_) => Box::new(IsolatedBackend::new(backend, threads)),
+        None => Box::new(backend),
+    }
 }
 
 /// Checks the syntax of a store URL, without contacting the store.

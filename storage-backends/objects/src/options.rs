@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use aquifer_disk::Drives;
 use aquifer_options::{FromValue, Kind, MILLIS, Secret, Value, options, ours};
+use aquifer_runtime::Resolver;
 
 const MIB: i64 = 1 << 20;
 
@@ -34,6 +35,8 @@ options! {
         pub part_bytes: usize = 8 << 20,
         /// For `file://`: the gates of this process, which keep the store from delaying a WAL on the same drive.
         pub drives: Drives = Drives::default(),
+        /// Resolves the names of the store's servers.
+        pub resolver: Resolver = Resolver::system(),
         /// For `s3://`.
         pub s3: S3Options = S3Options::default(),
         /// For `hdfs://`.
@@ -71,8 +74,10 @@ options! {
     /// An S3 service: MinIO, or whatever speaks S3.
     #[derive(Clone, Debug)]
     pub struct S3Options {
-        /// The URL of the S3 service: `http://host:port` or `https://host:port`. Default: the environment variable
-        /// `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`, otherwise the Amazon S3 endpoint of the region.
+        /// The URL of the S3 service: `http://host:port` or `https://host:port`. Without a load balancer, list the URLs of the store's
+        /// servers, separated by commas, or use one name that has all their addresses. The broker spreads its requests over the
+        /// servers, and avoids those that fail. Default: the environment variable `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`,
+        /// otherwise the Amazon S3 endpoint of the region.
         pub endpoint: Option<String> = ours("store.s3.endpoint", Kind::Text),
         /// The S3 region. Most self-hosted stores ignore it. Default: the environment variable `AWS_REGION` or
         /// `AWS_DEFAULT_REGION`, otherwise `us-east-1`.

@@ -238,6 +238,7 @@ impl<'a> Probe<'a> {
             checks.extend(store.directory_checks().await);
         }
         check(&mut checks, "write and read back", self.read_first(written)).await;
+        checks.extend(store.inspect(Inspection::Servers, "").await);
         ProbeReport { url: store.url().to_owned(), checks, measurements: Vec::new() }
     }
 

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::error::{AttemptError, Effect, ErrorKind, StoreError};
+use crate::lookups::LookupAllowance;
 use crate::metrics::{Metrics, Operation};
 use crate::options::{RetryLimits, StoreOptions};
 use crate::pressure::Pressure;
@@ -26,6 +27,7 @@ pub(crate) struct Retrier {
     pub(crate) random: Random,
     retry: RetryLimits,
     time_limit: Duration,
+    lookups: LookupAllowance,
     slowest_bytes_per_second: u64,
 }
 
@@ -76,8 +78,13 @@ impl Retrier {
             random,
             retry: options.retry,
             time_limit: options.time_limit,
+            lookups: LookupAllowance::default(),
             slowest_bytes_per_second: options.slowest_bytes_per_second.max(1),
         }
+    }
+
+    pub(crate) fn allowing(self, lookups: LookupAllowance) -> Self {
+        Self { lookups, ..self }
     }
 
     /// Calls `attempt` until it succeeds, fails permanently, or the limits are reached.
@@ -150,7 +157,8 @@ impl Retrier {
             Operation::Upload => COMPLETION_BYTES_PER_SECOND,
             _ => self.slowest_bytes_per_second,
         };
-        self.time_limit + Duration::from_secs_f64(call.bytes as f64 / bytes_per_second as f64)
+        let transfer = Duration::from_secs_f64(call.bytes as f64 / bytes_per_second as f64);
+        self.time_limit + self.lookups.per_request() + transfer
     }
 
     async fn once<T>(
@@ -162,6 +170,7 @@ impl Retrier {
         let limit = self.limit(call);
         let payload = if call.operation == Operation::Upload { 0 } else { call.bytes };
         let start = Instant::now();
+        self.metrics.contact.lock().began(call.operation, call.bytes);
         let result = match tokio::time::timeout(limit, attempt).await {
             Ok(result) => result,
             Err(_) => {
@@ -220,6 +229,7 @@ impl Retrier {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aquifer_runtime::{Lookup, NameService, Resolver};
     use std::future::{pending, ready};
 
     fn attempts() -> Retrier {
@@ -285,6 +295,29 @@ mod tests {
             }))
         });
         assert_eq!(error.await.expect_err("denied").effect, Effect::Unknown);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_has_more_time_only_while_lookups_are_slow() {
+        #[derive(Default)]
+        struct Silent(Mutex<Vec<Lookup>>);
+        impl NameService for Silent {
+            fn start(&self, lookup: Lookup) {
+                self.0.lock().push(lookup);
+            }
+        }
+        let resolver = Resolver::new(Arc::<Silent>::default());
+        let attempts = attempts().allowing(LookupAllowance::following(resolver.clone()));
+        let four_lookups = || {
+            attempts.run(Call { repeat: RetryPolicy::Never, ..READ }, |_| async {
+                tokio::time::sleep(Duration::from_secs(20)).await;
+                Ok(())
+            })
+        };
+        assert_eq!(four_lookups().await.map_err(|error| error.kind), Err(ErrorKind::Timeout));
+        resolver.prefetch("namenode");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        four_lookups().await.expect("the lookups fit");
     }
 
     #[tokio::test(start_paused = true)]

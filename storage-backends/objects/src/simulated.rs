@@ -125,6 +125,14 @@ struct State {
     issued: u64,
     processes: u64,
     dead: BTreeSet<u64>,
+    /// The processes that have no route to the store.
+    cut_off: BTreeSet<u64>,
+}
+
+impl State {
+    fn is_silent_for(&self, process: u64) -> bool {
+        self.faults.down || self.dead.contains(&process) || self.cut_off.contains(&process)
+    }
 }
 
 /// The fault, if any, that is injected into a request.
@@ -168,6 +176,7 @@ impl SimulatedStore {
             issued: 0,
             processes: 0,
             dead: BTreeSet::new(),
+            cut_off: BTreeSet::new(),
         })))
     }
 
@@ -185,6 +194,16 @@ impl SimulatedStore {
     /// Simulates the death of a process. Its requests in flight still arrive, but later requests do not.
     pub fn kill(&self, process: u64) {
         self.state().dead.insert(process);
+    }
+
+    /// Sets whether the requests of one process go unanswered.
+    pub fn set_cut_off(&self, process: u64, is_cut_off: bool) {
+        let cut_off = &mut self.state().cut_off;
+        if is_cut_off {
+            cut_off.insert(process);
+        } else {
+            cut_off.remove(&process);
+        }
     }
 
     /// Sets the faults for later requests.
@@ -288,7 +307,7 @@ impl SimulatedStore {
     pub(crate) fn request(&self, process: u64, request: Request) -> SimulatedOutcome {
         let mut state = self.settled();
         state.traffic.count(request);
-        if state.dead.contains(&process) || state.faults.down {
+        if state.is_silent_for(process) {
             return SimulatedOutcome::Silent;
         }
         let faults = &state.faults;
@@ -308,7 +327,7 @@ impl SimulatedStore {
     /// Whether the connection of a download survives the next chunk. `None` if the store is silent.
     pub(crate) fn transfer(&self, process: u64) -> Option<bool> {
         let state = self.state();
-        let silent = state.dead.contains(&process) || state.faults.down || state.stalls_downloads;
+        let silent = state.is_silent_for(process) || state.stalls_downloads;
         (!silent).then(|| state.transfer_random.below(1000) >= state.faults.refused_per_mille)
     }
 

@@ -102,12 +102,16 @@ impl Store {
     ) -> Self {
         let slowest_bytes_per_second = options.slowest_bytes_per_second / BACKGROUND_TRANSFERS;
         let background = StoreOptions { slowest_bytes_per_second, ..options.clone() };
+        let lookups = backend.lookup_allowance();
+        let retrier = |options| {
+            Retrier::new(url.clone(), options, random.clone(), metrics.clone()).allowing(lookups.clone())
+        };
         Self {
             inner: Arc::new(Inner {
                 backend,
-                background_attempts: Retrier::new(url.clone(), &background, random.clone(), metrics.clone()),
+                background_attempts: retrier(&background),
                 background_uploads: ByteLimit::new(options.background_upload_bytes_in_flight),
-                attempts: Retrier::new(url, options, random, metrics),
+                attempts: retrier(options),
                 part_bytes: options.part_bytes,
                 uploads: ByteLimit::new(options.upload_bytes_in_flight),
                 downloads: ByteLimit::new(options.download_bytes_in_flight),

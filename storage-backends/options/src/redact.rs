@@ -10,7 +10,9 @@ const SECRET_WORDS: [&str; 7] = ["pass", "secret", "token", "key", "sig", "crede
 pub fn redact_url(url: &str) -> String {
     let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
     let authority = rest.split('/').next().unwrap_or_default();
-    let (user, rest) = match rest.rfind('@').filter(|_| authority.contains([':', '@'])) {
+    let is_list = rest.contains(',') && rest.contains("://");
+    let may_have_credentials = authority.contains([':', '@']) || is_list;
+    let (user, rest) = match rest.rfind('@').filter(|_| may_have_credentials) {
         Some(at) => (HIDDEN, &rest[at..]),
         None => ("", rest),
     };
@@ -33,6 +35,7 @@ mod tests {
             ("s3://key:hush@bucket/prefix", "s3://(hidden)@bucket/prefix"),
             ("s3://key:hu/s?h @x@bucket", "s3://(hidden)@bucket"),
             ("https://hush@idp/keys", "https://(hidden)@idp/keys"),
+            ("http://a/,http://key:hush@b", "http://(hidden)@b"),
             ("key:hush@minio:9000", "(hidden)@minio:9000"),
             ("https://idp/keys?realm=a&api_Key=hush", "https://idp/keys?realm=a&api_Key=(hidden)"),
         ] {

@@ -49,12 +49,13 @@ pub async fn check(
 }
 
 /// Describes the failure of a request for one object, if the store can still read another. A store with checksums of its own reports a
-/// corrupt object with a server error.
+/// corrupt object with a server error, but so does a store that lacks too many drives.
 ///
 /// # Errors
 /// The given error, if it may concern the whole store.
 pub async fn blame_object(store: &Store, error: StoreError) -> Result<String, StoreError> {
-    match error.kind == ErrorKind::Unavailable && store.get_once(MARKER).await.is_ok() {
+    let may_concern_object = error.kind == ErrorKind::Unavailable && !store.is_degraded();
+    match may_concern_object && store.get_once(MARKER).await.is_ok() {
         true => Ok(format!("the store cannot read it: {}", error.detail)),
         false => Err(error),
     }

@@ -15,7 +15,7 @@ use crate::marker_repair::is_damaged;
 use crate::{StoreSet, UnusableStore, generation, object_of};
 
 /// Key of the marker.
-pub const MARKER: &str = "cluster";
+pub const MARKER: &str = aquifer_objects::MARKER_KEY;
 pub(crate) const TITLE: &str = "# Aquifer: the objects beside this one belong to this cluster.";
 pub(crate) const CLUSTER_ID: &str = "cluster.id=";
 pub(crate) const STORE_ID: &str = "store.id=";

@@ -76,7 +76,7 @@ wal.dir=/var/lib/aquifer/wal
 wal.mode={{ .Values.wal.mode }}
 store.url={{ .Values.store.url }}
 {{- with .Values.store.s3.endpoint }}
-store.s3.endpoint={{ . }}
+store.s3.endpoint={{ join "," . }}
 {{- end }}
 {{- if .Values.store.s3.caSecret }}
 store.s3.ca.file=/etc/aquifer-secrets/store/ca.crt

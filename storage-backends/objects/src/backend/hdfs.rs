@@ -1,6 +1,8 @@
+mod addresses;
 mod client;
 mod corruption;
 mod datanodes;
+mod exclusion;
 mod failure;
 mod kms;
 mod layout;
@@ -20,7 +22,6 @@ mod writer;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::time::Duration;
 
 use aquifer_runtime::{Random, boxed};
 use bytes::Bytes;
@@ -33,11 +34,13 @@ use super::{Backend, Body, Orphan, Page, Read, Session, UploadPlan};
 use crate::directory::Directory;
 use crate::error::{AttemptError, ErrorKind};
 use crate::key::STAGING;
+use crate::lookups::LookupAllowance;
 use crate::metrics::Metrics;
-use crate::options::HdfsOptions;
+use crate::options::StoreOptions;
 use crate::store::{ObjectInfo, Priority};
 use client::{Clients, Connected};
 pub use corruption::forward_library_logs;
+use exclusion::Exclusions;
 use failure::{carry, failure};
 use reader::{OpenFile, Readers};
 use redundancy::{SAFE_REPLICAS, Scheme};
@@ -65,6 +68,7 @@ pub(crate) struct HdfsBackend {
 #[derive(Debug)]
 struct Files {
     clients: Clients,
+    exclusions: Exclusions,
     random: Random,
     /// The directory, without a slash at the end; empty for the root.
     root: String,
@@ -85,6 +89,8 @@ struct Staged {
     scheme: Option<Scheme>,
     least_replicas: u32,
     reduced: Option<ReducedReplication>,
+    /// See [`StagedFile::is_short`].
+    is_short: Arc<AtomicBool>,
     hdfs: Arc<Connected>,
     /// The file is closed, and has not been renamed. Before that, its [`StagedFile`] deletes it.
     is_waiting: AtomicBool,
@@ -105,11 +111,11 @@ impl HdfsBackend {
     /// Does not contact the cluster. An error names the option that is wrong.
     pub(crate) fn open(
         url: &Url,
-        options: &HdfsOptions,
-        time_limit: Duration,
+        options: &StoreOptions,
         random: Random,
         metrics: Arc<Metrics>,
     ) -> Result<Self, (&'static str, String)> {
+        let StoreOptions { hdfs: options, time_limit, resolver, .. } = options;
         let authority = url.authority().rsplit('@').next().unwrap_or_default();
         if options.key_provider.as_ref().is_some_and(|provider| !provider.starts_with("kms://")) {
             let reason = "specify kms://https@host:port/kms or kms://http@host:port/kms";
@@ -121,10 +127,11 @@ impl HdfsBackend {
                 Some(ticket::principal(cache).map_err(|reason| ("hdfs.ticket.cache", reason))?);
         }
         forward_library_logs();
-        let clients = Clients::new(authority, &options, time_limit, &random);
+        let clients = Clients::new(authority, &options, *time_limit, resolver, &random);
         let clients = clients.map_err(|error| ("hdfs", failure(&error).detail))?;
         let files = Files {
             clients,
+            exclusions: Exclusions::new(resolver.clone()),
             random,
             root: url.path().trim_end_matches('/').to_owned(),
             replication: options.replication,
@@ -184,7 +191,8 @@ impl Files {
             scheme,
             least_replicas,
             reduced,
-            hdfs: self.clients.get(),
+            is_short: Arc::clone(&file.is_short),
+            hdfs: self.clients.get().await,
             is_waiting: AtomicBool::new(false),
         };
         Ok((file, staged))
@@ -192,12 +200,12 @@ impl Files {
 
     /// Checks the protection of the DataNodes before they receive records. Only a block reveals a DataNode to an ordinary user.
     async fn check_datanodes(&self, key: &str) -> Result<(), HdfsError> {
-        let hdfs = self.clients.get();
+        let hdfs = self.clients.get().await;
         let Some(datanodes) = hdfs.datanodes().await?.filter(|datanodes| !datanodes.are_trusted()) else {
             return Ok(());
         };
-        let mut sample = StagedFile::create_empty(self, key, Some(1), MIB).await?;
-        let written = sample.write(&self.clients, &[Bytes::from_static(&[0])]).await;
+        let (mut sample, _) = StagedFile::create(self, key, Some(1), MIB, 1).await?;
+        let written = sample.write(self, &[Bytes::from_static(&[0])]).await;
         let blocks = hdfs.blocks(&sample.path).await?;
         if blocks.is_empty() {
             written?;
@@ -208,8 +216,9 @@ impl Files {
     /// Checks that the closed file is redundant enough, and that its DataNodes have the configured protection.
     async fn confirm(&self, staged: &Staged) -> Result<(), HdfsError> {
         let Some(scheme) = &staged.scheme else { return Ok(()) };
-        let hdfs = self.clients.get();
+        let hdfs = self.clients.get().await;
         let blocks = redundancy::confirm(&hdfs, &staged.path, scheme, staged.least_replicas).await?;
+        hdfs.prefetch_datanodes(&blocks);
         match hdfs.datanodes().await? {
             Some(datanodes) => datanodes.check(&blocks).await.map_err(carry),
             None => Ok(()),
@@ -222,7 +231,8 @@ impl Files {
         if let Some(configured) = self.replication {
             return Ok(configured);
         }
-        let (sample, hdfs) = (StagedFile::create_empty(self, key, None, MIB).await?, self.clients.get());
+        let (sample, hdfs) =
+            (StagedFile::create_empty(self, key, None, MIB).await?, self.clients.get().await);
         let status = hdfs.answer(hdfs.client().get_file_info(&sample.path)).await?;
         Ok(status.replication.unwrap_or(1))
     }
@@ -231,7 +241,7 @@ impl Files {
     async fn publish(&self, staged: &Staged, key: &str) -> Result<(), AttemptError> {
         staged.is_waiting.store(true, Ordering::Relaxed);
         Box::pin(self.confirm(staged)).await.map_err(|error| before_rename(&error))?;
-        let (hdfs, path) = (self.clients.get(), self.path(key));
+        let (hdfs, path) = (self.clients.get().await, self.path(key));
         let rename = || hdfs.answer(hdfs.client().rename(&staged.path, &path, false));
         match rename().await {
             Ok(()) => {}
@@ -247,6 +257,8 @@ impl Files {
         staged.is_waiting.store(false, Ordering::Relaxed);
         if let Some(reduced) = staged.reduced {
             self.restore_copies(&hdfs, &path, reduced).await;
+        } else if staged.is_short.load(Ordering::Relaxed) {
+            self.metrics.reduced_write();
         }
         Ok(())
     }
@@ -277,7 +289,7 @@ impl Files {
     }
 
     async fn remove(&self, path: &str) -> Result<(), AttemptError> {
-        let hdfs = self.clients.get();
+        let hdfs = self.clients.get().await;
         hdfs.recent_files.remove(path);
         match hdfs.answer(hdfs.client().delete(path, false)).await.map_err(|error| failure(&error)) {
             Err(failure) if failure.kind != ErrorKind::NotFound => Err(failure),
@@ -286,7 +298,7 @@ impl Files {
     }
 
     async fn files_below(&self, directory: &str) -> Result<Vec<FileStatus>, AttemptError> {
-        let hdfs = self.clients.get();
+        let hdfs = self.clients.get().await;
         let (entries, mut files) = (hdfs.client().list_status_iter(directory, true), Vec::new());
         loop {
             match hdfs.answer(async { entries.next().await.transpose() }).await {
@@ -345,7 +357,7 @@ fn in_transfer(error: &HdfsError) -> AttemptError {
 impl Backend for HdfsBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError> {
         let files = &self.files;
-        let hdfs = files.clients.get();
+        let hdfs = files.clients.get().await;
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
         // Detect an existing key before the data is sent.
         match hdfs.answer(hdfs.client().get_file_info(&files.path(key))).await {
@@ -356,8 +368,8 @@ impl Backend for HdfsBackend {
         let created = Box::pin(files.create(key, attempt, bytes, Priority::Foreground)).await;
         let (mut file, staged) = created.map_err(|error| before_rename(&error))?;
         let write = async {
-            file.write(&files.clients, parts).await.map_err(|error| in_transfer(&error))?;
-            file.close().await.map_err(|error| in_transfer(&error))?;
+            file.write(files, parts).await.map_err(|error| in_transfer(&error))?;
+            file.close(files).await.map_err(|error| in_transfer(&error))?;
             files.publish(&staged, key).await
         };
         let written = write.await;
@@ -395,7 +407,7 @@ impl Backend for HdfsBackend {
     }
 
     async fn head(&self, key: &str) -> Result<ObjectInfo, AttemptError> {
-        let hdfs = self.files.clients.get();
+        let hdfs = self.files.clients.get().await;
         match hdfs.answer(hdfs.client().get_file_info(&self.files.path(key))).await {
             Ok(status) if status.isdir => {
                 Err(AttemptError::none(ErrorKind::NotFound, "the path is a directory"))
@@ -439,7 +451,7 @@ impl Backend for HdfsBackend {
     }
 
     async fn remove_empty_folder(&self, folder: &str) -> Result<(), AttemptError> {
-        let hdfs = self.files.clients.get();
+        let hdfs = self.files.clients.get().await;
         match hdfs.answer(hdfs.client().delete(&self.files.path(folder), false)).await {
             Ok(_) | Err(HdfsError::FileNotFound(_)) => Ok(()),
             Err(HdfsError::RPCError(class, _)) if class.ends_with("PathIsNotEmptyDirectoryException") => {
@@ -450,7 +462,7 @@ impl Backend for HdfsBackend {
     }
 
     async fn directory(&self) -> Result<Option<Directory>, AttemptError> {
-        let (hdfs, root) = (&self.files.clients.get(), self.files.path(""));
+        let (hdfs, root) = (&self.files.clients.get().await, self.files.path(""));
         let status = |length: usize| {
             let path = &root[..length.max(1)];
             async move { hdfs.answer(hdfs.client().get_file_info(path)).await.map_err(|error| failure(&error)) }
@@ -480,6 +492,10 @@ impl Backend for HdfsBackend {
             packet_bytes: provided.packet_bytes,
             ineffective_settings,
         }))
+    }
+
+    fn lookup_allowance(&self) -> LookupAllowance {
+        self.files.clients.lookup_allowance()
     }
 
     fn credentials_end_ms(&self) -> Option<i64> {

@@ -9,7 +9,9 @@ use futures::{FutureExt, StreamExt, stream};
 use super::{Backend, Body, Chunks, Inspection, Orphan, Page, Read, Session, UploadPlan};
 use crate::directory::Directory;
 use crate::error::AttemptError;
+use crate::lookups::LookupAllowance;
 use crate::probe::Check;
+use crate::servers::ServerStatus;
 use crate::store::ObjectInfo;
 
 /// Runs each call of a backend on dedicated threads, so that a caller that times out does not have to wait for the call.
@@ -100,6 +102,18 @@ impl<B: Backend + 'static> Backend for IsolatedBackend<B> {
 
     fn credentials_end_ms(&self) -> Option<i64> {
         self.backend.credentials_end_ms()
+    }
+
+    fn lookup_allowance(&self) -> LookupAllowance {
+        self.backend.lookup_allowance()
+    }
+
+    fn servers(&self) -> Vec<ServerStatus> {
+        self.backend.servers()
+    }
+
+    fn is_degraded(&self) -> bool {
+        self.backend.is_degraded()
     }
 }
 

@@ -45,6 +45,24 @@ pub(crate) struct HttpFailure {
     pub(crate) permission: &'static str,
 }
 
+/// A failure that our own HTTP client has classified already.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.detail)]
+struct Classified(AttemptError);
+
+/// Lets a failure pass through `object_store`. Its cause is known, so it never suggests a full store.
+pub(crate) fn classified(kind: HttpErrorKind, failure: AttemptError) -> HttpError {
+    HttpError::new(kind, Classified(failure.not_full()))
+}
+
+pub(crate) fn is_classified(error: &HttpError) -> bool {
+    find::<Classified>(error).is_some()
+}
+
+pub(crate) fn error_response(error: &HttpError) -> Option<&HttpFailure> {
+    find(error)
+}
+
 /// Translates an error, and classifies its effect as for a write.
 pub(crate) fn failure(error: &object_store::Error) -> AttemptError {
     use object_store::Error;
@@ -63,6 +81,7 @@ pub(crate) fn failure(error: &object_store::Error) -> AttemptError {
         | Error::UnknownConfigurationKey { .. } => AttemptError::none(ErrorKind::Invalid, detail),
         _ => find::<HttpFailure>(error)
             .map(http_failure)
+            .or_else(|| find(error).map(|Classified(failure)| failure.clone()))
             .or_else(|| find::<HttpError>(error).map(|http| transport_failure(http, &detail)))
             .or_else(|| find::<io::Error>(error).map(|io| io_failure(io, &detail)))
             .unwrap_or_else(|| AttemptError::unknown(ErrorKind::Unavailable, detail)),
@@ -71,7 +90,10 @@ pub(crate) fn failure(error: &object_store::Error) -> AttemptError {
 
 /// Translates an error of a request that did not go through `object_store`.
 pub(crate) fn http_error(error: &HttpError) -> AttemptError {
-    match find::<HttpFailure>(error) {
+    if let Some(Classified(failure)) = find(error) {
+        return failure.clone();
+    }
+    match error_response(error) {
         Some(http) => http_failure(http),
         None => transport_failure(error, &deepest(error)),
     }

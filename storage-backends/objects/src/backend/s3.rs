@@ -1,9 +1,14 @@
 mod access;
+mod checks;
 pub(super) mod encryption;
 mod http;
 mod inspect;
 mod integrity;
 mod lifecycle;
+mod quorum;
+mod roster;
+mod router;
+mod server;
 mod unfinished;
 
 use std::collections::BTreeMap;
@@ -13,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use aquifer_checksum::Checksum;
-use aquifer_runtime::{Clock, boxed};
+use aquifer_runtime::{Clock, Random, TaskGroup, boxed};
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, Checksum as Algorithm};
@@ -24,16 +29,21 @@ use object_store::{MultipartId, ObjectStore, PutOptions, RetryConfig};
 use parking_lot::Mutex;
 use reqwest::Method;
 use tracing::info;
-use url::Url;
+use url::{Host, Url, form_urlencoded};
 
 use super::{Backend, Body, Inspection, Orphan, Page, Read, Session, UploadPlan, object};
 use crate::error::{AttemptError, ErrorKind};
-use crate::options::{S3Encryption, S3Options};
+use crate::options::{S3Encryption, StoreOptions};
 use crate::probe::{Check, SCRATCH_KEY};
+use crate::servers::ServerStatus;
 use crate::store::ObjectInfo;
 use access::Access;
+pub use access::check_endpoints;
+use checks::Checks;
 use http::{Crc32c, Damaged, S3Http, element};
 use integrity::{Integrity, Protection, is_mismatch, is_rejection};
+use router::{Endpoint, Router, Servers};
+use server::{Route, Server};
 use unfinished::{FirstSeen, Listing, UnfinishedUpload};
 
 /// Concurrent parts of one upload. A higher number reduces throughput.
@@ -56,6 +66,8 @@ pub(crate) struct S3Backend {
     /// Put before each key: empty, or ending in a slash.
     prefix: String,
     http: HttpClient,
+    servers: Arc<Servers>,
+    checks: TaskGroup,
     /// The bucket's own URL, for requests that `object_store` does not have.
     bucket_url: String,
     region: String,
@@ -65,7 +77,13 @@ pub(crate) struct S3Backend {
 
 impl S3Backend {
     /// Does not contact the store. An error names the option that is wrong.
-    pub(crate) fn open(url: &Url, options: &S3Options, clock: Clock) -> Result<Self, (&'static str, String)> {
+    pub(crate) fn open(
+        url: &Url,
+        options: &StoreOptions,
+        clock: Clock,
+        random: &Random,
+    ) -> Result<Self, (&'static str, String)> {
+        let StoreOptions { s3: options, resolver, .. } = options;
         let bucket = url.host_str().unwrap_or_default();
         let prefix = match url.path().trim_matches('/') {
             "" => String::new(),
@@ -73,8 +91,15 @@ impl S3Backend {
         };
         let access = Access::find(options, |name| env::var(name).ok())?;
         let integrity = Arc::new(Integrity::new(options.unsigned_payload));
-        let http = S3Http::new(access.ca_file.as_deref(), Arc::clone(&integrity))
-            .map_err(|reason| ("s3.ca.file", reason))?;
+        let tls = server::tls_config(access.ca_file.as_deref()).map_err(|reason| ("s3.ca.file", reason))?;
+        let direct = Server::new(String::new(), 0, Route::ByName(resolver.clone()), tls.clone());
+        let servers = Arc::new(Servers::new(
+            format!("s3://{bucket}/{prefix}").trim_end_matches('/').to_owned(),
+            endpoints(&access.endpoints, bucket, options.path_style)?,
+            direct.map_err(|reason| ("s3.ca.file", reason))?,
+        ));
+        let login =
+            Router { servers: Arc::clone(&servers), credentials: None, region: access.region.clone() };
 
         let mut builder = access
             .log_in(AmazonS3Builder::new())
@@ -88,8 +113,8 @@ impl S3Backend {
             .with_disable_bulk_delete(true)
             // Retries are ours: on tokio's time, with our limits, and aware of create-once.
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-            .with_http_connector(http.clone());
-        let bucket_url = match &access.endpoint {
+            .with_http_connector(S3Http::new(login.clone(), Arc::clone(&integrity)));
+        let bucket_url = match access.endpoints.first() {
             Some(endpoint) => {
                 // `object_store` wants the bucket in the endpoint if it is to be in the host name.
                 let bucket_url = bucket_url(endpoint, bucket, options.path_style);
@@ -103,10 +128,15 @@ impl S3Backend {
             None => format!("https://{bucket}.s3.{}.amazonaws.com", access.region),
         };
         let build = |builder: AmazonS3Builder| builder.build().map_err(|error| ("url", error.to_string()));
+        // Only a finished client has a provider of credentials.
+        let credentials = Arc::clone(build(builder.clone())?.credentials());
+        let router = Router { credentials: Some(Arc::clone(&credentials)), ..login };
+        let http = S3Http::new(router.clone(), Arc::clone(&integrity));
+        let builder = builder.with_credentials(credentials).with_http_connector(http.clone());
         let bucket = build(builder.clone())?;
-        let plain = encryption::request(builder.with_credentials(Arc::clone(bucket.credentials())), options)?;
+        let plain = encryption::request(builder, options)?;
         let trial = plain.clone().with_checksum_algorithm(Algorithm::CRC64NVME);
-        Ok(Self {
+        let backend = Self {
             bucket: Arc::new(bucket),
             crc32c_creator: build(plain.clone().with_unsigned_payload(true))?,
             creators: [build(trial.clone())?, build(trial.with_unsigned_payload(true))?, build(plain)?],
@@ -115,11 +145,25 @@ impl S3Backend {
             encryption: options.encryption,
             prefix,
             http: HttpClient::new(http),
+            servers,
+            checks: TaskGroup::new(),
             bucket_url,
             region: access.region,
             clock,
             first_seen: Mutex::default(),
-        })
+        };
+        let checks = Checks {
+            router,
+            creator: backend.creators[Protection::Plain as usize].clone(),
+            bucket_url: backend.bucket_url.clone(),
+            prefix: backend.prefix.clone(),
+            resolver: resolver.clone(),
+            tls,
+            random: random.clone(),
+            tasks: backend.checks.clone(),
+        };
+        checks.start();
+        Ok(backend)
     }
 
     fn full(&self, key: &str) -> String {
@@ -304,6 +348,40 @@ fn bucket_url(endpoint: &Url, bucket: &str, path_style: bool) -> String {
     }
 }
 
+/// The URLs whose addresses are used as separate servers. Amazon balances its load itself, and changes its addresses within seconds.
+fn endpoints(urls: &[Url], bucket: &str, path_style: bool) -> Result<Vec<Endpoint>, (&'static str, String)> {
+    let is_one_server = |url: &Url| match url.host() {
+        Some(Host::Domain(name)) => name.ends_with(".amazonaws.com") || name.ends_with(".amazonaws.com.cn"),
+        _ => true,
+    };
+    if matches!(urls, [only] if is_one_server(only)) {
+        return Ok(Vec::new());
+    }
+    let endpoint = |url: &Url| {
+        let bucket_url = bucket_url(url, bucket, path_style);
+        let bucket_url =
+            Url::parse(&bucket_url).map_err(|error| ("s3.endpoint", format!("{bucket_url}: {error}")))?;
+        Ok(Endpoint { url: url.clone(), bucket_url })
+    };
+    urls.iter().map(endpoint).collect()
+}
+
+/// The path of an object below the URL of its bucket.
+fn url_path(full_key: &str) -> String {
+    let mut path = String::new();
+    for segment in object::path(full_key).as_ref().split('/') {
+        path.push('/');
+        path.extend(form_urlencoded::byte_serialize(segment.as_bytes()));
+    }
+    path
+}
+
+impl Drop for S3Backend {
+    fn drop(&mut self) {
+        self.checks.stopping().cancel();
+    }
+}
+
 impl std::fmt::Debug for S3Backend {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("S3Backend").field("bucket", &self.bucket_url).field("prefix", &self.prefix).finish()
@@ -403,6 +481,14 @@ impl Backend for S3Backend {
 
     async fn inspect(&self, inspection: Inspection, key: &str) -> Result<Option<Check>, AttemptError> {
         self.check(inspection, key).await
+    }
+
+    fn servers(&self) -> Vec<ServerStatus> {
+        self.servers.roster.borrow().status()
+    }
+
+    fn is_degraded(&self) -> bool {
+        self.servers.quorum.is_doubted()
     }
 }
 

@@ -42,7 +42,7 @@ const SETTINGS: [(&str, &str); 15] = [
 
 enum Store {
     Minio(Minio),
-    Hdfs(Hdfs),
+    Hdfs(Box<Hdfs>),
 }
 
 impl Store {
@@ -269,5 +269,5 @@ async fn records_pass_through_all_tiers_on_minio() {
 async fn records_pass_through_all_tiers_on_hdfs() {
     let hdfs = Hdfs::start(1).await.expect("HDFS starts");
     let url = format!("hdfs://{}/aquifer/tiers", hdfs.address());
-    records_pass_through_all_tiers("HDFS", Store::Hdfs(hdfs), &[("store.url", &url)]).await;
+    records_pass_through_all_tiers("HDFS", Store::Hdfs(Box::new(hdfs)), &[("store.url", &url)]).await;
 }

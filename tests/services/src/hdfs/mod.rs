@@ -3,10 +3,12 @@ mod ha;
 mod kms;
 mod kms_front;
 mod measured;
+mod relay;
 mod site;
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,6 +16,7 @@ use crate::kdc::{Kdc, Protection, host};
 use crate::process::Process;
 use crate::{ServiceError, free_ports, http, ready};
 use kms::Kms;
+use relay::Relay;
 use site::{NAMENODE, Site, property};
 
 pub use ha::HaHdfs;
@@ -28,6 +31,7 @@ const STARTS: usize = 3;
 enum Purpose {
     Test,
     TestWithKms,
+    TestOnSeparateHosts,
     Benchmark,
 }
 
@@ -54,6 +58,19 @@ impl Hdfs {
     /// If it does not start.
     pub async fn start(datanodes: usize) -> Result<Self, ServiceError> {
         Self::start_with(datanodes, None, Purpose::Test, &[]).await
+    }
+
+    /// As [`Hdfs::start`], with each DataNode at a loopback address of its own. The first one shares the address of the clients, so
+    /// the NameNode assigns all their blocks to it.
+    ///
+    /// # Errors
+    /// If it does not start.
+    pub async fn start_on_separate_hosts(datanodes: usize) -> Result<Self, ServiceError> {
+        let settings = [
+            ("dfs.namenode.datanode.registration.ip-hostname-check", "false"),
+            ("dfs.namenode.redundancy.considerLoad", "false"),
+        ];
+        Self::start_with(datanodes, None, Purpose::TestOnSeparateHosts, &settings).await
     }
 
     /// As [`Hdfs::start`], with DataNodes that require a block token and a data transfer key.
@@ -163,6 +180,12 @@ impl Hdfs {
         }
         hdfs.extend(settings.iter().map(|&(name, value)| property(name, value)));
         site.configure(core, hdfs)?;
+        if purpose == Purpose::TestOnSeparateHosts {
+            for number in (1..).take(datanodes) {
+                let relay = Relay::start(Ipv4Addr::new(127, 0, 0, number), rpc_port).await;
+                site.relays.push(relay.map_err(ServiceError::io("start a relay to the NameNode"))?);
+            }
+        }
         let kms = with_kms.then(|| Kms::start(&site, kms_port)).transpose()?;
         let mut format = site.java("-Xmx128m", NAMENODE);
         format.args(["-format", "-nonInteractive"]);
@@ -246,6 +269,14 @@ impl Hdfs {
     /// If it has ended.
     pub fn freeze_datanode(&self, index: usize) -> Result<(), ServiceError> {
         self.datanodes[index].freeze()
+    }
+
+    /// Resumes a DataNode after [`Self::freeze_datanode`].
+    ///
+    /// # Errors
+    /// If it has ended.
+    pub fn thaw_datanode(&self, index: usize) -> Result<(), ServiceError> {
+        self.datanodes[index].thaw()
     }
 
     /// Creates a directory and sets its space quota, which counts all replicas.

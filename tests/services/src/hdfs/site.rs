@@ -6,6 +6,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use super::class_archive::ClassArchive;
+use super::relay::Relay;
 use crate::artifact::Artifact;
 use crate::kdc::Kdc;
 use crate::process::Process;
@@ -31,6 +32,8 @@ pub(super) struct Site {
     pub(super) address: Ipv4Addr,
     /// Whether the JVMs optimize their code as on a server, instead of starting quickly.
     pub(super) is_measured: bool,
+    /// For each DataNode that has an address of its own, its way to the NameNode.
+    pub(super) relays: Vec<Relay>,
 }
 
 impl Site {
@@ -46,6 +49,7 @@ impl Site {
             kerberos: kdc.map(|kdc| kdc.config().to_owned()),
             address: kdc.map_or(Ipv4Addr::LOCALHOST, |kdc| kdc.address),
             is_measured: false,
+            relays: Vec::new(),
         })
     }
 
@@ -155,9 +159,15 @@ impl Site {
         fs::create_dir_all(&blocks).map_err(ServiceError::io("create a DataNode's directory"))?;
         let [data, http, ipc] = free_ports();
         let mut command = self.java("-Xmx96m", DATANODE);
+        let mut address = self.address;
+        if let Some(relay) = self.relays.get(index) {
+            address = relay.source;
+            command.arg(format!("-Ddfs.namenode.rpc-address=localhost:{}", relay.port));
+            command.arg(format!("-Ddfs.datanode.hostname={address}"));
+        }
         command
             .arg(setting("dfs.datanode.data.dir", &blocks))
-            .arg(format!("-Ddfs.datanode.address={}:{data}", self.address))
+            .arg(format!("-Ddfs.datanode.address={address}:{data}"))
             .arg(format!("-Ddfs.datanode.http.address=127.0.0.1:{http}"))
             .arg(format!("-Ddfs.datanode.ipc.address=127.0.0.1:{ipc}"))
             .args(settings.iter().map(|(name, value)| format!("-D{name}={value}")));

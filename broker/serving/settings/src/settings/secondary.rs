@@ -72,7 +72,11 @@ impl SecondaryStore {
         let StoreOptions { s3, hdfs, .. } = &self.store;
         // A comparison of paths ignores repeated and trailing slashes.
         let is_same_service = if has_scheme(url, "s3") {
-            s3.endpoint.as_deref().map(Path::new) == other.s3.endpoint.as_deref().map(Path::new)
+            match (&s3.endpoint, &other.s3.endpoint) {
+                (Some(own), Some(other)) => aquifer_options::entries(own)
+                    .any(|own| aquifer_options::entries(other).any(|url| Path::new(url) == Path::new(own))),
+                (own, other) => own == other,
+            }
         } else if has_scheme(url, "hdfs") {
             hdfs.namenodes == other.hdfs.namenodes && hdfs.config_dir == other.hdfs.config_dir
         } else {
@@ -133,6 +137,8 @@ mod tests {
         let same = "store.url=s3://new/prefix";
         assert!(error(&[S3, same]).contains("another location"));
         assert!(secondary(&[S3, same, "store.secondary.s3.endpoint=http://new:9000"]).is_some());
+        let lists = ["store.s3.endpoint=http://a,http://b", "store.secondary.s3.endpoint=http://b/"];
+        assert!(error(&[S3, same, lists[0], lists[1]]).contains("another location"));
     }
 
     #[test]

@@ -261,13 +261,14 @@ pub(super) fn client_options(
     let s3 = problems.keep(S3Options::read(texts).map_err(invalid));
     let hdfs = problems.keep(HdfsOptions::read(texts).map_err(invalid));
     let endpoint = named("store.s3.endpoint");
-    let is_url = |url: &String| url.starts_with("http://") || url.starts_with("https://");
-    if s3.as_ref().and_then(|s3| s3.endpoint.as_ref()).is_some_and(|url| !is_url(url)) {
-        problems.add(raw.invalid(&endpoint, "http://host:port or https://host:port".to_owned()));
-    }
-    if s3.as_ref().and_then(|s3| s3.endpoint.as_ref()).is_some_and(|url| url.contains('@')) {
+    let list = s3.as_ref().and_then(|s3| s3.endpoint.as_deref());
+    if list.is_some_and(|list| list.contains('@')) {
         let (access, secret) = (named("store.s3.access.key"), named("store.s3.secret.key"));
         let expected = format!("an address without credentials; set '{access}' and '{secret}'");
+        problems.add(raw.invalid(&endpoint, expected));
+    } else if let Some(Err(reason)) = list.map(aquifer_objects::check_endpoints) {
+        let expected =
+            format!("http://host:port or https://host:port, or several of these with commas ({reason})");
         problems.add(raw.invalid(&endpoint, expected));
     }
     Some(StoreOptions { s3: s3?, hdfs: hdfs?, ..store? })

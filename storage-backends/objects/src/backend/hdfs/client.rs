@@ -6,25 +6,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use aquifer_runtime::{Pool, Random};
+use aquifer_runtime::{Pool, Random, Resolver};
 use futures::StreamExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use hdfs_native::{Client, ClientBuilder, HdfsError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+use super::addresses::Addresses;
 use super::datanodes::DataNodes;
 use super::kms;
-use super::layout::{Block, Layout, Space};
+use super::layout::{Block, DataNode, Layout, Space};
 use super::modes::Modes;
 use super::namenode::{self, NameNode};
 use super::recent_files::RecentFiles;
 use super::redundancy::Scheme;
 use super::security::{Provided, Security};
 use super::site::{self, Properties};
+use crate::lookups::LookupAllowance;
 use crate::options::HdfsOptions;
 
 /// The NameNode timeout is an attempt's time limit divided by this, so that the attempt can report the cause.
@@ -47,14 +50,22 @@ const CLEAN_UP_LIMIT: Duration = Duration::from_secs(30);
 ///
 /// `hdfs-native` keeps waiting for a NameNode whose host has lost power, although the standby has taken over.
 /// A client is therefore discarded with its connections after a timeout, and also when its KMS token or its data transfer key
-/// is rejected.
+/// is rejected. A client cannot change its settings, so it is also replaced when the address of a NameNode changes.
 #[derive(Debug)]
 pub(super) struct Clients {
+    cluster: Cluster,
+    first_lookups: OnceCell<()>,
+    current: Mutex<Arc<Connected>>,
+}
+
+/// What each client is made from.
+#[derive(Debug)]
+struct Cluster {
     /// `service` or `host:port`.
     authority: String,
     options: HdfsOptions,
     time_limit: Duration,
-    current: Mutex<Arc<Connected>>,
+    addresses: Arc<Addresses>,
 }
 
 /// In which order the NameNodes of a name service are asked.
@@ -71,25 +82,28 @@ impl Clients {
         authority: &str,
         options: &HdfsOptions,
         time_limit: Duration,
+        resolver: &Resolver,
         random: &Random,
     ) -> Result<Self, HdfsError> {
         // A random start spreads the brokers over the hosts of the KMS.
         let kms_host = random.next_u64() as usize;
-        let first = connect(authority, options, time_limit, NameNodeOrder::Configured, kms_host)?;
-        Ok(Self {
-            authority: authority.to_owned(),
-            options: options.clone(),
-            time_limit,
-            current: Mutex::new(Arc::new(first)),
-        })
+        let addresses = Arc::new(Addresses::new(resolver.clone()));
+        let cluster =
+            Cluster { authority: authority.to_owned(), options: options.clone(), time_limit, addresses };
+        let first = connect(&cluster, NameNodeOrder::Configured, kms_host)?;
+        Ok(Self { cluster, first_lookups: OnceCell::new(), current: Mutex::new(Arc::new(first)) })
     }
 
     /// The client to use now. To be kept for as long as something that it opened is used.
-    pub(super) fn get(&self) -> Arc<Connected> {
+    pub(super) async fn get(&self) -> Arc<Connected> {
+        self.first_lookups.get_or_init(|| Box::pin(self.look_up_names())).await;
         let mut current = self.current.lock();
-        if current.is_retired.load(Ordering::Relaxed) {
-            let kms_host = current.kms_host.load(Ordering::Relaxed);
-            match connect(&self.authority, &self.options, self.time_limit, NameNodeOrder::Random, kms_host) {
+        let is_retired = current.is_retired.load(Ordering::Relaxed);
+        let is_outdated = current.addresses_version != self.cluster.addresses.version()
+            || current.datanode_lookup != current.datanode_lookups.per_lookup();
+        if is_retired || is_outdated {
+            let order = if is_retired { NameNodeOrder::Random } else { NameNodeOrder::Configured };
+            match connect(&self.cluster, order, current.kms_host.load(Ordering::Relaxed)) {
                 Ok(next) => *current = Arc::new(next),
                 Err(error) => {
                     warn!(%error, "could not replace the HDFS client");
@@ -97,6 +111,24 @@ impl Clients {
             }
         }
         Arc::clone(&current)
+    }
+
+    pub(super) fn lookup_allowance(&self) -> LookupAllowance {
+        self.current.lock().lookups.clone()
+    }
+
+    /// Includes the standby NameNodes, because the name servers may have failed by the time of a failover. A connection reports a name
+    /// that has no address.
+    async fn look_up_names(&self) {
+        let (first, addresses) = (Arc::clone(&self.current.lock()), &self.cluster.addresses);
+        // The library resolves these names itself, but the resolver then notices when lookups become slow.
+        first
+            .kms_providers
+            .iter()
+            .filter_map(|provider| kms::host(provider))
+            .for_each(|host| addresses.resolver.prefetch(host));
+        let lookups = join_all(first.namenode.names.iter().map(|name| addresses.resolve(name)));
+        let _ = timeout(self.cluster.time_limit / NAMENODE_PART, lookups).await;
     }
 
     /// Runs a call that opens a file, and so may need the KMS. The call may be repeated, also concurrently. The returned client must
@@ -107,7 +139,7 @@ impl Clients {
     ) -> Result<(T, Arc<Connected>), HdfsError> {
         let mut may_retry = true;
         loop {
-            let hdfs = self.get();
+            let hdfs = self.get().await;
             match hdfs.answer(hdfs.on_any_kms_host(&call)).await {
                 // Only a new client requests a new token.
                 Err(error) if may_retry && kms::is_token_rejected(&error) => {
@@ -141,6 +173,13 @@ pub(super) struct Connected {
     /// Dropping the last owner stops these threads and closes all connections.
     _threads: Pool,
     time_limit: Duration,
+    /// The version of the NameNodes' addresses that the clients have received.
+    addresses_version: u64,
+    /// For all lookups that the libraries make themselves.
+    lookups: LookupAllowance,
+    /// For the lookups of DataNodes, and the time that the clients' settings include for one.
+    datanode_lookups: LookupAllowance,
+    datanode_lookup: Duration,
     /// Whether later calls get a new client.
     is_retired: AtomicBool,
 }
@@ -150,9 +189,22 @@ impl Connected {
         &self.clients[self.kms_host.load(Ordering::Relaxed)]
     }
 
+    /// For calls that the caller limits with [`in_time`](Self::in_time).
+    pub(super) fn namenode(&self) -> &NameNode {
+        &self.namenode
+    }
+
+    pub(super) fn address_of(&self, datanode: &DataNode) -> String {
+        self.datanodes.address(datanode)
+    }
+
+    pub(super) fn prefetch_datanodes(&self, blocks: &[Block]) {
+        self.datanodes.prefetch(blocks);
+    }
+
     /// How long the client waits for a silent DataNode.
     pub(super) fn datanode_limit(&self) -> Duration {
-        self.time_limit / DATANODE_PART
+        self.time_limit / DATANODE_PART + self.datanode_lookup
     }
 
     /// How long the DataNodes have to report the blocks of a closed file.
@@ -254,16 +306,24 @@ impl Connected {
             call.await
         };
         let answer = self.in_time(verified).await;
-        // The client discards the reason for which a NameNode closes its connection. The verification of the next attempt reports it.
-        if matches!(&answer, Err(HdfsError::IOError(error)) if error.kind() == io::ErrorKind::ConnectionAborted)
-        {
+        // The client discards the reason for which a NameNode closes its connection, and may have an outdated address of the active
+        // NameNode. The verification of the next attempt reports the reason, and looks up the names again.
+        let has_lost_namenode = match &answer {
+            Err(HdfsError::IOError(_)) => true,
+            Err(HdfsError::RPCError(class, _)) => class.ends_with("StandbyException"),
+            _ => false,
+        };
+        if has_lost_namenode {
             self.namenode.disconnect();
         }
         answer
     }
 
-    async fn in_time<T>(&self, call: impl Future<Output = Result<T, HdfsError>>) -> Result<T, HdfsError> {
-        let limit = self.time_limit / NAMENODE_PART;
+    pub(super) async fn in_time<T>(
+        &self,
+        call: impl Future<Output = Result<T, HdfsError>>,
+    ) -> Result<T, HdfsError> {
+        let limit = self.time_limit / NAMENODE_PART + self.lookups.per_request();
         if let Ok(answer) = timeout(limit, call).await {
             return answer;
         }
@@ -275,41 +335,55 @@ impl Connected {
     }
 }
 
-fn connect(
-    authority: &str,
-    options: &HdfsOptions,
-    time_limit: Duration,
-    order: NameNodeOrder,
-    kms_host: usize,
-) -> Result<Connected, HdfsError> {
+fn connect(cluster: &Cluster, order: NameNodeOrder, kms_host: usize) -> Result<Connected, HdfsError> {
+    let (Cluster { authority, options, addresses, .. }, time_limit) = (cluster, cluster.time_limit);
     let mut config = site::load(options.config_dir.as_deref()).map_err(HdfsError::InvalidArgument)?;
     let authority = &site::complete_authority(&config, authority, &options.namenodes);
-    config.extend(settings(authority, options, time_limit, order));
+    config.extend(options.settings.iter().cloned());
+    let allowance = |is_needed| {
+        if is_needed {
+            LookupAllowance::following(addresses.resolver.clone())
+        } else {
+            LookupAllowance::default()
+        }
+    };
+    let datanode_lookups = allowance(site::uses_datanode_names(&config));
+    let datanode_lookup = datanode_lookups.per_lookup();
+    config.extend(settings(authority, options, time_limit / DATANODE_PART + datanode_lookup, order));
     let security = Security::of(&config, options).map_err(HdfsError::InvalidArgument)?;
     security.apply(&mut config);
     site::check_namenodes(&config, authority).map_err(HdfsError::InvalidArgument)?;
     let kms_providers = kms::take_providers(&mut config);
     let threads = Pool::background("aquifer-hdfs-io")?;
     let handle = threads.handle().expect("the pool has threads");
+    let (addresses_version, mut resolved) = (addresses.version(), config.clone());
+    let resolved_authority = addresses.apply(&mut resolved, authority);
     let client = |host: usize| {
-        let mut config = config.clone();
+        let mut config = resolved.clone();
         config
             .extend(kms_providers.get(host).map(|provider| (kms::KEY_PROVIDER.to_owned(), provider.clone())));
-        build(authority, options, &security, config, handle.clone())
+        build(&resolved_authority, options, &security, config, handle.clone())
     };
     let clients = (0..kms_providers.len().max(1)).map(client).collect::<Result<Vec<_>, _>>()?;
     Ok(Connected {
+        addresses_version,
+        lookups: allowance(
+            security.kerberos.is_some() || !kms_providers.is_empty() || site::uses_datanode_names(&config),
+        ),
+        datanode_lookups,
+        datanode_lookup,
         kms_host: AtomicUsize::new(kms_host % clients.len()),
         clients,
         kms_providers,
         modes: Modes::of(&config),
         recent_files: RecentFiles::default(),
-        datanodes: DataNodes::new(&config, &security, time_limit / DATANODE_PART),
+        datanodes: DataNodes::new(&config, &security, addresses.resolver.clone(), time_limit / DATANODE_PART),
         namenode: NameNode::new(
             authority,
             options,
             &config,
             security,
+            Arc::clone(addresses),
             handle.clone(),
             time_limit / NAMENODE_PART / 2,
         )
@@ -352,14 +426,14 @@ fn build(
 fn settings(
     authority: &str,
     options: &HdfsOptions,
-    time_limit: Duration,
+    datanode_limit: Duration,
     order: NameNodeOrder,
 ) -> Vec<(String, String)> {
     let mut settings = Vec::new();
     let mut set = |name: &str, value: String| settings.push((name.to_owned(), value));
     // If a failed DataNode cannot be replaced, the pipeline continues with the remaining DataNodes.
     set("dfs.client.block.write.replace-datanode-on-failure.best-effort", "true".to_owned());
-    set("dfs.client.socket-timeout", (time_limit / DATANODE_PART).as_millis().to_string());
+    set("dfs.client.socket-timeout", datanode_limit.as_millis().to_string());
     set("dfs.client.failover.sleep.base.millis", (FAILOVER_PAUSE / 2).as_millis().to_string());
     set("dfs.client.failover.sleep.max.millis", FAILOVER_PAUSE.as_millis().to_string());
     if let Some(replication) = options.replication {
@@ -381,12 +455,8 @@ fn settings(
         set(&format!("dfs.client.failover.proxy.provider.{authority}"), PROVIDER.to_owned());
     }
     if !options.namenodes.is_empty() {
-        let names: Vec<String> = (1..=options.namenodes.len()).map(|i| format!("nn{i}")).collect();
         set("dfs.nameservices", authority.to_owned());
-        set(&format!("dfs.ha.namenodes.{authority}"), names.join(","));
-        for (name, address) in names.iter().zip(&options.namenodes) {
-            set(&format!("dfs.namenode.rpc-address.{authority}.{name}"), address.clone());
-        }
+        settings.extend(site::name_service(authority, &options.namenodes));
     }
     settings.extend(options.settings.iter().cloned());
     settings
@@ -399,7 +469,7 @@ mod tests {
     #[test]
     fn a_name_service_is_described_by_its_namenodes() {
         let options = HdfsOptions { namenodes: vec!["a:1".into(), "b:2".into()], ..HdfsOptions::default() };
-        let settings = settings("ns", &options, Duration::from_secs(16), NameNodeOrder::Configured);
+        let settings = settings("ns", &options, Duration::from_secs(4), NameNodeOrder::Configured);
         let has = |key: &str, value: &str| settings.iter().any(|(k, v)| k == key && v == value);
         assert!(has("dfs.ha.namenodes.ns", "nn1,nn2"));
         assert!(has("dfs.namenode.rpc-address.ns.nn2", "b:2"));

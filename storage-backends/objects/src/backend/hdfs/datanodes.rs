@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
+use aquifer_runtime::Resolver;
 use futures::future::join_all;
 use hadoop_native::proto::common::TokenProto;
 use hadoop_native::security::DigestSaslSession;
@@ -16,9 +17,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use super::layout::Block;
+use super::layout::{Block, DataNode};
 use super::security::{Protection, Security, TRANSFER_PROTECTION};
-use super::site::Properties;
+use super::site::{self, Properties};
 use crate::error::{AttemptError, ErrorKind};
 
 /// A DataNode is checked again after this time, because it may have restarted with other settings.
@@ -88,19 +89,41 @@ pub(super) struct DataNodes {
     minimum: Protection,
     uses_sasl: bool,
     uses_host_names: bool,
+    resolver: Resolver,
     time_limit: Duration,
     results: Mutex<Results>,
 }
 
 impl DataNodes {
-    pub(super) fn new(config: &Properties, security: &Security, time_limit: Duration) -> Self {
-        let by_name = config.get("dfs.client.use.datanode.hostname");
+    pub(super) fn new(
+        config: &Properties,
+        security: &Security,
+        resolver: Resolver,
+        time_limit: Duration,
+    ) -> Self {
         Self {
             minimum: security.transfers,
             uses_sasl: security.uses_transfer_sasl,
-            uses_host_names: by_name.is_some_and(|value| value.eq_ignore_ascii_case("true")),
+            uses_host_names: site::uses_datanode_names(config),
+            resolver,
             time_limit,
             results: Mutex::default(),
+        }
+    }
+
+    /// The `host:port` to which the client connects.
+    pub(super) fn address(&self, datanode: &DataNode) -> String {
+        let host = if self.uses_host_names { &datanode.host } else { &datanode.ip };
+        format!("{host}:{}", datanode.port)
+    }
+
+    /// Makes the resolver watch the names of the DataNodes of `blocks`, if the client uses them.
+    pub(super) fn prefetch(&self, blocks: &[Block]) {
+        if self.uses_host_names {
+            blocks
+                .iter()
+                .flat_map(Block::datanodes)
+                .for_each(|datanode| self.resolver.prefetch(&datanode.host));
         }
     }
 
@@ -141,8 +164,7 @@ impl DataNodes {
         let (results, mut targets) = (self.results.lock(), BTreeMap::new());
         for block in blocks {
             for datanode in block.datanodes() {
-                let host = if self.uses_host_names { &datanode.host } else { &datanode.ip };
-                let address = format!("{host}:{}", datanode.port);
+                let address = self.address(datanode);
                 if results.accepted.get(&address).is_none_or(|at| at.elapsed() >= CHECK_LASTS) {
                     targets.insert(
                         address,
@@ -178,8 +200,9 @@ impl DataNodes {
         if target.port < FIRST_UNPRIVILEGED_PORT {
             return Offer::PrivilegedPort;
         }
+        let Ok(addresses) = self.resolver.resolve_with_port(address).await else { return Offer::Unreachable };
         let asking = async {
-            let Ok(mut stream) = TcpStream::connect(address).await else { return Offer::Unreachable };
+            let Ok(mut stream) = TcpStream::connect(&addresses[..]).await else { return Offer::Unreachable };
             let Ok(challenge) = exchange(&mut stream, &SASL_MAGIC, Vec::new()).await else {
                 return Offer::Closed;
             };

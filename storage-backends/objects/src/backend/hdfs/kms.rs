@@ -33,6 +33,11 @@ fn split_hosts(provider: &str) -> Option<Vec<String>> {
     (providers.len() > 1).then_some(providers)
 }
 
+/// The host of a provider that has only one.
+pub(super) fn host(provider: &str) -> Option<&str> {
+    provider.split_once('@')?.1.split([':', '/']).next()
+}
+
 /// Whether the KMS has rejected the client's delegation token, because the token has expired or the KMS has restarted. Hadoop
 /// responds with 403, but `hdfs-native` requests a new token only after a 401.
 pub(super) fn is_token_rejected(error: &HdfsError) -> bool {

@@ -43,8 +43,7 @@ impl NameNode {
 
     /// All blocks of a file. For an unfinished block, the NameNode lists the DataNodes that it has chosen.
     pub(super) async fn blocks(&self, path: &str) -> Result<Vec<Block>, HdfsError> {
-        let request = BlocksRequest { path: path.to_owned(), offset: 0, length: i64::MAX.unsigned_abs() };
-        let response: BlocksResponse = self.call("getBlockLocations", &request).await?;
+        let response: BlocksResponse = self.call("getBlockLocations", &BlocksRequest::all(path)).await?;
         let Blocks { mut blocks, last } =
             response.blocks.ok_or_else(|| HdfsError::FileNotFound(path.to_owned()))?;
         blocks.extend(last);
@@ -118,13 +117,19 @@ struct SetPolicyRequest {
 }
 
 #[derive(Message)]
-struct BlocksRequest {
+pub(super) struct BlocksRequest {
     #[prost(string, tag = "1")]
     path: String,
     #[prost(uint64, required, tag = "2")]
     offset: u64,
     #[prost(uint64, tag = "3")]
     length: u64,
+}
+
+impl BlocksRequest {
+    pub(super) fn all(path: &str) -> Self {
+        Self { path: path.to_owned(), offset: 0, length: i64::MAX.unsigned_abs() }
+    }
 }
 
 #[derive(Message)]
@@ -165,9 +170,9 @@ struct Extent {
 }
 
 #[derive(Message)]
-struct Location {
+pub(super) struct Location {
     #[prost(message, optional, tag = "1")]
-    datanode: Option<DataNode>,
+    pub(super) datanode: Option<DataNode>,
     #[prost(uint64, tag = "2")]
     capacity_bytes: u64,
 }

@@ -4,6 +4,7 @@
 //! connection. No call of `hdfs-native` starts while this connection is down. It also carries the calls that `hdfs-native` lacks.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,13 +14,14 @@ use hadoop_native::HadoopError;
 use hadoop_native::config::Configuration;
 use hadoop_native::rpc::{RpcCallError, RpcConnection, RpcConnectionSettings};
 use hadoop_native::security::gssapi::SpnegoSession;
-use hadoop_native::security::{ClientAuth, KerberosCredentials};
+use hadoop_native::security::{ClientAuth, KerberosCredentials, KerberosServerPrincipal};
 use hdfs_native::HdfsError;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
+use super::addresses::Addresses;
 use super::client::FAILOVER_PAUSE;
 use super::failure::{carry, failure};
 use super::rejection;
@@ -33,8 +35,10 @@ const ROUNDS: u32 = 5;
 #[derive(Debug)]
 pub(super) struct NameNode {
     authority: String,
-    addresses: Vec<String>,
-    /// Whether an address is a DNS name for several NameNodes.
+    /// The `host:port` of each NameNode.
+    pub(super) names: Vec<String>,
+    addresses: Arc<Addresses>,
+    /// Whether a name stands for several NameNodes.
     needs_resolving: bool,
     pub(super) security: Security,
     config: Configuration,
@@ -63,6 +67,7 @@ impl NameNode {
         options: &HdfsOptions,
         config: &Properties,
         security: Security,
+        addresses: Arc<Addresses>,
         threads: Handle,
         patience: Duration,
     ) -> Result<Self, HadoopError> {
@@ -74,13 +79,12 @@ impl NameNode {
                 config.clone().into_iter().chain([(FALLBACK.to_owned(), allows_fallback.to_string())]);
             Configuration::new(Some(site::NO_DIRECTORY.to_owned()), Some(settings.collect()))
         };
-        let strict = configure(false)?;
         Ok(Self {
             authority: authority.to_owned(),
-            addresses: site::namenodes(config, authority),
-            needs_resolving: strict
-                .get_boolean(&format!("dfs.client.failover.resolve-needed.{authority}"), false),
-            config: strict,
+            names: site::namenodes(config, authority),
+            addresses,
+            needs_resolving: site::needs_resolving(config, authority),
+            config: configure(false)?,
             fallback: security.allows_fallback.then(|| configure(true)).transpose()?,
             security,
             auth: kerberos.map(ClientAuth::new),
@@ -126,7 +130,7 @@ impl NameNode {
         if let Some(active) = self.current() {
             return Ok(active);
         }
-        let is_name_service = self.addresses.len() > 1 || self.needs_resolving;
+        let is_name_service = self.names.len() > 1 || self.needs_resolving;
         let mut retries = 1..if is_name_service { ROUNDS } else { 1 };
         loop {
             match Box::pin(self.reconnect()).await {
@@ -184,11 +188,11 @@ impl NameNode {
 
     async fn resolve(&self) -> io::Result<Vec<String>> {
         if !self.needs_resolving {
-            return Ok(self.addresses.clone());
+            return Ok(self.names.clone());
         }
         let mut resolved = Vec::new();
-        for name in &self.addresses {
-            resolved.extend(tokio::net::lookup_host(name).await?.map(|address| address.to_string()));
+        for name in &self.names {
+            resolved.extend(self.addresses.resolve(name).await?.iter().map(SocketAddr::to_string));
         }
         Ok(resolved)
     }
@@ -211,21 +215,60 @@ impl NameNode {
         })
     }
 
+    /// Connects to the first address of `name` that accepts the connection.
     async fn open(
         &self,
+        name: &str,
+        config: &Configuration,
+        is_authenticated: bool,
+    ) -> Result<Verified, HadoopError> {
+        let (principal, mut first_error) = (&self.security.namenode, None);
+        let assumed = if is_authenticated { with_configured_host(principal, name) } else { None };
+        for address in self.addresses.resolve(name).await? {
+            let opened = self
+                .open_at(
+                    name,
+                    &address.to_string(),
+                    assumed.as_ref().unwrap_or(principal),
+                    config,
+                    is_authenticated,
+                )
+                .await;
+            match opened {
+                Err(HadoopError::IOError(error)) if is_unreachable(&error) => {
+                    first_error = first_error.or(Some(error));
+                }
+                opened => {
+                    self.addresses.prefer(name, address);
+                    let may_be_alias = assumed.is_some() && opened.as_ref().is_err_and(may_concern_principal);
+                    if may_be_alias {
+                        // The library looks up the canonical name itself.
+                        return self.open_at(name, name, principal, config, is_authenticated).await;
+                    }
+                    return opened;
+                }
+            }
+        }
+        Err(HadoopError::IOError(first_error.expect("a name has an address")))
+    }
+
+    async fn open_at(
+        &self,
+        name: &str,
         address: &str,
+        principal: &KerberosServerPrincipal,
         config: &Configuration,
         is_authenticated: bool,
     ) -> Result<Verified, HadoopError> {
         let settings = RpcConnectionSettings {
             protocol: "org.apache.hadoop.hdfs.protocol.ClientProtocol",
             token_kind: "HDFS_DELEGATION_TOKEN",
-            token_service: address,
+            token_service: name,
             token_service_aliases: &[format!("ha-hdfs:{}", self.authority)],
             token: None,
             effective_user: self.security.user.clone(),
             auth: self.auth.clone(),
-            server_principal: Some(self.security.namenode.clone()),
+            server_principal: Some(principal.clone()),
         };
         let connection =
             Box::pin(RpcConnection::connect(address, settings, None, config, &self.threads)).await?;
@@ -244,6 +287,27 @@ async fn call<Response: Message + Default>(
 ) -> Result<Response, HadoopError> {
     let response = connection.call(method, &request.encode_length_delimited_to_vec());
     Ok(Response::decode_length_delimited(response.await.map_err(RpcCallError::into_error)?)?)
+}
+
+/// Replaces `_HOST` with the host of `name`, which is usually the canonical one. `None` if there is nothing to replace, or no host name.
+fn with_configured_host(principal: &KerberosServerPrincipal, name: &str) -> Option<KerberosServerPrincipal> {
+    let KerberosServerPrincipal::Configured(principal) = principal else { return None };
+    let ((service, rest), (host, _)) = (principal.split_once("/_HOST")?, name.rsplit_once(':')?);
+    let is_replaceable = (rest.is_empty() || rest.starts_with('@')) && name.parse::<SocketAddr>().is_err();
+    let host = host.trim_end_matches('.').to_ascii_lowercase();
+    is_replaceable.then(|| KerberosServerPrincipal::Configured(format!("{service}/{host}{rest}")))
+}
+
+fn may_concern_principal(error: &HadoopError) -> bool {
+    !matches!(error, HadoopError::IOError(_)) && !is_standby(error)
+}
+
+fn is_unreachable(error: &io::Error) -> bool {
+    use io::ErrorKind::{AddrNotAvailable, ConnectionRefused, HostUnreachable, NetworkUnreachable, TimedOut};
+    matches!(
+        error.kind(),
+        AddrNotAvailable | ConnectionRefused | HostUnreachable | NetworkUnreachable | TimedOut
+    )
 }
 
 fn is_standby(error: &HadoopError) -> bool {

@@ -172,7 +172,7 @@ impl Readers {
         path: String,
         range: Option<Range<u64>>,
     ) -> Result<Read, AttemptError> {
-        let hdfs = files.clients.get();
+        let hdfs = files.clients.get().await;
         if let Some(Range { end, .. }) = range
             && let Some(located) = hdfs.recent_files.get(&path)
             // A truncated file may have been repaired meanwhile.

@@ -1,6 +1,7 @@
 //! The replication factor of a write while DataNodes fail.
 //!
-//! A DataNode that is dead but not yet known to be fails every pipeline that includes it. A shorter pipeline is more likely to avoid it.
+//! A DataNode that is dead but not yet known to be fails every pipeline that includes it. The module `exclusion` avoids a DataNode that
+//! does not respond at all, and a shorter pipeline is more likely to avoid one that fails in another way.
 //! Only failed transfers count: fewer replicas do not help against a NameNode that is in safe mode or unreachable.
 
 /// Failed transfers before a write uses one replica less.

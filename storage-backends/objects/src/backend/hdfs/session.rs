@@ -87,14 +87,14 @@ impl Session for HdfsSession {
         let mut writer = self
             .take()
             .ok_or_else(|| AttemptError::none(ErrorKind::Invalid, "this upload has already failed"))?;
-        writer.write(&self.files.clients, pieces).await.map_err(|error| self.failed(&error))?;
+        writer.write(&self.files, pieces).await.map_err(|error| self.failed(&error))?;
         *self.writer.lock() = Some(writer);
         Ok(())
     }
 
     async fn complete(&self) -> Result<(), AttemptError> {
         if let Some(mut writer) = self.take() {
-            writer.close().await.map_err(|error| self.failed(&error))?;
+            writer.close(&self.files).await.map_err(|error| self.failed(&error))?;
             self.closed.store(true, Ordering::Release);
             // Move one step back towards full replication, where two failures are tolerated again.
             let less = |failed: u32| failed.checked_sub(1).filter(|_| self.priority == Priority::Foreground);

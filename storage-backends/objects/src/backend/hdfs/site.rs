@@ -18,6 +18,7 @@ const MAX_INCLUDE_DEPTH: usize = 10;
 /// Hadoop's limit on substitutions in one value.
 const MAX_SUBSTITUTIONS: usize = 20;
 const NAMENODES: &str = "dfs.ha.namenodes.";
+pub(super) const RESOLVE_NEEDED: &str = "dfs.client.failover.resolve-needed.";
 const DEFAULT_PORT: u16 = 8020;
 
 pub(super) type Properties = BTreeMap<String, String>;
@@ -86,6 +87,30 @@ pub(super) fn namenodes(properties: &Properties, authority: &str) -> Vec<String>
     let address = |id| properties.get(&format!("dfs.namenode.rpc-address.{authority}.{id}")).cloned();
     let addresses: Vec<_> = ids.filter_map(address).collect();
     if addresses.is_empty() { vec![authority.to_owned()] } else { addresses }
+}
+
+/// Whether each name of the name service stands for several NameNodes.
+pub(super) fn needs_resolving(properties: &Properties, service: &str) -> bool {
+    is_true(properties, &format!("{RESOLVE_NEEDED}{service}"))
+}
+
+/// Whether the client connects to the DataNodes by their names, instead of the addresses that the NameNode reports.
+pub(super) fn uses_datanode_names(properties: &Properties) -> bool {
+    is_true(properties, "dfs.client.use.datanode.hostname")
+}
+
+fn is_true(properties: &Properties, name: &str) -> bool {
+    properties.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+/// The properties that list these NameNodes for `service`.
+pub(super) fn name_service(service: &str, addresses: &[String]) -> Vec<(String, String)> {
+    let ids: Vec<_> = (1..=addresses.len()).map(|number| format!("nn{number}")).collect();
+    let listed = ids
+        .iter()
+        .zip(addresses)
+        .map(|(id, address)| (format!("dfs.namenode.rpc-address.{service}.{id}"), address.clone()));
+    listed.chain([(format!("{NAMENODES}{service}"), ids.join(","))]).collect()
 }
 
 fn read_directory(directory: &Path, variable: &dyn Fn(&str) -> Option<String>) -> Result<Properties, String> {

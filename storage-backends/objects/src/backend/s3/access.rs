@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use aquifer_options::redact_url;
+use aquifer_options::{entries, redact_url};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use url::Url;
 
@@ -18,8 +18,8 @@ pub(super) type InvalidOption = (&'static str, String);
 /// Where the service is and how to log in there.
 #[derive(Debug)]
 pub(super) struct Access {
-    /// None: Amazon's own, by region.
-    pub(super) endpoint: Option<Url>,
+    /// Empty for Amazon's own endpoint of the region.
+    pub(super) endpoints: Vec<Url>,
     pub(super) region: String,
     pub(super) ca_file: Option<PathBuf>,
     login: Login,
@@ -59,15 +59,15 @@ impl Access {
             Some(endpoint) => Some(("store.s3.endpoint", endpoint.clone())),
             None => named("AWS_ENDPOINT_URL_S3").or_else(|| named("AWS_ENDPOINT_URL")),
         };
-        let endpoint = endpoint.map(|(source, endpoint)| {
-            check_endpoint(&endpoint).map_err(|reason| ("s3.endpoint", format!("{source}: {reason}")))
+        let endpoints = endpoint.map(|(source, list)| {
+            check_endpoints(&list).map_err(|reason| ("s3.endpoint", format!("{source}: {reason}")))
         });
-        let endpoint = endpoint.transpose()?;
+        let endpoints = endpoints.transpose()?.unwrap_or_default();
         let region = options.region.clone();
         let region = region.or_else(|| variable("AWS_REGION")).or_else(|| variable("AWS_DEFAULT_REGION"));
         let ca_file = options.ca_file.clone().or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from));
-        let login = Login::find(options, endpoint.as_ref(), variable)?;
-        Ok(Self { endpoint, region: region.unwrap_or_else(|| DEFAULT_REGION.to_owned()), ca_file, login })
+        let login = Login::find(options, endpoints.first(), variable)?;
+        Ok(Self { endpoints, region: region.unwrap_or_else(|| DEFAULT_REGION.to_owned()), ca_file, login })
     }
 
     /// Tells `builder` how to log in.
@@ -122,7 +122,8 @@ impl Login {
                 )
             })?;
             // MinIO's security token service shares the S3 endpoint.
-            let service = variable("AWS_ENDPOINT_URL_STS").or_else(|| variable("AWS_ENDPOINT_URL"));
+            let first_general = || Some(entries(&variable("AWS_ENDPOINT_URL")?).next()?.to_owned());
+            let service = variable("AWS_ENDPOINT_URL_STS").or_else(first_general);
             let service = service.or_else(|| endpoint.map(Url::to_string));
             return Ok(Self::WebIdentity {
                 token_file,
@@ -156,6 +157,35 @@ fn missing(option: &'static str, variable: &str) -> InvalidOption {
     (option, format!("not set; set store.{option}, or the environment variable {variable}"))
 }
 
+/// Parses the value of `store.s3.endpoint`.
+///
+/// # Errors
+/// What is wrong with the list, without any credentials that it contains.
+pub fn check_endpoints(list: &str) -> Result<Vec<Url>, String> {
+    // A comma may be part of a password, which the error of a single entry would reveal.
+    if list.contains(',') && list.contains('@') {
+        return Err(
+            "a URL contains credentials; set store.s3.access.key and store.s3.secret.key instead".to_owned()
+        );
+    }
+    let mut urls: Vec<Url> = Vec::new();
+    for entry in entries(list) {
+        let url = check_endpoint(entry)?;
+        if urls.contains(&url) {
+            return Err(format!("'{entry}' is listed twice"));
+        }
+        if urls.first().is_some_and(|first| first.scheme() != url.scheme()) {
+            return Err("the list mixes http and https, so only some requests would be encrypted".to_owned());
+        }
+        urls.push(url);
+    }
+    if urls.is_empty() {
+        Err("it lists no URL; use http://host:port or https://host:port".to_owned())
+    } else {
+        Ok(urls)
+    }
+}
+
 fn check_endpoint(endpoint: &str) -> Result<Url, String> {
     let parsed = Url::parse(endpoint);
     let endpoint = redact_url(endpoint);
@@ -164,10 +194,21 @@ fn check_endpoint(endpoint: &str) -> Result<Url, String> {
         Ok(url) if !url.username().is_empty() || url.password().is_some() => Err(format!(
             "'{endpoint}' contains credentials; set store.s3.access.key and store.s3.secret.key instead"
         )),
-        Ok(url) if matches!(url.scheme(), "http" | "https") && url.has_host() && url.path() == "/" => Ok(url),
+        _ if endpoint.contains('{') => {
+            Err(format!("'{endpoint}' has a range of names; list each server instead"))
+        }
+        Ok(url) if matches!(url.scheme(), "http" | "https") && has_plain_host(&url) && url.path() == "/" => {
+            Ok(url)
+        }
         Ok(_) => Err(format!("'{endpoint}' is not http://host:port or https://host:port")),
         Err(error) => Err(format!("'{endpoint}': {error}; use http://host:port or https://host:port")),
     }
+}
+
+/// A URL may have characters in its host name on which the S3 client panics.
+fn has_plain_host(url: &Url) -> bool {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || ".-_[:]".contains(character);
+    url.host_str().is_some_and(|host| host.chars().all(is_plain))
 }
 
 #[cfg(test)]
@@ -191,7 +232,7 @@ mod tests {
             &[("AWS_ENDPOINT_URL", "http://all:1"), ("AWS_REGION", "here"), ("AWS_CA_BUNDLE", "/ca.pem")],
         ];
         let access = find(&S3Options::default(), &environment.concat()).expect("all is given");
-        assert_eq!(access.endpoint.expect("given").as_str(), "http://all:1/");
+        assert_eq!(access.endpoints[0].as_str(), "http://all:1/");
         assert_eq!((access.region.as_str(), access.ca_file), ("here", Some("/ca.pem".into())));
         assert!(matches!(access.login, Login::Keys { session_token: Some(token), .. } if token == "token"));
     }
@@ -202,7 +243,7 @@ mod tests {
         let regions = [("AWS_REGION", ""), ("AWS_DEFAULT_REGION", "there")];
         let environment = [&KEYS[..], &endpoints, &regions].concat();
         let access = find(&S3Options::default(), &environment).expect("all is given");
-        assert_eq!((access.endpoint.expect("given").as_str(), &*access.region), ("http://s3:1/", "there"));
+        assert_eq!((access.endpoints[0].as_str(), &*access.region), ("http://s3:1/", "there"));
     }
 
     #[test]
@@ -216,11 +257,24 @@ mod tests {
             ..S3Options::default()
         };
         let access = find(&options, &environment.concat()).expect("all is given");
-        assert_eq!(
-            (access.endpoint.expect("given").as_str(), &*access.region),
-            ("http://option:1/", "option")
-        );
+        assert_eq!((access.endpoints[0].as_str(), &*access.region), ("http://option:1/", "option"));
         assert!(matches!(access.login, Login::Keys { key_id, session_token: None, .. } if key_id == "own"));
+    }
+
+    #[test]
+    fn each_entry_of_a_list_of_endpoints_is_checked() {
+        assert_eq!(check_endpoints("http://a:1, http://[::1]/,").expect("valid").len(), 2);
+        for list in ["http://a:1,b:2", "http://a/,http://key:hush,hush@b", ","] {
+            assert!(!check_endpoints(list).expect_err(list).contains("hush"));
+        }
+        for (list, problem) in [
+            ("http://minio{1...4}:9000", "list each server"),
+            ("http://a`b", "is not http://host:port"),
+            ("http://a:1,http://a:1/", "twice"),
+            ("https://a,http://b", "mixes http and https"),
+        ] {
+            assert!(check_endpoints(list).expect_err(list).contains(problem), "{list}");
+        }
     }
 
     #[test]

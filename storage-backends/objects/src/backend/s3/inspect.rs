@@ -6,11 +6,11 @@ use bytes::Bytes;
 use object_store::HeaderValue;
 use object_store::client::HttpResponse;
 use reqwest::Method;
-use url::form_urlencoded;
 
 use super::integrity::{NO_VERIFICATION, Protection};
-use super::{PART_BYTES, S3Backend, encryption, lifecycle, request};
-use crate::backend::{Backend, Inspection, Session, object};
+use super::roster::Roster;
+use super::{PART_BYTES, S3Backend, encryption, lifecycle, request, url_path};
+use crate::backend::{Backend, Inspection, Session};
 use crate::error::{AttemptError, ErrorKind};
 use crate::options::S3Encryption;
 use crate::probe::{Check, Outcome};
@@ -36,6 +36,7 @@ impl S3Backend {
                 ))
             }
             Inspection::RequestSize => return Ok(None),
+            Inspection::Servers => return Ok(self.server_states().await),
             Inspection::ConditionalDelete => self.conditional_delete(key).await,
         };
         Ok(Some(Check { name: inspection.name().to_owned(), outcome }))
@@ -147,7 +148,7 @@ impl S3Backend {
         request
             .headers_mut()
             .insert("if-match", HeaderValue::from_static("\"0123456789abcdef0123456789abcdef\""));
-        let response = self.send(request, &self.url_path(key), &[]).await;
+        let response = self.send(request, &url_path(&self.full(key)), &[]).await;
         if !response.is_ok_and(|response| response.status().is_success()) && self.head(key).await.is_ok() {
             return Outcome::Works;
         }
@@ -157,15 +158,23 @@ impl S3Backend {
     }
 
     async fn headers_of(&self, key: &str) -> Result<HttpResponse, AttemptError> {
-        super::found(self.send(request(Method::HEAD), &self.url_path(key), &[]).await?)
+        super::found(self.send(request(Method::HEAD), &url_path(&self.full(key)), &[]).await?)
     }
 
-    fn url_path(&self, key: &str) -> String {
-        let mut path = String::new();
-        for segment in object::path(&self.full(key)).as_ref().split('/') {
-            path.push('/');
-            path.extend(form_urlencoded::byte_serialize(segment.as_bytes()));
-        }
-        path
+    /// Waits until each server has been checked. `None` if there is only one.
+    async fn server_states(&self) -> Option<Check> {
+        self.servers.until(Roster::is_decided).await;
+        let servers = self.servers.roster.borrow().status();
+        let problems = servers.iter().filter_map(|it| Some(format!("{}: {}", it.name, it.problem.as_ref()?)));
+        let problems: Vec<_> = problems.collect();
+        let name = format!("servers: {} of {} are in use", servers.len() - problems.len(), servers.len());
+        let outcome = if problems.is_empty() {
+            Outcome::Works
+        } else if problems.len() == servers.len() || servers.iter().any(|server| server.is_foreign) {
+            Outcome::Fails(problems.join("; "))
+        } else {
+            Outcome::Limited(problems.join("; "))
+        };
+        (!servers.is_empty()).then_some(Check { name, outcome })
     }
 }
