@@ -22,6 +22,7 @@ def standard(step: Step) -> None:
     simulate(step, range(2, 30), "--drills")
     simulate(step, range(2, 20), "--links")
     simulate(step, range(1), "--balancing")
+    simulate(step, range(7), "--network")
     for line in REGRESSION_SEEDS.read_text().splitlines():
         if words := line.partition("#")[0].split():
             simulate(step, range(int(words[0]), int(words[0]) + 1), *words[1:])
@@ -45,6 +46,7 @@ def fresh_seeds(step: Step) -> None:
 
 def balancing(step: Step) -> None:
     simulate(step, range(2, 30), "--balancing")
+    simulate(step, range(7, 28), "--network")
 
 
 def simulate(step: Step, seeds: range, *options: str) -> None:

@@ -8,7 +8,7 @@ use aquifer_cli::{Outcome, describe};
 use aquifer_daemon::memory::MemoryPolicy;
 use aquifer_daemon::notify::{READY, STOPPING, is_managed, notify};
 use aquifer_daemon::process::{StopSignals, started, stop, until_stopped};
-use aquifer_daemon::{DuplicateNode, file_modes, fit_defaults, logging, runtime};
+use aquifer_daemon::{DuplicateNode, file_modes, fit_defaults, logging, node_runtime};
 use aquifer_quorum::StartError;
 use aquifer_settings::{OptionError, Problems, Settings};
 use aquifer_types::single_line;
@@ -83,7 +83,7 @@ fn serve(arguments: &Serve, was_ready: &mut bool) -> Outcome {
         info!("{notice}");
     }
     let settings = Settings::from_raw(&given)?;
-    let runtime = runtime()?;
+    let runtime = node_runtime(&given)?;
     let outcome = block_on(&runtime, async {
         let (node, mut signals) = started(BUILD, settings, memory, log_levels).await?;
         notify(READY);

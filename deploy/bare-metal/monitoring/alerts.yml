@@ -224,8 +224,8 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Broker {{ $labels.broker }} is much slower than the other brokers, and is marked as degraded ({{ $labels.symptom }})."
-          action: "Check the WAL disk, the CPU and the memory of its host. `aquifer balance status` compares it with the other brokers."
+          summary: "Broker {{ $labels.broker }} is marked as degraded ({{ $labels.symptom }})."
+          action: "Run `aquifer doctor` on its host. See docs/operate/troubleshooting.md#a-broker-is-degraded."
 
       - alert: AquiferLoadUneven
         expr: >-

@@ -11,14 +11,15 @@ use crate::receivers::Receivers;
 /// The next leaders for the partitions of a live broker, apart from those that are already moving to a broker that can take them.
 /// The result fits into one command, and is empty if no other broker can lead.
 ///
-/// A broker that leaves gives up everything, to degraded brokers if there are no others. A broker that is only degraded keeps the
-/// pinned partitions that have no other healthy replica.
+/// A broker that leaves or cannot work gives up everything, to degraded brokers if there are no others. A broker that is only slow
+/// keeps the pinned partitions that have no other healthy replica.
 pub(crate) fn evacuate(
     image: &Image,
     node: NodeId,
     digest: impl FnOnce() -> LoadDigest,
 ) -> Vec<(PartitionKey, NodeId)> {
-    let must_leave = image.broker(node).is_none_or(|broker| broker.leaving.is_some());
+    let is_leaving = image.broker(node).is_none_or(|broker| broker.leaving.is_some());
+    let must_leave = is_leaving || image.is_unable_to_work(node);
     let is_healthy = |node: &NodeId| image.broker(*node).is_some_and(|it| is_healthy_taker(image, it));
     let stays = |&(topic, index): &PartitionKey| {
         let moving = image.partition(topic, index).and_then(|partition| partition.moving);
@@ -33,7 +34,8 @@ pub(crate) fn evacuate(
         return Vec::new();
     }
     let mut moves = distribute(image, node, partitions, &digest());
-    moves.retain(|(_, to)| must_leave || is_healthy(to));
+    // Two brokers that cannot work must not pass their partitions back and forth.
+    moves.retain(|(_, to)| is_leaving || is_healthy(to) || (must_leave && !image.is_unable_to_work(*to)));
     moves
 }
 
@@ -78,10 +80,11 @@ fn receivers<'a>(image: &'a Image, owner: NodeId, digest: &LoadDigest) -> Receiv
     Receivers::new(image, brokers.into_iter().map(|broker| (broker, load_of(broker))))
 }
 
-/// The first assigned replica that is healthy, or else the first that is in service.
+/// The first assigned replica that is healthy, or else the first that is in service and merely slow.
 fn pinned_leader(image: &Image, owner: NodeId, (topic, index): PartitionKey) -> Option<NodeId> {
     let replicas = image.assigned_replicas(topic, index)?.iter().filter(|node| **node != owner);
     let able = replicas.filter_map(|node| image.broker(*node)).filter(|broker| broker.accepts_partitions());
+    let able = able.filter(|broker| !image.is_unable_to_work(broker.node));
     able.min_by_key(|broker| image.degraded(broker.node).is_some()).map(|broker| broker.node)
 }
 

@@ -17,6 +17,7 @@ use aquifer_types::{BrokerEpoch, BrokerVitals, NodeId, Symptom};
 
 use self::samples::{Samples, WINDOW_MS, median};
 use crate::LoadReport;
+use crate::probation::Probation;
 
 /// The limits from which a broker is a suspect.
 const SUSPECT: Limits = Limits { disk_us: 25_000.0, stalled_fraction: 0.03, times_peers: 4.0 };
@@ -46,12 +47,6 @@ const SEVERE_STALLS: f64 = 0.5;
 /// How long a broker with mild stalls must have been a suspect.
 const MILD_STALLS_GRACE_MS: u64 = 60_000;
 
-/// How long the vitals must be normal before a first mark is cleared.
-const RECOVERY_MS: u64 = 30_000;
-const MAX_RECOVERY_MS: u64 = 3_600_000;
-/// A new mark is a relapse if it comes within this time, or within the previous recovery time if that is longer.
-const RELAPSE_MS: u64 = 600_000;
-
 /// The active controller's record of the brokers' health. Times are milliseconds of a monotonic clock.
 ///
 /// A new controller starts with an empty record, and adopts the marks that it finds in the image.
@@ -75,9 +70,7 @@ struct BrokerHealth {
     overloaded_ms: Option<u64>,
     /// How long the vitals of a marked broker have been normal.
     normal_ms: u64,
-    /// The value of `normal_ms` at which the mark is cleared.
-    recovery_ms: u64,
-    cleared_ms: Option<u64>,
+    probation: Probation,
 }
 
 /// A vital is bad if it reaches both its absolute limit and a multiple of the peers' median.
@@ -259,14 +252,7 @@ impl BrokerHealth {
         if was_cleared || self.epoch != Some(broker.epoch) {
             (self.samples, self.suspect, self.normal_ms) = (Samples::default(), None, 0);
         }
-        if was_cleared {
-            self.cleared_ms = Some(now_ms);
-        } else if self.mark.is_none() && mark.is_some() {
-            let relapsed =
-                self.cleared_ms.is_some_and(|at_ms| now_ms < at_ms + RELAPSE_MS.max(self.recovery_ms));
-            self.recovery_ms =
-                if relapsed { (self.recovery_ms * 2).min(MAX_RECOVERY_MS) } else { RECOVERY_MS };
-        }
+        self.probation.follow(self.mark.is_some(), mark.is_some(), now_ms);
         (self.epoch, self.mark) = (Some(broker.epoch), mark);
     }
 
@@ -276,7 +262,7 @@ impl BrokerHealth {
         match symptom {
             _ if self.overloaded_ms.is_some_and(|at_ms| now_ms < at_ms + WINDOW_MS) => OVERLOAD_GRACE_MS,
             Symptom::Stalls if is_mild() => MILD_STALLS_GRACE_MS,
-            Symptom::Stalls | Symptom::SlowDisk => 0,
+            _ => 0,
         }
     }
 
@@ -285,6 +271,7 @@ impl BrokerHealth {
     }
 
     fn has_recovered(&self) -> bool {
-        self.mark.is_some() && self.normal_ms >= self.recovery_ms
+        // `Fitness` clears the marks that it has set.
+        self.mark.is_some_and(|mark| !mark.prevents_work()) && self.normal_ms >= self.probation.recovery_ms()
     }
 }

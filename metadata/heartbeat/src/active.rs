@@ -1,73 +1,66 @@
-//! Heartbeats from the brokers to the active controller, which is the leader of the metadata quorum.
+//! The active controller's side of failure detection. The active controller is the leader of the metadata quorum.
 //!
-//! The controller fences a broker whose heartbeats stop or whose process has certainly exited.
+//! It fences a broker whose heartbeats stop or whose process has certainly exited, and relieves a broker that cannot work.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use aquifer_client::{MetadataClient, Source};
-use aquifer_controller::Liveness;
-use aquifer_image::{FenceBroker, Image};
-use aquifer_peer::codec::Json;
-use aquifer_peer::{Caller, Declined, End, Gone, Peers, Probe, Rpc, channels};
+use aquifer_controller::{Fitness, Liveness, Ruling};
+use aquifer_image::{Command, FenceBroker, Image, MarkDegraded};
+use aquifer_peer::{Declined, End, Gone, Peers, Probe};
 use aquifer_quorum::{ProposeError, Quorum, Role};
 use aquifer_runtime::{OnEnd, TaskGroup};
-use aquifer_types::{BrokerEpoch, LogIndex, NodeId};
-use serde::{Deserialize, Serialize};
+use aquifer_types::NodeId;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::{debug, info, warn};
 
+use crate::echo::{NetworkTest, TEST_INTERVAL, serve_echo};
+use crate::messages::{HEARTBEAT, HeartbeatRequest, Reply, is_fenced};
 use crate::pending::{FenceAttempt, PendingFences};
 use crate::port::{Port, address, instance};
-
-const HEARTBEAT: Rpc<Json<HeartbeatRequest>, Json<Reply>> = Rpc::on(&channels::HEARTBEAT);
 
 /// Capacity of the controller's heartbeat queue. If it is full, a heartbeat is dropped and the next one
 /// counts.
 const BEATS: usize = 1_024;
-/// A failed heartbeat is retried after the interval divided by this number.
-const HURRY: u32 = 5;
-/// The number of expiry checks per session timeout.
-const LOOKS: u32 = 10;
+/// The number of checks per session timeout.
+const CHECKS_PER_SESSION: u32 = 10;
+/// The longest time between two checks. The brokers' tests are judged equally fast with any session timeout.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A leader without contact to a majority for this long may have been replaced: the other voters start an
 /// election after about two seconds.
 const MAY_BE_SUCCEEDED: Duration = Duration::from_secs(1);
+/// A follower that has heard no node for this long is cut off. If only the leader has failed, brokers call in search of its successor.
+const FOLLOWER_CUT_OFF: Duration = Duration::from_secs(3);
 /// Time limit of a probe of a process. Without a response, the session timeout applies.
 pub(crate) const PROBE_LIMIT: Duration = Duration::from_millis(500);
 /// Time limit and interval for retrying to fence a process that has exited. The limit exceeds that of a
 /// proposal.
 const FENCE_LIMIT: Duration = Duration::from_secs(15);
 const FENCE_AGAIN: Duration = Duration::from_millis(20);
+/// A leader that is no broker resigns after this many failed tests of its network in a row.
+const FAILURES_BEFORE_RESIGNING: u32 = 2;
+const RESIGN_LIMIT: Duration = Duration::from_secs(3);
 
-#[derive(Serialize, Deserialize)]
-struct HeartbeatRequest {
-    epoch: BrokerEpoch,
-}
-
-#[derive(Serialize, Deserialize)]
-enum Reply {
-    Heard,
-    /// This node is not the active controller. Carries the active controller, if known.
-    NotActive(Option<NodeId>),
-}
-
-/// The broker's process must exit.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "broker {node} was fenced by the active controller, or another process has registered with the same node id; this process cannot continue and must be restarted"
-)]
-struct Fenced {
-    node: NodeId,
+/// What the active controller has concluded from the brokers' last reports.
+#[derive(Clone, Copy, Debug, Default)]
+struct Conclusions {
+    needs_store_tests: bool,
+    is_controller_in_doubt: bool,
 }
 
 /// Serves heartbeats and, while `quorum` is the leader, fences dead brokers.
 pub fn start_controller(port: &Port, quorum: &Quorum, session: Duration, tasks: &TaskGroup) {
     let (beats, heard) = mpsc::channel(BEATS);
+    let (conclusions, concluded) = watch::channel(Conclusions::default());
+    let member = quorum.clone();
+    serve_echo(port, move || Arc::new(member.image()));
+    let own_network = resign_without_network(port.clone(), quorum.clone(), concluded.clone());
     HEARTBEAT.serve(&port.listener, quorum.clone(), move |quorum, caller, beat| {
-        std::future::ready(take_beat(&quorum, &beats, caller, beat.epoch))
+        let queued = beats.try_send((caller.node, beat)).map_err(|error| Declined(error.to_string()));
+        std::future::ready(queued.map(|()| reply(&quorum, caller.node, beat, *concluded.borrow())))
     });
     let controller = Controller {
         peers: port.peers.clone(),
@@ -75,29 +68,54 @@ pub fn start_controller(port: &Port, quorum: &Quorum, session: Duration, tasks: 
         quorum: quorum.clone(),
         session,
         began: Instant::now(),
+        called_at: Instant::now(),
+        liveness: Liveness::new(millis(session)),
         active: None,
-        pending: PendingFences::default(),
+        conclusions,
         tasks: tasks.clone(),
     };
+    controller.spawn_check("own-network", own_network);
     tasks.spawn("active-controller", OnEnd::Continue, controller.run(heard));
 }
 
-fn take_beat(
-    quorum: &Quorum,
-    beats: &mpsc::Sender<(NodeId, BrokerEpoch)>,
-    caller: Caller,
-    epoch: BrokerEpoch,
-) -> Result<Reply, Declined> {
-    Ok(match quorum.role() {
-        Role::Leader => {
-            beats.try_send((caller.node, epoch)).map_err(|error| Declined(error.to_string()))?;
-            // A replaced leader must reject heartbeats, so that brokers find its successor before the
-            // successor fences them.
-            let may_lead = quorum.silence() < MAY_BE_SUCCEEDED;
-            if may_lead { Reply::Heard } else { Reply::NotActive(None) }
+fn reply(quorum: &Quorum, broker: NodeId, beat: HeartbeatRequest, conclusions: Conclusions) -> Reply {
+    let knows_all_replies = beat.work.is_some();
+    if knows_all_replies && is_fenced(&quorum.image(), broker, beat.epoch) {
+        return Reply::Fenced;
+    }
+    if quorum.role() != Role::Leader {
+        return Reply::NotActive(quorum.leader().map(|leader| leader.node));
+    }
+    // A replaced leader must reject heartbeats, so that brokers find its successor before the successor fences them.
+    if quorum.silence() >= MAY_BE_SUCCEEDED {
+        return Reply::NotActive(None);
+    }
+    if knows_all_replies && conclusions.needs_store_tests { Reply::TestStore } else { Reply::Heard }
+}
+
+/// Gives up the leadership while large messages do not reach this node, because large proposals do not either. A live broker is
+/// fenced for that instead, which ends its leadership too.
+async fn resign_without_network(port: Port, quorum: Quorum, conclusions: watch::Receiver<Conclusions>) {
+    let mut test = NetworkTest::new(&port, None);
+    let mut failures = 0;
+    loop {
+        sleep(TEST_INTERVAL).await;
+        let image = quorum.image();
+        let is_tested = conclusions.borrow().is_controller_in_doubt && !image.is_live(quorum.node());
+        let has_failed = is_tested && test.run(&image, None).await.has_failed();
+        failures = if has_failed { failures + 1 } else { 0 };
+        if failures == FAILURES_BEFORE_RESIGNING {
+            warn!(
+                "resigning as the leader of the metadata quorum, because large messages do not reach the brokers; check the MTU, the routes and the firewall of this host"
+            );
+            quorum.resign(RESIGN_LIMIT).await;
+            failures = 0;
         }
-        _ => Reply::NotActive(quorum.leader().map(|leader| leader.node)),
-    })
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 struct Controller {
@@ -107,18 +125,30 @@ struct Controller {
     quorum: Quorum,
     session: Duration,
     began: Instant,
+    /// When the last heartbeat of another node arrived.
+    called_at: Instant,
+    liveness: Liveness,
     /// Present while this node leads the quorum.
-    active: Option<Liveness>,
-    pending: PendingFences,
+    active: Option<Active>,
+    conclusions: watch::Sender<Conclusions>,
     tasks: TaskGroup,
 }
 
+/// The state that is reset whenever this controller becomes the leader.
+struct Active {
+    since: Instant,
+    fitness: Fitness,
+    pending: PendingFences,
+    /// Alive while the proposal of a [`Ruling`] is in flight.
+    ruling: Weak<()>,
+}
+
 impl Controller {
-    async fn run(mut self, mut beats: mpsc::Receiver<(NodeId, BrokerEpoch)>) -> Result<(), Infallible> {
+    async fn run(mut self, mut beats: mpsc::Receiver<(NodeId, HeartbeatRequest)>) -> Result<(), Infallible> {
         let stopping = self.tasks.stopping().clone();
         let mut gone = self.peers.gone();
-        let mut looks = interval(self.session / LOOKS);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut checks = interval(MAX_CHECK_INTERVAL.min(self.session / CHECKS_PER_SESSION));
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut role = self.quorum.role();
         loop {
             tokio::select! {
@@ -126,50 +156,109 @@ impl Controller {
                 // A new leader checks immediately: the former leader may have died with its broker.
                 other = self.quorum.other_role(role) => {
                     role = other;
-                    self.check_sessions();
+                    self.check();
                 }
-                Some((node, epoch)) = beats.recv() => {
-                    let now_ms = self.now_ms();
-                    if let Some(liveness) = &mut self.active {
-                        liveness.heard(node, epoch, now_ms);
-                    }
-                }
+                Some((node, beat)) = beats.recv() => self.record(node, beat),
                 gone = gone.recv() => match gone {
                     Ok(Gone { end: End::Goodbye, .. }) => {}
                     Ok(Gone { node, .. }) => self.probe_broker(node),
                     Err(RecvError::Lagged(_)) => self.probe_all_brokers(),
                     Err(RecvError::Closed) => return Ok(()),
                 },
-                _ = looks.tick() => self.check_sessions(),
+                _ = checks.tick() => self.check(),
             }
         }
     }
 
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_millis()).expect("no process runs for so long")
+        millis(self.began.elapsed())
     }
 
-    fn check_sessions(&mut self) {
+    fn record(&mut self, node: NodeId, HeartbeatRequest { epoch, work }: HeartbeatRequest) {
+        let now_ms = self.now_ms();
+        if node != self.quorum.node() {
+            self.called_at = Instant::now();
+        }
+        let Some(active) = &mut self.active else { return };
+        self.liveness.heard(node, epoch, now_ms);
+        if let Some(report) = work {
+            active.fitness.heard(node, epoch, report, now_ms);
+        }
+    }
+
+    /// For how long this node has been cut off from the other nodes, if it is.
+    fn outage(&self) -> Option<Duration> {
+        let silence = self.quorum.silence();
+        let (outage, threshold) = match &self.active {
+            // The silence of a new leader includes its election.
+            Some(active) => (silence.min(active.since.elapsed()), MAY_BE_SUCCEEDED),
+            None => (silence.min(self.called_at.elapsed()), FOLLOWER_CUT_OFF),
+        };
+        (outage >= threshold).then_some(outage)
+    }
+
+    fn check(&mut self) {
+        let now_ms = self.now_ms();
+        if let Some(outage) = self.outage() {
+            self.liveness.cut_off(millis(outage), now_ms);
+        }
         if self.quorum.role() != Role::Leader {
             self.active = None;
-            self.pending = PendingFences::default();
+            self.conclusions.send_replace(Conclusions::default());
             return;
         }
-        let (image, now_ms) = (self.quorum.image(), self.now_ms());
-        let fresh = self.active.is_none();
-        let session_ms = u64::try_from(self.session.as_millis()).expect("bounded by its option");
-        let due = self.active.get_or_insert_with(|| Liveness::new(session_ms)).due(&image, now_ms);
-        for attempt in self.pending.attempts(due, now_ms) {
+        let mut active = self.active.take();
+        let is_new_leader = active.is_none();
+        let state = active.get_or_insert_with(|| Active {
+            since: Instant::now(),
+            fitness: Fitness::default(),
+            pending: PendingFences::default(),
+            ruling: Weak::new(),
+        });
+        if is_new_leader {
+            self.liveness.restart_sessions();
+        }
+        let image = self.quorum.image();
+        self.check_sessions(state, &image, now_ms);
+        self.check_work(state, &image, now_ms);
+        self.active = active;
+        if is_new_leader {
+            // The former leader may have died with its broker, without this node being notified.
+            self.probe_all_brokers();
+        }
+    }
+
+    fn check_sessions(&mut self, active: &mut Active, image: &Image, now_ms: u64) {
+        let due = self.liveness.due(image, now_ms);
+        for attempt in active.pending.attempts(due, now_ms) {
             if attempt.is_first {
                 let broker = attempt.fence.node;
                 warn!(%broker, session = ?self.session, "fencing a broker: no heartbeat within the session timeout");
             }
             self.fence(attempt);
         }
-        if fresh {
-            // The former leader may have died with its broker, without this node being notified.
-            self.probe_all_brokers();
+    }
+
+    fn check_work(&self, active: &mut Active, image: &Image, now_ms: u64) {
+        let fitness = &mut active.fitness;
+        self.conclusions.send_replace(Conclusions {
+            needs_store_tests: fitness.needs_store_tests(image, now_ms),
+            is_controller_in_doubt: fitness.is_controller_in_doubt(image, now_ms),
+        });
+        if self.liveness.excuses_all(now_ms) {
+            fitness.excuse_all();
         }
+        let Some(ruling) = fitness.due(image, now_ms) else { return };
+        if active.ruling.strong_count() > 0 {
+            return;
+        }
+        let in_flight = Arc::new(());
+        active.ruling = Arc::downgrade(&in_flight);
+        let quorum = self.quorum.clone();
+        self.spawn_check("ruling", async move {
+            execute(&quorum, ruling).await;
+            drop(in_flight);
+        });
     }
 
     fn probe_all_brokers(&self) {
@@ -240,102 +329,33 @@ async fn fence_ended(quorum: &Quorum, fence: FenceBroker) {
     }
 }
 
+/// Proposes a ruling once. If that fails, the ruling is due again at the next check.
+async fn execute(quorum: &Quorum, ruling: Ruling) {
+    let command = match ruling.clone() {
+        Ruling::Mark(mark) => Command::from(mark),
+        Ruling::Fence(fence, symptom) => {
+            // Logged first, because this node exits if it is that broker.
+            warn!(broker = %fence.node, %symptom, "fencing a broker: it cannot hand over its partitions");
+            Command::from(fence)
+        }
+    };
+    match (quorum.propose(command).await, ruling) {
+        (Ok((_, Ok(_))), Ruling::Mark(MarkDegraded { node, symptom: Some(symptom) })) => {
+            warn!(%node, %symptom, "marked a broker as degraded, because it cannot work while its peers can; check its host");
+        }
+        (Ok((_, Ok(_))), Ruling::Mark(MarkDegraded { node, symptom: None })) => {
+            info!(%node, "a degraded broker has recovered, and receives partitions again");
+        }
+        (Ok((_, Ok(_))), Ruling::Fence(..)) => {}
+        (Ok((_, Err(rejection))), ruling) => debug!(?ruling, %rejection, "a ruling on a broker was rejected"),
+        (Err(error), ruling) => debug!(?ruling, %error, "could not propose a ruling on a broker yet"),
+    }
+}
+
 async fn propose(quorum: &Quorum, fence: &FenceBroker) -> Result<(), ProposeError> {
-    let command = aquifer_image::Command::from(fence.clone());
+    let command = Command::from(fence.clone());
     if let (_, Err(rejection)) = quorum.propose(command).await? {
         info!(broker = %fence.node, %rejection, "the request to fence the broker was rejected");
     }
     Ok(())
-}
-
-/// A broker's heartbeats.
-#[derive(Debug)]
-pub struct Heart {
-    /// The port through which the controllers are reached.
-    pub port: Port,
-    /// Identifies the controllers.
-    pub source: Source,
-    /// Where this broker reads that it was fenced.
-    pub metadata: MetadataClient,
-    /// The epoch of this broker's registration.
-    pub epoch: BrokerEpoch,
-    /// The time between heartbeats.
-    pub interval: Duration,
-}
-
-impl Heart {
-    /// Sends heartbeats in a task of `tasks`, and tracks the other brokers' addresses. The task fails when
-    /// this broker is fenced.
-    pub fn start(self, tasks: &TaskGroup) {
-        let stopping = tasks.stopping().clone();
-        tasks.spawn("heartbeats", OnEnd::StopGroup, async move {
-            tokio::select! {
-                () = stopping.cancelled() => Ok(()),
-                fenced = self.beat() => Err(fenced),
-            }
-        });
-    }
-
-    async fn beat(self) -> Fenced {
-        let node = self.port.peers.node();
-        let mut changes = self.metadata.changes();
-        let mut beats = interval(self.interval);
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut hint, mut misses, mut known) = (None, 0, LogIndex(0));
-        loop {
-            tokio::select! {
-                changed = changes.changed() => if changed.is_err() {
-                    // The feed ends only with the node.
-                    std::future::pending::<()>().await;
-                },
-                _ = beats.tick() => match self.send_heartbeat(hint, misses).await {
-                    Ok(controller) => (hint, misses) = (Some(controller), 0),
-                    Err(leader) => {
-                        (hint, misses) = (leader, misses + 1);
-                        beats.reset_after(self.interval / HURRY);
-                    }
-                },
-            }
-            let image: Arc<Image> = changes.borrow_and_update().clone();
-            let present = image.broker(node).filter(|broker| broker.epoch == self.epoch && broker.is_live());
-            if present.is_none() && image.is_decommissioned(node) {
-                // The broker has been removed from the metadata, and the node shuts down gracefully.
-                std::future::pending::<()>().await;
-            }
-            if present.is_none() {
-                return Fenced { node };
-            }
-            if known != image.changed().brokers {
-                known = image.changed().brokers;
-                self.port.learn_addresses(&image);
-            }
-        }
-    }
-
-    /// Sends one heartbeat to the presumed active controller. The error carries the recipient's hint at the
-    /// active controller, if any.
-    async fn send_heartbeat(&self, hint: Option<NodeId>, misses: usize) -> Result<NodeId, Option<NodeId>> {
-        let controller = hint.or_else(|| self.likely(misses)).ok_or(None)?;
-        let beat = HeartbeatRequest { epoch: self.epoch };
-        match HEARTBEAT.call(&self.port.peers, controller, &beat, self.interval * 2).await {
-            Ok(Reply::Heard) => Ok(controller),
-            Ok(Reply::NotActive(leader)) => Err(leader.filter(|leader| *leader != controller)),
-            Err(_) => Err(None),
-        }
-    }
-
-    /// The known leader or, after failed heartbeats, each controller in turn.
-    fn likely(&self, misses: usize) -> Option<NodeId> {
-        let controllers = match &self.source {
-            Source::Member(quorum) => {
-                let leader = quorum.leader().filter(|_| misses == 0).map(|leader| leader.node);
-                leader.map_or_else(
-                    || quorum.members().iter().map(|member| member.node).collect(),
-                    |leader| vec![leader],
-                )
-            }
-            Source::Remote(quorum) => quorum.controllers(),
-        };
-        controllers.get(misses % controllers.len().max(1)).copied()
-    }
 }

@@ -22,6 +22,11 @@ impl Image {
         self.degraded.get(&node).copied()
     }
 
+    /// Whether a broker is marked with a symptom that [prevents its work](Symptom::prevents_work).
+    pub fn is_unable_to_work(&self, node: NodeId) -> bool {
+        self.degraded(node).is_some_and(Symptom::prevents_work)
+    }
+
     /// The brokers that are marked as degraded, in order of node id. Fenced brokers are included.
     pub fn degraded_brokers(&self) -> impl Iterator<Item = (NodeId, Symptom)> + '_ {
         self.degraded.iter().map(|(node, symptom)| (*node, *symptom))

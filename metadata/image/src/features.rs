@@ -28,7 +28,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use aquifer_types::NodeId;
+use aquifer_types::{NodeId, Symptom};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::check_update;
@@ -87,6 +87,8 @@ impl Level {
     pub const STORE_SAFETY: Self = Self(13);
     /// Uploads that are never merged.
     pub const FINAL_UPLOADS: Self = Self::STORE_SAFETY;
+    /// The tests by which brokers show that they can work, and the marks of those that cannot.
+    pub const FITNESS: Self = Self::STORE_SAFETY;
     /// The highest level, at which new clusters start.
     pub const NEWEST: Self = Self::STORE_SAFETY;
 }
@@ -153,6 +155,7 @@ impl Command {
             Self::ParkObject(_) | Self::DropCopies(_) | Self::MarkStored(_) => Level::SPOOL,
             Self::ReserveGeneration(_) | Self::ConfirmGeneration(_) => Level::GENERATIONS,
             Self::SealRanges(_) | Self::UnsealRanges(_) => Level::SCALE,
+            Self::MarkDegraded(mark) if mark.symptom.is_some_and(Symptom::prevents_work) => Level::FITNESS,
             Self::PauseBalancing(_) | Self::MarkDegraded(_) | Self::UnpinPartitions(_) => Level::BALANCING,
             Self::TakePoint(take) if matches!(take.step, PointStep::Broken(_)) => Level::STORE_SAFETY,
             Self::TakePoint(take) if matches!(take.step, PointStep::Reached(_, Stage::Ready)) => {

@@ -57,6 +57,8 @@ channels! {
     17 CLOCK "clock": Control, Empty => Json, KIB, 64 * KIB, 16;
     /// The failure of a node's disk, to a controller that records it.
     18 DISK_FAILURE "disk-failure": Control, Json => Empty, 64 * KIB, 256 * KIB, 4;
+    /// A message of several packets and its copy, which test the network between two nodes.
+    19 ECHO "echo": Control, Json => Json, 64 * KIB, 512 * KIB, 16;
     /// A stream of WAL frames to a mirror, and of its acknowledgements.
     20 WAL_MIRROR "wal-mirror": Wal, Json => Raw, 2 * MIB, 8 * MIB, 64;
     /// Seals a mirror's copy of a WAL segment.
@@ -151,6 +153,7 @@ mod tests {
         "16 heartbeat Control Json Json 4096 65536 16",
         "17 clock Control Empty Json 1024 65536 16",
         "18 disk-failure Control Json Empty 65536 262144 4",
+        "19 echo Control Json Json 65536 524288 16",
         "20 wal-mirror Wal Json Raw 2097152 8388608 64",
         "21 wal-seal Wal Json Json 4096 262144 256",
         "22 wal-read Wal Json Raw 16777216 67108864 16",

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aquifer_runtime::{Backoff, OnEnd, Pool, TaskGroup};
@@ -39,6 +40,8 @@ const PROBE_AGAIN: Duration = Duration::from_millis(10);
 #[derive(Clone)]
 pub struct Peers {
     pub(crate) inner: Arc<Inner>,
+    /// Clients with the same lane share their connections.
+    lane: u64,
 }
 
 pub(crate) struct Inner {
@@ -50,7 +53,9 @@ pub(crate) struct Inner {
     pub(crate) served: Mutex<BTreeMap<u8, Served>>,
     pub(crate) news: broadcast::Sender<Gone>,
     addresses: Mutex<BTreeMap<NodeId, Addresses>>,
-    connections: Mutex<HashMap<(NodeId, Class), Dial>>,
+    /// By node, class and lane.
+    connections: Mutex<HashMap<(NodeId, Class, u64), Dial>>,
+    next_lane: AtomicU64,
     /// Runs the connections. All callers share a connection, so it must not stay on the background threads of the caller that has dialed.
     threads: Pool,
 }
@@ -106,9 +111,17 @@ impl Peers {
             news: broadcast::Sender::new(NEWS),
             addresses: Mutex::default(),
             connections: Mutex::default(),
+            next_lane: AtomicU64::new(1),
             threads: Pool::current(),
         };
-        Self { inner: Arc::new(inner) }
+        Self { inner: Arc::new(inner), lane: 0 }
+    }
+
+    /// A client whose calls never wait behind those of this client, because they have other connections. These stay open for as long as
+    /// the port does.
+    #[must_use]
+    pub fn with_own_connections(&self) -> Self {
+        Self { inner: self.inner.clone(), lane: self.inner.next_lane.fetch_add(1, Ordering::Relaxed) }
     }
 
     /// This node.
@@ -135,7 +148,7 @@ impl Peers {
             // Failed dials to the old address must not delay a dial to the new address.
             let mut connections = self.inner.connections.lock();
             connections
-                .retain(|(to, _), dial| *to != node || !matches!(dial.connection.peek(), Some(Err(_))));
+                .retain(|(to, ..), dial| *to != node || !matches!(dial.connection.peek(), Some(Err(_))));
         }
     }
 
@@ -306,11 +319,12 @@ impl Peers {
         let address = self.known(node)?;
         let connection = {
             let mut connections = self.inner.connections.lock();
-            let usable = connections.get(&(node, class)).filter(|dial| match dial.connection.peek() {
-                None => true,
-                Some(Ok(connection)) => connection.is_open(),
-                Some(Err(_)) => dial.begun.elapsed() < REDIAL_AFTER,
-            });
+            let usable =
+                connections.get(&(node, class, self.lane)).filter(|dial| match dial.connection.peek() {
+                    None => true,
+                    Some(Ok(connection)) => connection.is_open(),
+                    Some(Err(_)) => dial.begun.elapsed() < REDIAL_AFTER,
+                });
             match usable {
                 Some(dial) => dial.connection.clone(),
                 None => {
@@ -325,7 +339,7 @@ impl Peers {
                     let connect = async move { threads.run(connect.boxed(), || true).await };
                     let dial = Dial { begun: Instant::now(), connection: connect.boxed().shared() };
                     let connection = dial.connection.clone();
-                    connections.insert((node, class), dial);
+                    connections.insert((node, class, self.lane), dial);
                     // On a busy machine, Raft's calls time out before the handshake completes. The dial must
                     // continue without its callers, or it would never finish.
                     self.inner.drive(connection.clone());

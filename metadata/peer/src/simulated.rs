@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::future::Future as _;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use aquifer_runtime::Random;
+use aquifer_runtime::{Lookup, NameService, OnEnd, Random, Resolver, TaskGroup};
 use aquifer_types::NodeId;
 use bytes::{Buf as _, Bytes};
 use futures::FutureExt as _;
@@ -27,6 +27,8 @@ use crate::transport::{Arrival, Transport, Wire};
 
 /// Bytes in flight in one direction of a connection, above which the writer waits.
 const PIPE_BYTES: usize = 256 << 10;
+/// What fits into one packet.
+const SMALL_MESSAGE_BYTES: usize = 1_400;
 /// Connections that wait to be accepted.
 const BACKLOG: usize = 64;
 
@@ -38,6 +40,7 @@ const BACKLOG: usize = 64;
 pub struct SimulatedNetwork {
     world: Arc<Mutex<World>>,
     random: Random,
+    lookups: TaskGroup,
 }
 
 #[derive(Default)]
@@ -50,6 +53,10 @@ struct World {
     next: u64,
     /// Directed routes over which nothing arrives.
     cut: BTreeSet<(NodeId, NodeId)>,
+    /// The nodes whose links pass no write of more than [`SMALL_MESSAGE_BYTES`]. Such a write blocks the later ones of its connection.
+    small_messages_only: BTreeSet<NodeId>,
+    /// The time that a name lookup takes.
+    lookup_delay: Duration,
     /// Pending dials, which are woken when a route is restored.
     dialling: Vec<Waker>,
     delay: (Duration, Duration),
@@ -92,7 +99,7 @@ enum PipeEnd {
 impl SimulatedNetwork {
     /// Creates a network without nodes, faults or delays.
     pub fn new(random: Random) -> Self {
-        Self { world: Arc::default(), random }
+        Self { world: Arc::default(), random, lookups: TaskGroup::new() }
     }
 
     /// The network as `node` sees it, listening on `address` until it is dropped.
@@ -103,7 +110,15 @@ impl SimulatedNetwork {
         let process = world.processes;
         world.listeners.insert(address.to_owned(), Listening { node, process, arrivals: sender });
         let arrivals = tokio::sync::Mutex::new(arrivals);
-        Arc::new(Endpoint { network: self.clone(), node, process, address: address.to_owned(), arrivals })
+        let resolver = Resolver::new(Arc::new(self.clone()));
+        Arc::new(Endpoint {
+            network: self.clone(),
+            node,
+            process,
+            address: address.to_owned(),
+            arrivals,
+            resolver,
+        })
     }
 
     /// Cuts or restores the route from one node to another, in this direction only.
@@ -117,10 +132,27 @@ impl SimulatedNetwork {
         }
     }
 
+    /// Sets whether the link of `node` passes only small messages, as with a wrong MTU.
+    pub fn set_small_messages_only(&self, node: NodeId, is_limited: bool) {
+        let mut world = self.world.lock();
+        if is_limited {
+            world.small_messages_only.insert(node);
+        } else {
+            world.small_messages_only.remove(&node);
+            world.wake_all();
+        }
+    }
+
+    /// Sets the time that later name lookups take. Every address counts as a name.
+    pub fn set_lookup_delay(&self, delay: Duration) {
+        self.world.lock().lookup_delay = delay;
+    }
+
     /// Restores every route.
     pub fn heal(&self) {
         let mut world = self.world.lock();
         world.cut.clear();
+        world.small_messages_only.clear();
         world.wake_all();
     }
 
@@ -184,6 +216,21 @@ impl fmt::Debug for SimulatedNetwork {
     }
 }
 
+impl NameService for SimulatedNetwork {
+    fn start(&self, lookup: Lookup) {
+        let found = Ok(vec![Ipv4Addr::LOCALHOST.into()]);
+        let delay = self.world.lock().lookup_delay;
+        if delay.is_zero() {
+            return lookup.finish(found);
+        }
+        self.lookups.spawn("lookup", OnEnd::Continue, async move {
+            tokio::time::sleep(delay).await;
+            lookup.finish(found);
+            Ok::<_, io::Error>(())
+        });
+    }
+}
+
 impl World {
     fn wake_all(&mut self) {
         self.pipes.values_mut().for_each(Pipe::wake);
@@ -223,6 +270,7 @@ struct Endpoint {
     process: u64,
     address: String,
     arrivals: tokio::sync::Mutex<mpsc::Receiver<Wire>>,
+    resolver: Resolver,
 }
 
 impl Drop for Endpoint {
@@ -240,6 +288,7 @@ impl Transport for Endpoint {
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Wire, DialError>> {
         async move {
             let refused = || DialError::Refused { address: address.to_owned() };
+            self.resolver.resolve(address).await.map_err(|_| refused())?;
             let find = || {
                 let world = self.network.world.lock();
                 let alive = !world.dead.contains(&self.process);
@@ -263,6 +312,10 @@ impl Transport for Endpoint {
             Ok(wire(near, to))
         }
         .boxed()
+    }
+
+    fn prefetch(&self, address: &str) {
+        self.resolver.prefetch(address);
     }
 
     fn accept(&self) -> BoxFuture<'_, io::Result<(Option<IpAddr>, Arrival)>> {
@@ -299,14 +352,17 @@ impl AsyncRead for SimulatedIo {
             }
             let network = self.network.clone();
             let mut world = network.world.lock();
-            let World { pipes, cut, .. } = &mut *world;
+            let World { pipes, cut, small_messages_only, .. } = &mut *world;
             let Some(pipe) = pipes.get_mut(&self.read) else {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             };
             if pipe.end == Some(PipeEnd::Reset) {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             }
-            if cut.contains(&(pipe.from, pipe.to)) {
+            let is_limited =
+                small_messages_only.contains(&pipe.from) || small_messages_only.contains(&pipe.to);
+            let is_large = pipe.pieces.front().is_some_and(|(_, piece)| piece.len() > SMALL_MESSAGE_BYTES);
+            if cut.contains(&(pipe.from, pipe.to)) || (is_limited && is_large) {
                 pipe.reader = Some(context.waker().clone());
                 return Poll::Pending;
             }

@@ -96,6 +96,22 @@ pub enum Symptom {
     SlowDisk,
     /// Its process is paused much more often than the other brokers' processes.
     Stalls,
+    /// Large messages do not pass between it and the other nodes.
+    NoNetwork,
+    /// It cannot read from the object store, although the other brokers can.
+    NoStore,
+    /// Its WAL commits nothing, although those of the other brokers do.
+    NoCommits,
+}
+
+impl Symptom {
+    /// Whether the broker cannot serve its partitions at all, instead of serving them slowly.
+    pub fn prevents_work(self) -> bool {
+        match self {
+            Self::SlowDisk | Self::Stalls => false,
+            Self::NoNetwork | Self::NoStore | Self::NoCommits => true,
+        }
+    }
 }
 
 impl fmt::Display for Symptom {
@@ -103,6 +119,9 @@ impl fmt::Display for Symptom {
         f.pad(match self {
             Self::SlowDisk => "slow disk",
             Self::Stalls => "stalls",
+            Self::NoNetwork => "cannot reach the other nodes",
+            Self::NoStore => "cannot read the object store",
+            Self::NoCommits => "cannot commit writes",
         })
     }
 }

@@ -67,7 +67,7 @@ mod upgrade;
 mod world;
 
 pub use aquifer_lifecycle::WalMode;
-pub use balancing::Pattern;
+pub use balancing::{NetworkFault, Pattern};
 pub use groups::{GroupPlan, GroupType};
 pub use lagging::Lag;
 pub use planted::Planted;

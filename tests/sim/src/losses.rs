@@ -133,7 +133,7 @@ async fn watch(world: &World, victim: &Victim, suspicion: Suspicion) {
         if world.newest_image_ever().is_some_and(|image| !image.is_stored(object)) {
             return;
         }
-        has_store_failed |= is_failing(world);
+        has_store_failed |= is_failing(world) || !machine.reaches_store();
         is_kept |=
             cache_of(&victim.holder).is_some_and(|it| it.to_upload().iter().any(|(id, _)| *id == object));
         let directory = machine.cache().directory.clone();

@@ -95,6 +95,7 @@ pub(crate) struct Machine {
     faults: SimulatedFaults,
     pub(crate) storage: MemoryStorage,
     pub(crate) store: SimulatedStore,
+    store_route: Mutex<StoreRoute>,
     pub(crate) network: SimulatedNetwork,
     pub(crate) clock: Clock,
     pub(crate) hand: SimulatedClock,
@@ -156,6 +157,7 @@ impl Machine {
             controller,
             rack: scenario.rack(node),
             weight: scenario.weight(node),
+            store_route: Mutex::default(),
             is_busy: scenario.pattern.is_some(),
             is_among_many: scenario.is_large(),
             lag: scenario.lag,
@@ -222,6 +224,24 @@ impl Machine {
     pub(crate) fn endpoint(&self) -> Endpoint {
         let security = SecurityProtocol::Plaintext;
         Endpoint { listener: "CONTROLLER".to_owned(), host: self.host(), port: Self::PORT, security }
+    }
+
+    /// Records the id by which the store knows the machine's new process.
+    pub(crate) fn attached_to_store(&self, process: u64) {
+        let mut route = self.store_route.lock();
+        route.process = process;
+        self.store.set_cut_off(process, route.is_cut);
+    }
+
+    /// Cuts or restores the route to the store, also for later processes.
+    pub(crate) fn set_store_reachable(&self, is_reachable: bool) {
+        let mut route = self.store_route.lock();
+        route.is_cut = !is_reachable;
+        self.store.set_cut_off(route.process, route.is_cut);
+    }
+
+    pub(crate) fn reaches_store(&self) -> bool {
+        !self.store_route.lock().is_cut
     }
 
     /// The process that is serving, if any.
@@ -367,6 +387,14 @@ impl Machine {
     pub(crate) fn ended(&self, reason: String) {
         *self.last_end.lock() = reason;
     }
+}
+
+/// The route between a machine and the store.
+#[derive(Debug, Default)]
+struct StoreRoute {
+    /// The id of the machine's latest process.
+    process: u64,
+    is_cut: bool,
 }
 
 fn empty_disk(random: &Random, faults: &SimulatedFaults) -> Identified {

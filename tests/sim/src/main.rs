@@ -50,6 +50,9 @@ struct Arguments {
     /// Runs the link scenarios of the seeds, which have two clusters. A planted bug in links implies it.
     #[arg(long, conflicts_with_all = ["balancing", "restore", "drills", "lagging"])]
     links: bool,
+    /// Runs the network scenarios of the seeds, which bound how long a fault of the network may stop writes.
+    #[arg(long, conflicts_with_all = ["balancing", "restore", "drills", "lagging", "links"])]
+    network: bool,
     /// Processes at once; without it, as many as there are cores.
     #[arg(long)]
     jobs: Option<usize>,
@@ -82,6 +85,7 @@ fn main() -> ExitCode {
         _ if arguments.links || arguments.planted.is_some_and(Planted::needs_link) => Kind::Link,
         true => Kind::Restore,
         false if arguments.balancing => Kind::Balancing,
+        false if arguments.network => Kind::Network,
         false if arguments.drills => Kind::Drill,
         false => Kind::Faults,
     };

@@ -26,6 +26,9 @@ const SAFE_LIMIT: Duration = Duration::from_secs(10);
 /// How long a rolling restart waits for a node to return. It then continues if that is safe.
 const RESTART_LIMIT: Duration = Duration::from_secs(20);
 
+/// How long a fault of one node lasts at least, if the active controller should notice it.
+const LASTING: Duration = Duration::from_secs(10);
+
 /// Injects faults until `enough` is set, and then ends all faults.
 pub(crate) async fn run(world: Arc<World>, enough: watch::Receiver<bool>) {
     let faults: Vec<Fault> = world.scenario.faults.iter().copied().collect();
@@ -61,11 +64,13 @@ pub(crate) fn end_all_faults(world: &World) {
 pub(crate) fn end_machine_faults(world: &World) {
     world.network.heal();
     world.network.break_one_in(0);
+    world.network.set_lookup_delay(Duration::ZERO);
     world.network.set_delay(Duration::from_micros(50), world.scenario.network_delay);
     world.unreachable().clear();
     for machine in world.machines.values() {
         machine.set_disk_latency_ms(world.scenario.disk_latency_ms);
         machine.set_log_sync(world.scenario.log_sync);
+        machine.set_store_reachable(true);
     }
 }
 
@@ -124,6 +129,20 @@ pub(crate) fn begin(world: &Arc<World>, fault: Fault) {
             later(world, long, |world| {
                 world.network.set_delay(Duration::from_micros(50), world.scenario.network_delay);
             });
+        }
+        Fault::SlowLookups => {
+            world.network.set_lookup_delay(Duration::from_secs(5));
+            later(world, long + LASTING, |world| world.network.set_lookup_delay(Duration::ZERO));
+        }
+        Fault::SmallMessages => {
+            event!(world.trace, "only small messages reach node {node} for {:?}", long + LASTING);
+            world.network.set_small_messages_only(node, true);
+            later(world, long + LASTING, move |world| world.network.set_small_messages_only(node, false));
+        }
+        Fault::NoRouteToStore => {
+            event!(world.trace, "node {node} does not reach the store for {:?}", long + LASTING);
+            machine.set_store_reachable(false);
+            later(world, long + LASTING, move |world| world.machines[&node].set_store_reachable(true));
         }
         Fault::ClientCut => {
             event!(world.trace, "clients do not reach node {node} for {long:?}");

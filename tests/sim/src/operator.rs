@@ -256,7 +256,10 @@ pub(crate) fn all_serve(world: &World) -> bool {
 /// counts as a permanent loss.
 fn rot(world: &World) {
     let node = world.scenario.bad_node();
-    if world.scenario.min_copies() > 1 && spool_replicas_are_restored(world) {
+    // Without any intact excerpt, a partition can only wait for the store.
+    if world.scenario.outage.is_some() && has_sole_excerpt(&world.spools(), node) {
+        event!(world.trace, "the spool of node {node} stays intact: it has the only excerpt of an object");
+    } else if world.scenario.min_copies() > 1 && spool_replicas_are_restored(world) {
         event!(world.trace, "the spool of node {node} rots");
         world.machines[&node].spool().rot(&world.random);
     }

@@ -67,6 +67,7 @@ impl Body {
             ..StoreOptions::default()
         };
         let (store, store_process) = machine.store.attach(&options, machine.clock.clone(), random.clone());
+        machine.attached_to_store(store_process);
         Self { tasks: Tasks::default(), dead: CancellationToken::new(), store, store_process }
     }
 }

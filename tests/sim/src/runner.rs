@@ -31,6 +31,7 @@ pub(crate) struct Variant {
 pub(crate) enum Kind {
     Faults,
     Balancing,
+    Network,
     Restore,
     Lagging,
     Drill,
@@ -42,6 +43,7 @@ impl Variant {
         match self.kind {
             Kind::Faults => Scenario::new(seed, self.planted),
             Kind::Balancing => Scenario::balancing(seed, self.planted),
+            Kind::Network => Scenario::network(seed, self.planted),
             Kind::Restore => Scenario::restore(seed, self.planted),
             Kind::Lagging => Scenario::lagging(seed, self.planted),
             Kind::Drill => Scenario::drill(seed),
@@ -54,6 +56,7 @@ impl Variant {
         planted.chain(match self.kind {
             Kind::Faults => None,
             Kind::Balancing => Some("--balancing"),
+            Kind::Network => Some("--network"),
             Kind::Restore => Some("--restore"),
             Kind::Lagging => Some("--lagging"),
             Kind::Drill => Some("--drills"),

@@ -78,11 +78,17 @@ pub enum Fault {
     LoseHost,
     /// Files of a spool are damaged, silently.
     SpoolRot,
+    /// Name lookups take longer than a connection may.
+    SlowLookups,
+    /// A node's link passes only small messages.
+    SmallMessages,
+    /// A node cannot reach the store.
+    NoRouteToStore,
 }
 
 impl Fault {
     /// All kinds of fault.
-    pub const ALL: [Fault; 29] = [
+    const ALL: [Fault; 29] = [
         Fault::Kill,
         Fault::PowerCut,
         Fault::LeaderPowerCut,
@@ -125,8 +131,11 @@ impl Fault {
         Fault::LoseDisks,
     ];
 
+    /// Faults that last long enough for the active controller to act, so fewer runs have them.
+    const LASTING: [Fault; 3] = [Fault::SlowLookups, Fault::SmallMessages, Fault::NoRouteToStore];
+
     fn is_of_store(self) -> bool {
-        matches!(self, Self::StoreOutage | Self::StoreTrouble | Self::SlowStore)
+        matches!(self, Self::StoreOutage | Self::StoreTrouble | Self::SlowStore | Self::NoRouteToStore)
     }
 }
 
@@ -249,7 +258,9 @@ impl Scenario {
         };
         // Enable about half of the faults, so that runs differ and rare combinations occur without
         // interference.
-        let faults = Fault::ALL.into_iter().filter(|_| random.below(2) == 0).collect();
+        let mut faults: BTreeSet<_> = Fault::ALL.into_iter().filter(|_| random.below(2) == 0).collect();
+        let lasting = Random::seeded(seed.wrapping_mul(41).wrapping_add(31));
+        faults.extend(Fault::LASTING.into_iter().filter(|_| lasting.below(4) == 0));
         let upgrade = seed % 5 == 3 || planted == Some(Planted::BoastfulRelease);
         // Drawn separately, so that the rest of a seed's scenario does not depend on it.
         let transactional = Random::seeded(seed.wrapping_mul(7).wrapping_add(2)).below(3);

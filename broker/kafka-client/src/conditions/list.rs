@@ -62,7 +62,11 @@ conditions! {
     NODE_NOT_READY "node-not-ready": warning, 0, "docs/operate/troubleshooting.md#producers-are-slow-or-time-out",
         "A node has started, but cannot serve.";
     BROKER_DEGRADED "broker-degraded": warning, 0, "docs/operate/troubleshooting.md#a-broker-is-degraded",
-        "A broker is much slower than the other brokers.";
+        "A broker is much slower than the other brokers, or cannot work while they can.";
+    NAME_RESOLUTION_DEGRADED "name-resolution-degraded": warning, 0, "docs/operate/network.md#name-resolution",
+        "A node's name lookups take more than a second, or fail for a name that had an address.";
+    CONNECTIONS_NEAR_LIMIT "connections-near-limit": warning, 0, "docs/operate/network.md#client-connections",
+        "The client connections of a broker or a listener exceed 80 % of `max.connections`.";
     PARTITIONS_OFFLINE "partitions-offline": critical, 5, "docs/operate/operations.md#failure-handling",
         "Partitions have no leader.";
     REPLICAS_OUT_OF_SYNC "replicas-out-of-sync": warning, tools, "docs/operate/operations.md#failure-handling",
@@ -83,6 +87,8 @@ conditions! {
         "The clock of a host has jumped, or differs from the other nodes, by more than 30 s.";
     STORE_UNAVAILABLE "store-unavailable": warning, 0, "docs/operate/stores.md#object-store-outages",
         "A broker cannot use the object store.";
+    STORE_SERVER_AVOIDED "store-server-avoided": warning, 10, "docs/operate/stores.md#several-servers",
+        "A broker avoids a server of the S3 store, because it has failed or belongs to another store.";
     STORE_REJECTED "store-rejected": warning, 0, "docs/operate/stores.md#rejected-requests",
         "HDFS is running, but denies a broker access, or lacks the required redundancy or protection.";
     STORE_MISMATCH "store-mismatch": critical, 0, "docs/operate/stores.md#store-identity-checks",

@@ -82,8 +82,8 @@ impl Finding {
     /// A broker that is marked as degraded.
     pub fn degraded(node: i32, symptom: &str) -> Self {
         let message = format!(
-            "node {node} is degraded ({symptom}): check its host, and compare it with the other brokers in \
-             `aquifer balance status`"
+            "node {node} is degraded ({symptom}): run `aquifer doctor` on its host; the mark lasts for at least 30 s \
+             after the repair"
         );
         Condition::BROKER_DEGRADED.found_on(node, message)
     }

@@ -21,6 +21,14 @@ const MEMORY_PER_STEP: u64 = 2 * LOG_BYTES;
 const MAX_SCALE: u64 = 8;
 /// The caches grow only with the memory above this amount.
 const SMALL_MEMORY_BYTES: u64 = 2 * GIB;
+/// Each thread keeps freed memory in the allocator. Under load, one more thread in each of a broker's
+/// pools takes about a sixth of this amount.
+const MEMORY_PER_THREAD: u64 = 2 * GIB / 3;
+/// `max.connections` on a small host.
+const SMALL_CONNECTIONS: u64 = 10_000;
+/// Idle connections take at most a quarter of this amount each, with TLS.
+const MEMORY_PER_CONNECTION: u64 = 256 << 10;
+const MAX_CONNECTIONS: u64 = 1_000_000;
 
 /// The defaults that depend on the cores and the memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +95,21 @@ impl Budgets {
             ("cache.block.bytes", self.block_cache_bytes),
         ])
     }
+}
+
+/// The number of threads in each of a node's pools. More threads than the largest scale has cores would only take memory.
+pub fn threads_per_pool(cores: u64, memory_bytes: Option<u64>) -> u64 {
+    let affordable = memory_bytes.map_or(u64::MAX, |bytes| (bytes / MEMORY_PER_THREAD).max(2));
+    cores.min(affordable).clamp(1, MAX_SCALE * CORES_PER_STEP)
+}
+
+/// The default of `max.connections`. A quarter of the `open_files` remains for the logs, the caches and the other connections.
+pub fn max_connections(cores: u64, memory_bytes: u64, open_files: Option<u64>) -> u64 {
+    if cores < CORES_PER_STEP {
+        return SMALL_CONNECTIONS;
+    }
+    let by_files = open_files.map_or(u64::MAX, |files| files / 4 * 3);
+    (memory_bytes / MEMORY_PER_CONNECTION).min(by_files).clamp(SMALL_CONNECTIONS, MAX_CONNECTIONS)
 }
 
 /// The value of one of these options as in a configuration file.

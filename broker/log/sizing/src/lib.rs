@@ -7,7 +7,10 @@ mod host;
 mod uploads;
 
 pub use cache::{CACHE_HOLD_TIME, cache_hold_bytes, cache_queue_bytes, cache_room_bytes};
-pub use host::{Budgets, LOG_BYTES, LOG_CACHE_AGE, LOG_CACHE_BYTES, UPLOADS_IN_FLIGHT, option_text};
+pub use host::{
+    Budgets, LOG_BYTES, LOG_CACHE_AGE, LOG_CACHE_BYTES, UPLOADS_IN_FLIGHT, max_connections, option_text,
+    threads_per_pool,
+};
 pub use uploads::{
     CLUSTER_RANGES_PER_SECOND, FinalSizes, SINGLE_PUT_BYTES, UPLOAD_GROWTH, UploadLoad,
     sustainable_bytes_in_flight,

@@ -37,7 +37,13 @@ pub(crate) fn candidates(image: &Image, node: NodeId, object: ObjectId) -> Vec<N
     [vec![node], targets(image, node, object, &[node])].concat()
 }
 
-/// The first live holder, which uploads the object and replaces its missing copies.
+/// The holder that uploads the object: the first live one, preferably one that can work.
+pub(crate) fn uploader(image: &Image, parked: &Parked) -> Option<NodeId> {
+    let live = parked.holders.iter().copied().filter(|holder| image.is_live(*holder));
+    live.min_by_key(|holder| image.is_unable_to_work(*holder))
+}
+
+/// The first live holder, which replaces the object's missing copies.
 pub(crate) fn first_holder(image: &Image, parked: &Parked) -> Option<NodeId> {
     parked.holders.iter().copied().find(|holder| image.is_live(*holder))
 }

@@ -442,7 +442,7 @@ impl Spool {
         let node = self.parts.node;
         let held = image.backlog().filter(move |(_, parked)| parked.holders.contains(&node));
         held.filter_map(|(object, parked)| {
-            Some((object, parked.size_bytes, placement::first_holder(image, parked)?))
+            Some((object, parked.size_bytes, placement::uploader(image, parked)?))
         })
     }
 

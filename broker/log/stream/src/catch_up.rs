@@ -1,6 +1,6 @@
 //! Uploads spooled objects to the store, oldest first, and logs the progress.
 //!
-//! An object's first live holder uploads it, with the same bytes and key as a direct upload. Meanwhile, new
+//! One of an object's holders uploads it, with the same bytes and key as a direct upload. Meanwhile, new
 //! objects are written directly to the store, and have priority.
 
 use std::collections::BTreeMap;

@@ -37,6 +37,8 @@ impl Backpressure {
 pub(crate) struct Stall {
     pub(crate) duration: Duration,
     pub(crate) cause: String,
+    /// The part for which the WAL has waited for its copies or for a roll, as opposed to free space or the store.
+    pub(crate) in_commit: Duration,
 }
 
 /// Counters and gauges; see [`crate::StreamStats`].

@@ -86,6 +86,7 @@ pub use moved_tails::exchange::TailServer;
 pub use open::StreamsParts;
 pub use progress::{check_metadata_age, wal_config};
 pub use read::{ReadRequest, StreamRange, TimeQuery};
+pub use readiness::CommitProgress;
 pub use recovery::not_offloaded;
 pub use reservation::Reservation;
 pub use rewrite::{Rewrite, RewriteError};

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aquifer_tier::{Context, MERGE_BACKLOG_ADVICE};
-use aquifer_wal::Wal;
+use aquifer_wal::{Lsn, Wal};
 use tokio::time::{Instant, sleep};
 
 use crate::gauges::{Gauges, Stall};
@@ -23,7 +23,24 @@ const UNREADY_AFTER: Duration = Duration::from_secs(5);
 /// A WAL without space for a batch of this size counts as full.
 const SMALL_BATCH_BYTES: u64 = 4 << 10;
 
+/// Whether a WAL commits.
+#[derive(Clone, Copy, Debug)]
+pub struct CommitProgress {
+    /// The end of the committed records.
+    pub committed: Lsn,
+    /// How long a commit has been due. A wait for free space does not count.
+    pub overdue: Duration,
+}
+
 impl Streams {
+    /// Whether the WAL commits. Cheap.
+    pub fn commit_progress(&self) -> CommitProgress {
+        CommitProgress {
+            committed: self.0.wal.usage().committed,
+            overdue: self.0.gauges.stall.lock().in_commit,
+        }
+    }
+
     /// The explanation for the operator, if the merge backlog throttles producers.
     pub fn merge_concern(&self) -> Option<String> {
         (self.0.tier.merge_pressure() > 0.0)
@@ -49,7 +66,7 @@ impl Streams {
                 "producers are blocked until more of the WAL has been uploaded to the object store (wal.unoffloaded.max.bytes, wal.size){why}"
             ));
         }
-        let Stall { duration, cause } = &*self.0.gauges.stall.lock();
+        let Stall { duration, cause, .. } = &*self.0.gauges.stall.lock();
         match *duration < UNREADY_AFTER {
             true => Ok(()),
             false => Err(format!("no write has been acknowledged for {} s: {cause}", duration.as_secs())),
@@ -110,8 +127,8 @@ async fn sample(monitor: &Monitor) {
         let (usage, now) = (monitor.wal.usage(), Instant::now());
         let is_full = !monitor.wal.has_capacity(SMALL_BATCH_BYTES);
         let awaited_record = (is_full || usage.appended > usage.committed).then_some(usage.committed.0);
-        let in_wal =
-            frames.sample(monitor.wal.awaited_commit(), now).max(records.sample(awaited_record, now));
+        let in_commit = frames.sample(monitor.wal.awaited_commit(), now);
+        let in_wal = in_commit.max(records.sample(awaited_record, now));
         let in_store = objects.sample(awaited_object(monitor), now);
         // Each new segment begins with healthy mirrors, so the last failure is kept for as long as the stall lasts.
         if in_wal.is_zero() {
@@ -129,7 +146,8 @@ async fn sample(monitor: &Monitor) {
         } else {
             "WAL writes are not being committed; check the disk of wal.dir and the metadata quorum"
         };
-        *monitor.gauges.stall.lock() = Stall { duration: in_wal.max(in_store), cause: cause.to_owned() };
+        *monitor.gauges.stall.lock() =
+            Stall { duration: in_wal.max(in_store), cause: cause.to_owned(), in_commit };
     }
 }
 

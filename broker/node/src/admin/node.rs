@@ -208,7 +208,7 @@ fn described(report: &NodeReport) -> String {
     let not_ready = report.not_ready.as_ref().map(|reason| format!("not ready: {reason}"));
     let spool = report.spool.clone().filter(|spool| spool.store_away_s.is_some() || report.backlog.is_some());
     let degraded = report.degraded.map(|symptom| {
-        format!("degraded ({symptom}): check its host, and compare it with the other brokers in `aquifer balance status`")
+        format!("degraded ({symptom}): run `aquifer doctor` on its host; the mark lasts for at least 30 s after the repair")
     });
     let lines = [Some(first), not_ready, degraded, report.backlog.map(backlog_text), spool.map(spool_text)];
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")

@@ -273,7 +273,11 @@ async fn running(settings: &Settings, findings: &mut Findings) -> Option<u32> {
         Ok(NodeReport { live: true, degraded: Some(symptom), .. }) => findings.problem(
             "node",
             format!("running, but degraded ({symptom})"),
-            "check this host's WAL disk, CPU and memory; `aquifer balance status` compares it with the other brokers",
+            if symptom.prevents_work() {
+                "check this host's MTU, routes and firewall, and its access to the object store"
+            } else {
+                "check this host's WAL disk, CPU and memory; `aquifer balance status` compares it with the other brokers"
+            },
         ),
         Ok(report) if report.live => findings.fine("node", format!("running, {}", report.state)),
         Ok(report) => findings.warn(

@@ -27,8 +27,7 @@ use aquifer_daemon::Stop;
 use aquifer_daemon::logging;
 use aquifer_daemon::memory::MemoryPolicy;
 use aquifer_daemon::process::{StopSignals, started, stop, until_stopped};
-use aquifer_daemon::runtime;
-use aquifer_daemon::{fit_defaults, process_use};
+use aquifer_daemon::{fit_defaults, node_runtime, process_use, runtime};
 use aquifer_settings::{Settings, check_values, is_secret};
 
 /// A stop that takes longer is explained.
@@ -146,7 +145,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     }
     let memory = memory.unless_scarce(fit_defaults(&mut given));
     let settings = Settings::from_raw(&given)?;
-    block_on(&runtime()?, async {
+    block_on(&node_runtime(&given)?, async {
         let began = Instant::now();
         let (node, mut signals) = started(BUILD, settings, memory, log_levels).await?;
         let kafka = node.kafka_address().unwrap_or_default();

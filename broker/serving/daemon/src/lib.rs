@@ -42,5 +42,5 @@ pub use disk_id::JoinedCluster;
 pub use host::open_stores;
 pub use log_levels::LogLevels;
 pub use node::Node;
-pub use process::runtime;
+pub use process::{node_runtime, runtime};
 pub use resources::fit_defaults;

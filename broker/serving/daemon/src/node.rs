@@ -17,7 +17,7 @@ use aquifer_ldap::Directory;
 use aquifer_lifecycle::clocks::{self, ClockWatch};
 use aquifer_lifecycle::{Broker, BrokerDeps, Layers, Result, Tasks, logging_waits, open_broker, quorum};
 use aquifer_link::{ConfigDirectory, LinkConfig, LinkParts, Links};
-use aquifer_runtime::{Clock, OnEnd, Pool, Random, TaskGroup, boxed};
+use aquifer_runtime::{Clock, OnEnd, Pool, Random, Resolver, TaskGroup, boxed};
 use aquifer_server::{ApiTable, Server, Services};
 use aquifer_settings::{ClusterSettings, Settings};
 use tokio::sync::watch;
@@ -99,6 +99,7 @@ impl Node {
         let (takeovers, takeover_watch) = watch::channel(None);
         let health = Arc::new(NodeHealth::new(build, monitor(settings, takeover_watch.clone())));
         watch_conditions(health.clone(), serving);
+        watch_name_servers(serving);
         let disks = disks.get_or_init(|| DiskWatch::start(settings, health.monitor.clone(), tasks));
         let schemas = crate::console::schema_registry(&settings.http)?;
         let endpoints = clients.endpoints();
@@ -274,6 +275,7 @@ async fn start_broker(
         readers: server.readers,
         replayers: server.replayers,
         health: Some(Arc::new(server.check)),
+        is_isolated: broker.is_isolated.clone(),
         links: Some(Arc::new(links.clone())),
         forwarder: deps.port.as_ref().map(|port| forwarding::forwarder(port, broker.forwarding.clone())),
     };
@@ -295,6 +297,14 @@ fn monitor(settings: &Settings, takeovers: TakeoverWatch) -> Monitor {
     let is_mirrored = storage.is_some_and(|storage| storage.mode.copies_and_needed().is_some());
     let directories = storage.map(|storage| &storage.wal_dir).into_iter().chain([&settings.metadata_dir]);
     Monitor::new(settings.node, is_mirrored, directories.cloned().collect(), takeovers)
+}
+
+fn watch_name_servers(tasks: &TaskGroup) {
+    let stopping = tasks.stopping().clone();
+    tasks.spawn("name servers", OnEnd::Continue, async move {
+        stopping.run_until_cancelled(Resolver::system().monitor()).await;
+        Ok::<_, std::convert::Infallible>(())
+    });
 }
 
 fn recheck_damaged_objects(broker: &Broker, tasks: &TaskGroup) {

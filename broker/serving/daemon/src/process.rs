@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use aquifer_admin::BuildInfo;
 use aquifer_lifecycle::{Layers, Stop};
 use aquifer_runtime::boxed;
-use aquifer_settings::Settings;
+use aquifer_settings::{RawConfig, Settings};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Duration, sleep};
@@ -17,14 +17,19 @@ use crate::file_modes;
 use crate::log_levels::LogLevels;
 use crate::memory::MemoryPolicy;
 use crate::node::Node;
-use crate::resources::raise_file_limit;
+use crate::resources::{raise_file_limit, threads_per_pool};
 
 /// How long a decommissioned node keeps responding, so that a command that uses this node's socket sees the result.
 const DECOMMISSION_GRACE: Duration = Duration::from_secs(1);
 
-/// Builds the runtime of a node or of a command.
+/// Builds the runtime of a command.
 pub fn runtime() -> std::io::Result<Runtime> {
-    aquifer_runtime::runtime_builder("aquifer").build()
+    node_runtime(&RawConfig::default())
+}
+
+/// Builds the main runtime of a node with these options. The node's other pools have as many threads.
+pub fn node_runtime(raw: &RawConfig) -> std::io::Result<Runtime> {
+    aquifer_runtime::runtime_builder("aquifer").worker_threads(threads_per_pool(raw)).build()
 }
 
 /// Ends the process without running the destructors of C libraries.

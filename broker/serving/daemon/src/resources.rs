@@ -17,7 +17,17 @@ const TMPFS: FsWord = 0x0102_1994;
 
 /// Adapts the defaults to this host. Returns whether memory is so scarce that defaults were reduced.
 pub fn fit_defaults(raw: &mut RawConfig) -> bool {
-    fit_to_host(raw, &Resources { cores: cores(), memory_bytes: memory_limit(), drive: &drive })
+    fit_to_host(raw, &resources())
+}
+
+/// The number of threads in each pool of a node with these options.
+pub(crate) fn threads_per_pool(raw: &RawConfig) -> usize {
+    aquifer_settings::threads_per_pool(raw, &resources())
+}
+
+fn resources() -> Resources<'static> {
+    let open_files = getrlimit(Resource::Nofile).maximum;
+    Resources { cores: cores(), memory_bytes: memory_limit(), open_files, drive: &drive }
 }
 
 /// Raises the limit of open files to its hard limit. Large logs would take half of the usual 1 024.
@@ -28,7 +38,7 @@ pub(crate) fn raise_file_limit() {
     }
 }
 
-/// The number of threads of each runtime. By default, it respects the CPU affinity and the quota of the cgroup (v1 or v2).
+/// The number of cores. Unless the environment overrides it, it respects the CPU affinity and the quota of the cgroup (v1 or v2).
 fn cores() -> u64 {
     let set = std::env::var("TOKIO_WORKER_THREADS").ok().and_then(|threads| threads.parse().ok());
     set.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, NonZero::get) as u64)

@@ -16,6 +16,7 @@ mod progress;
 pub mod quorum;
 mod repair;
 mod restored;
+mod self_test;
 mod spool;
 mod start;
 mod stop;

@@ -20,7 +20,7 @@ use aquifer_coordinator::Parts;
 use aquifer_disk::Disk;
 use aquifer_erasure::Eraser;
 use aquifer_groups::Groups;
-use aquifer_heartbeat::{Heart, Port, until_node_id_is_free};
+use aquifer_heartbeat::{Heart, Port, Pulse, serve_echo, until_network_works, until_node_id_is_free};
 use aquifer_image::{Endpoint, OfferMirror, Outcome, RegisterBroker};
 use aquifer_mirror::{MirrorConnector, OwnCopies, PeerCopies, Takeovers};
 use aquifer_partition::Partitions;
@@ -48,6 +48,7 @@ use crate::load_meter::LoadMeter;
 use crate::mirrors::Mirror;
 use crate::progress::logging_waits;
 use crate::repair::{LogDirectory, OpenLog};
+use crate::self_test::SelfTest;
 use crate::tasks::Tasks;
 use crate::{Result, quorum, restored, unmirrored};
 
@@ -103,6 +104,8 @@ pub struct Broker {
     pub load_meter: LoadMeter,
     /// The Kafka server reports forwarded requests here, and a graceful shutdown waits for them to cease.
     pub forwarding: ForwardingActivity,
+    /// Whether other brokers may have taken over without this broker's knowledge.
+    pub is_isolated: watch::Receiver<bool>,
     pub(crate) mirror: Option<Mirror>,
     /// A standalone node sends no heartbeats.
     pub(crate) heartbeats: Option<TaskGroup>,
@@ -121,12 +124,12 @@ pub struct OpenBroker<'a> {
 /// The error of the first layer that cannot be opened.
 pub fn open_broker<'a>(deps: &'a BrokerDeps, host: &'a dyn Host) -> BoxFuture<'a, Result<OpenBroker<'a>>> {
     Box::pin(async move {
-        let start = Start { deps, host };
+        let start = Start { deps, host, pulse: Pulse::default() };
         let joined = start.join().await?;
         let follows_restore =
             joined.metadata.image().broker(deps.config.node).is_some_and(restored::has_never_started);
         let metadata = joined.metadata.clone();
-        let (recovered, ()) = try_join(start.recover(joined), start.until_unique(&metadata)).await?;
+        let (recovered, ()) = try_join(start.recover(joined), start.until_fit_to_register(&metadata)).await?;
         let registered = start.register(recovered).await?;
         let writable = start.open_streams(registered).await?;
         let broker = start.open_partitions(writable).await;
@@ -159,6 +162,7 @@ impl<'a> OpenBroker<'a> {
 struct Start<'a> {
     deps: &'a BrokerDeps,
     host: &'a dyn Host,
+    pulse: Pulse,
 }
 
 struct Joined {
@@ -210,6 +214,8 @@ impl Start<'_> {
         self.host.opened(Opened::Metadata(&metadata));
         let mirror = match port {
             Some(port) => {
+                let client = metadata.clone();
+                serve_echo(port, move || client.image());
                 let opening = Mirror::open(self.deps, self.host, port, &metadata);
                 logging_waits("the recovery of the WAL mirror", String::new, opening).await?
             }
@@ -259,7 +265,7 @@ impl Start<'_> {
         let heartbeats = port.clone().map(|port| {
             let heartbeats = tasks.storing.child();
             let (source, metadata, interval) = (source.clone(), metadata.clone(), config.heartbeat_interval);
-            Heart { port, source, metadata, epoch, interval }.start(&heartbeats);
+            Heart { port, source, metadata, epoch, interval, pulse: self.pulse.clone() }.start(&heartbeats);
             propagate_failure(&heartbeats, &tasks.storing);
             heartbeats
         });
@@ -379,6 +385,8 @@ impl Start<'_> {
         let load_meter = LoadMeter::new(metadata.clone(), partitions.clone(), streams.clone());
         if let Some((_, listener)) = port {
             load_meter.watch_vitals(disk, &tasks.serving);
+            SelfTest { streams: streams.clone(), metadata: metadata.clone(), pulse: self.pulse.clone() }
+                .start(&tasks.serving);
             let (meter, owner) = (load_meter.clone(), streams.clone());
             let swap = move |swap: MirrorSwap| owner.replace_mirror(swap.segment, swap.leaving, swap.joining);
             aquifer_rebalancing::serve(listener, digests, move || meter.report(), swap);
@@ -415,6 +423,7 @@ impl Start<'_> {
             transactions,
             load_meter,
             forwarding: ForwardingActivity::default(),
+            is_isolated: self.pulse.is_isolated.subscribe(),
             mirror,
             heartbeats,
         }
@@ -427,13 +436,15 @@ impl Start<'_> {
         logging_waits(what, || quorum::describe(&self.deps.source), step).await
     }
 
-    async fn until_unique(&self, metadata: &MetadataClient) -> Result<()> {
-        const WHAT: &str =
+    async fn until_fit_to_register(&self, metadata: &MetadataClient) -> Result<()> {
+        const UNIQUE: &str =
             "the fencing of another process with this node.id, which does not respond to this host";
+        const NETWORK: &str = "large messages to reach the other nodes again (check the MTU, the routes and the firewall of this host)";
         let Some(port) = &self.deps.port else { return Ok(()) };
         self.waiting_for_quorum("the current metadata from the quorum leader", metadata.wait_until_current())
             .await;
-        Ok(logging_waits(WHAT, String::new, until_node_id_is_free(port, metadata)).await?)
+        logging_waits(NETWORK, String::new, until_network_works(port, &self.deps.source, metadata)).await;
+        Ok(logging_waits(UNIQUE, String::new, until_node_id_is_free(port, metadata)).await?)
     }
 
     /// No layer may read the clock before it has been compared with those of other nodes.

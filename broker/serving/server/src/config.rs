@@ -104,7 +104,7 @@ options! {
     #[derive(Clone, Debug)]
     pub struct ConnectionLimits {
         /// Maximum number of client connections. At the limit, a new connection replaces one that has not authenticated yet, or
-        /// is closed if there is none. A listener can have a lower limit of its own.
+        /// is closed if there is none. A listener can have a lower limit of its own. The default grows with the host.
         pub all: usize = kafka("max.connections", POSITIVE)
             .default("10000")
             .update(Update::ClusterWide)

@@ -22,6 +22,7 @@ use crate::services::Services;
 use crate::sessions::FetchSessions;
 use crate::slabs::Slabs;
 use crate::spec::ApiSpec;
+use crate::steering::Steering;
 use crate::tokens::Tokens;
 
 /// The maximum number of login steps in progress. Each may occupy a thread of the pool that also reads and writes files.
@@ -52,6 +53,7 @@ pub(crate) struct Context {
     /// Limits the login steps in progress.
     pub(crate) logins: Semaphore,
     pub(crate) moves: Arc<MoveHistory>,
+    pub(crate) steering: Steering,
     pub(crate) tasks: TaskGroup,
 }
 
@@ -98,9 +100,14 @@ impl Context {
             keystores: Keystores::default(),
             logins: Semaphore::new(MAX_CONCURRENT_LOGINS),
             moves,
+            steering: Steering::new(tasks.stopping().child_token()),
             tasks: tasks.clone(),
         };
         let context = Arc::new(context);
+        let steered = context.clone();
+        tasks.spawn("client steering", OnEnd::Continue, async move {
+            steered.steering.follow(steered.services.is_isolated.clone()).await
+        });
         if context.tokens.secret().is_some() {
             let (context, stopping) = (context.clone(), tasks.stopping().child_token());
             tasks.spawn("delegation tokens", OnEnd::Continue, async move {

@@ -3,7 +3,6 @@
 //! They are separate from the budgets of other requests, so a current client never queues behind a conversion.
 
 use std::collections::VecDeque;
-use std::num::NonZero;
 
 use aquifer_record::Decompressors;
 use aquifer_record::legacy::Magic;
@@ -36,7 +35,7 @@ impl Conversions {
     /// Each of the three kinds of memory is limited to a quarter of `fetch_memory_bytes`.
     pub(crate) fn new(fetch_memory_bytes: usize) -> Self {
         let share = fetch_memory_bytes / 4;
-        let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
+        let processors = aquifer_runtime::threads_per_pool();
         Self {
             produced: Budget::new(share),
             fetched: Budget::new(share),

@@ -80,6 +80,7 @@ pub(crate) fn admit<'a>(
         frame_bytes,
         pause_ms: AtomicU64::new(0),
     };
+    context.steering.check_request(&call, key)?;
     // The thread time since the last request is charged to this request, whose response can carry the throttle time.
     if context.quotas.limits(Quota::ThreadTime) && peer.is_known() {
         call.charge(Quota::ThreadTime, peer.take_work().as_secs_f64() * 100.0);

@@ -351,4 +351,7 @@ pub enum FatalRequestError {
     /// The client follows a moved partition more smoothly after a closed connection than after an error.
     #[error("the client fetched a partition that has moved to another broker")]
     LeaderMoved,
+    /// The client must look for another broker.
+    #[error("this broker is cut off from the other nodes")]
+    Isolated,
 }

@@ -98,7 +98,31 @@ pub(crate) struct OpenGuard {
     pub(crate) slot: Option<PendingSlot>,
 }
 
+/// The open connections that count towards one `max.connections` limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConnectionUsage {
+    /// The listener that the limit applies to, or `None` for the whole broker.
+    pub listener: Option<Arc<str>>,
+    /// The number of open connections.
+    pub open: usize,
+    /// The limit.
+    pub limit: usize,
+}
+
+impl ConnectionUsage {
+    /// The part of the limit that is in use.
+    pub fn percent(&self) -> usize {
+        100 * self.open / self.limit.max(1)
+    }
+}
+
 impl Open {
+    /// The number of open connections, in total and by listener.
+    pub(crate) fn counts(&self) -> (usize, HashMap<Arc<str>, usize>) {
+        let counts = self.inner.lock();
+        (counts.total, counts.per_listener.clone())
+    }
+
     /// Counts a connection, or returns the option whose limit rejects it. At `max.connections`, it evicts an unauthenticated connection.
     pub(crate) fn admit(
         self: &Arc<Self>,

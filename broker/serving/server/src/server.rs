@@ -28,7 +28,7 @@ use crate::errors::FatalRequestError;
 use crate::frame::FrameError;
 use crate::handlers::produce::forwarded;
 use crate::legacy::LegacyClient;
-use crate::listener::{Listener, NewConnection, Open};
+use crate::listener::{ConnectionUsage, Listener, NewConnection, Open};
 use crate::metrics::Metrics;
 use crate::moves::{ForwardError, codec};
 use crate::quotas::ThrottledClient;
@@ -131,8 +131,7 @@ impl Server {
         };
         metrics.connections.add(1);
         let (context, apis) = (inner.context.clone(), inner.apis.clone());
-        // Each connection polls its own child token, so that connections do not contend for one lock.
-        let stopping = self.tasks().stopping().child_token();
+        let stopping = context.steering.connection_token();
         let pause = context.quotas.connect(ip);
         let slot = counted.slot.take();
         if !pause.is_zero() {
@@ -196,6 +195,23 @@ impl Server {
                 codec::decode_request(request).ok_or_else(|| rejected("the request is malformed"))?;
             Ok(codec::encode_response(&forwarded::append_durably(context, &batches).await))
         })
+    }
+
+    /// The limit `max.connections` that is in force.
+    pub fn max_connections(&self) -> usize {
+        self.0.context.connection_limits("").0.all
+    }
+
+    /// The limit that is closest to being reached: that of the broker, or that of a listener.
+    pub fn connection_usage(&self) -> ConnectionUsage {
+        let Inner { context, open, .. } = &*self.0;
+        let (total, by_listener) = open.counts();
+        let of_broker = ConnectionUsage { listener: None, open: total, limit: self.max_connections() };
+        let of_listeners = by_listener.into_iter().filter_map(|(listener, open)| {
+            let limit = context.connection_limits(&listener).1.all?;
+            Some(ConnectionUsage { listener: Some(listener), open, limit })
+        });
+        of_listeners.fold(of_broker, |most, next| if next.percent() > most.percent() { next } else { most })
     }
 
     /// The server's metrics.
@@ -275,7 +291,7 @@ fn report(context: &Context, connection: &NewConnection, error: &ConnectionError
                 context.metrics.malformed_requests.add(1);
             }
             FatalRequestError::Encode { .. } | FatalRequestError::Close(_) => {}
-            FatalRequestError::LeaderMoved => {
+            FatalRequestError::LeaderMoved | FatalRequestError::Isolated => {
                 return debug!(peer = %ip, %listener, "closed a connection: {refusal}");
             }
         }
@@ -318,9 +334,8 @@ async fn accept(server: Server, listener: Listener) -> Result<(), std::convert::
 }
 
 fn admit(server: &Server, name: &Arc<str>, listener: &Listener, socket: TcpStream, peer: SocketAddr) {
-    // The writer already batches replies, so Nagle's algorithm would only delay them.
-    if let Err(error) = socket.set_nodelay(true) {
-        info!(%peer, %error, "dropped a new connection: cannot set TCP_NODELAY");
+    if let Err(error) = set_options(&socket) {
+        info!(%peer, %error, "dropped a new connection: cannot set its TCP options");
         return;
     }
     // On a dual-stack socket, an IPv4 client is identified by its IPv4 address.
@@ -342,6 +357,13 @@ fn admit(server: &Server, name: &Arc<str>, listener: &Listener, socket: TcpStrea
         Ok(box_halves(tokio::io::split(stream)))
     };
     server.receive_boxed(incoming, Box::pin(opening));
+}
+
+fn set_options(socket: &TcpStream) -> io::Result<()> {
+    // The writer already batches replies, so Nagle's algorithm would only delay them.
+    socket.set_nodelay(true)?;
+    // As in Kafka, the host's `net.ipv4.tcp_keepalive_*` settings then keep idle connections known to firewalls.
+    Ok(rustix::net::sockopt::set_socket_keepalive(socket, true)?)
 }
 
 fn box_halves(

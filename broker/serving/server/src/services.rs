@@ -10,6 +10,7 @@ use aquifer_partition::Partitions;
 use aquifer_runtime::{Clock, Pool, Random};
 use aquifer_share_state::ShareStates;
 use aquifer_transactions::Transactions;
+use tokio::sync::watch;
 
 use crate::control::{Decommissioner, Loggers};
 use crate::health::HealthCheck;
@@ -48,6 +49,8 @@ pub struct Services {
     pub health: Option<Arc<dyn HealthCheck>>,
     /// Carries produced batches to the new leaders of moved partitions. A standalone node has none.
     pub forwarder: Option<Arc<dyn Forwarder>>,
+    /// Whether other brokers may have taken over without this broker's knowledge.
+    pub is_isolated: watch::Receiver<bool>,
     /// Passes requests to the sources of links.
     pub links: Option<Arc<dyn LinkGateway>>,
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use aquifer_sizing::{Budgets, LOG_BYTES, option_text};
+use aquifer_sizing::{Budgets, LOG_BYTES, max_connections, option_text};
 
 use super::memory;
 use super::raw::RawConfig;
@@ -18,6 +18,8 @@ pub struct Resources<'a> {
     pub cores: u64,
     /// Its memory, if the kernel reports it.
     pub memory_bytes: Option<u64>,
+    /// The number of files that it may open, if that is limited.
+    pub open_files: Option<u64>,
     /// Examines the drive of `wal.dir`. The logs do not grow without a result.
     pub drive: &'a dyn Fn(&Path) -> Option<Drive>,
 }
@@ -40,18 +42,28 @@ pub fn fit(raw: &mut RawConfig, host: &Resources<'_>) -> bool {
         return true;
     }
     let roles: Vec<String> = raw.value("process.roles").unwrap_or_default();
-    let memory = given(raw, memory::LIMIT).into_iter().chain(host.memory_bytes).min();
-    if let Some(memory) = memory.filter(|_| roles.iter().any(|role| role == "broker")) {
+    let is_broker = roles.iter().any(|role| role == "broker");
+    if is_broker && let Some(memory) = usable_memory(raw, host) {
         raise(raw, host, memory);
     }
     false
+}
+
+/// The number of threads in each pool of a node with these options.
+pub fn threads_per_pool(raw: &RawConfig, host: &Resources<'_>) -> usize {
+    aquifer_sizing::threads_per_pool(host.cores, usable_memory(raw, host)) as usize
+}
+
+fn usable_memory(raw: &RawConfig, host: &Resources<'_>) -> Option<u64> {
+    given(raw, memory::LIMIT).into_iter().chain(host.memory_bytes).min()
 }
 
 fn raise(raw: &mut RawConfig, host: &Resources<'_>, memory: u64) {
     let budgets = Budgets::of(host.cores, memory);
     let logs = log_bytes(raw, host, &budgets).unwrap_or(LOG_BYTES);
     let (table, mut raised) = (RawConfig::default(), Vec::new());
-    for (name, value) in budgets.options().chain(LOGS.map(|name| (name, logs))) {
+    let connections = ("max.connections", max_connections(host.cores, memory, host.open_files));
+    for (name, value) in budgets.options().chain([connections]).chain(LOGS.map(|name| (name, logs))) {
         if table.value::<u64>(name).is_ok_and(|default| default == value) {
             continue;
         }
@@ -108,11 +120,30 @@ mod tests {
         let mut raw = RawConfig::default();
         let least = ["node.id=1", "metadata.dir=/m", "wal.dir=/w", "store.url=file:///s"];
         least.iter().chain(sets).for_each(|set| raw.set(set));
-        assert!(!fit(
-            &mut raw,
-            &Resources { cores, memory_bytes: Some(128_000_000_000), drive: &|_| Some(drive) }
-        ));
+        assert!(!fit(&mut raw, &Resources { drive: &|_| Some(drive), ..host(cores) }));
         raw
+    }
+
+    fn host(cores: u64) -> Resources<'static> {
+        Resources { cores, memory_bytes: Some(128_000_000_000), open_files: Some(400_000), drive: &|_| None }
+    }
+
+    #[test]
+    fn the_connection_limit_follows_the_memory_up_to_the_open_files() {
+        let limit = |sets: &[&str]| {
+            let server = Settings::from_raw(&fitted(32, EMPTY, sets)).expect("valid").server;
+            server.options.get("max.connections").cloned()
+        };
+        assert_eq!(limit(&["memory.limit.bytes=16GiB"]).as_deref(), Some("65536"));
+        assert_eq!(limit(&[]).as_deref(), Some("300000"));
+        assert_eq!(limit(&["max.connections=7"]).as_deref(), Some("7"));
+    }
+
+    #[test]
+    fn the_threads_follow_the_cores_up_to_the_memory_and_the_largest_scale() {
+        let threads = |cores, set| threads_per_pool(&fitted(cores, EMPTY, &[set]), &host(cores));
+        assert_eq!([1, 12, 128].map(|cores| threads(cores, "node.id=1")), [1, 12, 32]);
+        assert_eq!(threads(128, "memory.limit.bytes=2GiB"), 3);
     }
 
     fn storage(raw: &RawConfig) -> StorageSettings {

@@ -20,7 +20,7 @@ mod raw;
 mod reference;
 mod settings;
 
-pub use host::{Drive, Resources, fit as fit_to_host};
+pub use host::{Drive, Resources, fit as fit_to_host, threads_per_pool};
 pub use memory::{LIMIT as MEMORY_LIMIT, share as memory_share};
 pub use problems::{OptionError, Problems};
 pub use raw::{Origin, RawConfig, is_secret, option_of, redacted};

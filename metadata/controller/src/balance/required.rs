@@ -10,16 +10,11 @@ use crate::PartitionKey;
 use crate::digest::LoadDigest;
 use crate::evacuation::evacuate;
 
-/// The moves that are due immediately. Degraded brokers are emptied only with `empties_degraded`.
-pub(super) fn urgent(
-    image: &Image,
-    members: &Members,
-    loads: &Loads,
-    empties_degraded: bool,
-) -> Vec<Transfer> {
+/// The moves that are due immediately. Brokers that are merely slow are emptied only with `empties_slow`.
+pub(super) fn urgent(image: &Image, members: &Members, loads: &Loads, empties_slow: bool) -> Vec<Transfer> {
     let reason = |broker: &Broker| match (broker.leaving, image.degraded(broker.node)) {
         (Some(_), _) => Some(MoveReason::Drain),
-        (None, Some(_)) if empties_degraded => Some(MoveReason::Degraded),
+        (None, Some(symptom)) if empties_slow || symptom.prevents_work() => Some(MoveReason::Degraded),
         _ => None,
     };
     let holders = image.brokers().filter(|broker| broker.is_live() && image.led_count(broker.node) > 0);

@@ -1,4 +1,4 @@
-//! Runs that change the traffic of a healthy cluster, and check how the balancer responds.
+//! Runs that change the traffic or the network of a healthy cluster, and check how the active controller responds.
 //!
 //! ```text
 //!   Pattern ──> script ──> Traffic ──> producers ──> brokers ──> acknowledgements ──> Ledger ──> bounds
@@ -9,6 +9,7 @@
 
 mod bounds;
 mod ledger;
+mod network;
 mod scripts;
 mod traffic;
 
@@ -20,6 +21,7 @@ use aquifer_image::{CreateTopic, DEFAULT_WEIGHT};
 use aquifer_lifecycle::WalMode;
 use aquifer_runtime::Random;
 
+pub use self::network::NetworkFault;
 use self::traffic::Traffic;
 use crate::clients::{TOPIC, topic_id};
 use crate::operator::until;
@@ -58,10 +60,12 @@ pub enum Pattern {
     ScaleOut,
     /// One broker crashes every few seconds, before and during a step. Then it stays up.
     Flapping,
+    /// The traffic stays even, and the network fails.
+    Network(NetworkFault),
 }
 
 impl Pattern {
-    /// All patterns. Consecutive seeds run them in this order.
+    /// The patterns of the balancing runs. Consecutive seeds run them in this order.
     pub const ALL: [Self; 10] = [
         Self::Steps,
         Self::Waves,
@@ -79,11 +83,27 @@ impl Pattern {
 impl Scenario {
     /// The balancing run of `seed`: three to five brokers with mirrors, and no faults apart from those of its pattern.
     pub fn balancing(seed: u64, planted: Option<Planted>) -> Self {
+        Self::with_pattern(seed, planted, Pattern::ALL[(seed % Pattern::ALL.len() as u64) as usize])
+    }
+
+    /// The network run of `seed`. It is a balancing run with frequent restore points.
+    pub fn network(seed: u64, planted: Option<Planted>) -> Self {
+        let fault = NetworkFault::ALL[(seed % NetworkFault::ALL.len() as u64) as usize];
+        Self {
+            journal_interval: Duration::from_secs(5),
+            ..Self::with_pattern(seed, planted, Pattern::Network(fault))
+        }
+    }
+
+    fn with_pattern(seed: u64, planted: Option<Planted>, pattern: Pattern) -> Self {
         let random = Random::seeded(seed.wrapping_mul(31).wrapping_add(23));
-        let pattern = Pattern::ALL[(seed % Pattern::ALL.len() as u64) as usize];
-        // With three brokers, a degraded broker must remain a mirror, and a flapping one would be a controller.
-        let brokers =
-            random.below(3).max(u64::from(matches!(pattern, Pattern::SlowDisk | Pattern::Flapping))) as u32;
+        let least_brokers = match pattern {
+            // With three brokers, a degraded broker must remain a mirror, and a flapping one would be a controller.
+            Pattern::SlowDisk | Pattern::Flapping => 1,
+            Pattern::Network(NetworkFault::MostBrokersSilent) => 2,
+            _ => 0,
+        };
+        let brokers = random.below(3).max(least_brokers) as u32;
         let mut weights = vec![DEFAULT_WEIGHT; 3 + brokers as usize];
         if matches!(pattern, Pattern::Steps | Pattern::NewController) && random.below(2) == 0 {
             weights[random.below(3) as usize] = 2 * DEFAULT_WEIGHT;
@@ -132,7 +152,9 @@ pub(crate) async fn run(world: &Arc<World>, pattern: Pattern) {
     world.spawn("looks", check_periodically(world.clone(), CHECK_INTERVAL));
     let traffic = Traffic::start(world, &leaders);
     if let Err(text) = Box::pin(scripts::run(world, &traffic, pattern)).await {
-        return world.trace.violation("the load is balanced", format_args!("{pattern:?}: {text}"));
+        let is_network = matches!(pattern, Pattern::Network(_));
+        let invariant = if is_network { "only a sick broker loses its work" } else { "the load is balanced" };
+        return world.trace.violation(invariant, format_args!("{pattern:?}: {text}"));
     }
     traffic.stop();
     if !until(ENDING_LIMIT, || traffic.has_ended()).await {

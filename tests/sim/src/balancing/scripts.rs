@@ -39,15 +39,15 @@ const HOT_RATE: f64 = 0.5 * BROKER_RATE;
 /// The longest time that an operation of a slow disk takes.
 const SLOW_DISK_MS: u64 = 300;
 
-struct Script<'a> {
-    world: &'a World,
-    traffic: &'a Traffic,
+pub(super) struct Script<'a> {
+    pub(super) world: &'a World,
+    pub(super) traffic: &'a Traffic,
     /// The brokers that are there from the start.
-    brokers: Vec<NodeId>,
-    partitions: usize,
+    pub(super) brokers: Vec<NodeId>,
+    pub(super) partitions: usize,
 }
 
-async fn wait(seconds: u64) {
+pub(super) async fn wait(seconds: u64) {
     sleep(Duration::from_secs(seconds)).await;
 }
 
@@ -70,19 +70,20 @@ pub(super) async fn run(world: &World, traffic: &Traffic, pattern: Pattern) -> C
         Pattern::ControllerCrash => script.controller_crash().await,
         Pattern::ScaleOut => script.scale_out().await,
         Pattern::Flapping => script.flapping().await,
+        Pattern::Network(fault) => script.network(fault).await,
     }
 }
 
 impl Script<'_> {
-    fn phase(&self, name: &'static str) -> Phase<'_> {
+    pub(super) fn phase(&self, name: &'static str) -> Phase<'_> {
         Phase::begin(self.world, self.traffic, name)
     }
 
-    fn brokers_except(&self, node: NodeId) -> Vec<NodeId> {
+    pub(super) fn brokers_except(&self, node: NodeId) -> Vec<NodeId> {
         self.brokers.iter().copied().filter(|other| *other != node).collect()
     }
 
-    fn led_by(&self, node: NodeId) -> Vec<usize> {
+    pub(super) fn led_by(&self, node: NodeId) -> Vec<usize> {
         let ledger = self.traffic.ledger();
         (0..self.partitions).filter(|partition| ledger.leaders[*partition] == node).collect()
     }
@@ -95,11 +96,11 @@ impl Script<'_> {
         self.traffic.set(|partition, rate| if hot.contains(&partition) { rate + HOT_RATE } else { rate });
     }
 
-    fn degraded(&self) -> Vec<(NodeId, Symptom)> {
+    pub(super) fn degraded(&self) -> Vec<(NodeId, Symptom)> {
         self.world.newest_image().map_or(Vec::new(), |image| image.degraded_brokers().collect())
     }
 
-    fn controller(&self) -> Option<NodeId> {
+    pub(super) fn controller(&self) -> Option<NodeId> {
         self.world.leader().map(|leader| leader.node())
     }
 

@@ -66,6 +66,7 @@ impl KafkaServer {
             readers: Pool::none(),
             replayers: Pool::none(),
             health: None,
+            is_isolated: broker.is_isolated.clone(),
             links: linked.clone().map(|linked| linked as _),
             forwarder: Some(node),
         };

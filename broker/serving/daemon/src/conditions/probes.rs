@@ -4,13 +4,17 @@ use std::sync::Arc;
 
 use aquifer_image::{DiskFinding, Erasure, Image};
 use aquifer_kafka_client::{Condition, Finding, backlog_finding, rejection_finding, spool_findings};
-use aquifer_runtime::Clock;
+use aquifer_runtime::{Clock, Resolver};
+use aquifer_server::ConnectionUsage;
 use aquifer_stream::{Streams, object_key};
 use aquifer_types::{Counted, NodeId};
 
 use super::{Monitor, copies, id};
 use crate::health::StartedLayers;
 use crate::metrics::{BrokerLayers, Certificate};
+
+/// The part of `max.connections` above which a broker warns.
+const CONNECTIONS_PERCENT: usize = 80;
 
 pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Finding> {
     let (node, now_ms) = (id(monitor.node), Clock::system().wall_ms());
@@ -19,6 +23,7 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
     found.extend(monitor.unwritten_findings.lock().iter().map(|it| failed_disk(monitor.node, it)));
     found.extend_from_slice(&monitor.suspect_disks.lock());
     found.extend(blocked_takeovers(monitor));
+    found.extend(name_resolution(node));
     let Some(StartedLayers { page, .. }) = layers else { return found };
 
     found.extend(
@@ -33,6 +38,7 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
     let Some(image) = image.or_else(|| Some(Arc::new(page.quorum.as_ref()?.image()))) else { return found };
     if let Some(broker) = &page.broker {
         found.extend(uploads(node, &broker.streams));
+        found.extend(avoided_servers(node, &broker.streams, &image));
         found.extend(below_min_insync_replicas(node, broker));
         found.extend(damaged_objects(node, &broker.streams));
         found.extend(missing_objects(node, &broker.streams));
@@ -41,6 +47,7 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
         found.extend(overdue_restore_point(broker, &image));
         found.extend(links(node, broker));
         found.extend(directory_problem(node, broker));
+        found.extend(connections(node, &broker.server.connection_usage()));
     }
     for (owner, finding) in image.disk_findings() {
         let finding = failed_disk(owner, finding);
@@ -62,6 +69,25 @@ fn readiness(node: i32, layers: Option<&StartedLayers>) -> Option<Finding> {
         return Some(Condition::NODE_STARTING.found_on(node, message));
     };
     Some(Finding::not_ready(node, &layers.ready().err()?))
+}
+
+fn name_resolution(node: i32) -> Option<Finding> {
+    let trouble = Resolver::system().trouble()?;
+    let message = format!(
+        "{trouble}, so connections use the last known addresses; check the name servers in /etc/resolv.conf"
+    );
+    Some(Condition::NAME_RESOLUTION_DEGRADED.found_on(node, message))
+}
+
+fn connections(node: i32, usage: &ConnectionUsage) -> Option<Finding> {
+    let ConnectionUsage { listener, open, limit } = usage;
+    let place = listener.as_ref().map(|name| format!(" on listener '{name}'")).unwrap_or_default();
+    (usage.percent() > CONNECTIONS_PERCENT).then(|| {
+        let message = format!(
+            "{open} of at most {limit} client connections are open{place}; raise max.connections, or find the clients that open too many"
+        );
+        Condition::CONNECTIONS_NEAR_LIMIT.found_on(node, message)
+    })
 }
 
 fn failed_disk(node: NodeId, finding: &DiskFinding) -> Finding {
@@ -97,6 +123,20 @@ fn uploads(node: i32, streams: &Streams) -> Vec<Finding> {
     found.extend(streams.merge_concern().map(|reason| Condition::MERGES_BEHIND.found_on(node, reason)));
     found.extend(backlog_finding(Some(node), stats.unoffloaded_bytes, stats.unoffloaded_limit_bytes));
     found
+}
+
+fn avoided_servers(node: i32, streams: &Streams, image: &Image) -> Option<Finding> {
+    let servers = streams.stores().current(image).servers().into_iter();
+    let avoided: Vec<_> =
+        servers.filter_map(|server| Some(format!("{}: {}", server.name, server.problem?))).collect();
+    (!avoided.is_empty()).then(|| {
+        let message = format!(
+            "not using {} of the object store: {}",
+            Counted(avoided.len(), "server"),
+            avoided.join("; ")
+        );
+        Condition::STORE_SERVER_AVOIDED.found_on(node, message)
+    })
 }
 
 fn below_min_insync_replicas(node: i32, broker: &BrokerLayers) -> Option<Finding> {
@@ -210,8 +250,10 @@ fn directory_problem(node: i32, broker: &BrokerLayers) -> Option<Finding> {
 }
 
 fn degraded_brokers(image: &Image) -> impl Iterator<Item = Finding> {
-    let live = image.degraded_brokers().filter(|(node, _)| image.is_live(*node));
-    live.map(|(node, symptom)| Finding::degraded(id(node), &symptom.to_string()))
+    // A symptom that prevents work also explains why a broker is offline.
+    let relevant =
+        image.degraded_brokers().filter(|(node, symptom)| image.is_live(*node) || symptom.prevents_work());
+    relevant.map(|(node, symptom)| Finding::degraded(id(node), &symptom.to_string()))
 }
 
 fn offline_partitions(image: &Image) -> Option<Finding> {

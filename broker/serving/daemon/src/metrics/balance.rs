@@ -17,6 +17,9 @@ pub(super) fn write_recorded(out: &mut Encoder<'_>, image: &Image) -> Result {
         let symptom = match symptom {
             Symptom::SlowDisk => "slow-disk",
             Symptom::Stalls => "stalls",
+            Symptom::NoNetwork => "no-network",
+            Symptom::NoStore => "no-store",
+            Symptom::NoCommits => "no-commits",
         };
         family.series(&[&node.to_string(), symptom], 1)
     })

@@ -78,6 +78,7 @@ catalog! {
     }
 
     "Connections and requests", "Brokers export these metrics." {
+        MAX_CONNECTIONS: Gauge "aquifer_server_max_connections" "The limit `max.connections` of the broker.";
         REQUEST_MEMORY: Gauge "aquifer_server_request_memory_bytes" "Memory held by requests in progress.";
         REQUEST_SECONDS: Histogram "aquifer_server_request_seconds" [api]
             "Time from reading a request until its response is ready. An API has series after its first request.";
@@ -108,7 +109,7 @@ catalog! {
                   `aquifer_balance_moves_total`, and only the active controller exports the rest." {
         BALANCE_PAUSED: Gauge "aquifer_balance_paused" "1 while balancing is paused by `aquifer balance pause`, otherwise 0.";
         BROKER_DEGRADED: Gauge "aquifer_broker_degraded" [broker, symptom]
-            "1 for each broker that is marked as degraded. `broker` is its node id, and `symptom` is `slow-disk` or `stalls`.";
+            "1 for each broker that is marked as degraded. `broker` is its node id, and `symptom` is `slow-disk`, `stalls`, `no-network`, `no-store` or `no-commits`.";
         BALANCE_MOVES: Counter "aquifer_balance_moves_total" [reason]
             "Moves of partitions and WAL mirrors that this controller has requested. `reason` is `load`, `count`, `mirroring`, \
              `drain`, `degraded` or `assignment`.";
@@ -209,6 +210,8 @@ catalog! {
         STORE_TICKET_END: Gauge "aquifer_store_ticket_end_timestamp_seconds"
             "Expiry time of the Kerberos ticket in `store.hdfs.ticket.cache`, as a Unix timestamp. Present only if a ticket \
              cache is used.";
+        STORE_SERVER_AVOIDED: Gauge "aquifer_store_server_avoided" [server]
+            "1 if the broker avoids this server of an S3 store that has several, and 0 if it uses the server.";
         STORE_UPLOAD_IN_FLIGHT: Gauge "aquifer_store_upload_in_flight_bytes" "Bytes of uploads in progress.";
         STORE_DOWNLOAD_IN_FLIGHT: Gauge "aquifer_store_download_in_flight_bytes" "Bytes of downloads in progress.";
     }

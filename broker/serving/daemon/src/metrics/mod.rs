@@ -243,6 +243,7 @@ impl BrokerLayers {
         if let Some(sequence) = self.server.audit().sequence() {
             out.single(catalog::AUDIT_SEQUENCE, sequence)?;
         }
+        out.single(catalog::MAX_CONNECTIONS, self.server.max_connections())?;
         out.single(catalog::REQUEST_MEMORY, self.server.request_memory_bytes())?;
         let mut family = out.family(catalog::LEGACY_REQUESTS)?;
         for (api, version, requests) in self.server.legacy_requests() {

@@ -28,6 +28,10 @@ pub(super) fn write(out: &mut Encoder<'_>, store: &Store) -> Result {
     for (operation, counts) in operations().filter(|(_, counts)| counts.attempts > 0) {
         family.series(&[operation], &counts.latency)?;
     }
+    let mut family = out.family(catalog::STORE_SERVER_AVOIDED)?;
+    for server in store.servers() {
+        family.series(&[&server.name], server.problem.is_some())?;
+    }
     out.single(catalog::STORE_RETRIES, snapshot.retries)?;
     out.single(catalog::STORE_REDUCED_WRITES, snapshot.reduced_writes)?;
     out.single(catalog::STORE_CORRUPT_REPLICA_READS, snapshot.corrupt_replica_reads)?;

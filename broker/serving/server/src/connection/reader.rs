@@ -27,6 +27,7 @@ use crate::frame::{Frame, FrameReader};
 use crate::handlers::sasl;
 use crate::login::Login;
 use crate::peer::Peer;
+use crate::steering;
 
 /// How long a change in progress may take once the node stops, so that the audit log gets its outcome.
 const CHANGE_DRAIN: Duration = Duration::from_secs(3);
@@ -107,14 +108,17 @@ impl Requests<'_> {
                 return Err(info.refused(FatalRequestError::Close(error.to_string())));
             }
             let next = match self.login.expects_raw_token() {
-                true => self.raw_token(frame).await?,
+                true => self.raw_token(frame).await,
                 false => tokio::select! {
                     biased;
                     never = watch_for_close(&watched, &mut frames) => match never {},
-                    next = self.request(frame, &mut stopped) => next?,
+                    next = self.request(frame, &mut stopped) => next,
                 },
             };
-            if next.is_break() {
+            if matches!(next, Err(ConnectionError::Refused { refusal: FatalRequestError::Isolated, .. })) {
+                sleep(steering::CLOSE_DELAY).await;
+            }
+            if next?.is_break() {
                 return Ok(());
             }
         }

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_server::ServerConfig;
+use aquifer_server::{ConnectionUsage, ServerConfig};
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::MetadataRequest;
 use tokio::io::DuplexStream;
@@ -172,7 +172,7 @@ async fn large_and_small_frames_mix() {
 }
 
 #[tokio::test]
-async fn a_tcp_listener_serves_until_the_node_stops() {
+async fn a_tcp_listener_serves_with_keepalive_until_the_node_stops() {
     let node = Node::start().await;
     let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = socket.local_addr().expect("bound");
@@ -183,6 +183,41 @@ async fn a_tcp_listener_serves_until_the_node_stops() {
     let mut head = [0; 8];
     tokio::io::AsyncReadExt::read_exact(&mut stream, &mut head).await.expect("answered");
     assert_eq!(head[4..], [0, 0, 0, 9]);
+    let client_port = stream.local_addr().expect("connected").port();
+    // The retransmission timer is shown instead until the response has been acknowledged.
+    let waiting = async {
+        while !has_keepalive_timer(address.port(), client_port) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(10), waiting).await.expect("the broker's socket has keepalive");
     drop(Arc::new(stream));
+    node.stop().await;
+}
+
+fn has_keepalive_timer(local_port: u16, remote_port: u16) -> bool {
+    const KEEPALIVE_TIMER: &str = "02:";
+    let connection = format!("0100007F:{local_port:04X} 0100007F:{remote_port:04X}");
+    let sockets = std::fs::read_to_string("/proc/net/tcp").expect("the kernel lists its sockets");
+    let mut timers = sockets
+        .lines()
+        .filter(|line| line.contains(&connection))
+        .filter_map(|line| line.split_whitespace().nth(5));
+    timers.any(|timer| timer.starts_with(KEEPALIVE_TIMER))
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_usage_names_the_limit_that_is_closest() {
+    let mut config = ServerConfig::new(NODE);
+    config.options.insert("max.connections".to_owned(), "10".to_owned());
+    config
+        .options
+        .insert(format!("listener.name.{}.max.connections", LISTENER.to_lowercase()), "4".to_owned());
+    let node = Node::start_with(config).await;
+    let mut clients = [node.client(), node.client()];
+    let of_listener = ConnectionUsage { listener: Some(LISTENER.into()), open: 2, limit: 4 };
+    assert_eq!(node.server.connection_usage(), of_listener);
+    assert_eq!(alter(&mut clients[0], (4, ""), "max.connections", 0, Some("3")).await, 0);
+    assert_eq!(node.server.connection_usage(), ConnectionUsage { listener: None, open: 2, limit: 3 });
     node.stop().await;
 }

@@ -18,6 +18,7 @@ mod fetch_sessions;
 mod forwarding;
 mod group_configs;
 mod groups;
+mod isolation;
 mod keystores;
 mod legacy_versions;
 mod listed_configs;

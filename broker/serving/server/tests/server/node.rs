@@ -40,6 +40,7 @@ pub(crate) struct Node {
     pub(crate) partitions: Partitions,
     pub(crate) share_sessions: ShareSessions,
     pub(crate) tasks: TaskGroup,
+    pub(crate) is_isolated: tokio::sync::watch::Sender<bool>,
     /// The disk of its WAL.
     pub(crate) disk: SimulatedDisk,
 }
@@ -149,7 +150,9 @@ impl Node {
             Transactions::start(TransactionConfig::default(), parts, groups.clone(), None, &tasks);
         let metadata_client = metadata.clone();
         let audit = Audit::start(&audit, node.get(), clock.clone(), &tasks).expect("it can be written");
+        let is_isolated = tokio::sync::watch::Sender::new(false);
         let services = Services {
+            is_isolated: is_isolated.subscribe(),
             directory: None,
             clock,
             random,
@@ -172,7 +175,7 @@ impl Node {
             .with(GROUP_APIS, groups.clone())
             .with(SHARE_APIS, share_sessions.clone());
         let server = Server::start(config, apis, Vec::new(), services, &tasks);
-        Self { server, groups, metadata, partitions, share_states, share_sessions, tasks, disk }
+        Self { server, groups, metadata, partitions, share_states, share_sessions, tasks, is_isolated, disk }
     }
 
     /// A client with a connection of its own.

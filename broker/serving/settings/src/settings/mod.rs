@@ -244,7 +244,11 @@ fn groups(
 fn broker_options(raw: &RawConfig) -> BrokerOptions {
     let is_looked_up = |spec: &Spec| spec.owner == Owner::Kafka || spec.update != Update::ReadOnly;
     let options = raw.specs().filter(|(_, spec)| is_looked_up(spec) && !spec.is_secret());
-    options.filter_map(|(name, _)| Some((name.to_owned(), raw.shown_value(name)?))).collect()
+    let configured = options.filter_map(|(name, _)| Some((name.to_owned(), raw.shown_value(name)?)));
+    // A dynamic option is read again for each use, so the host's default must be among these. A configured value replaces it.
+    let dynamic = known::all().filter(|spec| spec.update != Update::ReadOnly);
+    let fitted = dynamic.filter_map(|spec| Some((spec.name.to_owned(), raw.fitted(spec.name)?.to_owned())));
+    fitted.chain(configured).collect()
 }
 
 /// All options as DescribeConfigs shows them, with an additional entry for each per-listener value.

@@ -220,6 +220,8 @@ fn conflicting_options_and_unusable_addresses_are_reported() {
         (&["listeners=PLAINTEXT://127.0.0.1:1", "http.listen=127.0.0.1:1"], "than that of the listener"),
         (&["wal.dir=/a/", "metadata.dir=/a"], "a directory other than 'metadata.dir'"),
         (&["store.s3.endpoint=127.0.0.1:9000"], "expected http://host:port"),
+        (&["store.s3.endpoint=http://a:9000,b:9000"], "expected http://host:port"),
+        (&["store.s3.endpoint=http://a:9000 http://b:9000"], "several of these with commas"),
     ] {
         let said = error(sets);
         assert!(said.contains(message), "{sets:?}: {said}");

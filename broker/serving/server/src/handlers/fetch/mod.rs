@@ -115,6 +115,7 @@ fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, F
     if redirect::closes_connection(call, fetching, &pass) {
         return Err(FatalRequestError::LeaderMoved);
     }
+    call.context.steering.check_fetch(call, pass.bytes > 0)?;
     match call.context.quotas.spend(Quota::Fetched, call.client(), pass.bytes as f64) {
         Ok(pause) => {
             call.throttle(pause);
