@@ -8,8 +8,10 @@ use crate::recovery::stores::{on_minio, start_minio};
 
 const RECORD_BYTES: u64 = 100_000;
 /// Uploads that are not final would be merged within seconds. Consumers read from the store.
-const SETTINGS: [(&str, &str); 8] = [
+const SETTINGS: [(&str, &str); 9] = [
     ("store.offload.bytes", "12MiB"),
+    // Uploads must begin by their size. Within the harness's short interval, a broker receives too little for a final object.
+    ("store.offload.interval.ms", "5000"),
     ("store.merge.min.uploads", "4"),
     ("store.merge.age.ms", "1000"),
     ("store.merge.interval.ms", "200"),
