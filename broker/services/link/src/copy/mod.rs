@@ -149,14 +149,14 @@ impl Lane {
         // A source that enforces a quota omits all partitions.
         let is_throttled = response.throttle_time_ms > 0 && response.responses.is_empty();
         let mut fetched = self.session.accept(response);
-        // The new lane of an idle partition would never clear a failure that its former lane records.
+        // An error would delay a partition that has another lane by now.
         fetched.retain(|it| it.data.error_code == 0 || it.tracked.state.lock().priority == self.priority);
         let bytes: usize =
             fetched.iter().filter_map(|it| it.data.records.as_ref()).map(bytes::Bytes::len).sum();
         append::all(&copier, &view, fetched, bytes).await;
         drop(memory);
         if !is_throttled {
-            self.session.note_completeness(asked_ms);
+            self.session.review_members(asked_ms);
         }
         copier.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         let next = if bytes > max_bytes / 2 { 2 * max_bytes } else { max_bytes / 2 };

@@ -36,7 +36,7 @@ pub(super) struct Session {
     by_name: BTreeMap<String, TopicId>,
     /// Rotates the partitions of full fetches, because the first ones fill the response.
     turn: usize,
-    /// When [`Session::note_completeness`] last visited the members.
+    /// When [`Session::review_members`] last visited the members.
     noted_ms: i64,
 }
 
@@ -55,7 +55,7 @@ pub(super) struct Fetched {
 }
 
 impl Session {
-    /// Replaces the partitions. If one of them leaves, the session begins again.
+    /// Replaces the partitions. If one of them leaves or has a failure, the session begins again.
     pub(super) fn assign(&mut self, partitions: &[Arc<Tracked>]) {
         let mut former = std::mem::take(&mut self.members);
         (self.by_id, self.by_name) = Default::default();
@@ -70,7 +70,6 @@ impl Session {
             self.by_id.insert(source_id, key.0);
             self.by_name.insert(tracked.place.topic.clone(), key.0);
         }
-        // Only a response clears a failure, and an incremental one omits idle partitions.
         if !former.is_empty() || partitions.iter().any(|it| it.state.lock().failure.is_some()) {
             self.reset();
         }
@@ -99,16 +98,24 @@ impl Session {
     }
 
     /// Records how complete the copies are after a fetch that began at `asked_ms`. A response omits the partitions whose ends are the same.
-    pub(super) fn note_completeness(&mut self, asked_ms: i64) {
+    ///
+    /// Only a response clears a failure. If an idle partition has one, the session therefore begins again. Such a failure comes from the
+    /// partition's former lane, whose fetch can hang until long after the source has chosen another leader.
+    pub(super) fn review_members(&mut self, asked_ms: i64) {
         if asked_ms.abs_diff(self.noted_ms) < NOTE_INTERVAL_MS {
             return;
         }
         self.noted_ms = asked_ms;
-        for Member { tracked, .. } in self.members.values() {
+        let mut has_idle_failure = false;
+        for (key, Member { tracked, .. }) in &self.members {
             let mut state = tracked.state.lock();
+            has_idle_failure |= state.failure.is_some() && !self.changed.contains(key);
             if let Some(end) = state.source_end.filter(|_| state.failure.is_none() && !state.is_stopped) {
                 state.complete.note(tracked.partition.log_end_offset(), end, asked_ms);
             }
+        }
+        if has_idle_failure {
+            self.reset();
         }
     }
 
