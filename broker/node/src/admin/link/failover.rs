@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
-use aquifer_cli::{Table, cell, confirm, note};
+use aquifer_cli::{Table, cell, confirm, note, warn};
 use aquifer_link::{FailoverReport, Operation, PartitionLoss, Reply};
 
 use super::arguments::FailoverArgs;
@@ -17,6 +17,10 @@ pub(super) async fn run(arguments: &FailoverArgs) -> Result<ExitCode> {
     let FailoverArgs { ref link, dry_run, offset_gap, force, yes } = *arguments;
     let (session, operation) =
         (Session::of(link)?, |dry_run| Operation::Failover { offset_gap, force, dry_run });
+    // A failover must not depend on the status, which only adds the users and ACLs that differ from the source's.
+    for notice in session.status().await.map(|status| status.notices).unwrap_or_default() {
+        warn(&notice);
+    }
     let mut shown = String::new();
     if !yes && !dry_run {
         shown = text(&session.operate(&operation(true)).await?);
@@ -48,11 +52,9 @@ pub(super) fn text(reply: &Reply) -> String {
         return String::new();
     };
     let lag = |it: &PartitionLoss| it.source_end.map(|end| (end - it.copied_end).max(0));
-    let unknown = match partitions.iter().filter(|it| it.source_end.is_none()).count() {
+    let known_lost = match partitions.iter().filter_map(lag).sum::<i64>() {
         0 => String::new(),
-        count => format!(
-            ", and that of {count} partition(s) is unknown. Without --offset-gap, a consumer that waits beyond their ends can skip new records"
-        ),
+        offsets => format!("; the source is known to have used {offsets} further offset(s)"),
     };
     let except = match incomplete_topics.is_empty() {
         true => String::new(),
@@ -62,9 +64,9 @@ pub(super) fn text(reply: &Reply) -> String {
         ),
     };
     let summary = format!(
-        "The copy has all records that the source had at {}{except}. The last known lag is {} offset(s){unknown}.\n",
+        "The copy has all records that the source had at {}{except}.\nRecords that the source acknowledged later may be lost. Their \
+         number is unknown{known_lost}.\n",
         humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(complete_ms.unsigned_abs())),
-        partitions.iter().filter_map(lag).sum::<i64>(),
     );
     let partitions = partitions.iter().filter(|it| it.next_offset > it.copied_end).map(|it| {
         [
@@ -90,16 +92,19 @@ pub(super) fn text(reply: &Reply) -> String {
         summary,
         section(
             "Partitions that skip offsets",
+            "Every partition continues at the end of its copy.",
             ["PARTITION", "END-OF-COPY", "LAG", "NEXT-OFFSET"],
             partitions,
         ),
         section(
-            "Groups that have consumed records which the copy lacks",
+            "Groups that have consumed records which the copy lacks (there may be others)",
+            "Groups that have consumed lost records: unknown; the last copied positions are within the copy.",
             ["GROUP", "PARTITION", "POSITION", "NEW-POSITION"],
             groups,
         ),
         section(
             "Transactions that may be torn",
+            "The copy has no transaction that is open, or that ended close to that time.",
             ["PRODUCER-ID", "ABORTED-IN", "RECENTLY-ENDED-IN"],
             transactions,
         ),
@@ -115,12 +120,13 @@ fn places(all: impl ExactSizeIterator<Item = String>) -> String {
 
 fn section<const N: usize>(
     title: &str,
+    if_empty: &str,
     columns: [&'static str; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> String {
     let (mut table, mut rows) = (Table::new(columns), rows.peekable());
     if rows.peek().is_none() {
-        return format!("{title}: none\n");
+        return format!("{if_empty}\n");
     }
     rows.by_ref().take(MAX_ROWS).for_each(|row| table.row(row));
     match rows.count() {
