@@ -164,11 +164,11 @@ EXTENDED = [
     ),
     Part(
         "links-standby",
-        "a standby link, its failover under load, and the return",
+        "a standby link, its failover under load, the return, and interrupted switches",
         tests=matching("compat", "^links::standby::"),
         installs=f"{NEXTEST} kafka",
         covers=f"{COMPAT}/links.rs tests/compat/links broker/services/link",
-        minutes=4,
+        minutes=6,
     ),
     Part(
         "links-waves",

@@ -89,6 +89,8 @@ impl Level {
     pub const FINAL_UPLOADS: Self = Self::STORE_SAFETY;
     /// The tests by which brokers show that they can work, and the marks of those that cannot.
     pub const FITNESS: Self = Self::STORE_SAFETY;
+    /// The planned switch between a primary and its standby.
+    pub const SWITCH: Self = Self::STORE_SAFETY;
     /// The highest level, at which new clusters start.
     pub const NEWEST: Self = Self::STORE_SAFETY;
 }

@@ -76,7 +76,10 @@ pub use features::Level;
 pub use generations::{ConfirmGeneration, Generation, Generations, ReserveGeneration};
 pub use image::{Changed, Configs, Image};
 pub use limits::*;
-pub use links::{Failover, LINK_PRODUCER_IDS, Link, LinkSettings, LinkState, LinkStop, Selection, TopicLink};
+pub use links::{
+    Failover, LINK_PRODUCER_IDS, Link, LinkSettings, LinkState, LinkStop, Selection, Switch, SwitchStage,
+    TopicLink,
+};
 pub use manifests::{Extent, Head, Manifest, ManifestBlock, Summary};
 pub use names::{
     INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, SHARE_STATE_TOPIC, check_topic_name, is_internal,

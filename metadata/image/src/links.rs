@@ -9,7 +9,8 @@
 //! ```
 //!
 //! A topic that drains for too long returns to `Fencing`, so that its producers are not held indefinitely. If the source is
-//! lost, a topic that is still copied passes through `FailingOver` to `Promoted`.
+//! lost, a topic that is still copied passes through `FailingOver` to `Promoted`. In a [`Switch`], the topics of the old primary
+//! join a new link as `Demoting`, and continue as `Following`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -52,6 +53,42 @@ pub struct Link {
     /// Present if this cluster has replaced the source. The link then copies nothing, and only fences the source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<Failover>,
+    /// Present while this cluster and the source exchange the roles of primary and standby.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub switch: Option<Switch>,
+}
+
+impl Link {
+    /// The stage of the switch, if one is in progress.
+    pub fn switch_stage(&self) -> Option<SwitchStage> {
+        self.switch.map(|switch| switch.stage)
+    }
+
+    /// Whether the link copies from its source.
+    pub fn copies(&self) -> bool {
+        self.failover.is_none() && matches!(self.switch_stage(), None | Some(SwitchStage::Promoting))
+    }
+}
+
+/// A planned switch between a primary and its standby, as one of the two clusters records it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Switch {
+    /// The entry of the standby's log that began the switch.
+    pub id: LogIndex,
+    /// This cluster's part in it.
+    pub stage: SwitchStage,
+}
+
+/// A cluster's part in a [`Switch`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SwitchStage {
+    /// This cluster is still the standby, and copies the last changes.
+    Promoting,
+    /// This cluster is the new primary. The link has no topics, and remains until the old primary has learned the result.
+    Promoted,
+    /// This cluster is the old primary. Its topics accept no writes until it learns the result.
+    Demoting,
 }
 
 /// The failover of a whole link.
@@ -117,6 +154,8 @@ pub enum LinkState {
     Reverting,
     /// The copy has ended without the source. Produced batches wait until the positions of groups are limited.
     FailingOver,
+    /// This cluster has assigned the offsets so far. Produced batches wait for the result of a [`Switch`].
+    Demoting,
 }
 
 /// Not derived, because the log calls `KeepingCurrent` by its serialized name.
@@ -130,6 +169,7 @@ impl fmt::Debug for LinkState {
             Self::KeepingCurrent => "Returning",
             Self::Reverting => "Reverting",
             Self::FailingOver => "FailingOver",
+            Self::Demoting => "Demoting",
         })
     }
 }
@@ -183,6 +223,9 @@ pub struct TopicLink {
     pub since: LogIndex,
     /// The first leader epoch of its partitions, which is far above the source's epochs.
     pub first_epoch: LeaderEpoch,
+    /// The highest leader epoch in which this cluster was the topic's primary, before a [`Switch`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub demoted_epoch: Option<LeaderEpoch>,
     /// Whether the promotion leads to [`LinkState::KeepingCurrent`].
     pub keeps_current: bool,
     /// Whether the link may have denied writes on the source, and must allow them again when the topic follows.

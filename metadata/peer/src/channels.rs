@@ -127,6 +127,8 @@ channels! {
     73 ERASURE "erasure": Bulk, Empty => PackedMap, 64 * MIB, 64 * MIB, 16;
     /// The groups and transactions of a broker that the failover of a link affects.
     74 LINK_FAILOVER "link-failover": Bulk, PackedMap => PackedMap, 64 * MIB, 128 * MIB, 16;
+    /// Makes a broker copy the positions of its groups for the last time, in a planned switch.
+    75 LINK_SWITCH "link-switch": Bulk, PackedMap => PackedMap, 64 * KIB, MIB, 16;
 }
 
 const _: () = {
@@ -188,6 +190,7 @@ mod tests {
         "72 health Control Empty Json 1048576 4194304 16",
         "73 erasure Bulk Empty PackedMap 67108864 67108864 16",
         "74 link-failover Bulk PackedMap PackedMap 67108864 134217728 16",
+        "75 link-switch Bulk PackedMap PackedMap 65536 1048576 16",
     ];
 
     #[test]

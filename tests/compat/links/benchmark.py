@@ -1,4 +1,4 @@
-"""Measures links. `tests/bench/run links [history] [promotion] [distance]` runs it in a network namespace."""
+"""Measures links. `tests/bench/run links [SCENARIO ...]` runs it in a network namespace."""
 
 import os
 import shutil
@@ -12,10 +12,12 @@ from confluent_kafka import Message
 
 import distance
 from clusters import CACHE, ROOT, Aquifer, Cluster, Kafka, check, finish, say, spawn, until, write_properties
-from logs import producer
+from logs import fetch, producer
+from sites import Site, connect
 
 RECORDS, RECORD_BYTES = 2_000_000, 1000
 UNLIMITED = "100GiB"
+ROUTE = distance.Route(round_trip=0.05, bytes_per_second=50e6)
 
 
 def cpu_seconds(pid: int) -> float:
@@ -182,6 +184,7 @@ def promotion() -> None:
 
 
 def distant() -> None:
+    ROUTE.round_trip = 0.05
     for buffer in [102_400, -1]:
         records = 100_000 if buffer > 0 else 1_000_000
         source = started_source(records, {"socket.send.buffer.bytes": buffer}, far=True)
@@ -189,8 +192,61 @@ def distant() -> None:
         discard(source)
 
 
-threading.Thread(target=distance.relay, args=[distance.open_device(), 0.05, 50e6], daemon=True).start()
-SCENARIOS = {"history": history, "promotion": promotion, "distance": distant}
+class DistantSite(Site):
+    """The link's listener is reached over the delay."""
+
+    sasl_host = distance.FAR
+
+    def listeners(self, index: int) -> str:
+        local = super().listeners(index)
+        return local.replace("SASL_PLAINTEXT://127.0.0.1", f"SASL_PLAINTEXT://{distance.NEAR}")
+
+    def own_options(self, index: int) -> dict[str, object]:
+        return {"advertised.listeners": self.listeners(index).replace(distance.NEAR, distance.FAR)}
+
+
+def measure_transactions(name: str, primary: Site, other: Site) -> None:
+    """Commits transactions in one partition for 10 s, and waits until the other site has them."""
+    writer = producer(primary, transactional_id="benchmark", linger_ms=0)
+    writer.list_topics("payments", 60)
+    writer.init_transactions(60)
+    began, count = time.monotonic(), 0
+    while time.monotonic() < began + 10:
+        writer.begin_transaction()
+        writer.produce("payments", b"x" * RECORD_BYTES)
+        writer.commit_transaction(60)
+        count += 1
+    ended = time.monotonic()
+    last = primary.json("topic", "offsets", "payments")[0]["latest"] - 2
+    while not fetch(other.ports[0], "payments", 0, last):
+        time.sleep(0.01)
+    copied = time.monotonic()
+    written_rate, copied_rate = count / (ended - began), count / (copied - began)
+    say(f"{name}: {written_rate:.0f} transactions/s, copied at {copied_rate:.0f}/s, {copied - ended:.2f} s behind")
+
+
+def switch() -> None:
+    """Compares the copy after a switch with a standby's, and with the way back of a promotion."""
+    ROUTE.round_trip = 0.02
+    options: dict[str, object] = {"super.users": "User:ANONYMOUS;User:link"}
+    north, south = DistantSite("north", more=options), DistantSite("south", more=options)
+    connect(north, south)
+    north.run("topic", "create", "payments")
+    south.link("create", "--standby")
+    measure_transactions("a standby", north, south)
+    until(lambda: "would wait" not in south.link("switch", "--dry-run"), "a quiet primary")
+    began = time.monotonic()
+    south.link("switch", "--yes")
+    say(f"the switch: {time.monotonic() - began:.1f} s")
+    measure_transactions("after the switch", south, north)
+    north.link("alter", "--no-standby")
+    north.link("promote", "--keep-source-current", "--quiet-for=0s")
+    measure_transactions("after a promotion with --keep-source-current", north, south)
+    discard(north, south)
+
+
+threading.Thread(target=distance.relay, args=[distance.open_device(), ROUTE], daemon=True).start()
+SCENARIOS = {"history": history, "promotion": promotion, "distance": distant, "switch": switch}
 for scenario in sys.argv[1:] or SCENARIOS:
     SCENARIOS[scenario]()
 finish()

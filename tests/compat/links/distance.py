@@ -11,6 +11,7 @@ import select
 import struct
 import subprocess
 import time
+from dataclasses import dataclass
 
 NEAR, FAR = "10.0.0.1", "10.0.0.2"
 TUNSETIFF, IFF_TUN_WITHOUT_HEADER = 0x400454CA, 0x1001
@@ -28,8 +29,16 @@ def open_device() -> int:
     return device
 
 
-def relay(device: int, round_trip: float, bytes_per_second: float) -> None:
-    """Passes packets forever. Both directions share the bandwidth."""
+@dataclass
+class Route:
+    """Both directions share the bandwidth."""
+
+    round_trip: float
+    bytes_per_second: float
+
+
+def relay(device: int, route: Route) -> None:
+    """Passes packets forever. The route may change meanwhile."""
     queue: collections.deque[tuple[float, bytes]] = collections.deque()
     sent = 0.0
     while True:
@@ -38,8 +47,8 @@ def relay(device: int, round_trip: float, bytes_per_second: float) -> None:
         if select.select([device], [], [], max(queue[0][0] - time.monotonic(), 0) if queue else None)[0]:
             packet = os.read(device, 65536)
             if packet[0] >> 4 == 4:
-                sent = max(sent, time.monotonic()) + len(packet) / bytes_per_second
+                sent = max(sent, time.monotonic()) + len(packet) / route.bytes_per_second
                 # Exchanging the addresses changes no checksum.
                 queue.append(
-                    (sent + round_trip / 2, packet[:12] + packet[16:20] + packet[12:16] + packet[20:])
+                    (sent + route.round_trip / 2, packet[:12] + packet[16:20] + packet[12:16] + packet[20:])
                 )

@@ -153,14 +153,19 @@ def freeze(primary: Aquifer, local: Aquifer) -> None:
     local.until_condition("standby-behind")
     least = max(30, time.monotonic() - frozen - 2)
     check(local.metric(LAG) >= least, "the metric is", local.metric(LAG), "after", least, "s")
-    check(all(it["lag_seconds"] >= least - 2 for it in local.status()["topics"]), "the status hides the lag")
+    topics = local.status()["topics"]
+    check(all(it["lag_seconds"] >= least - 2 for it in topics), "the status hides the lag")
+    check(all(it["lag"] is None for it in topics), "the status claims to know the lag in offsets:", topics)
+    report = local.link("failover", "--dry-run")
+    is_honest = "number is unknown" in report and "--offset-gap" in report and "none" not in report
+    check(is_honest, "the report hides what it cannot know:", report)
     primary.processes[0].send_signal(signal.SIGCONT)
     until(lambda: local.metric(LAG) <= 2, "no lag while the primary is idle", 20)
     local.until_condition("standby-behind", holds=False)
 
 
 def switch_back(old: Aquifer, new: Aquifer, copied_end: int) -> None:
-    """The steps of the section "Returning"."""
+    """The steps of the section "Returning after a failover"."""
     equal([it["promoted_ends"] for it in new.status()["topics"]], [[10], [copied_end]], "the copied ends")
     saved = old.run("consume", "orders", "--partition", 0, "--offset", copied_end, "--until-end")
     equal(
@@ -172,28 +177,25 @@ def switch_back(old: Aquifer, new: Aquifer, copied_end: int) -> None:
     old.link("create", "--standby")
     old.link("status", "--wait")
     await_positions(new, old, "classic", "share", "waiting", "own")
-    old.link("alter", "--no-standby")
-    member, writer = Member(old, "waiting"), producer(old, enable_idempotence=True)
-    errors = send(writer, "orders", [2000])
-    until(lambda: member.received, "the forwarded record")
-    old.verify()
-    old.link("promote", "--keep-source-current", "--quiet-for", "0s")
-    equal(errors + send(writer, "orders", [2001]), [], "the errors during the switch")
+    member, writer = Member(old, "waiting"), producer(old, enable_idempotence=True, message_timeout_ms=0)
+    writer.produce("orders", "2000")
+    old.link("switch", "--yes")
+    equal(send(writer, "orders", [2001]), [], "the errors of the waiting producer")
     member.finish([2000, 2001])
     until(lambda: records(old, "orders") == records(new, "orders"), "equal logs")
-    old.link("delete", "--yes")
-    check("AUTHORIZATION" in rejection(new), "both clusters are writable")
+    check("NOT_ENOUGH_REPLICAS" in rejection(new), "both clusters are writable")
 
 
 def standby() -> None:
     options: dict[str, object] = {"auto.create.topics.enable": "true"}
+    own_links = ROOT / "standby-links"
     primary, local = (
         Aquifer("primary", 1, options | {"authorizer.class.name": ""}),
-        Aquifer("standby", 1, options),
+        Aquifer("standby", 1, options | {"link.config.dir": own_links}),
     )
     primary.wait()
     local.wait()
-    write_properties(LINK_FILE, {"bootstrap.servers": primary.bootstrap})
+    write_properties(own_links / "old.properties", {"bootstrap.servers": primary.bootstrap})
     produce(primary, "a-repartition", range(10))
     produce(primary, "orders", range(10))
     commit_end(primary, "classic", "share", "waiting")

@@ -111,6 +111,8 @@ conditions! {
         "A standby link may lack the records of the last 30 s or more, or cannot copy some topics, positions, ACLs or users.";
     SOURCE_NOT_FENCED "source-not-fenced": warning, 10, "docs/operate/standby.md#the-old-primary",
         "The source of a link that has failed over responds again, and cannot be fenced.";
+    SWITCH_UNFINISHED "switch-unfinished": warning, 30, "docs/operate/standby.md#an-interrupted-switch",
+        "A planned switch has not ended, so the old primary may be read-only, or the new primary may have no standby.";
     LINK_SOURCE_BEHIND "link-source-behind": warning, 10, "docs/start/migration.md#returning-to-the-source",
         "The source of promoted topics has lacked records for 10 s, although a link should keep it current.";
     DIRECTORY_DEGRADED "directory-degraded": warning, 0, "docs/operate/compliance.md#when-the-directory-is-unavailable",

@@ -7,7 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aquifer_image::retention::Expiry;
-use aquifer_image::{ConfigResource, Image, Partition as PartitionMetadata, PartitionChange, TopicChange};
+use aquifer_image::{
+    ConfigResource, Image, LinkState, Partition as PartitionMetadata, PartitionChange, TopicChange,
+};
 use aquifer_options::Options as _;
 use aquifer_runtime::{Backoff, OnEnd};
 use aquifer_types::{NodeId, TopicId};
@@ -147,8 +149,17 @@ fn apply_partition(inner: &Arc<Inner>, image: &Image, change: PartitionChange<'_
         // The topic was deleted and undeleted between two images. It may have another name, and may have missed transaction markers.
         inner.close(key, partition.data);
     }
+    let topic = image.topic(change.topic).expect("the image keeps partitions and topics together");
     if let Some(open) = inner.opened(key) {
-        if !was_elsewhere(image, partition, &open) {
+        let has_switched = open.link_state() == Some(LinkState::Demoting)
+            && topic.link_state().is_some_and(LinkState::follows);
+        if has_switched {
+            // The raised epoch must not enter the log's history, which continues with the epochs of the new primary.
+            open.configure(open.config(), LinkRole::of(image, topic, change.index), &inner.tasks);
+        }
+        // A switch raises the epoch without a move. Every move begins with a hold.
+        let has_stayed = has_switched && !open.is_held() && !open.is_closed();
+        if has_stayed || !was_elsewhere(image, partition, &open) {
             inner.lead(&open, partition.leader_epoch.get());
             return;
         }
@@ -160,7 +171,6 @@ fn apply_partition(inner: &Arc<Inner>, image: &Image, change: PartitionChange<'_
     {
         inner.streams.arrived_from(partition.data, former);
     }
-    let topic = image.topic(change.topic).expect("the image keeps partitions and topics together");
     if is_fresh(image, partition) {
         match inner.open_now(image, topic, change.index, partition, ReplayInput::default()) {
             Ok(_) => return,

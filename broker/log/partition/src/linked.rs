@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use aquifer_image::{Image, LinkState, Topic};
 use aquifer_record::{BatchHeader, EndMarker, empty_batch, patch_offset_and_epoch};
-use aquifer_types::LogIndex;
+use aquifer_types::{LeaderEpoch, LogIndex};
 use bytes::{Bytes, BytesMut};
 
 use crate::error::AppendError;
@@ -27,6 +27,8 @@ pub(crate) struct LinkRole {
     pub(crate) state: Option<LinkState>,
     /// This and higher leader epochs are this cluster's own.
     first_epoch: i32,
+    /// This and lower leader epochs are from this cluster's own time as the primary.
+    demoted_epoch: Option<i32>,
     /// Lower producer ids may also be the source's.
     pub(crate) earlier_producers: i64,
     /// The offset at which the log continued after a failover.
@@ -40,6 +42,7 @@ impl LinkRole {
             seen,
             state: topic.link_state(),
             first_epoch: link.map_or(0, |link| link.first_epoch.get()),
+            demoted_epoch: link.and_then(|link| link.demoted_epoch).map(LeaderEpoch::get),
             earlier_producers: link.and_then(|it| image.link(&it.link)).map_or(0, |it| it.earlier_producers),
             failover: topic.failover_offsets.get(index.unsigned_abs() as usize).copied(),
         }
@@ -108,7 +111,10 @@ impl Partition {
     /// The source's leader epoch of the last batch, if the log still records it.
     pub fn last_source_epoch(&self) -> Option<i32> {
         let state = self.state();
-        state.epochs().latest().filter(|epoch| *epoch < state.role.first_epoch)
+        let latest = state.epochs().latest()?;
+        // The new primary lacks the old primary's epochs that have no batches, and would report them as a truncation.
+        let is_before_switch = Some(latest) <= state.role.demoted_epoch;
+        if is_before_switch || latest >= state.role.first_epoch { None } else { Some(latest) }
     }
 
     /// Sets the source's log start, which replaces retention while the partition follows.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aquifer_client::MetadataClient;
-use aquifer_groups::Groups;
+use aquifer_groups::{Groups, OFFSETS_TOPIC};
 use aquifer_image::{ChangeLink, Image, LinkChange};
 use aquifer_kafka_client::ClientConfig;
 use aquifer_partition::Partitions;
@@ -12,6 +12,8 @@ use aquifer_peer::Peers;
 use aquifer_runtime::{Clock, Random, TaskGroup};
 use aquifer_stream::Streams;
 use aquifer_types::{BrokerEpoch, NodeId};
+use futures::TryFutureExt as _;
+use futures::future::try_join_all;
 
 use crate::source_config::SourceConfigs;
 use crate::view::QUERY_LIMIT;
@@ -88,6 +90,22 @@ impl Broker {
         image.brokers().find(|broker| broker.serves()).is_some_and(|first| first.node == self.parts.node)
     }
 
+    /// Collects a result from every broker. Fails unless the results cover every group.
+    pub(crate) async fn ask_coordinators<T, F: Future<Output = Result<T>>>(
+        &self,
+        ask: impl Fn(NodeId) -> F,
+    ) -> Result<Vec<T>> {
+        let image = self.image();
+        let before = coordinators(&image)?;
+        let parts = image.brokers().filter(|broker| broker.serves()).map(|broker| {
+            let node = broker.node;
+            ask(node).map_err(move |error| error.about(format_args!("broker {node}")))
+        });
+        let parts = try_join_all(parts.collect::<Vec<_>>()).await?;
+        let is_whole = coordinators(&*self.current_image().await?)? == before;
+        if is_whole { Ok(parts) } else { Err(other("a group coordinator has moved")) }
+    }
+
     pub(crate) async fn change(&self, name: &str, change: LinkChange) -> Result<()> {
         self.parts
             .metadata
@@ -96,4 +114,17 @@ impl Broker {
             .map(drop)
             .map_err(other)
     }
+}
+
+/// The leader and the leader epoch of each group coordinator.
+fn coordinators(image: &Image) -> Result<Vec<(NodeId, i32)>> {
+    let partitions = image.topic_by_name(OFFSETS_TOPIC).into_iter().flat_map(|it| image.partitions_of(it.id));
+    let leaders = partitions.map(|(index, it)| {
+        let leader = it.leader.filter(|node| image.broker(*node).is_some_and(aquifer_image::Broker::serves));
+        Ok((
+            leader.ok_or_else(|| other(format!("{OFFSETS_TOPIC}-{index} has no leader")))?,
+            it.leader_epoch.get(),
+        ))
+    });
+    leaders.collect()
 }

@@ -21,7 +21,7 @@ use crate::view::{SourceTopic, View};
 use crate::{LinkError, Result, other};
 
 /// The distance between a new topic's leader epoch and the source's. The source would need this many elections to reach it.
-const EPOCH_DISTANCE: i32 = 1_000_000;
+pub(crate) const EPOCH_DISTANCE: i32 = 1_000_000;
 /// The limits of one metadata command.
 const TOPICS_PER_COMMAND: usize = 200;
 const PARTITIONS_PER_COMMAND: usize = 10_000;

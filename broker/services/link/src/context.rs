@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{Image, Link, LinkChange};
+use aquifer_image::{Image, Link, LinkChange, SwitchStage};
 use aquifer_runtime::{CancellationToken, OnEnd};
 use tokio::time::{Instant, sleep};
 
@@ -28,23 +28,35 @@ pub(crate) struct Context {
     pub(crate) failures: Arc<Failures>,
     /// Cancelled when the link is deleted or the broker stops.
     pub(crate) stopping: CancellationToken,
-    /// Also cancelled when the link fails over.
+    /// Also cancelled when the link no longer copies, because it fails over or switches.
     pub(crate) following: CancellationToken,
+    /// Whether this cluster awaits the result of a switch. The link then gets a new context, whose tasks copy.
+    pub(crate) is_demoting: bool,
 }
 
 impl Context {
     pub(crate) fn new(broker: Arc<Broker>, link: &Link) -> Self {
         let failures = Arc::new(Failures::new(link.name.clone()));
         let stopping = broker.tasks.stopping().child_token();
+        let following = stopping.child_token();
+        if !link.copies() {
+            following.cancel();
+        }
         Self {
             name: link.name.clone(),
             broker,
             ids: ProducerIds::of(link),
             source: Arc::new(Source::new(failures.clone())),
             failures,
-            following: stopping.child_token(),
+            following,
             stopping,
+            is_demoting: is_demoting(link),
         }
+    }
+
+    /// Whether this is still the context of `link`, which may have been deleted and created again.
+    pub(crate) fn belongs_to(&self, link: &Link) -> bool {
+        link.first_producer == self.ids.first() && is_demoting(link) == self.is_demoting
     }
 
     /// Runs a task until the link is deleted or the broker stops.
@@ -52,7 +64,7 @@ impl Context {
         self.spawn_until(&self.stopping, name, task);
     }
 
-    /// The same for a task that also ends when the link fails over.
+    /// The same for a task that also ends when the link no longer copies.
     pub(crate) fn spawn_while_following(
         &self,
         name: &'static str,
@@ -109,4 +121,8 @@ impl Context {
         let longest = if self.failures.is_empty() { MAX_PAUSE } else { ROUND_INTERVAL };
         sleep((began.elapsed() * PAUSE_FACTOR).clamp(ROUND_INTERVAL, longest)).await;
     }
+}
+
+fn is_demoting(link: &Link) -> bool {
+    link.switch_stage() == Some(SwitchStage::Demoting)
 }

@@ -21,7 +21,7 @@ pub enum ErrorKind {
     NameClash,
     /// A limit of the topic on the source rejects records.
     RecordLimit,
-    /// The brokers have cancelled a promotion or a revert.
+    /// The brokers have cancelled a promotion, a revert or a switch.
     Cancelled,
     /// No specific remedy is known, or the error comes from a broker of another version.
     #[default]

@@ -16,6 +16,8 @@ pub(crate) const CONNECTION: &str = "connection";
 pub(crate) const FAILOVER: &str = "failover";
 /// The task that fences the source after a failover.
 pub(crate) const FENCE: &str = "fence";
+/// The task that performs this cluster's part in a switch.
+pub(crate) const SWITCH: &str = "switch";
 
 /// The failures of one link on this broker, by task.
 pub(crate) struct Failures {

@@ -14,6 +14,7 @@
 //!                 the SCRAM users of a standby              <────── the admin API
 //!     transitions promotions and reverts                    ──────> CreateAcls, ListOffsets
 //!     failover    the fence of a source that was lost       ──────> CreateAcls
+//!     switch      the exchange of roles with a primary      <─────> the admin API
 //! ```
 //!
 //! Each task receives a `Context` with the link's name, the broker, the source and the failure report, and keeps its own state in its
@@ -45,11 +46,13 @@ mod operations;
 mod problem;
 mod producer_ids;
 mod progress;
+mod remote;
 mod reply;
 mod source;
 mod source_config;
 mod status;
 mod stops;
+mod switch;
 mod text;
 pub mod tools;
 mod topic_configs;
@@ -72,6 +75,7 @@ pub use problem::Problem;
 pub use reply::{DoubtfulTransaction, FailoverReport, PartitionLoss, PositionAhead, Reply};
 pub use source_config::{ConfigDirectory, SourceConfigs};
 pub use status::{LinkStatus, TopicStatus};
+pub use switch::role::{DEMOTE, DemoteRequest, LINK_ROLE, Role};
 pub use writers::Writer;
 
 use crate::error::other;

@@ -14,6 +14,7 @@ use crate::broker::{Broker, LinkConfig, LinkParts};
 use crate::failover::survey::{self, SURVEY};
 use crate::metrics::LinkMetrics;
 use crate::progress::{self, PROGRESS, PROGRESS_LIMIT};
+use crate::switch::promotion::LAST_POSITIONS;
 use crate::worker::Worker;
 use crate::{Result, other};
 
@@ -70,6 +71,14 @@ impl Links {
                 worker.failovers.survey_here(&query).await.map_err(|error| Declined(error.message))
             },
         );
+        LAST_POSITIONS.serve(
+            listener,
+            self.clone(),
+            |links, _, (link, after): (String, LogIndex)| async move {
+                let worker = links.worker_after(&link, after).await?;
+                worker.groups.copy_last_positions().await.map_err(|error| Declined(error.message))
+            },
+        );
     }
 
     /// The worker for a request of another broker, which has applied the entry `after`.
@@ -87,9 +96,7 @@ impl Links {
         let mut workers = self.workers.lock();
         let image = self.broker.image();
         workers.retain(|name, worker| {
-            // A link may have been deleted and created again.
-            let exists =
-                image.link(name).is_some_and(|link| link.first_producer == worker.context.ids.first());
+            let exists = image.link(name).is_some_and(|link| worker.context.belongs_to(link));
             if !exists {
                 worker.context.stopping.cancel();
             }
@@ -99,14 +106,14 @@ impl Links {
             let worker = workers
                 .entry(link.name.clone())
                 .or_insert_with(|| Arc::new(Worker::start(self.broker.clone(), link)));
-            if link.failover.is_some() {
+            if !link.copies() {
                 worker.context.following.cancel();
             }
         }
         workers.values().cloned().collect()
     }
 
-    /// The workers of the links that have not failed over.
+    /// The workers of the links that copy from their sources.
     pub(crate) fn following(&self) -> Vec<Arc<Worker>> {
         self.workers().into_iter().filter(|worker| !worker.context.following.is_cancelled()).collect()
     }

@@ -22,6 +22,8 @@ pub struct LinkMetrics {
     pub is_standby_behind: bool,
     /// Whether the link has failed over, and cannot fence a source that responds.
     pub is_source_unfenced: bool,
+    /// Whether a switch has begun and has not ended.
+    pub is_switching: bool,
     /// Offsets of this broker's partitions that the source lacks, while it is kept current.
     pub return_lag: u64,
     /// For how long the source has lacked the oldest committed record among them.
@@ -56,6 +58,7 @@ pub(crate) fn of(reporter: &Reporter) -> LinkMetrics {
         link: context.name.to_string(),
         groups_on_both: progress.groups.iter().filter(|it| it.state == GroupState::OnBoth).count() as u64,
         is_source_unfenced: progress.failure_kinds.contains_key(FENCE),
+        is_switching: context.link(&image).is_ok_and(|link| link.switch.is_some()),
         ..LinkMetrics::default()
     };
     if needs_source(&image, &context.name) {
@@ -79,8 +82,11 @@ pub(crate) fn of(reporter: &Reporter) -> LinkMetrics {
     }
     // Topics, positions or ACLs that are not copied at all add nothing to the lag.
     let of_groups = progress.groups.iter().filter_map(|it| it.failure_kind);
-    let is_incomplete =
-        progress.failure_kinds.into_values().chain(of_groups).any(|kind| kind != ErrorKind::Unreachable);
+    let is_incomplete = progress
+        .failure_kinds
+        .into_values()
+        .chain(of_groups)
+        .any(|kind| ![ErrorKind::Unreachable, ErrorKind::Cancelled].contains(&kind));
     metrics.is_standby_behind = context.is_standby()
         && (metrics.copy_lag_seconds >= STANDBY_BEHIND_SECONDS
             || (is_incomplete && !context.following.is_cancelled()));

@@ -6,17 +6,20 @@ use std::time::Duration;
 
 use aquifer_image::{
     AlterScram, Image, LINK_PRODUCER_IDS, LinkChange, LinkSettings, LinkState, ScramChange, ScramKeys,
-    Selection, TopicLink, check_topic_name,
+    Selection, SwitchStage, TopicLink, check_topic_name,
 };
 use aquifer_runtime::boxed;
 use kafka_protocol::messages::InitProducerIdRequest;
 use serde::{Deserialize, Serialize};
 
 use crate::access::export::{self, ExportPage, ExportRequest};
+use crate::access::users;
 use crate::failover::check_level;
 use crate::links::Links;
 use crate::reply::{NOT_KEPT, Reply, reply};
 use crate::status::LinkStatus;
+use crate::switch::demotion;
+use crate::switch::role::{DemoteRequest, RemoteLink, Role, cluster_id};
 use crate::text::refuse;
 use crate::topics::{Linked, step};
 use crate::view::{QUERY_LIMIT, View, connect, within};
@@ -62,6 +65,15 @@ pub enum Operation {
         /// Only report the effects.
         dry_run: bool,
     },
+    /// Begins to make this standby the primary, and the source its standby.
+    Switch {
+        /// Also if applications still use the source.
+        force: bool,
+        /// Only check it.
+        dry_run: bool,
+    },
+    /// Cancels a switch that is not decided yet.
+    CancelSwitch,
     /// Turns linked topics into ordinary ones.
     Detach {
         /// The topics.
@@ -129,13 +141,15 @@ impl Links {
             }
             Operation::Promote { .. } if link.settings.standby => {
                 return Err(other(format!(
-                    "link '{name}' is a standby. For a planned switch, first run `aquifer link alter {name} --no-standby`; if the \
-                     source is lost, run `aquifer link failover {name}`"
+                    "link '{name}' is a standby. For a planned switch, run `aquifer link switch {name}`; to migrate, first run \
+                     `aquifer link alter {name} --no-standby`; if the source is lost, run `aquifer link failover {name}`"
                 )));
             }
             Operation::Failover { offset_gap, force, dry_run } => {
                 return worker.failovers.fail_over(offset_gap, force, dry_run).await;
             }
+            Operation::Switch { force, dry_run } => return worker.switches.begin(force, dry_run).await,
+            Operation::CancelSwitch => return worker.switches.cancel_on_request().await,
             Operation::Promote { topics, keeps_current, quiet_ms } => {
                 let mut selected = select(&topics, |it| {
                     it.state != LinkState::KeepingCurrent && it.state != LinkState::Reverting
@@ -232,6 +246,40 @@ impl Links {
         export::respond(&self.broker, request).await
     }
 
+    /// This cluster's role in the link `name`, for the other cluster of a switch.
+    ///
+    /// # Errors
+    /// The quorum is unavailable.
+    #[boxed]
+    pub async fn role(&self, name: &str) -> Result<Role> {
+        let image = self.broker.current_image().await?;
+        let cluster = cluster_id(&image);
+        let Some(link) = image.link(name) else { return Ok(Role { cluster, link: None }) };
+        let mut final_logs = None;
+        if link.switch_stage() == Some(SwitchStage::Demoting) {
+            final_logs = Some(self.worker(name)?.switches.final_logs(&image).await.map_err(String::from));
+        }
+        let link = RemoteLink {
+            source: link.source.clone(),
+            settings: link.settings.clone(),
+            skipped: link.skipped.iter().cloned().collect(),
+            switch: link.switch,
+            has_failed_over: link.failover.is_some(),
+            next_producer: image.next_producer().get(),
+            final_logs,
+        };
+        Ok(Role { cluster, link: Some(link) })
+    }
+
+    /// Makes this primary read-only for the switch of its standby's link `name`. Returns the topics that this concerns.
+    ///
+    /// # Errors
+    /// The standby does not confirm the switch, or this cluster could not follow it.
+    #[boxed]
+    pub async fn demote(&self, name: &str, request: DemoteRequest) -> Result<Vec<String>> {
+        demotion::demote(&self.broker, name, request).await
+    }
+
     async fn create(&self, name: &str, settings: LinkSettings) -> Result<Reply> {
         // The name becomes part of a path.
         check_topic_name(name)
@@ -256,6 +304,9 @@ impl Links {
             && fence::check_permissions(&view.client.cluster_permissions().await?, false).is_err()
         {
             warnings.push("the link's user lacks the Alter permission on the source cluster, so a failover cannot fence it".to_owned());
+        }
+        if settings.standby && settings.copies_access {
+            warnings.extend(users::replacement_warning(&broker.image(), &view).await);
         }
         if !broker.config.enforces_acls && fence::applied(&view).await.map_or(true, |fences| fences.is_some())
         {

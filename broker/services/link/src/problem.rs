@@ -29,13 +29,17 @@ impl From<Problem> for String {
     }
 }
 
-/// The cause and the remedy of a stop.
-pub(crate) fn explain(link: &str, topic: &str, stop: LinkStop) -> (String, String) {
+/// The cause and the remedy of a stop. `is_on_source` says whether the source has the same topic now.
+pub(crate) fn explain(link: &str, topic: &str, stop: LinkStop, is_on_source: bool) -> (String, String) {
     let again =
         format!("delete the topic here with `aquifer topic delete {topic}`, and the link copies it again");
     let keep = format!("keep the copy with `aquifer link detach {link} --topics {topic} --force`");
     let resume = format!("`aquifer link resume {link} --topics {topic}`");
     match stop {
+        LinkStop::Deleted if is_on_source => (
+            "the topic was deleted on the source, and has been undeleted there".to_owned(),
+            format!("continue the copy with {resume}"),
+        ),
         LinkStop::Deleted => {
             ("the topic was deleted on the source".to_owned(), format!("delete it here too, or {keep}"))
         }

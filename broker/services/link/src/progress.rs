@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aquifer_groups::OFFSETS_TOPIC;
 use aquifer_image::{Image, LinkState, Topic};
 use aquifer_peer::codec::PackedMap;
 use aquifer_peer::{Rpc, channels};
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::context::Context;
-use crate::failures::{CONNECTION, FAILOVER, FENCE};
+use crate::failures::{CONNECTION, FAILOVER, FENCE, SWITCH};
 use crate::forward::Forwardings;
 use crate::groups::{GroupStatus, LinkedGroups};
 use crate::tracked::{Tracked, TrackedPartitions};
@@ -26,6 +27,8 @@ pub(crate) const PROGRESS: Rpc<PackedMap<Query>, PackedMap<BrokerProgress>> =
 pub(crate) const PROGRESS_LIMIT: Duration = Duration::from_secs(5);
 /// A copy that reached the source's end this recently is current, although it may lack the newest records.
 const CURRENT_MS: i64 = 2_000;
+/// A source that responds confirms the ends of idle partitions more often than this.
+const CONFIRMED_MS: i64 = 5_000;
 /// After this time, a new leader that has not caught up relies on the time in the image.
 const CATCH_UP_TIME: Duration = Duration::from_secs(15);
 
@@ -50,6 +53,9 @@ pub(crate) struct BrokerProgress {
     /// The kind of each task's failure. Aquifer 0.4 sends no kinds.
     #[serde(default)]
     pub(crate) failure_kinds: BTreeMap<String, ErrorKind>,
+    /// While the cluster is demoting: whether a transaction may still change the positions of a group.
+    #[serde(default)]
+    has_pending_positions: bool,
 }
 
 /// A partition as its leader reports it.
@@ -100,6 +106,14 @@ impl PartitionProgress {
         };
         Some(lag.max(0).unsigned_abs())
     }
+
+    /// The same, unless the copy has merely reached an end that the source has not confirmed for some time.
+    pub(crate) fn confirmed_lag(&self, now_ms: i64) -> Option<u64> {
+        let lag = self.lag()?;
+        let is_silent = self.complete_ms.is_some_and(|at_ms| now_ms - at_ms > CONFIRMED_MS);
+        let is_cut_off = self.state?.follows() && (is_silent || self.failure.is_some());
+        if lag == 0 && is_cut_off { None } else { Some(lag) }
+    }
 }
 
 /// The reports of all live brokers.
@@ -111,6 +125,7 @@ pub(crate) struct Progress {
     pub(crate) notices: BTreeSet<String>,
     /// The brokers that report each failure, by task and reason.
     pub(crate) failures: BTreeMap<(String, LinkError), Vec<NodeId>>,
+    pub(crate) has_pending_positions: bool,
     /// The brokers that have not responded.
     pub(crate) silent: Vec<(NodeId, LinkError)>,
 }
@@ -122,6 +137,22 @@ impl Progress {
         topic: &'a Topic,
     ) -> impl Iterator<Item = (i32, Option<&'a PartitionProgress>)> {
         (0..topic.partition_count).map(|index| (index, self.partitions.get(&(topic.id, index))))
+    }
+
+    /// The end of each partition, if its leader has applied `state`, all its records are durable, and no transaction is open.
+    pub(crate) fn settled_ends(&self, topic: &Topic, state: LinkState) -> Result<Vec<i64>> {
+        let end = |(index, report): (i32, Option<&PartitionProgress>)| {
+            let reason = match report.filter(|report| report.state == Some(state)) {
+                None => "has no leader that reports its end".to_owned(),
+                Some(PartitionProgress { open_producer: Some(producer), .. }) => {
+                    format!("has an open transaction of producer id {producer}")
+                }
+                Some(report) if !report.is_durable => "has records that are not durable yet".to_owned(),
+                Some(report) => return Ok(report.end),
+            };
+            Err(other(format!("partition {}-{index} {reason}", topic.name)))
+        };
+        self.of(topic).map(end).collect()
     }
 }
 
@@ -154,6 +185,7 @@ impl Reporter {
             all.partitions.extend(report.partitions.into_iter().filter(|(key, _)| leads(key)));
             all.forwarding.extend(report.forwarding);
             all.groups.extend(report.groups);
+            all.has_pending_positions |= report.has_pending_positions;
             all.notices.extend(report.notices);
             for (task, reason) in report.failures {
                 let kind = report.failure_kinds.get(&task).copied().unwrap_or_default();
@@ -183,12 +215,16 @@ impl Reporter {
         };
         let mut failures = self.context.failures.all();
         let follows = !self.context.following.is_cancelled();
-        if !follows {
+        let has_failed_over =
+            self.context.link(&self.context.broker.image()).is_ok_and(|link| link.failover.is_some());
+        if has_failed_over {
             // After a failover, a source that is down is no problem. One that rejects the login cannot be fenced.
             let connection = failures.remove(CONNECTION);
             failures.extend(connection.clone().map(|error| (FENCE, error)));
             let is_down = connection.is_some_and(|error| error.kind == ErrorKind::Unreachable);
             failures.retain(|task, _| *task == FAILOVER || (*task == FENCE && !is_down));
+        } else if !follows {
+            failures.retain(|task, _| [CONNECTION, SWITCH].contains(task));
         }
         let (failures, failure_kinds) = failures.iter().map(describe).unzip();
         BrokerProgress {
@@ -201,7 +237,23 @@ impl Reporter {
             notices: if follows { self.notices.borrow().clone() } else { Vec::new() },
             failures,
             failure_kinds,
+            has_pending_positions: self.context.is_demoting && self.has_pending_positions(),
         }
+    }
+
+    /// The standby cannot find this out, because a query of all positions omits a partition whose first position is still pending.
+    fn has_pending_positions(&self) -> bool {
+        let parts = &self.context.broker.parts;
+        let image = self.context.broker.image();
+        let Some(offsets) = image.topic_by_name(OFFSETS_TOPIC) else { return false };
+        let mut led = image.partitions_of(offsets.id).filter(|(_, it)| it.leader == Some(parts.node));
+        led.any(|(index, _)| match parts.partitions.get(offsets.id, index) {
+            Ok(partition) => {
+                let log = partition.linked_log();
+                log.open_producer.is_some() || partition.high_watermark() < log.end
+            }
+            Err(_) => true,
+        })
     }
 }
 

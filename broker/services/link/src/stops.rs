@@ -45,7 +45,8 @@ impl Stops {
         }
         state.is_stopped = true;
         let link = &*self.context.name;
-        let (cause, _) = explain(link, &tracked.place.topic, reason);
+        let is_on_source = reason != LinkStop::Deleted;
+        let (cause, _) = explain(link, &tracked.place.topic, reason, is_on_source);
         error!(link, partition = %tracked.place, cause, "the link has stopped a partition");
         let (topic, index) = tracked.key;
         let leader_epoch = tracked.partition.leader_epoch();

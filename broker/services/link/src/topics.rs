@@ -1,6 +1,8 @@
 //! The topics that a link selects, and their states in the image. Pure.
 
-use aquifer_image::{Image, LINK_PRODUCER_IDS, Link, LinkState, Topic, TopicLink, TopicStep, is_internal};
+use aquifer_image::{
+    Image, LINK_PRODUCER_IDS, Link, LinkState, SwitchStage, Topic, TopicLink, TopicStep, is_internal,
+};
 use aquifer_partition::config::TopicConfig;
 
 use crate::text::listed;
@@ -23,6 +25,7 @@ pub(crate) fn selects(link: &Link, name: &str) -> bool {
         && link.settings.topics.contains(name)
         && !link.skipped.contains(name)
         && link.failover.is_none()
+        && link.switch_stage() != Some(SwitchStage::Promoted)
 }
 
 /// Whether Kafka Streams deletes the records of a topic as soon as it has processed them.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use aquifer_image::Link;
 use tokio::sync::watch;
 
+use crate::access::Access;
 use crate::assignment::Assignment;
 use crate::broker::Broker;
 use crate::changes::Changes;
@@ -18,9 +19,10 @@ use crate::groups::LinkedGroups;
 use crate::metrics::LinkMetrics;
 use crate::progress::Reporter;
 use crate::stops::Stops;
+use crate::switch::Switches;
 use crate::tracked::TrackedPartitions;
 use crate::transitions::Transitions;
-use crate::{access, catalog, copy, ends, failover, groups, metrics, transitions};
+use crate::{access, catalog, copy, ends, failover, groups, metrics, switch, transitions};
 
 /// The handles of a link's parts, for the requests of clients, operators and other brokers. No task refers to it.
 pub(crate) struct Worker {
@@ -32,6 +34,7 @@ pub(crate) struct Worker {
     pub(crate) reporter: Arc<Reporter>,
     pub(crate) transitions: Arc<Transitions>,
     pub(crate) failovers: Arc<Failovers>,
+    pub(crate) switches: Arc<Switches>,
     copier: Arc<Copier>,
     returner: Arc<Returner>,
 }
@@ -70,6 +73,13 @@ impl Worker {
             reporter: reporter.clone(),
             groups: groups.clone(),
         });
+        let access = Arc::new(Access::new(context.clone(), published_notices));
+        let switches = Arc::new(Switches {
+            context: context.clone(),
+            reporter: reporter.clone(),
+            groups: groups.clone(),
+            access: access.clone(),
+        });
 
         let source = &context.source;
         context.spawn(
@@ -84,11 +94,24 @@ impl Worker {
         context.spawn("link copied fences", access::remove_fences(context.clone()));
         context.spawn("link failover", failover::run(failovers.clone()));
         context.spawn("link old primary", failover::old_primary::run(context.clone()));
+        context.spawn("link switch", switch::run(switches.clone()));
         context.spawn_while_following("link groups", groups::run(groups.clone()));
         context.spawn_while_following("link topics", catalog::run(context.clone(), reporter.clone()));
-        context.spawn_while_following("link access", access::run(context.clone(), published_notices));
+        context.spawn_while_following("link access", access::run(access));
         context.spawn_while_following("link transitions", transitions::run(transitions.clone()));
-        Self { context, forwarder, changes, ends, groups, reporter, transitions, failovers, copier, returner }
+        Self {
+            context,
+            forwarder,
+            changes,
+            ends,
+            groups,
+            reporter,
+            transitions,
+            failovers,
+            switches,
+            copier,
+            returner,
+        }
     }
 
     pub(crate) fn metrics(&self) -> LinkMetrics {

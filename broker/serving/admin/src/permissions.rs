@@ -17,6 +17,8 @@ pub(super) struct Required<'a> {
     pub(super) on_topic: Option<(Operation, &'a str)>,
     /// Whether the client must log in and have an ACL even with `admin.remote.access=all`.
     pub(super) needs_login: bool,
+    /// Whether `admin.remote.access=authorized` also accepts a client that has not logged in.
+    pub(super) is_confirmed_otherwise: bool,
 }
 
 /// Returns `None` for a request that client listeners do not accept.
@@ -25,10 +27,14 @@ pub(super) fn required<'a>(method: &Method, path: &'a str) -> Option<Required<'a
     let (on_cluster, on_topic) = match route.permission {
         Permission::Local => return None,
         Permission::Describe => (Operation::Describe, None),
-        Permission::Alter | Permission::AlterAndLogin => (Operation::Alter, None),
+        Permission::Alter | Permission::AlterAndLogin | Permission::AlterForStandby => {
+            (Operation::Alter, None)
+        }
         Permission::AlterAndTopic(operation) => (Operation::Alter, Some((operation, parameter))),
     };
-    Some(Required { on_cluster, on_topic, needs_login: route.permission == Permission::AlterAndLogin })
+    let needs_login = route.permission == Permission::AlterAndLogin;
+    let is_confirmed_otherwise = route.permission == Permission::AlterForStandby;
+    Some(Required { on_cluster, on_topic, needs_login, is_confirmed_otherwise })
 }
 
 /// Why `admin.remote.access` excludes a request before any ACL is evaluated, if it does.

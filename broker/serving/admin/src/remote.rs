@@ -72,11 +72,12 @@ impl RemoteAdmin {
     fn authorize(
         &self,
         call: &Call,
-        Required { on_cluster, on_topic, needs_login }: Required<'_>,
+        Required { on_cluster, on_topic, needs_login, is_confirmed_otherwise }: Required<'_>,
     ) -> Result<(), String> {
         let has_authorizer = call.services().authorizer.keeps_acls();
         let access = match self.access {
             RemoteAccess::All if needs_login => RemoteAccess::Authorized,
+            RemoteAccess::Authorized if is_confirmed_otherwise => RemoteAccess::All,
             access => access,
         };
         if let Some(reason) = exclusion(access, on_cluster, has_authorizer, call.is_anonymous()) {

@@ -10,7 +10,7 @@ use hyper::Method;
 use tracing::Level;
 
 use self::Audited::{Always, ByJob, IfKeys, Never, WithBody, WithUnpinned};
-use self::Permission::{Alter, AlterAndLogin, AlterAndTopic, Describe, Local};
+use self::Permission::{Alter, AlterAndLogin, AlterAndTopic, AlterForStandby, Describe, Local};
 
 /// A request of the admin API.
 pub struct Route {
@@ -34,6 +34,8 @@ pub(crate) enum Permission {
     AlterAndTopic(Operation),
     /// Passwords can be guessed from their keys, so no setting gives the keys to every client.
     AlterAndLogin,
+    /// Needs no authorizer and no login, because the broker acts only if the standby in its own link file confirms the request.
+    AlterForStandby,
 }
 
 /// Whether a request has an audit event, and the event's action.
@@ -105,6 +107,8 @@ routes! {
 
     LINKS: GET "/v1/links/progress", Describe, Never, DEBUG;
     CHANGE_LINK: POST "/v1/links/{link}/change", Alter, WithBody("change"), INFO;
+    LINK_ROLE: GET aquifer_link::LINK_ROLE, Describe, Never, DEBUG;
+    DEMOTE: POST aquifer_link::DEMOTE, AlterForStandby, WithBody("demote"), INFO;
     IMPORT_USERS: POST "/v1/users/import", Alter, Always("import"), INFO;
     EXPORT_USERS: POST aquifer_link::EXPORT_USERS, AlterAndLogin, IfKeys("export"), DEBUG;
 

@@ -260,5 +260,5 @@ pub struct LinkedTopic {
     /// The time since the copy was last complete, if it is known.
     pub lag_seconds: Option<u64>,
     /// The number of producers that still write to the source directly.
-    pub source_producers: usize,
+    pub source_producers: Option<usize>,
 }

@@ -3,7 +3,9 @@
 use aquifer_types::{LeaderEpoch, LogIndex, NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 
-use crate::{Acl, Configs, Failover, Level, LinkSettings, LinkState, LinkStop, QuotaEntity, ScramChange};
+use crate::{
+    Acl, Configs, Failover, Level, LinkSettings, LinkState, LinkStop, QuotaEntity, ScramChange, Switch,
+};
 
 /// See [`Command::ChangeLink`](crate::Command::ChangeLink). The command is atomic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,11 +80,53 @@ pub enum LinkChange {
     CompleteFailover(Vec<(TopicId, Vec<(i64, i64)>)>),
     /// Records that the source of a link that has failed over rejects writes.
     SourceFenced,
+    /// Takes a step of a planned switch.
+    Switch(SwitchStep),
+}
+
+/// See [`LinkChange::Switch`]. Each later step cites the switch, so that a late command has no effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SwitchStep {
+    /// On the standby: begins a switch, unless one is in progress.
+    Begin,
+    /// On the primary: creates the link, and makes its topics read-only.
+    Demote(Demotion),
+    /// On the standby: makes the topics writable. This step decides the switch.
+    Promote(LogIndex),
+    /// On the old primary: lets the topics follow the new one.
+    Follow {
+        /// The id of the switch.
+        id: LogIndex,
+        /// The leader epoch of the partitions afterwards, which is far above the new primary's epochs.
+        first_epoch: LeaderEpoch,
+        /// The proposer's wall clock.
+        now_ms: i64,
+    },
+    /// Ends this cluster's part. A cluster that is promoting or demoting has its former role again.
+    End(Switch),
+}
+
+/// See [`SwitchStep::Demote`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Demotion {
+    /// The id of the switch.
+    pub id: LogIndex,
+    /// The cluster id of the standby.
+    pub source: String,
+    /// The next producer id of the standby.
+    pub source_producer: i64,
+    /// The settings of the standby's link.
+    pub settings: LinkSettings,
+    /// The selected topics that the standby has detached. Each cluster keeps its own topic of such a name.
+    pub skipped: Vec<String>,
+    /// The id here and the id on the standby, for the topics in which the two differ.
+    pub source_ids: Vec<(TopicId, TopicId)>,
 }
 
 impl LinkChange {
     pub(crate) fn level(&self) -> Level {
         let is_of_failover = match self {
+            Self::Switch(_) => return Level::SWITCH,
             Self::Create { settings, .. } | Self::Configure(settings) => settings.standby,
             Self::Advance(steps) => steps.iter().any(|step| step.to == LinkState::FailingOver),
             Self::Users(_) | Self::BeginFailover(_) | Self::CompleteFailover(_) | Self::SourceFenced => true,

@@ -5,9 +5,9 @@ use aquifer_types::{LeaderEpoch, TopicId};
 
 use crate::fixture::*;
 
-const ID: TopicId = TopicId(uuid::Uuid::from_u128(57));
+pub(crate) const ID: TopicId = TopicId(uuid::Uuid::from_u128(57));
 
-fn change(change: LinkChange) -> ChangeLink {
+pub(crate) fn change(change: LinkChange) -> ChangeLink {
     ChangeLink { name: "old".to_owned(), change }
 }
 
@@ -26,7 +26,7 @@ fn follow(name: &str) -> ChangeLink {
 }
 
 /// A cluster with the following topic `events`.
-fn linked() -> Cluster {
+pub(crate) fn linked() -> Cluster {
     let (mut cluster, all) =
         (Cluster::new(), Selection { include: vec!["*".to_owned()], exclude: Vec::new() });
     let settings = LinkSettings {

@@ -29,6 +29,7 @@ mod security;
 mod segments;
 mod spool;
 mod store_change;
+mod switch;
 mod takeover;
 mod topics;
 mod workload;

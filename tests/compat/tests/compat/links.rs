@@ -68,8 +68,26 @@ async fn moved_clients_continue_when_the_source_is_lost() {
     run("failover.py", &["lost_source"], &[]).await;
 }
 
+#[tokio::test]
+#[ignore = "needs Kafka Streams and librdkafka"]
+async fn two_sites_switch_there_and_back() {
+    run("switch.py", &["drill"], &[Artifact::Streams]).await;
+}
+
 mod standby {
     use super::{Artifact, run};
+
+    #[tokio::test]
+    #[ignore = "needs librdkafka"]
+    async fn a_switch_checks_first_and_loses_nothing_under_load() {
+        run("switch.py", &["mistakes", "under_load", "dead_host"], &[]).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs librdkafka"]
+    async fn an_interrupted_switch_leaves_one_primary() {
+        run("switch.py", &["interruptions"], &[]).await;
+    }
 
     #[tokio::test]
     #[ignore = "needs librdkafka"]

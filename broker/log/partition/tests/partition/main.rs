@@ -28,5 +28,6 @@ mod offsets;
 mod points;
 mod registry;
 mod restarts;
+mod switch;
 mod transactions;
 mod trims;

@@ -101,6 +101,11 @@ pub(crate) enum LinkCommand {
     },
     /// Return promoted topics to the source. Producers that still use this cluster are forwarded again.
     Revert(ChangeArgs),
+    /// Make this standby the primary, and the primary its standby. No record is lost or copied again.
+    ///
+    /// Waits until the applications have left the primary, which then becomes read-only. The brokers continue if this command is
+    /// interrupted, and cancel the switch after 60 seconds. To switch back, run the same command on the other cluster.
+    Switch(SwitchArgs),
     /// Make all topics of a link writable although its source is lost. The records that were not copied are missing.
     ///
     /// Aborts the open transactions, limits the positions of groups to the ends of the logs, and lets running producers continue. The
@@ -168,10 +173,31 @@ pub(crate) struct ChangeArgs {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct SwitchArgs {
+    #[command(flatten)]
+    pub(crate) link: LinkArgs,
+    /// Only check both clusters, and list the applications that use the primary.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Also switch while applications use the primary. Their later writes and commits there are rejected.
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Cancel a switch that is not decided yet.
+    #[arg(long, conflicts_with_all = ["dry_run", "force"])]
+    pub(crate) cancel: bool,
+    /// Maximum time to wait for the applications to stop, and for the copy to become current.
+    #[arg(long, value_name = "SECONDS", default_value_t = 90)]
+    pub(crate) timeout: u64,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    pub(crate) yes: bool,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct FailoverArgs {
     #[command(flatten)]
     pub(crate) link: LinkArgs,
-    /// Only print the last known lag, the affected groups, and the transactions that may be torn.
+    /// Only print the time up to which the copy is complete, the affected groups, and the transactions that may be torn.
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Skip this many further offsets in each partition, for applications that store offsets outside Kafka.

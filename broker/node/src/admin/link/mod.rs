@@ -2,6 +2,7 @@
 
 mod arguments;
 mod failover;
+mod switch;
 mod text;
 mod users;
 
@@ -104,6 +105,7 @@ pub(crate) async fn run(command: &LinkCommand) -> Result<ExitCode> {
             }
             (false, topics) => transition(change, Operation::Revert(topics), "reverted", follows).await,
         },
+        LinkCommand::Switch(arguments) => switch::run(arguments).await,
         LinkCommand::Failover(arguments) => failover::run(arguments).await,
         LinkCommand::Resume { link, topics } => {
             let reply = Session::of(link)?.operate(&Operation::Resume(topics.topics.clone())).await?;
@@ -158,16 +160,23 @@ impl<'a> Session<'a> {
         Ok(Self { client: link.admin.client()?, name: &link.name })
     }
 
+    async fn find(&self) -> Result<Option<LinkStatus>> {
+        Ok(statuses(&self.client).await?.into_iter().find(|status| status.name == self.name))
+    }
+
     async fn status(&self) -> Result<LinkStatus> {
-        let found = statuses(&self.client).await?.into_iter().find(|status| status.name == self.name);
-        Ok(found.ok_or_else(|| {
+        Ok(self.find().await?.ok_or_else(|| {
             format!("link '{}' does not exist; `aquifer link status` lists the links", self.name)
         })?)
     }
 
+    async fn send(&self, operation: &Operation) -> Result<Reply> {
+        Ok(self.client.send(routes::CHANGE_LINK.of(self.name), serde_json::to_vec(operation)?).await?)
+    }
+
+    /// The same, and prints the warnings of the reply.
     async fn operate(&self, operation: &Operation) -> Result<Reply> {
-        let route = routes::CHANGE_LINK.of(self.name);
-        let reply: Reply = self.client.send(route, serde_json::to_vec(operation)?).await?;
+        let reply = self.send(operation).await?;
         reply.warnings.iter().for_each(|warning| warn(warning));
         Ok(reply)
     }
@@ -329,6 +338,12 @@ async fn end(
     let warnings = status.leftovers();
     warnings.iter().for_each(|warning| warn(warning));
     match (count(|state| !state.is_writable()), count(LinkState::returns)) {
+        _ if status.switch.is_some() && (ending.force || status.topics.is_empty()) => {
+            confirm(
+                ending.yes,
+                "the switch has not ended, so afterwards both clusters may accept writes, or the other one may stay read-only",
+            )?;
+        }
         (unpromoted @ 1.., _) if ending.force => {
             confirm(
                 ending.yes,

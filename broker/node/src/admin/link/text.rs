@@ -30,7 +30,11 @@ pub(super) fn status(status: &LinkStatus) -> String {
         "Link '{}' from cluster {}{}: {}\n",
         status.name,
         status.source,
-        if status.failover.is_some() { " (failed over)" } else { "" },
+        match (status.failover, status.switch) {
+            (Some(_), _) => " (failed over)",
+            (None, Some(_)) => " (switching)",
+            (None, None) => "",
+        },
         settings(&status.settings)
     )];
     if !status.topics.is_empty() {
@@ -45,7 +49,7 @@ pub(super) fn status(status: &LinkStatus) -> String {
             "LAST-WRITER-ON-SOURCE",
         ]);
         for topic in &status.topics {
-            let writers = status.active_writers(topic).count().to_string();
+            let writers = status.source_producers(topic);
             let (partitions, offsets) = (topic.partitions.to_string(), topic.offsets.to_string());
             table.row([
                 topic.topic.clone(),
@@ -54,7 +58,7 @@ pub(super) fn status(status: &LinkStatus) -> String {
                 offsets,
                 cell(topic.lag),
                 cell(topic.lag_seconds),
-                writers,
+                cell(writers),
                 cell(topic.writers_since(0).next().map(|writer| writer.describe(None, status.now_ms))),
             ]);
         }

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::ScramKeys;
-use aquifer_kafka_client::{AclOperation, RemoteRequest, RemoteResponse};
+use aquifer_kafka_client::{AclOperation, RemoteResponse};
 use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 use super::users::follows_users;
 use crate::broker::Broker;
 use crate::view::View;
-use crate::{ErrorKind, Result, other};
+use crate::{ErrorKind, Result, other, remote};
 
 /// The admin route of [`Links::export_users`](crate::Links::export_users).
 pub const EXPORT_USERS: &str = "/v1/users/export";
@@ -97,12 +97,10 @@ impl ExportRequest {
             ));
         };
         let body = serde_json::to_string(self).map_err(other)?;
-        let request = RemoteRequest { method: "POST".to_owned(), path: EXPORT_USERS.to_owned(), body };
-        let request = serde_json::to_vec(&request).map_err(other)?;
-        let response = view.client.admin_request(broker, request.into()).await?.unwrap_or_default();
+        let RemoteResponse { status, body } =
+            remote::send(&view.client, broker, "POST", EXPORT_USERS.to_owned(), body).await?;
         // The parser's error could quote a key.
         let malformed = |_| other("the source's list of users is malformed");
-        let RemoteResponse { status, body } = serde_json::from_slice(&response).map_err(malformed)?;
         match status {
             200 => serde_json::from_value(body).map(Ok).map_err(malformed),
             403 if !view.client.cluster_permissions().await?.contains(&AclOperation::Alter) => {

@@ -2,7 +2,7 @@
 
 pub(crate) mod export;
 mod plan;
-mod users;
+pub(crate) mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,42 +25,78 @@ use crate::fence::stored;
 use crate::text::{list_first, listed};
 use crate::topics::{had_earlier_link, is_selected};
 use crate::view::{ROUND_INTERVAL, View, newest_version};
-use crate::{Result, fence, other, topic_configs};
+use crate::{ErrorKind, Result, fence, other, topic_configs};
 
 /// An operator works through a notice, so it lists more than a sample.
 const NAMES_PER_NOTICE: usize = 100;
+const TASKS: [&str; 4] = ["ACLs", "quotas", "group configs", "users"];
 const CHANGES_PER_COMMAND: usize = 500;
 /// Kafka 4.0 added this version of Produce, and the configs of groups.
 const GROUP_CONFIGS_PRODUCE_VERSION: i16 = 12;
 
-/// Publishes the changes of the source that the link does not apply to `published`.
-pub(crate) async fn run(context: Arc<Context>, published: watch::Sender<Vec<String>>) {
+/// Copies the ACLs, quotas, group configs and users of one link.
+pub(crate) struct Access {
+    context: Arc<Context>,
+    /// The source's credentials. A round holds the lock, so that it cannot undo the changes of a later round.
+    credentials: tokio::sync::Mutex<export::Credentials>,
+    /// The differences from the source that the link leaves alone.
+    notices: watch::Sender<Vec<String>>,
+}
+
+pub(crate) async fn run(access: Arc<Access>) {
+    let context = &access.context;
     context.source.connected().await;
-    let mut credentials = export::Credentials::new();
     loop {
-        let (began, image, mut notices) = (Instant::now(), context.broker.image(), Vec::new());
-        let (link, view) = (context.link(&image), context.view());
-        let (mut acls, mut quotas, mut groups, mut users) = (Ok(()), Ok(()), Ok(()), Ok(()));
-        if let (Ok(link), Ok(view), true) = (link, view, context.broker.supervises(&image)) {
-            if link.settings.copies_access {
-                acls = follow_acls(&context, &view, &mut notices).await;
-                quotas = follow_quotas(&context, &view, &mut notices).await;
-            }
-            groups = follow_group_configs(&context, link, &view, &mut notices).await;
-            if users::follows_users(link) {
-                users = users::follow(&context, &view, &mut credentials, &mut notices).await;
-            }
-        }
-        drop(image);
-        context.report("ACLs", acls);
-        context.report("quotas", quotas);
-        context.report("group configs", groups);
-        context.report("users", users);
-        let earlier = published.send_replace(notices.clone());
-        for notice in notices.iter().filter(|notice| !earlier.contains(notice)) {
-            warn!(link = &*context.name, notice, "the link does not apply a change of the source");
+        let began = Instant::now();
+        if !context.broker.supervises(&context.broker.image()) {
+            TASKS.into_iter().for_each(|task| context.report(task, Ok(())));
+            access.notices.send_replace(Vec::new());
+        } else if let Ok(view) = context.view() {
+            // The round has reported each of its failures.
+            let _ = access.follow(&view).await;
         }
         context.pause_after(began).await;
+    }
+}
+
+impl Access {
+    pub(crate) fn new(context: Arc<Context>, notices: watch::Sender<Vec<String>>) -> Self {
+        Self { context, credentials: tokio::sync::Mutex::default(), notices }
+    }
+
+    /// One round. Each part continues if another one fails.
+    pub(crate) async fn follow(&self, view: &View) -> Result<()> {
+        let mut credentials = self.credentials.lock().await;
+        let context = &*self.context;
+        let link = context.link(&context.broker.image())?.clone();
+        let mut notices = Vec::new();
+        let (mut acls, mut quotas, mut users) = (Ok(()), Ok(()), Ok(()));
+        if link.settings.copies_access {
+            acls = follow_acls(context, view, &mut notices).await;
+            quotas = follow_quotas(context, view, &mut notices).await;
+        }
+        let groups = follow_group_configs(context, &link, view, &mut notices).await;
+        if users::follows_users(&link) {
+            users = users::follow(context, view, &mut credentials, &mut notices).await;
+        }
+        let results = [acls, quotas, groups, users];
+        for (task, result) in TASKS.into_iter().zip(&results) {
+            context.report(task, result.clone());
+        }
+        let result: Result<()> = results.into_iter().collect();
+        // The report of a failover needs the notices from before the source was lost.
+        let is_cut_off = result.as_ref().is_err_and(|error| error.kind == ErrorKind::Unreachable);
+        if !is_cut_off {
+            self.publish(notices);
+        }
+        result
+    }
+
+    fn publish(&self, notices: Vec<String>) {
+        let earlier = self.notices.send_replace(notices.clone());
+        for notice in notices.iter().filter(|notice| !earlier.contains(notice)) {
+            warn!(link = &*self.context.name, notice, "the link does not apply a change of the source");
+        }
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use aquifer_image::{AlterTokens, Link, LinkChange, ScramChange, ScramKeys, Security, TokenChange};
+use aquifer_image::{AlterTokens, Image, Link, LinkChange, ScramChange, ScramKeys, Security, TokenChange};
 use aquifer_kafka_client::ClientError;
 use tracing::info;
 
-use super::export::{CredentialId, Credentials, refresh};
+use super::export::{self, CredentialId, Credentials, refresh};
 use super::{CHANGES_PER_COMMAND, NAMES_PER_NOTICE};
 use crate::context::Context;
 use crate::text::{list_first, listed};
@@ -14,7 +14,7 @@ use crate::view::View;
 use crate::{Result, other};
 
 pub(super) fn follows_users(link: &Link) -> bool {
-    link.settings.standby && link.settings.copies_access && link.failover.is_none()
+    link.settings.standby && link.settings.copies_access && link.copies()
 }
 
 /// `theirs` keeps the source's credentials between rounds.
@@ -26,11 +26,10 @@ pub(super) async fn follow(
 ) -> Result<()> {
     let image = context.broker.image();
     // Whether a source without users would export them does not matter.
-    if theirs.is_empty() && context.link(&image)?.users.is_empty() && !has_users(view).await? {
-        return Ok(());
-    }
+    let needs_export =
+        !theirs.is_empty() || !context.link(&image)?.users.is_empty() || has_users(view).await?;
     let cluster = image.cluster_id().map(|id| id.to_string()).unwrap_or_default();
-    if let Err(reason) = refresh(view, cluster, theirs).await? {
+    if needs_export && let Err(reason) = refresh(view, cluster, theirs).await? {
         notices.push(format!("the SCRAM users do not follow, because {reason}"));
         return Ok(());
     }
@@ -38,11 +37,16 @@ pub(super) async fn follow(
     let others = image.links().filter(|link| link.name != context.name && follows_users(link));
     let foreign = others.flat_map(|link| &link.users).map(|(user, _)| &**user).collect();
     let plan = plan(theirs, image.security(), &context.link(&image)?.users.iter().collect(), foreign);
-    notices.extend((!plan.kept.is_empty()).then(|| format!(
-        "these users keep a password that was set on this cluster or by another link; to let one follow the source, delete it \
-         here with `aquifer user delete`, after which only the source's password works: {}",
-        list_first(NAMES_PER_NOTICE, plan.kept.iter())
-    )));
+    let mut notice = |text: &str, users: &BTreeSet<&str>| {
+        if !users.is_empty() {
+            notices.push(format!("{text}: {}", list_first(NAMES_PER_NOTICE, users)));
+        }
+    };
+    notice("these users keep the passwords that another link has copied", &plan.kept);
+    notice(
+        "the source lacks these users, who can still log in here; delete those that you have revoked with `aquifer user delete`",
+        &plan.local,
+    );
     // As in any deletion of a user, the tokens go first, so that an interrupted deletion is repeated.
     let tokens = image.security().tokens.iter();
     let tokens =
@@ -59,6 +63,21 @@ pub(super) async fn follow(
     Ok(())
 }
 
+/// Names the users whose passwords a new standby link will replace.
+pub(crate) async fn replacement_warning(image: &Image, view: &View) -> Option<String> {
+    if export::obstacle(view).await.is_some() {
+        return None;
+    }
+    let ours: BTreeSet<&str> = image.security().scram.keys().map(|(user, _)| &**user).collect();
+    let theirs = view.client.users().await.ok()?;
+    let shared = list_first(
+        NAMES_PER_NOTICE,
+        theirs.iter().map(|user| &*user.name).filter(|name| ours.contains(name)),
+    );
+    (!shared.is_empty())
+        .then(|| format!("from now on, these users have the source's passwords here too: {shared}"))
+}
+
 async fn has_users(view: &View) -> Result<bool> {
     match view.client.users().await {
         Err(ClientError::Unsupported { .. }) => Ok(false),
@@ -73,33 +92,48 @@ struct Plan<'a> {
     added: Vec<ScramChange>,
     /// The users who lose their last credential.
     deleted: BTreeSet<&'a str>,
-    /// The source's users who have other credentials here.
+    /// The source's users who follow another link.
     kept: BTreeSet<&'a str>,
+    /// The users who exist only here, and follow no link.
+    local: BTreeSet<&'a str>,
 }
 
 /// `governed` are the credentials that follow this link, and `foreign` the users who follow another one.
+///
+/// The source owns every user of its names, with all mechanisms. A credential that was set here would outlast its revocation there.
 fn plan<'a>(
     theirs: &'a Credentials,
     ours: &'a Security,
     governed: &BTreeSet<&'a CredentialId>,
-    mut foreign: BTreeSet<&'a str>,
+    foreign: BTreeSet<&'a str>,
 ) -> Plan<'a> {
     let change = |(user, mechanism): &CredentialId, keys: Option<&ScramKeys>| ScramChange {
         user: user.clone(),
         mechanism: *mechanism,
         keys: keys.cloned(),
     };
-    // The whole user is kept, because the source's password would otherwise work with the second mechanism.
-    let local = ours.scram.iter().filter(|(id, keys)| !governed.contains(id) && theirs.get(id) != Some(keys));
-    foreign.extend(local.map(|(id, _)| &*id.0));
+    let on_source: BTreeSet<&str> = theirs.keys().map(|(user, _)| &**user).collect();
+    let followed: BTreeSet<&str> = governed.iter().map(|(user, _)| &**user).collect();
     let mut plan = Plan::default();
-    for id in governed.iter().copied().filter(|id| !theirs.contains_key(id)) {
-        plan.changed.push(change(id, None));
-        plan.deleted.extend(Some(&*id.0).filter(|user| !foreign.contains(user)));
+    let present: BTreeSet<&CredentialId> = ours.scram.keys().chain(governed.iter().copied()).collect();
+    for id in present.into_iter().filter(|id| !theirs.contains_key(id)) {
+        let user = &*id.0;
+        let is_owned = (on_source.contains(user) || followed.contains(user)) && !foreign.contains(user);
+        if is_owned || governed.contains(id) {
+            plan.changed.push(change(id, None));
+        }
+        if on_source.contains(user) || foreign.contains(user) {
+            continue;
+        }
+        if is_owned {
+            plan.deleted.insert(user);
+        } else {
+            plan.local.insert(user);
+        }
     }
     for (id, keys) in theirs {
-        plan.deleted.remove(&*id.0);
-        let (present, is_governed) = (ours.scram.get(id), governed.contains(id));
+        let present = ours.scram.get(id);
+        let is_governed = governed.contains(id);
         if !is_governed && foreign.contains(&*id.0) {
             plan.kept.insert(&id.0);
         } else if present.is_none() {
@@ -139,6 +173,7 @@ pub(super) mod tests {
             None => format!("-{}", it.mechanism),
         });
         let states = plan.deleted.iter().map(|_| "deleted").chain(plan.kept.iter().map(|_| "kept"));
+        let states = states.chain(plan.local.iter().map(|_| "local"));
         Vec::from_iter(changes.chain(states.map(str::to_owned))).join(" ")
     }
 
@@ -158,15 +193,21 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_local_user_gets_no_password_of_the_source() {
-        assert_eq!(planned(&[], &[(1, 9)], &[], &[]), "");
-        assert_eq!(planned(&[(1, 7), (2, 7)], &[(1, 9)], &[], &[]), "kept");
-        assert_eq!(planned(&[(2, 7)], &[(1, 9)], &[], &[]), "kept");
+    fn a_user_of_the_same_name_gets_only_the_passwords_of_the_source() {
+        assert_eq!(planned(&[(1, 7), (2, 7)], &[(1, 9)], &[], &[]), "1=7 2=7");
+        assert_eq!(planned(&[(2, 7)], &[(1, 9)], &[], &[]), "-1 2=7");
+        assert_eq!(planned(&[(2, 7)], &[(1, 9)], &[], &["ann"]), "kept");
     }
 
     #[test]
-    fn a_local_credential_does_not_prevent_the_revocation_of_a_copied_one() {
-        assert_eq!(planned(&[(1, 8)], &[(1, 7), (2, 9)], &[1], &[]), "1=8");
-        assert_eq!(planned(&[], &[(1, 7), (2, 9)], &[1], &[]), "-1");
+    fn a_user_whom_the_source_has_never_had_is_only_reported() {
+        assert_eq!(planned(&[], &[(1, 9)], &[], &[]), "local");
+        assert_eq!(planned(&[], &[(1, 9)], &[], &["ann"]), "");
+    }
+
+    #[test]
+    fn a_local_credential_does_not_outlast_the_revocation_of_its_user() {
+        assert_eq!(planned(&[(1, 8)], &[(1, 7), (2, 9)], &[1], &[]), "-2 1=8");
+        assert_eq!(planned(&[], &[(1, 7), (2, 9)], &[1], &[]), "-1 -2 deleted");
     }
 }

@@ -95,8 +95,9 @@ async fn survey<'a>(
     if names.is_empty() {
         return None;
     }
-    let follows =
-        link.skipped.is_empty() || image.linked_topics(&link.name).any(|(_, it)| it.state.follows());
+    let follows = link.settings.standby
+        || link.skipped.is_empty()
+        || image.linked_topics(&link.name).any(|(_, it)| it.state.follows());
     let found = within(if follows { limit } else { SHORT_LIMIT }, look_up(changes, &names)).await;
     let last = changes.context.view().ok();
     // The topics that `aquifer link alter` has added are not in the image before the next round.

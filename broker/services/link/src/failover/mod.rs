@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{Failover, Image, Level, LinkChange, LinkState, LinkStop};
+use aquifer_image::{Failover, Image, Level, LinkChange, LinkState, LinkStop, SwitchStage};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
@@ -46,6 +46,9 @@ const ENTRIES_PER_COMMAND: usize = 20_000;
 
 const LEVEL_ADVICE: &str =
     "need aquifer.version 12; upgrade all nodes, and run `aquifer feature upgrade --all`";
+
+const REUSED_OFFSETS: &str = "the source may have acknowledged records that this cluster has never learned of, and new records get their \
+    offsets. If applications store offsets outside Kafka, or keep running, set --offset-gap to more than the busiest partition can have lost";
 
 /// Performs the failovers of one link.
 pub(crate) struct Failovers {
@@ -130,9 +133,10 @@ impl Failovers {
             && !force
             && let Some(sign) = self.evidence_of_live_source().await
         {
+            let planned = if link.settings.standby { "switch" } else { "promote" };
             let reason = format!(
-                "{sign}. A failover would stop its producers; for a planned switch that loses no records, run `aquifer link alter --no-standby` \
-                 and `aquifer link promote`. To fail over nevertheless, add --force"
+                "{sign}. A failover would stop its producers; `aquifer link {planned}` loses no records. To fail over \
+                 nevertheless, add --force"
             );
             if !dry_run {
                 return Err(other(reason));
@@ -150,6 +154,15 @@ impl Failovers {
             .linked_topics(&self.context.name)
             .filter(|(_, it)| it.state != LinkState::Promoted)
             .collect();
+        if offset_gap == 0 && topics.iter().any(|(_, it)| it.state.follows()) {
+            warnings.push(REUSED_OFFSETS.to_owned());
+        }
+        if link.switch_stage() == Some(SwitchStage::Demoting) {
+            warnings.push(
+                "the other cluster may have completed the switch, and may have accepted records since"
+                    .to_owned(),
+            );
+        }
         let kept = listed(topics.iter().filter(|(_, it)| it.state.returns()).map(|(topic, _)| &topic.name));
         warnings.extend(
             (!kept.is_empty()).then(|| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aquifer_image::{LinkChange, is_internal};
+use aquifer_image::{Image, LinkChange, is_internal};
 use aquifer_kafka_client::{Resource, ResourceKind};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tracing::warn;
@@ -17,7 +17,11 @@ const CONCURRENT_TOPICS: usize = 16;
 
 /// Checks the fence after each contact, because the source may return from a backup that lacks it.
 pub(crate) async fn run(context: Arc<Context>) {
-    context.following.cancelled().await;
+    let mut images = context.broker.parts.metadata.changes();
+    let has_failed_over = |image: &Arc<Image>| context.link(image).is_ok_and(|link| link.failover.is_some());
+    if images.wait_for(has_failed_over).await.is_err() {
+        return;
+    }
 
     let mut views = context.source.changes();
     views.mark_changed();

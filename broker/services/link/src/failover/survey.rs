@@ -2,12 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use aquifer_groups::OFFSETS_TOPIC;
-use aquifer_image::{Broker, Image};
 use aquifer_peer::codec::PackedMap;
 use aquifer_peer::{Rpc, channels};
-use aquifer_types::{LogIndex, NodeId};
-use futures::future::try_join_all;
+use aquifer_types::LogIndex;
 use serde::{Deserialize, Serialize};
 
 use super::Failovers;
@@ -35,40 +32,23 @@ pub(crate) struct Survey {
     pub(super) transactions: Vec<(Key, i64, Option<i64>)>,
 }
 
-/// The leader and the leader epoch of each group coordinator.
-fn coordinators(image: &Image) -> Result<Vec<(NodeId, i32)>> {
-    let partitions = image.topic_by_name(OFFSETS_TOPIC).into_iter().flat_map(|it| image.partitions_of(it.id));
-    let leaders = partitions.map(|(index, it)| {
-        let leader = it.leader.filter(|node| image.broker(*node).is_some_and(Broker::serves));
-        Ok((
-            leader.ok_or_else(|| other(format!("{OFFSETS_TOPIC}-{index} has no leader")))?,
-            it.leader_epoch.get(),
-        ))
-    });
-    leaders.collect()
-}
-
 impl Failovers {
     /// Fails unless the result covers every group.
     pub(super) async fn survey(&self, query: Query) -> Result<Survey> {
-        let (broker, image) = (&self.context.broker, self.context.broker.image());
-        let (before, request) =
-            (coordinators(&image)?, &(self.context.name.to_string(), image.applied(), query));
-        let nodes = image.brokers().filter(|it| it.serves()).map(|it| it.node);
-        let parts = nodes.map(|node| async move {
-            let part = match broker.peers_for(node) {
+        let broker = &self.context.broker;
+        let request = &(self.context.name.to_string(), broker.image().applied(), query);
+        let parts = broker.ask_coordinators(|node| async move {
+            match broker.peers_for(node) {
                 Some(peers) => SURVEY.call(peers, node, request, QUERY_LIMIT).await.map_err(other),
                 None => self.survey_here(&request.2).await,
-            };
-            part.map_err(|error| error.about(format_args!("broker {node}")))
+            }
         });
         let mut all = Survey::default();
-        for part in try_join_all(parts).await? {
+        for part in parts.await? {
             all.positions.extend(part.positions);
             all.transactions.extend(part.transactions);
         }
-        let is_whole = coordinators(&*broker.current_image().await?)? == before;
-        if is_whole { Ok(all) } else { Err(other("a group coordinator has moved")) }
+        Ok(all)
     }
 
     pub(crate) async fn survey_here(&self, Query { ends, starts, since_ms }: &Query) -> Result<Survey> {

@@ -4,6 +4,7 @@
 //! positions are merged, until it is used there and has no members here. A group that reads a finally promoted topic never follows
 //! again. A standby admits only the groups that do not use its source. Each broker handles the groups that it coordinates.
 
+mod last_copy;
 mod limits;
 mod ownership;
 mod positions;
@@ -158,6 +159,9 @@ impl LinkedGroups {
     }
 
     pub(crate) async fn admit_group(&self, group: &str) -> Result<()> {
+        if self.context.is_demoting && self.group_follows(group) {
+            return Err(other(format!("link '{}' is switching to the other cluster", self.context.name)));
+        }
         if self.context.following.is_cancelled() {
             return if self.group_follows(group) { self.check_failed_over() } else { Ok(()) };
         }
@@ -355,6 +359,13 @@ fn has_members(group: &LocalGroup) -> bool {
     !matches!(group.state, GroupPhase::Empty | GroupPhase::Dead)
 }
 
+fn is_share(local: Option<&LocalGroup>, source: Option<&ListedGroup>) -> bool {
+    match local {
+        Some(local) => local.kind == LocalKind::Share,
+        None => source.is_some_and(|source| source.kind == Some(GroupKind::Share)),
+    }
+}
+
 fn has_source_members(group: &ListedGroup) -> bool {
     group.state.as_deref().is_some_and(|state| !["Empty", "Dead"].contains(&state))
 }
@@ -442,11 +453,7 @@ impl Round<'_> {
     /// Returns the group's state, if this round has determined it.
     async fn run(&self) -> Result<Option<GroupState>> {
         let Self { groups, id, source, local, lists } = *self;
-        let is_share = match local {
-            Some(local) => local.kind == LocalKind::Share,
-            None => source.is_some_and(|source| source.kind == Some(GroupKind::Share)),
-        };
-        let group = Group { groups, id, is_share };
+        let group = Group { groups, id, is_share: is_share(local, source) };
         let _lock = groups.table.lock(id).await;
         if !groups.context.link(&groups.context.broker.image())?.moved_groups.contains(id) {
             if !lists {

@@ -1,10 +1,11 @@
 //! The status of a link: its topics, groups and problems, and the operator's next step.
 
 mod next_step;
+mod switch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aquifer_image::{Failover, Image, Link, LinkSettings, LinkState, LinkStop, Topic, TopicLink};
+use aquifer_image::{Failover, Image, Link, LinkSettings, LinkState, LinkStop, Switch, Topic, TopicLink};
 use serde::{Deserialize, Serialize};
 
 use crate::groups::{GroupState, GroupStatus};
@@ -41,6 +42,9 @@ pub struct LinkStatus {
     /// Its failover, if it has had one.
     #[serde(default)]
     pub failover: Option<Failover>,
+    /// The planned switch that is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub switch: Option<Switch>,
     /// Its topics, by name.
     pub topics: Vec<TopicStatus>,
     /// The number of selected topics that the link has not created yet. `None` while the source's topics are unknown.
@@ -55,7 +59,7 @@ pub struct LinkStatus {
     pub groups: Vec<GroupStatus>,
     /// What needs the operator's attention.
     pub problems: Vec<Problem>,
-    /// The source's changes of ACLs, quotas and group configs that are not applied, because topics have moved here.
+    /// The ACLs, quotas, group configs and users that differ from the source's, and that the link leaves alone.
     #[serde(default)]
     pub notices: Vec<String>,
     /// What the operator should do next.
@@ -75,7 +79,7 @@ pub struct TopicStatus {
     pub partitions: i32,
     /// The offsets between the start and the end of its partitions, on the cluster that is ahead.
     pub offsets: u64,
-    /// The offsets that the other cluster lacks. `None` while a partition has not reported.
+    /// The offsets that the other cluster lacks. `None` while a partition has not reported, or the source does not respond.
     pub lag: Option<u64>,
     /// The time since the copy last had all records of the source. `None` if it is unknown, or the topic is promoted.
     #[serde(default)]
@@ -121,7 +125,7 @@ pub(crate) async fn collect(reporter: &Reporter) -> Result<LinkStatus> {
     let (link, mut progress) = (context.link(&image)?, reporter.gather(None, &image).await);
     let view = context.view().ok();
     let pending_topics = view.as_ref().map(|view| pending(&image, link, view));
-    let clashing_topics = view.map(|view| clashes(&image, link, &view)).unwrap_or_default();
+    let clashing_topics = view.as_ref().map(|view| clashes(&image, link, view)).unwrap_or_default();
     // The clashes of the last round may be outdated, and a clash also matters when all other topics are promoted.
     progress.failures.retain(|(_, error), _| error.kind != ErrorKind::NameClash);
     let mut problems =
@@ -131,7 +135,9 @@ pub(crate) async fn collect(reporter: &Reporter) -> Result<LinkStatus> {
     let mut topics = Vec::new();
     for (topic, linked) in image.linked_topics(&context.name) {
         topics.push(topic_status(topic, linked, &progress, context.broker.now_ms()));
-        problems.extend(stop_problems(link, topic, linked));
+        let on_source = view.as_ref().and_then(|view| view.topics.get(&*topic.name));
+        let is_on_source = on_source.is_some_and(|it| !it.replaces(linked.source_id));
+        problems.extend(stop_problems(link, topic, linked, is_on_source));
         for (index, report) in progress.of(topic).filter(|it| {
             !matches!(linked.state, LinkState::Promoted | LinkState::FailingOver)
                 && !linked.stopped.contains_key(&it.0)
@@ -156,6 +162,7 @@ pub(crate) async fn collect(reporter: &Reporter) -> Result<LinkStatus> {
         source: link.source.clone(),
         settings: link.settings.clone(),
         failover: link.failover,
+        switch: link.switch,
         topics,
         pending_topics,
         clashing_topics,
@@ -224,7 +231,7 @@ fn standby_problem(link: &Link, image: &Image, topics: &[TopicStatus]) -> Option
 }
 
 /// One problem for each kind of stop in the topic.
-fn stop_problems(link: &Link, topic: &Topic, linked: &TopicLink) -> Vec<Problem> {
+fn stop_problems(link: &Link, topic: &Topic, linked: &TopicLink, is_on_source: bool) -> Vec<Problem> {
     let mut kinds: Vec<(LinkStop, Vec<String>)> = Vec::new();
     for (index, stop) in &linked.stopped {
         let place = format!("{}-{index}", topic.name);
@@ -237,7 +244,7 @@ fn stop_problems(link: &Link, topic: &Topic, linked: &TopicLink) -> Vec<Problem>
         }
     }
     let problem = |(stop, places): (LinkStop, Vec<String>)| {
-        let (mut cause, remedy) = explain(&link.name, &topic.name, stop);
+        let (mut cause, remedy) = explain(&link.name, &topic.name, stop, is_on_source);
         if places.len() > 1
             && matches!(stop, LinkStop::Truncated(_) | LinkStop::Outrun(..) | LinkStop::Diverged(_))
         {
@@ -296,7 +303,7 @@ fn topic_status(topic: &Topic, link: &TopicLink, progress: &Progress, now_ms: i6
         state: link.state,
         partitions: topic.partition_count,
         offsets: offsets.map(|offsets| offsets.max(0).unsigned_abs()).sum(),
-        lag: progress.of(topic).map(|(_, report)| report?.lag()).sum(),
+        lag: progress.of(topic).map(|(_, report)| report?.confirmed_lag(now_ms)).sum(),
         lag_seconds: progress
             .of(topic)
             .try_fold(0, |most, (_, report)| Some(report?.lag_seconds(now_ms)?.max(most))),
@@ -329,6 +336,7 @@ impl TopicStatus {
             LinkState::Promoted => "promoted",
             LinkState::KeepingCurrent => "promoted, source kept current",
             LinkState::Reverting => "reverting",
+            LinkState::Demoting => "switching",
         }
     }
 
@@ -365,6 +373,7 @@ impl TopicStatus {
             LinkState::Following if self.fenced => "the source to accept writes again".to_owned(),
             LinkState::Following | LinkState::Promoted | LinkState::KeepingCurrent => return None,
             LinkState::FailingOver => "its failover".to_owned(),
+            LinkState::Demoting => "the result of the switch".to_owned(),
             _ if self.stopped > 0 => "its stopped partitions".to_owned(),
             _ if !self.open_transactions.is_empty() => {
                 format!("the open transactions of producer id {}", listed(&self.open_transactions))
@@ -382,6 +391,12 @@ impl LinkStatus {
     /// The producers that count as still using the source.
     pub fn active_writers<'a>(&self, topic: &'a TopicStatus) -> impl Iterator<Item = &'a Writer> + use<'a> {
         topic.writers_since(self.now_ms - QUIET_MS)
+    }
+
+    /// The number of these producers. `None` if there may be some, because the copy lacks the source's newest batches.
+    pub fn source_producers(&self, topic: &TopicStatus) -> Option<usize> {
+        let count = self.active_writers(topic).count();
+        if count == 0 && topic.lag.is_none() { None } else { Some(count) }
     }
 
     /// Lists the groups that have members on the source.

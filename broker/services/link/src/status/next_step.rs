@@ -1,6 +1,6 @@
 //! The operator's next step. Pure.
 
-use aquifer_image::LinkState;
+use aquifer_image::{LinkState, SwitchStage};
 
 use super::{END_TRANSACTIONS, GroupState, LinkStatus, TopicStatus, listed};
 
@@ -12,7 +12,10 @@ impl LinkStatus {
                 "Wait: the failover needs the leaders of all linked partitions, and all group coordinators."
                     .to_owned()
             }
-            None => self.next_planned_step(),
+            None => match self.switch {
+                Some(switch) => self.next_step_of_switch(switch.stage),
+                None => self.next_planned_step(),
+            },
             Some(_) if !self.problems.is_empty() => {
                 "The source may accept writes. Stop its producers, and resolve the problems above.".to_owned()
             }
@@ -23,6 +26,24 @@ impl LinkStatus {
             Some(_) => format!(
                 "The source is not fenced yet. Keep the link, which fences it on first contact. If the source is permanently lost, finish with \
                  `aquifer link delete {name}`."
+            ),
+        }
+    }
+
+    fn next_step_of_switch(&self, stage: SwitchStage) -> String {
+        let name = &self.name;
+        match stage {
+            SwitchStage::Promoting => format!(
+                "Wait: this cluster copies the last changes, and then becomes the primary. `aquifer link switch {name} --cancel` \
+                 cancels the switch."
+            ),
+            SwitchStage::Promoted => format!(
+                "This cluster is the primary. The link ends as soon as the old primary follows it. If that cluster is permanently lost, \
+                 finish with `aquifer link delete {name}`."
+            ),
+            SwitchStage::Demoting => format!(
+                "Wait: the topics are read-only until the other cluster reports the result of its switch. If that cluster is lost, \
+                 begin with `aquifer link failover {name} --dry-run`."
             ),
         }
     }
@@ -68,7 +89,8 @@ impl LinkStatus {
             )
         } else if self.settings.standby {
             format!(
-                "None; this cluster is a standby. If the source is lost, begin with `aquifer link failover {name} --dry-run`."
+                "None; this cluster is a standby. `aquifer link switch {name}` makes it the primary. If the source is lost, begin with \
+                 `aquifer link failover {name} --dry-run`."
             )
         } else if topics(&|topic| follows(topic) && topic.identical_ends.is_empty()).is_none()
             && let Some(topics) = topics(&follows)

@@ -111,6 +111,15 @@ pub async fn check(client: Client, settings: &LinkSettings) -> Result<CheckRepor
     Ok(check.report)
 }
 
+/// The permissions on the cluster and its topics that a link with these settings would lack.
+pub(crate) async fn missing_permissions(view: &View, settings: &LinkSettings) -> Result<Vec<String>> {
+    let names = view.topics.keys().map(String::as_str);
+    let names: Vec<_> = names.filter(|name| !is_internal(name) && settings.topics.contains(name)).collect();
+    let mut check = Check { view, settings, report: CheckReport::default() };
+    check.permissions(&names).await?;
+    Ok(check.report.missing_permissions)
+}
+
 struct Check<'a> {
     view: &'a View,
     settings: &'a LinkSettings,
@@ -154,7 +163,9 @@ impl Check<'_> {
         let on_cluster = self.view.client.cluster_permissions().await?;
         let is_standby = self.settings.standby;
         let alter = match is_standby {
-            true => "Alter on the cluster, to read SCRAM keys and to fence the source after a failover",
+            true => {
+                "Alter on the cluster, to read SCRAM keys, to switch, and to fence the source after a failover"
+            }
             false => "Alter on the cluster, to promote topics and to keep the source current",
         };
         let purposes = [

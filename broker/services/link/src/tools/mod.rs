@@ -4,6 +4,7 @@ mod check;
 mod scram;
 mod verify;
 
+pub(crate) use check::missing_permissions;
 pub use check::{CheckReport, CheckedTopic, check};
 pub use scram::ScramExport;
 pub use verify::{Difference, Verification, verify};

@@ -166,6 +166,7 @@ impl Transitions {
                     Some(format!("topic '{name}' is being promoted; cancel the promotion instead"))
                 }
                 LinkState::FailingOver => Some(format!("topic '{name}' is failing over")),
+                LinkState::Demoting => Some(format!("topic '{name}' is switching")),
                 LinkState::Following | LinkState::Reverting => None,
                 _ if topic.stopped > 0 => Some(format!(
                     "topic '{name}' has stopped partitions; see `aquifer link status {}`",

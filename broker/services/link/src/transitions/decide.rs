@@ -136,6 +136,7 @@ mod tests {
                 state,
                 since: LogIndex(1),
                 first_epoch: LeaderEpoch(1),
+                demoted_epoch: None,
                 keeps_current: false,
                 fenced: true,
                 reverts: 0,

@@ -44,7 +44,7 @@ pub(crate) async fn run(transitions: Arc<Transitions>) {
         let image = images.borrow_and_update().clone();
         let is_changing = |(_, link): &Linked<'_>| match link.state {
             LinkState::Following => link.fenced,
-            LinkState::FailingOver => false,
+            LinkState::FailingOver | LinkState::Demoting => false,
             state => !state.is_writable(),
         };
         let topics: Vec<_> = image.linked_topics(&transitions.context.name).filter(is_changing).collect();

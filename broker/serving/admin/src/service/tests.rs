@@ -38,6 +38,8 @@ POST /v1/store/jobs/take-back: Alter; INFO
 GET /v1/store/jobs/9/progress: Alter; DEBUG
 GET /v1/links/progress: Describe; DEBUG
 POST /v1/links/old/change: Alter; INFO; change link:old body
+GET /v1/links/old/role: Describe; DEBUG
+POST /v1/links/old/demote: Alter; INFO; demote link:old body
 POST /v1/users/import: Alter; INFO; import users
 POST /v1/users/export: Alter, login; INFO; export users
 POST /v1/access: local; INFO; /v1/access cluster

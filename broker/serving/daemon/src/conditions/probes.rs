@@ -219,6 +219,7 @@ fn links(node: i32, broker: &BrokerLayers) -> impl Iterator<Item = Finding> {
         let conditions = [
             (link.stopped_partitions > 0, Condition::LINK_STOPPED, "has stopped partitions"),
             (link.is_source_behind(), Condition::LINK_SOURCE_BEHIND, "does not keep its source current"),
+            (link.is_switching, Condition::SWITCH_UNFINISHED, "has not finished its switch"),
             (link.is_standby_behind, Condition::STANDBY_BEHIND, "has no current copy of its source"),
             (
                 link.is_source_unfenced,

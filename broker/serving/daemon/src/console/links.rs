@@ -11,7 +11,7 @@ pub(super) fn view(status: &LinkStatus) -> LinkView {
         offsets: topic.offsets,
         lag: topic.lag,
         lag_seconds: topic.lag_seconds,
-        source_producers: status.active_writers(topic).count(),
+        source_producers: status.source_producers(topic),
     });
     let problems = status.problems.iter().map(|it| [it.subject.clone(), it.cause.clone(), it.remedy.clone()]);
     LinkView {

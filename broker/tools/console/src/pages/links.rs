@@ -80,7 +80,7 @@ fn row(topic: &LinkedTopic) -> Markup {
             @for lag in [topic.lag, topic.lag_seconds] {
                 td.number { @match lag { Some(lag) => { (count(lag)) }, None => { "–" } } }
             }
-            td.number { (topic.source_producers) }
+            td.number { @match topic.source_producers { Some(producers) => { (producers) }, None => { "–" } } }
         }
     }
 }

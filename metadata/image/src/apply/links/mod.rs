@@ -1,8 +1,10 @@
 //! Links and their topics.
 
+mod switch;
+
 use std::sync::Arc;
 
-use aquifer_types::TopicId;
+use aquifer_types::{LeaderEpoch, TopicId};
 use imbl::OrdMap;
 
 use super::{check_count, quotas, registry, security, topics};
@@ -10,8 +12,8 @@ use crate::limits::{MAX_CONFIGS_PER_RESOURCE, MAX_LINKS, MAX_MOVED_GROUPS};
 use crate::{
     AccessChanges, AlterAcls, AlterConfigs, AlterQuotas, AlterScram, ChangeLink, ConfigResource, Configs,
     CreatePartitions, CreateTopic, Failover, FollowedTopic, Image, LINK_PRODUCER_IDS, Link, LinkChange,
-    LinkSettings, LinkState, Outcome, QuotaChange, Rejection, ScramChange, SeenTopic, Topic, TopicLink,
-    TopicStep, check_topic_name, is_internal,
+    LinkSettings, LinkState, Outcome, QuotaChange, Rejection, ScramChange, SeenTopic, SwitchStage,
+    SwitchStep, Topic, TopicLink, TopicStep, check_topic_name, is_internal,
 };
 
 type Applied = Result<(), Rejection>;
@@ -26,6 +28,7 @@ pub(super) fn change(image: &mut Image, command: &ChangeLink) -> Result<Outcome,
 
 /// Rejects a change that the source's state would overwrite.
 pub(super) fn check_not_following(topic: &Topic) -> Applied {
+    check_not_demoting(topic)?;
     match topic.link.as_ref().filter(|link| link.state.follows()) {
         Some(link) => refuse(format!(
             "topic '{}' follows the source of link '{}'; change it on the source, or promote it first",
@@ -37,6 +40,7 @@ pub(super) fn check_not_following(topic: &Topic) -> Applied {
 
 /// Rejects the deletion of a topic whose fence the link may still have to lift. It would otherwise copy the fence as an ACL of the source.
 pub(super) fn check_not_fenced(topic: &Topic) -> Applied {
+    check_not_demoting(topic)?;
     match topic
         .link
         .as_ref()
@@ -47,6 +51,17 @@ pub(super) fn check_not_fenced(topic: &Topic) -> Applied {
             topic.name, link.link
         )),
         None => Ok(()),
+    }
+}
+
+/// Rejects a change that the standby could miss, because it may already have copied the topic for the last time.
+fn check_not_demoting(topic: &Topic) -> Applied {
+    match &topic.link {
+        Some(link) if link.state == LinkState::Demoting => refuse(format!(
+            "topic '{}' is switching to the other cluster of link '{}'; change it on the primary afterwards",
+            topic.name, link.link
+        )),
+        _ => Ok(()),
     }
 }
 
@@ -64,16 +79,14 @@ impl Editor<'_> {
         if let LinkChange::Create { source, source_producer, settings } = change {
             return self.create(source, *source_producer, settings);
         }
+        if let LinkChange::Switch(SwitchStep::Demote(demotion)) = change {
+            return self.demote(demotion);
+        }
         self.check(change)?;
         match change {
             LinkChange::Create { .. } => unreachable!("handled above"),
             LinkChange::Configure(settings) => self.link().settings = settings.clone(),
-            LinkChange::Delete { force } => {
-                let ids: Vec<_> = self.image.linked_topics(self.name).map(|(topic, _)| topic.id).collect();
-                ids.iter().try_for_each(|id| self.detach(*id, *force))?;
-                self.image.links.remove(self.name);
-                self.image.changed.topics = self.image.applied;
-            }
+            LinkChange::Delete { force } => self.delete(*force)?,
             LinkChange::Detach { topics, force } => {
                 topics.iter().try_for_each(|id| self.detach(*id, *force))?;
             }
@@ -114,6 +127,7 @@ impl Editor<'_> {
             LinkChange::SourceFenced => {
                 self.link().failover.iter_mut().for_each(|it| it.is_source_fenced = true);
             }
+            LinkChange::Switch(step) => self.switch(step)?,
         }
         Ok(())
     }
@@ -133,6 +147,16 @@ impl Editor<'_> {
         match change {
             _ if copies && link.failover.is_some() => {
                 refuse(format!("link '{name}' has failed over, and copies nothing"))
+            }
+            _ if copies && !link.copies() => {
+                refuse(format!("link '{name}' is switching, and copies nothing"))
+            }
+            // The two clusters must agree on the topics that change their writer.
+            LinkChange::Configure(_) | LinkChange::Detach { .. } if link.switch.is_some() => {
+                refuse(format!("link '{name}' is switching; see `aquifer link status {name}`"))
+            }
+            LinkChange::BeginFailover(_) if link.switch_stage() == Some(SwitchStage::Promoted) => {
+                refuse(format!("link '{name}' has switched, so this cluster is already the primary"))
             }
             LinkChange::Configure(settings)
                 if settings.standby
@@ -188,10 +212,22 @@ impl Editor<'_> {
             group_configs: OrdMap::new(),
             users: Default::default(),
             failover: None,
+            switch: None,
         };
         image.links.insert(link.name.clone(), Arc::new(link));
         image.changed.topics = image.applied;
         Ok(())
+    }
+
+    fn delete(&mut self, force: bool) -> Applied {
+        self.topic_ids().into_iter().try_for_each(|id| self.detach(id, force))?;
+        self.image.links.remove(self.name);
+        self.image.changed.topics = self.image.applied;
+        Ok(())
+    }
+
+    fn topic_ids(&self) -> Vec<TopicId> {
+        self.image.linked_topics(self.name).map(|(topic, _)| topic.id).collect()
     }
 
     fn link(&mut self) -> &mut Link {
@@ -263,24 +299,30 @@ impl Editor<'_> {
         }
         topics::check_name_is_free(self.image, &name)?;
         topics::create(self.image, &CreateTopic { name, id, replication_factor, configs, leaders })?;
-        let link = TopicLink {
+        let link = TopicLink { first_epoch, synced_ms: now_ms, ..self.new_topic_link(source_id) };
+        self.topic_mut(id).link = Some(Arc::new(link));
+        topics::raise_to_first_epoch(self.image, id);
+        Ok(())
+    }
+
+    /// The link of a topic that follows from this entry on.
+    fn new_topic_link(&mut self, source_id: TopicId) -> TopicLink {
+        TopicLink {
             link: self.link().name.clone(),
             source_id,
             state: LinkState::Following,
             since: self.image.applied,
-            first_epoch,
+            first_epoch: LeaderEpoch(0),
+            demoted_epoch: None,
             keeps_current: false,
             fenced: false,
             reverts: 0,
             identical_ends: Vec::new(),
             promoted_ends: Vec::new(),
-            synced_ms: now_ms,
+            synced_ms: 0,
             resumed_ms: 0,
             stopped: OrdMap::new(),
-        };
-        self.topic_mut(id).link = Some(Arc::new(link));
-        topics::raise_to_first_epoch(self.image, id);
-        Ok(())
+        }
     }
 
     fn advance(&mut self, step: &TopicStep) -> Applied {
@@ -326,8 +368,9 @@ impl Editor<'_> {
             return;
         }
         self.link().failover = Some(failover);
+        self.link().switch = None;
         let applied = self.image.applied;
-        for id in self.image.linked_topics(self.name).map(|(topic, _)| topic.id).collect::<Vec<_>>() {
+        for id in self.topic_ids() {
             self.edit(id, |link| {
                 link.state = if link.state.follows() { LinkState::FailingOver } else { LinkState::Promoted };
                 link.since = applied;
