@@ -8,11 +8,18 @@ use crate::health::Health;
 
 /// Partitions that a message names; the others are counted.
 const MOST_NAMED: usize = 5;
+/// With fewer brokers, records have fewer copies. With fewer voters, the quorum survives no failure.
+const REDUNDANT_NODES: usize = 3;
 
 impl Overview {
     /// The problems that need attention. A lost quorum comes first.
     pub fn findings(&self) -> Findings {
-        let mut recorded: Vec<_> = self.nodes.iter().flat_map(of_node).chain(self.of_partitions()).collect();
+        let mut recorded: Vec<_> = self
+            .nodes
+            .iter()
+            .flat_map(|node| of_node(node, &self.nodes))
+            .chain(self.of_partitions())
+            .collect();
         if self.quorum_lost.is_some() {
             recorded.iter_mut().for_each(|finding| finding.message.insert_str(0, STALE));
         }
@@ -65,7 +72,7 @@ impl Overview {
 }
 
 /// What needs attention according to the metadata.
-fn of_node(node: &NodeOverview) -> Vec<Finding> {
+fn of_node(node: &NodeOverview, all: &[NodeOverview]) -> Vec<Finding> {
     let (id, [stopping, ..]) = (node.id, LEAVING);
     let mut found = Vec::new();
     let mut add =
@@ -92,12 +99,31 @@ fn of_node(node: &NodeOverview) -> Vec<Finding> {
         };
         add(
             Condition::NODE_DOWN,
-            &format!("{how}; if it is permanently lost, run `aquifer node decommission {id}`"),
+            &format!("{how}; if it is permanently lost, {}", remedy_for_loss(node, all)),
         );
     } else if !node.is_unready() {
         add(Condition::NODE_ISOLATED, "is running, but is not in service: check its log and its network");
     }
     found
+}
+
+/// A decommission alone is advised only if the cluster stays redundant without the node, or if the operator has begun it.
+fn remedy_for_loss(lost: &NodeOverview, all: &[NodeOverview]) -> String {
+    let [.., decommissioning] = LEAVING;
+    let command = format!("`aquifer node decommission {}`", lost.id);
+    let remaining = || all.iter().filter(|node| node.serves && node.leaving != Some(decommissioning));
+    let brokers = remaining().filter(|node| node.address.is_some()).count();
+    let voters = remaining().filter(|node| node.quorum.is_some()).count();
+    let lacks_brokers = lost.address.is_some() && brokers < REDUNDANT_NODES;
+    let lacks_voters = lost.quorum.is_some() && voters < REDUNDANT_NODES;
+    if lost.leaving == Some(decommissioning) {
+        format!("run {command}")
+    } else if lacks_brokers || lacks_voters {
+        let added = if lacks_brokers { "node" } else { "controller" };
+        format!("replace it with a host that has the same node id, or add a {added} before you run {command}")
+    } else {
+        format!("replace it with a host that has the same node id, or run {command}")
+    }
 }
 
 fn some(names: &[String]) -> String {

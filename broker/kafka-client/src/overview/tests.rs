@@ -218,3 +218,18 @@ fn a_relayed_result_never_hides_a_problem() {
     let lost = QuorumState::Lost("no majority".to_owned());
     assert_eq!(names(&with_relayed(&lost, isolated(), [healthy(), healthy()]))[0], "quorum-lost");
 }
+
+#[test]
+fn a_decommission_alone_is_advised_only_if_three_brokers_and_three_voters_remain() {
+    for (brokers, voters, expected) in [
+        (3, 1..=3, "or add a node before you run `aquifer node decommission 1`"),
+        (5, 1..=3, "or add a controller before you run `aquifer node decommission 1`"),
+        (4, 2..=4, "or run `aquifer node decommission 1`"),
+        (5, 1..=5, "or run `aquifer node decommission 1`"),
+    ] {
+        let brokers: Vec<_> = (1..=brokers).map(|id| broker(id, id != 1)).collect();
+        let quorum = Quorum { leader: 2, voters: voters.map(|id| voter(id, 0, 100_000)).collect() };
+        let found = overview(&brokers, &quorum, &[]).findings().lines();
+        assert!(found[0].contains("replace it") && found[0].ends_with(expected), "{found:?}");
+    }
+}
