@@ -14,9 +14,9 @@ use aquifer_runtime::{Random, blocking};
 use aquifer_sasl::ScramMechanism;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
-use serde_json::error::Category;
 
 use super::access_audit::{Change, record};
+use super::access_errors::{wrong_entry, wrong_file};
 use super::router::{Call, Reply};
 
 /// The broker's metadata client, once it is open.
@@ -111,15 +111,10 @@ impl AccessSpec {
     /// Parses a file. Errors never quote text that may be a secret.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
         serde_json::from_slice(bytes).map_err(|error| {
-            let text = error.to_string();
-            let what = match error.classify() {
-                Category::Data if text.starts_with("unknown field") || text.starts_with("missing field") => {
-                    return text;
-                }
-                Category::Data => format!("a value has the wrong type{}", expected_type(&text)),
-                Category::Syntax | Category::Eof | Category::Io => "invalid JSON".to_owned(),
-            };
-            format!("{what} at line {} column {}", error.line(), error.column())
+            let file = serde_json::from_slice(bytes).unwrap_or_default();
+            wrong_entry::<UserSpec>(&file, "users", "name")
+                .or_else(|| wrong_entry::<AclSpec>(&file, "acls", "principal"))
+                .unwrap_or_else(|| wrong_file(&error))
         })
     }
 
@@ -180,18 +175,6 @@ impl AccessSpec {
         plan.changes.warnings = warnings.messages();
         Ok(plan)
     }
-}
-
-/// The type that a parser's error asks for. The rest of its text may quote a password.
-fn expected_type(error: &str) -> &'static str {
-    let expected = error.rsplit_once(", expected ").map_or("", |(_, expected)| expected);
-    let types = [
-        ("a sequence", ": expected a list in [brackets]"),
-        ("a string", ": expected a string in quotes"),
-        ("a boolean", ": expected true or false"),
-        ("struct", ": expected an object in {braces}"),
-    ];
-    types.into_iter().find(|(name, _)| expected.starts_with(name)).map_or("", |(_, text)| text)
 }
 
 impl UserSpec {
@@ -490,7 +473,12 @@ mod tests {
                 r#"{"users": [{"name": "a", "password": "hush"}, {"name": "a", "absent": true}]}"#,
                 "listed twice",
             ),
-            (r#"{"users": [{"name": "ann", "password": 1234}]}"#, "a value has the wrong type"),
+            (
+                r#"{"users": [{"name": "bob", "password": "hush"}, {"name": "ann", "password": 1234}]}"#,
+                r#"entry 2 of "users" ('ann'): the field "password" has the wrong type: expected a string, so put"#,
+            ),
+            (r#"{"users": ["hush"]}"#, r#"entry 1 of "users" has the wrong type: expected an object"#),
+            (r#"{"users": "hush"}"#, "a value has the wrong type: expected a list"),
             (r#"{"users": [{"name": "ann", "passwort": "hush"}]}"#, "unknown field `passwort`"),
             (r#"{"users": [{"name": "ann"}]}"#, "user 'ann' needs a password"),
             (r#"{"users": [{"name": "ann", "password": "hush", "mechanisms": ["MD5"]}]}"#, "not 'MD5'"),

@@ -12,6 +12,7 @@
 
 mod access;
 mod access_audit;
+mod access_errors;
 mod balance;
 mod balance_relay;
 mod build_info;
