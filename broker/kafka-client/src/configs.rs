@@ -1,7 +1,10 @@
 //! Describing and changing the configs of topics, brokers and groups.
 
+use std::collections::BTreeMap;
+
 use aquifer_runtime::boxed;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
@@ -71,6 +74,30 @@ pub struct ConfigEntry {
     pub read_only: bool,
 }
 
+/// An option with all values that apply to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigValues {
+    /// The value in force.
+    pub entry: ConfigEntry,
+    /// The values of the option and of its synonyms, including the overridden ones, in order of precedence.
+    pub synonyms: Vec<ConfigEntry>,
+}
+
+impl ConfigValues {
+    fn of(config: DescribeConfigsResourceResult) -> Self {
+        let entry = |name: StrBytes, value: Option<StrBytes>, source| ConfigEntry {
+            name: name.to_string(),
+            value: value.filter(|_| !config.is_sensitive).map(|value| value.to_string()),
+            source: ConfigSource::from_code(source),
+            read_only: config.read_only,
+        };
+        Self {
+            entry: entry(config.name, config.value, config.config_source),
+            synonyms: config.synonyms.into_iter().map(|it| entry(it.name, it.value, it.source)).collect(),
+        }
+    }
+}
+
 impl Resource {
     /// Whether a value was set for just this resource.
     pub fn sets(&self, entry: &ConfigEntry) -> bool {
@@ -110,20 +137,39 @@ impl Client {
             let found = answer.results.into_iter().next();
             let found = found.ok_or_else(|| ClientError::Missing(resource.about()))?;
             accepted(resource.about(), found.error_code, found.error_message.as_deref())?;
-            let mut entries: Vec<_> = found
-                .configs
-                .into_iter()
-                .map(|entry| ConfigEntry {
-                    name: entry.name.to_string(),
-                    value: entry.value.filter(|_| !entry.is_sensitive).map(|value| value.to_string()),
-                    source: ConfigSource::from_code(entry.config_source),
-                    read_only: entry.read_only,
-                })
-                .collect();
+            let mut entries: Vec<_> =
+                found.configs.into_iter().map(|config| ConfigValues::of(config).entry).collect();
             entries.sort_by(|one, other| one.name.cmp(&other.name));
             Ok(entries)
         })
         .await
+    }
+
+    /// These options of several topics, or of one broker, by the name of the resource. Omits the resources that fail.
+    ///
+    /// # Errors
+    /// No broker responds.
+    #[boxed]
+    pub async fn known_configs(
+        &self,
+        resources: &[Resource],
+        options: &[&str],
+    ) -> Result<BTreeMap<String, Vec<ConfigValues>>, ClientError> {
+        let Some(first) = resources.first() else { return Ok(BTreeMap::new()) };
+        let keys: Vec<_> = options.iter().map(|option| StrBytes::from_string((*option).to_owned())).collect();
+        let wanted = resources.iter().map(|resource| {
+            DescribeConfigsResource::default()
+                .with_resource_type(resource.kind.code())
+                .with_resource_name(StrBytes::from_string(resource.name.clone()))
+                .with_configuration_keys(Some(keys.clone()))
+        });
+        let request =
+            DescribeConfigsRequest::default().with_resources(wanted.collect()).with_include_synonyms(true);
+        let results = self.with_retries(|| self.of(first, &request)).await?.results;
+        let described = results.into_iter().filter(|result| result.error_code == 0).map(|result| {
+            (result.resource_name.to_string(), result.configs.into_iter().map(ConfigValues::of).collect())
+        });
+        Ok(described.collect())
     }
 
     /// Sets options of a resource. `None` restores an option's default. Other options are unchanged.

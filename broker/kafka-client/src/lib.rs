@@ -60,7 +60,7 @@ pub use conditions::{
     Condition, Finding, Findings, backlog_finding, blocking_backlog, rejection_finding, spool_findings,
 };
 pub use config::{ClientConfig, ClientOptions, ConfigError};
-pub use configs::{ConfigEntry, ConfigSource, Resource, ResourceKind};
+pub use configs::{ConfigEntry, ConfigSource, ConfigValues, Resource, ResourceKind};
 pub use consumer::{ConsumedRecord, Consumer, Fetched};
 pub use error::{ClientError, accepted, code_name};
 pub use features::Feature;

@@ -12,6 +12,7 @@ mod fixture;
 mod help;
 mod logging;
 mod process;
+mod records_at_risk;
 mod recovery;
 mod stored;
 mod systemd;

@@ -14,7 +14,8 @@ use tokio::time::{sleep, timeout};
 use crate::assignment::Assignment;
 use crate::confirmation::Safeguards;
 use crate::connect::{Change, ConnectionArgs};
-use crate::output::{report, warn, warn_about};
+use crate::output::{note, report, warn, warn_about};
+use crate::risk::{self, retention};
 use crate::suggestion::{hint, with_hints};
 use crate::table::{Table, cell};
 use crate::{Outcome, dead_letters, topic_pattern, units};
@@ -24,7 +25,7 @@ const READ_BACK_LIMIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// An option with its new value, or with `None` if its override is deleted.
-type Alteration = (String, Option<String>);
+pub(crate) type Alteration = (String, Option<String>);
 
 /// The arguments of `aquifer config`.
 #[derive(Debug, Args)]
@@ -110,8 +111,7 @@ async fn execute(client: &Client, arguments: &ConfigArguments) -> Result<(), Box
             if resource.kind == ResourceKind::Topic && topic_pattern::is_pattern(&resource.name) {
                 return alter_topics(client, connect, resource.name, &wanted, *safeguards).await;
             }
-            let changes = alter(client, &resource, &wanted, safeguards.dry_run).await?;
-            connect.print_changes(changes.into_iter().map(Ok))?;
+            alter_one(client, connect, &resource, &wanted, *safeguards).await?;
             if target.all_brokers {
                 warn_about("these brokers keep their own override", &broker_overrides(client, &wanted).await);
             }
@@ -126,6 +126,31 @@ async fn execute(client: &Client, arguments: &ConfigArguments) -> Result<(), Box
     Ok(())
 }
 
+async fn alter_one(
+    client: &Client,
+    connect: &ConnectionArgs,
+    resource: &Resource,
+    wanted: &[Alteration],
+    safeguards: Safeguards,
+) -> Outcome {
+    let risks =
+        retention::of_change(client, resource.kind, std::slice::from_ref(&resource.name), wanted).await?;
+    if safeguards.prompts() && risk::exists(&risks) {
+        // A change that the broker rejects needs no confirmation.
+        send(client, resource, wanted, true).await?;
+    }
+    if !safeguards.dry_run {
+        risk::accept(&risks, safeguards.prompts())?;
+    }
+    let changes = alter(client, resource, wanted, safeguards.dry_run).await?;
+    let shows_risks = safeguards.dry_run && retention::is_affected(resource.kind, wanted);
+    connect.print_changes_with_risks(changes.into_iter().map(Ok), shows_risks.then_some(&risks))?;
+    if shows_risks && resource.kind == ResourceKind::Broker {
+        note("aquifer: only the topics that inherit a changed value, and that you may describe, are listed");
+    }
+    Ok(())
+}
+
 /// Alters all topics that match a pattern. Each change is named after its topic.
 async fn alter_topics(
     client: &Client,
@@ -135,6 +160,10 @@ async fn alter_topics(
     safeguards: Safeguards,
 ) -> Outcome {
     let names = topic_pattern::expand(client, &[pattern], false).await?;
+    let risks = retention::of_change(client, ResourceKind::Topic, &names, wanted).await?;
+    if !safeguards.dry_run {
+        risk::warn(&risks);
+    }
     safeguards.require("change the configuration of", "topic", &names)?;
     let (mut changes, mut failures) = (Vec::new(), 0);
     for name in &names {
@@ -150,7 +179,8 @@ async fn alter_topics(
             }
         }
     }
-    connect.print_changes(changes.into_iter().map(Ok))?;
+    let shows_risks = safeguards.dry_run && retention::is_affected(ResourceKind::Topic, wanted);
+    connect.print_changes_with_risks(changes.into_iter().map(Ok), shows_risks.then_some(&risks))?;
     match failures {
         0 => Ok(()),
         _ => Err(format!("the change failed for {failures} of {} topics", names.len()).into()),
@@ -188,12 +218,13 @@ fn value_in_force(entry: &ConfigEntry) -> Option<String> {
     Some(format!("; its value is {} (source: {})", entry.value.as_ref()?, entry.source?))
 }
 
-async fn alter(
+/// Sends the change. Returns the previous configs, and the names of the resource's options.
+async fn send(
     client: &Client,
     resource: &Resource,
     wanted: &[Alteration],
     dry_run: bool,
-) -> Result<Vec<Change>, Box<dyn Error>> {
+) -> Result<(Vec<ConfigEntry>, Vec<String>), Box<dyn Error>> {
     let present = client.configs(resource).await?;
     let known = option_names(client, resource, &present).await;
     match client.alter_configs(resource, wanted, dry_run).await {
@@ -206,6 +237,16 @@ async fn alter(
         }
         outcome => outcome?,
     }
+    Ok((present, known))
+}
+
+async fn alter(
+    client: &Client,
+    resource: &Resource,
+    wanted: &[Alteration],
+    dry_run: bool,
+) -> Result<Vec<Change>, Box<dyn Error>> {
+    let (present, known) = send(client, resource, wanted, dry_run).await?;
     // Brokers accept the deletion of an unknown option, and Apache Kafka also stores unknown broker options.
     for (name, _) in wanted {
         let similar = hint(name, &known);
@@ -228,7 +269,10 @@ async fn alter(
             (None, true) => {
                 format!("{name} has no override{}", entry.and_then(value_in_force).unwrap_or_default())
             }
-            (_, false) if dry_run => format!("{name} would be changed (dry run)"),
+            (_, false) if dry_run => format!(
+                "{name} would be changed{} (dry run)",
+                transition(resource.kind, name, entry, value.as_deref())
+            ),
             (Some(_), false) => format!("set {name}"),
             (None, false) => {
                 let inherited = timeout(READ_BACK_LIMIT, inherited_value(client, resource, name)).await;
@@ -238,6 +282,18 @@ async fn alter(
         changes.push(Change::new(name, !same && !dry_run, message));
     }
     Ok(changes)
+}
+
+/// The present and the new value for a dry run. Empty if the option may be a secret.
+fn transition(kind: ResourceKind, name: &str, present: Option<&ConfigEntry>, wanted: Option<&str>) -> String {
+    let before = present.and_then(|entry| entry.value.as_deref());
+    if before.is_none() && !retention::is_relevant(kind, name) {
+        return String::new();
+    }
+    let [before, after] = [before, wanted].map(|value| {
+        value.map_or_else(|| "the inherited value".to_owned(), |value| risk::shown(name, value))
+    });
+    format!(" from {before} to {after}")
 }
 
 /// The options that the resource has. The default for all brokers lists only those that are set, so any broker stands in for it.

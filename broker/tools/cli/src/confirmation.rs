@@ -25,13 +25,9 @@ pub(crate) struct Safeguards {
 }
 
 impl Safeguards {
-    /// Whether [`Self::ask`] prompts. Any redirection indicates a script, which must work without `--yes`.
+    /// Whether [`Self::ask`] prompts.
     pub(crate) fn prompts(self) -> bool {
-        !self.yes
-            && !self.dry_run
-            && stdin().is_terminal()
-            && stdout().is_terminal()
-            && stderr().is_terminal()
+        !self.yes && !self.dry_run && is_interactive()
     }
 
     /// On a terminal, lists the affected resources and asks for confirmation.
@@ -55,6 +51,11 @@ impl Safeguards {
             false => Change::new(name, true, format!("deleted {what}")),
         }
     }
+}
+
+/// Any redirection indicates a script, which must work without `--yes`.
+pub(crate) fn is_interactive() -> bool {
+    stdin().is_terminal() && stdout().is_terminal() && stderr().is_terminal()
 }
 
 /// Asks on the terminal whether to accept `consequence`, unless `--yes` was given.

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::output::{note, quoted, report, warn};
 use crate::profile::{ProfileStore, Selection, Sources, select};
+use crate::risk::Risk;
 use crate::{OutputFormat, local_broker, show};
 
 /// The heading of these options, which all commands have.
@@ -111,6 +112,15 @@ impl ConnectionArgs {
         &self,
         results: impl IntoIterator<Item = Result<Change, ClientError>>,
     ) -> Result<(), ClientError> {
+        self.print_changes_with_risks(results, None)
+    }
+
+    /// Like [`Self::print_changes`]. A dry run that concerns records also prints the records at risk.
+    pub(crate) fn print_changes_with_risks(
+        &self,
+        results: impl IntoIterator<Item = Result<Change, ClientError>>,
+        at_risk: Option<&[Risk]>,
+    ) -> Result<(), ClientError> {
         let mut failed = None;
         let mut changes = Vec::new();
         for result in results {
@@ -124,9 +134,10 @@ impl ConnectionArgs {
             }
         }
         if !changes.is_empty() {
-            let text: Vec<&str> = changes.iter().map(|change| change.message.as_str()).collect();
+            let mut text: Vec<_> = changes.iter().map(|change| change.message.clone()).collect();
+            text.extend(at_risk.into_iter().flatten().map(Risk::to_string));
             let changed = changes.iter().any(|change| change.changed);
-            self.print_result(&Changes { changed, changes: &changes }, text.join("\n"));
+            self.print_result(&Changes { changed, changes: &changes, at_risk }, text.join("\n"));
         }
         failed.map_or(Ok(()), Err)
     }
@@ -172,4 +183,6 @@ impl Change {
 pub(crate) struct Changes<'a> {
     pub(crate) changed: bool,
     pub(crate) changes: &'a [Change],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) at_risk: Option<&'a [Risk]>,
 }

@@ -27,6 +27,7 @@ pub mod quorum;
 pub mod quota;
 mod reading;
 mod record;
+mod risk;
 mod selection;
 mod share_reading;
 mod suggestion;

@@ -21,7 +21,7 @@ use crate::output::warn;
 use crate::suggestion::with_hints;
 use crate::table::{Table, cell};
 use crate::topic_pattern::{self, is_pattern};
-use crate::{Outcome, config, units};
+use crate::{Outcome, config, risk, units};
 
 /// The number of polls, and the pause between them, while a change propagates to all brokers.
 const LOOKS: usize = 10;
@@ -197,6 +197,10 @@ async fn delete(
             warn(&format!("'{name}' is an internal topic: after its deletion, {consequence}"));
         }
     }
+    let risks = risk::of_deletion(client, &names).await?;
+    if !safeguards.dry_run {
+        risk::warn(&risks);
+    }
     match patterns.iter().any(|pattern| is_pattern(pattern)) {
         true => safeguards.require("delete", "topic", &names)?,
         false => safeguards.ask("delete", "topic", &names)?,
@@ -214,7 +218,7 @@ async fn delete(
             deleted => deleted.map(|()| safeguards.deleted(name, &format!("topic '{name}'"))),
         });
     }
-    Ok(connect.print_changes(changes)?)
+    Ok(connect.print_changes_with_risks(changes, safeguards.dry_run.then_some(&risks))?)
 }
 
 /// Creates a topic like `topic` for each name.

@@ -126,8 +126,10 @@ pub fn run(arguments: &ProfileArguments) -> Outcome {
         ProfileCommand::Use { name, .. } => set_current(&store, name.as_deref())?,
         ProfileCommand::Delete { name, if_exists, dry_run } => delete(&store, name, *if_exists, *dry_run)?,
     };
-    arguments
-        .print(&Changes { changed: change.changed, changes: std::slice::from_ref(&change) }, &change.message)
+    arguments.print(
+        &Changes { changed: change.changed, changes: std::slice::from_ref(&change), at_risk: None },
+        &change.message,
+    )
 }
 
 impl ProfileArguments {

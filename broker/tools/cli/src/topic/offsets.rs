@@ -8,7 +8,9 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::Outcome;
+use crate::confirmation::is_interactive;
 use crate::connect::ConnectionArgs;
+use crate::risk::{self, Risk};
 use crate::selection::{self, Selection};
 use crate::table::{Table, cell};
 
@@ -36,6 +38,9 @@ pub(super) struct DeleteRecords {
     /// Delete the records instead of previewing the new earliest offsets. The deletion cannot be undone.
     #[arg(long)]
     execute: bool,
+    /// With --execute, do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -70,6 +75,9 @@ struct Deletion<'a> {
     changed: bool,
     executed: bool,
     partitions: Vec<EarliestChange<'a>>,
+    /// Only in a preview.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    at_risk: Vec<Risk>,
 }
 
 #[derive(Debug, Serialize)]
@@ -152,6 +160,11 @@ pub(super) async fn delete_records(
         *limit = (*limit).min(latest[partition]);
     }
     limits.retain(|partition, limit| *limit > earliest[partition]);
+    let mut at_risk = risks(&earliest, &latest, &limits);
+    if arguments.execute {
+        risk::accept(&at_risk, !arguments.yes && is_interactive())?;
+        at_risk.clear();
+    }
     let (after, outcome) = match arguments.execute && !limits.is_empty() {
         true => client.delete_records(&limits).await,
         false => (limits, Ok(())),
@@ -165,11 +178,26 @@ pub(super) async fn delete_records(
     });
     let executed = arguments.execute;
     let deletion =
-        Deletion { changed: executed && !after.is_empty(), executed, partitions: changes.collect() };
+        Deletion { changed: executed && !after.is_empty(), executed, partitions: changes.collect(), at_risk };
     if outcome.is_ok() || deletion.changed {
         connect.print_result(&deletion, deletion.text());
     }
     Ok(outcome?)
+}
+
+/// The records before `limits`, for each topic. The totals include only the selected partitions.
+fn risks(
+    earliest: &BTreeMap<TopicPartition, i64>,
+    latest: &BTreeMap<TopicPartition, i64>,
+    limits: &BTreeMap<TopicPartition, i64>,
+) -> Vec<Risk> {
+    let mut by_topic = BTreeMap::<&str, (i64, i64)>::new();
+    for (partition, start) in earliest {
+        let (at_risk, records) = by_topic.entry(&partition.topic).or_default();
+        *at_risk += limits.get(partition).map_or(0, |limit| limit - start);
+        *records += latest[partition] - start;
+    }
+    by_topic.into_iter().map(|(topic, (at_risk, records))| Risk::counted(topic, at_risk, records)).collect()
 }
 
 /// Offsets of different partitions are unrelated, and an offset beyond the end is probably a mistake. Neither may delete records.
@@ -201,11 +229,13 @@ impl Deletion<'_> {
             ]);
         }
         let offsets: i64 = self.partitions.iter().map(|it| it.after - it.before).sum();
+        let risks: Vec<_> = self.at_risk.iter().map(|risk| format!("{risk}\n")).collect();
         match (offsets, self.executed) {
             (0, _) => format!("{table}there are no records to delete"),
             (_, true) => format!("{table}deleted the records of {offsets} offsets"),
             (_, false) => format!(
-                "{table}dry run: add --execute to permanently delete the records of {offsets} offsets"
+                "{table}{}dry run: add --execute to permanently delete the records of {offsets} offsets",
+                risks.concat()
             ),
         }
     }
