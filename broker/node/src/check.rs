@@ -59,7 +59,8 @@ fn on_any_host(settings: &Settings, skip: &[Service]) -> Result<Vec<String>, Box
     if !found.problems.is_empty() {
         return Err(keys::Unusable(found.problems).into());
     }
-    let mut warnings: Vec<_> = settings.storage.iter().flat_map(doctor::missing_for_stores).collect();
+    let mut warnings = found.warnings;
+    warnings.extend(settings.storage.iter().flat_map(doctor::missing_for_stores));
     if settings.ldap.is_on() && settings.roles.broker && !skip.contains(&Service::Directory) {
         let checked = ask(async { Ok(keys::check_directory(settings).await) })?;
         let failures = checked.map_err(|error| format!("the node cannot use the directory: {error}"))?;

@@ -160,6 +160,17 @@ pub enum SetupError {
         /// This node.
         node: NodeId,
     },
+    /// Nodes that accept the certificate in use would reject its replacement.
+    #[error(
+        "{}: {reason}. A restart would load this file, so restart the node only if the change is intended",
+        path.display()
+    )]
+    Worse {
+        /// The file of the new certificate.
+        path: PathBuf,
+        /// The cause and the remedy.
+        reason: String,
+    },
     /// The address cannot be listened on.
     #[error(
         "cannot listen on {address}: {source}; check that no other process uses the port and that the address belongs to this host"

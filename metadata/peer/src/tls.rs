@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aquifer_pki::{
-    ClientVerifier, Connections, FileVersion, RejectedCertificate, ServerVerifier, Truststore, certified_key,
-    provider, validity,
+    Chain, ClientVerifier, Connections, FileVersion, RejectedCertificate, ServerVerifier, Truststore,
+    certified_key, provider, validity,
 };
 use aquifer_types::NodeId;
 use parking_lot::Mutex;
@@ -66,6 +66,7 @@ pub struct NodeTls {
     files: TlsFiles,
     node: NodeId,
     loaded: Mutex<Arc<Loaded>>,
+    refusal: Mutex<Option<String>>,
     crl_failure: Mutex<Option<String>>,
     pub(crate) connections: Connections,
 }
@@ -99,6 +100,7 @@ impl NodeTls {
             files: files.clone(),
             node,
             loaded,
+            refusal: Mutex::default(),
             crl_failure: Mutex::default(),
             connections: Connections::default(),
         };
@@ -122,12 +124,19 @@ impl NodeTls {
     /// Reads the files again if they have changed, and returns whether it did. Blocks.
     ///
     /// # Errors
-    /// The changed files cannot be used; the previous certificates stay in use, with the new revocation lists if those are usable.
+    /// The changed files cannot be used, or their certificate is worse than the present one. The previous certificates stay in use,
+    /// with the new revocation lists if those are usable.
     pub fn reload(&self) -> Result<bool, SetupError> {
         let reloaded = self.load_changed();
         let failure = if reloaded.is_err() { self.reload_lists().err() } else { None };
         *self.crl_failure.lock() = failure.map(|error| error.to_string());
+        *self.refusal.lock() = reloaded.as_ref().err().map(ToString::to_string);
         reloaded
+    }
+
+    /// Why the last [`reload`](Self::reload) has kept the previous certificates, although the files have changed.
+    pub fn refusal(&self) -> Option<String> {
+        self.refusal.lock().clone()
     }
 
     /// Why the last [`reload`](Self::reload) could not apply the revocation lists.
@@ -140,6 +149,9 @@ impl NodeTls {
             return Ok(false);
         }
         let new = Arc::new(load(&self.files, self.node)?);
+        if let Some(reason) = regression(&self.loaded(), &new, UnixTime::now()) {
+            return Err(SetupError::Worse { path: self.files.certificate.clone(), reason });
+        }
         *self.loaded.lock() = new;
         self.close_untrusted();
         Ok(true)
@@ -216,6 +228,21 @@ fn load(files: &TlsFiles, node: NodeId) -> Result<Loaded, SetupError> {
     let key = certified_key(chain.clone(), &key)
         .map_err(|error| unfit_file(&files.certificate, error.to_string()))?;
     configure(files, Identity { chain, key, validity }, trusted, versions)
+}
+
+/// Why nodes that accept the present certificate would reject the new one. Unlike clients, they have the same truststore as this node.
+fn regression(present: &Loaded, new: &Loaded, now: UnixTime) -> Option<String> {
+    let chain = &present.identity.chain;
+    // A truststore or a revocation list must apply even if it excludes this node.
+    if new.identity.chain == *chain {
+        return None;
+    }
+    if let Some(flaw) = Chain::new(&new.identity.chain, now.as_secs().cast_signed())?.invalid_certificate() {
+        return Some(flaw.to_string());
+    }
+    let rejection = new.own_rejection.as_ref()?;
+    let is_accepted_now = present.truststore.verify_for_both_roles(&chain[0], &chain[1..], now).is_ok();
+    is_accepted_now.then(|| format!("according to this node's own truststore, {rejection}"))
 }
 
 fn with_lists(trusted: &Truststore, path: &Path) -> Result<Truststore, SetupError> {

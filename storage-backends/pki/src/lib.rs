@@ -12,6 +12,7 @@
 //! Out of scope: options, keystore formats, and opening sockets.
 
 mod algorithms;
+mod chain;
 mod common_name;
 mod connections;
 mod file_version;
@@ -27,6 +28,7 @@ mod verifier;
 mod version1;
 
 pub use algorithms::provider;
+pub use chain::{Chain, ChainFlaw, KnownRoots};
 pub use connections::{Connections, Revocable, Switch};
 pub use file_version::FileVersion;
 pub use key::{KeyError, certified_key};

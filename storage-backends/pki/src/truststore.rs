@@ -144,6 +144,11 @@ impl Truststore {
         Ok(())
     }
 
+    /// All trusted certificates, each in DER.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &[u8]> {
+        self.entries.iter().map(Vec::as_slice)
+    }
+
     /// Whether one of the CAs has name constraints.
     pub(crate) fn has_name_constraints(&self) -> bool {
         self.anchors.iter().any(|anchor| anchor.name_constraints.is_some())

@@ -173,7 +173,7 @@ fn verify_handshake(
 }
 
 /// The certificate in a form from which rustls can read its key and names.
-fn parsable<'a>(certificate: &'a CertificateDer<'_>) -> CertificateDer<'a> {
+pub(crate) fn parsable<'a>(certificate: &'a CertificateDer<'_>) -> CertificateDer<'a> {
     match Relabelled::of(certificate) {
         Some(relabelled) => relabelled.certificate,
         None => CertificateDer::from(certificate.as_ref()),

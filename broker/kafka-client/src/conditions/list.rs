@@ -119,6 +119,8 @@ conditions! {
         "A broker can use the LDAP directory, but a server fails, the service password is outdated, or a file cannot be reloaded.";
     DIRECTORY_UNAVAILABLE "directory-unavailable": critical, 0, "docs/operate/compliance.md#when-the-directory-is-unavailable",
         "A broker cannot use the LDAP directory.";
+    CERTIFICATE_REFUSED "certificate-refused": warning, 0, "docs/operate/security.md#refused-certificates",
+        "A node keeps its previous TLS certificates, because the changed files are unusable or clients may reject them.";
     CRL_UNUSABLE "crl-unusable": warning, 0, "docs/operate/compliance.md#revoking-certificates",
         "A certificate revocation list has expired, is not valid yet, or cannot be reloaded.";
     IDENTITY_PROVIDER_UNAVAILABLE "identity-provider-unavailable": critical, 10, "docs/operate/security.md#oauth",

@@ -25,7 +25,7 @@ use std::error::Error;
 use std::path::Path;
 use std::process::ExitCode;
 
-use aquifer_admin::{AdminClient, NodeReport, SOCKET, routes};
+use aquifer_admin::{AdminClient, ConditionsReport, NodeReport, SOCKET, routes};
 use serde::Serialize;
 
 use crate::arguments::{Doctor, Installed, Service};
@@ -37,6 +37,7 @@ use aquifer_daemon::fit_defaults;
 use aquifer_daemon::keys;
 use aquifer_daemon::logging;
 use aquifer_disk::{Engine, is_same_file_system};
+use aquifer_kafka_client::Condition;
 use aquifer_settings::{Problems, RawConfig, Settings};
 
 use disk::DataDir;
@@ -222,7 +223,7 @@ pub(crate) async fn before_start(settings: &Settings, skip: &[Service]) -> Findi
 fn files(settings: &Settings, missing: fn(&mut Findings, &str, String)) -> Findings {
     let (keys, mut findings) = (keys::check(settings), Findings::default());
     keys.problems.iter().for_each(|problem| findings.refusal("keys", problem));
-    keys.notices.iter().for_each(|notice| findings.notice("keys", notice));
+    keys.notices.iter().chain(&keys.warnings).for_each(|notice| findings.notice("keys", notice));
     keys.missing.into_iter().for_each(|file| missing(&mut findings, "keys", file));
     disk::check_writable("metadata.dir", &settings.metadata_dir, &mut findings);
     if let Some(storage) = &settings.storage {
@@ -245,7 +246,11 @@ fn files(settings: &Settings, missing: fn(&mut Findings, &str, String)) -> Findi
 async fn running(settings: &Settings, findings: &mut Findings) -> Option<u32> {
     let socket = settings.metadata_dir.join(SOCKET);
     let process = process_of(&socket).await?;
-    let report: Result<NodeReport, _> = AdminClient::new(socket).ask(routes::NODE.of(settings.node)).await;
+    let admin = AdminClient::new(socket);
+    let (report, ()) = tokio::join!(
+        admin.ask::<NodeReport>(routes::NODE.of(settings.node)),
+        refused_certificates(&admin, settings, findings)
+    );
     let spool = report.as_ref().ok().and_then(|report| report.spool.as_ref());
     if let Some(cause) = spool.and_then(|spool| spool.store_rejection.as_ref()) {
         findings.refusal(STORE, format!("{cause}. The node is spooling records"));
@@ -292,6 +297,17 @@ async fn running(settings: &Settings, findings: &mut Findings) -> Option<u32> {
         ),
     }
     Some(process)
+}
+
+/// Only the running node can compare its files with the certificates in use. A refusal is a problem, because a restart would load them.
+async fn refused_certificates(admin: &AdminClient, settings: &Settings, findings: &mut Findings) {
+    let Ok(report) = admin.ask::<ConditionsReport>(routes::CONDITIONS).await else { return };
+    let node = Some(settings.node.get().cast_signed());
+    for finding in report.conditions.0 {
+        if finding.is(Condition::CERTIFICATE_REFUSED) && finding.node == node {
+            findings.problem("keys", finding.message, format!("see {}", finding.manual));
+        }
+    }
 }
 
 /// The id of the process that serves an admin socket.

@@ -176,6 +176,8 @@ async fn a_source_with_an_untrusted_certificate_is_a_problem() {
     for ca in ["own", "other"] {
         output(aquifer("certs --host localhost --dir").arg(host.dir.path().join(ca)));
     }
+    host.check("", &[], "warning: listener 'SSL': ssl.keystore.location");
+    host.check("--connect", &[], "not valid for the advertised host '127.0.0.2'");
     let _source = host.start().await;
     let (kafka, dir) = (&host.kafka, host.dir.path().display());
     let file =

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::material::{identity, truststore, with_revocations};
+use crate::material::{identity, system_roots, truststore, with_revocations};
 use crate::protocols::Protocols;
 use crate::{TlsError, TlsOptions};
 
@@ -84,5 +84,5 @@ pub fn https_client_config(options: &TlsOptions) -> Result<ClientConfig, TlsErro
 }
 
 fn system_truststore(options: &TlsOptions) -> Result<Arc<Truststore>, TlsError> {
-    with_revocations(Truststore::of_parsable(&rustls_native_certs::load_native_certs().certs), options)
+    with_revocations(system_roots(), options)
 }

@@ -1,7 +1,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use aquifer_pki::KeyError;
+use aquifer_pki::{ChainFlaw, KeyError};
 use aquifer_sasl::RuleError;
 
 use crate::store::StoreError;
@@ -87,9 +87,26 @@ pub enum TlsError {
         /// The cause and the remedy.
         error: KeyError,
     },
-    /// A replacement certificate is outside its validity period.
-    #[error(transparent)]
-    Validity(#[from] ValidityProblem),
+    /// Clients that accept the certificate in use may reject its replacement.
+    #[error(
+        "{place}: {flaw}. A restart would load this keystore, so restart the node only if the change is intended"
+    )]
+    Worse {
+        /// The source of the replacement.
+        place: StoreSource,
+        /// The cause and the remedy.
+        flaw: ChainFlaw,
+    },
+    /// Clients that accept the certificate in use may reject the keystore of a dynamic config.
+    #[error(
+        "{place}: {flaw}. If the change is intended, replace the keystore file in use, and restart the node"
+    )]
+    WorseOverride {
+        /// The source of the replacement.
+        place: StoreSource,
+        /// The cause and the remedy.
+        flaw: ChainFlaw,
+    },
 }
 
 /// A problem with a certificate's validity period. Clients enforce that period, so the listener continues to use the

@@ -15,6 +15,8 @@ use crate::{StoreSource, TlsError, TlsOptions, pem};
 pub(crate) struct Identity {
     pub(crate) place: StoreSource,
     pub(crate) key: Arc<SingleCertAndKey>,
+    /// The leaf certificate comes first.
+    pub(crate) chain: Vec<CertificateDer<'static>>,
     /// The validity period of the leaf certificate, in seconds since 1970.
     pub(crate) validity: (i64, i64),
 }
@@ -36,8 +38,9 @@ pub(crate) fn identity(options: &TlsOptions) -> Result<Identity, TlsError> {
     };
     let found = found.map_err(|error| TlsError::Store { place: place.clone(), error })?;
     let validity = found.chain.first().and_then(|own| validity(own)).unwrap_or((i64::MIN, i64::MAX));
-    match certified_key(found.chain.into_iter().map(CertificateDer::from).collect(), &found.key) {
-        Ok(key) => Ok(Identity { place, key, validity }),
+    let chain: Vec<_> = found.chain.into_iter().map(CertificateDer::from).collect();
+    match certified_key(chain.clone(), &found.key) {
+        Ok(key) => Ok(Identity { place, key, chain, validity }),
         Err(error) => Err(TlsError::Key { place, error }),
     }
 }
@@ -61,6 +64,11 @@ pub(crate) fn truststore(options: &TlsOptions) -> Result<Option<Arc<Truststore>>
         found => Ok(Truststore::new(found)?),
     });
     with_revocations(store.map_err(|error| TlsError::Store { place, error })?, options).map(Some)
+}
+
+/// The CAs of the operating system.
+pub(crate) fn system_roots() -> Truststore {
+    Truststore::of_parsable(&rustls_native_certs::load_native_certs().certs)
 }
 
 /// Adds the revocation lists that the options name.

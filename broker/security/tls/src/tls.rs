@@ -2,13 +2,14 @@ use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
 use aquifer_pki::{
-    ClientVerifier, Connections, FileVersion, Reason, RejectedCertificate, Revocable, Role, Truststore,
-    subject,
+    Chain, ChainFlaw, ClientVerifier, Connections, FileVersion, KnownRoots, Reason, RejectedCertificate,
+    Revocable, Role, Truststore, hosts, subject,
 };
 use aquifer_runtime::Clock;
 use aquifer_runtime::ReadAhead;
 use aquifer_sasl::{Principal, TlsNames};
 use parking_lot::Mutex;
+use rustls::pki_types::CertificateDer;
 use rustls::server::WantsServerCert;
 use rustls::{ConfigBuilder, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -17,11 +18,15 @@ use tokio_rustls::server::TlsStream;
 use tracing::{error, info, warn};
 
 use crate::error::{StoreSource, TlsError, ValidityProblem};
-use crate::material::{Identity, identity, truststore};
+use crate::material::{Identity, identity, system_roots, truststore};
 use crate::protocols::Protocols;
 use crate::renewal::{Renewable, keep_current};
 use crate::store::StoreError;
 use crate::{StoreOverrides, TlsOptions};
+
+const CANNOT_LOAD: &str = "cannot load the changed TLS certificates; the previous ones remain in use";
+const CANNOT_APPLY: &str =
+    "cannot apply the dynamic TLS configs; the listener's current certificate remains in use";
 
 type OverrideSource = Box<dyn Fn() -> StoreOverrides + Send + Sync>;
 
@@ -29,11 +34,14 @@ type OverrideSource = Box<dyn Fn() -> StoreOverrides + Send + Sync>;
 pub struct Tls {
     options: TlsOptions,
     names: TlsNames,
+    /// The host names and addresses that clients are told to connect to.
+    hosts: Vec<String>,
     clock: Clock,
     overrides: OnceLock<OverrideSource>,
     loaded: Mutex<Arc<Loaded>>,
-    /// Held while files are read, so that a slow reload cannot overwrite a later one.
-    reloading: Mutex<()>,
+    /// Held while files are read, so that a slow reload cannot overwrite a later one. True if the next reload completes the start.
+    reloading: Mutex<bool>,
+    refusal: Mutex<Option<String>>,
     crl_failure: Mutex<Option<String>>,
     connections: Connections,
 }
@@ -44,11 +52,14 @@ struct Loaded {
     /// `None` if clients are not asked for certificates.
     truststore: Option<Arc<Truststore>>,
     place: StoreSource,
+    chain: Vec<CertificateDer<'static>>,
     /// The validity period of the leaf certificate, in seconds since 1970.
     validity: (i64, i64),
     /// `None` while only the truststore of the overrides is applied, so that every check tries them again.
     overrides: Option<StoreOverrides>,
     files: Vec<Option<FileVersion>>,
+    /// Whether `files` includes a keystore that is not in use. Every check tries it again, because the verdict depends on the time.
+    has_refused_keystore: bool,
     notices: Vec<String>,
 }
 
@@ -80,15 +91,23 @@ impl Tls {
         let tls = Self {
             options,
             names,
+            hosts: Vec::new(),
             clock,
             overrides: OnceLock::new(),
             loaded,
-            reloading: Mutex::new(()),
+            reloading: Mutex::new(false),
+            refusal: Mutex::default(),
             crl_failure: Mutex::default(),
             connections,
         };
         tls.install(first);
         Ok(tls)
+    }
+
+    /// Sets the advertised host names and addresses. A renewed certificate must keep those that the present one covers.
+    #[must_use]
+    pub fn advertising(self, hosts: Vec<String>) -> Self {
+        Self { hosts, ..self }
     }
 
     /// Applies to new connections. With revocation lists, it also closes the connections that it would not accept. Its sessions begin
@@ -142,7 +161,8 @@ impl Tls {
 
     /// A current or imminent problem with the validity period of the port's certificate.
     pub fn concern(&self) -> Option<ValidityProblem> {
-        self.concern_of(&self.loaded())
+        let loaded = self.loaded();
+        ValidityProblem::of(&loaded.place, loaded.validity, self.clock.wall_ms() / 1000)
     }
 
     /// Entries of the options that are left out because they are not supported, and concerns about the revocation lists.
@@ -151,6 +171,14 @@ impl Tls {
         let lists = loaded.truststore.as_ref().and_then(|truststore| truststore.revocations());
         let of_lists = lists.into_iter().flat_map(|lists| lists.notices(self.clock.wall_ms() / 1000));
         loaded.notices.iter().cloned().chain(of_lists).collect()
+    }
+
+    /// Reasons why clients may reject the certificate, other than a [`concern`](Self::concern). Blocks.
+    pub fn flaws(&self) -> Vec<String> {
+        let loaded = self.loaded();
+        let Some(chain) = Chain::new(&loaded.chain, self.clock.wall_ms() / 1000) else { return Vec::new() };
+        let flaws = with_known_roots(&self.options, |roots| chain.flaws(&self.hosts, roots));
+        flaws.iter().map(|flaw| format!("{}: {flaw}", loaded.place)).collect()
     }
 
     /// The options of the configuration file.
@@ -165,14 +193,19 @@ impl Tls {
     }
 
     /// Sets the source from which every later [`reload`](Self::reload) reads its overrides. Only the first call has an effect.
+    ///
+    /// The next reload is part of the start, so it does not compare its certificate with that of the configuration file.
     pub fn follow(&self, source: impl Fn() -> StoreOverrides + Send + Sync + 'static) {
-        self.overrides.get_or_init(|| Box::new(source));
+        let mut is_starting = self.reloading.lock();
+        if self.overrides.set(Box::new(source)).is_ok() {
+            *is_starting = true;
+        }
     }
 
     /// Checks that the listener could serve with these overrides, and changes nothing. Blocks.
     ///
     /// # Errors
-    /// A store that the overrides name is unusable.
+    /// A store that the overrides name is unusable, or its certificate is worse than the present one.
     pub fn check_overrides(&self, overrides: StoreOverrides) -> Result<(), TlsError> {
         // Opening a pipe or a device could block for ever.
         for (option, path) in overrides.paths() {
@@ -181,51 +214,114 @@ impl Tls {
                 return Err(TlsError::Store { place, error: StoreError::NotAFile });
             }
         }
+        let options = overrides.apply(&self.options);
         if overrides.changes_truststore() {
-            truststore(&overrides.apply(&self.options))?;
+            truststore(&options)?;
         }
         let new = load(&self.options, overrides)?;
-        match self.concern_of(&new) {
-            Some(concern) if concern.is_refused() && new.validity != self.loaded().validity => {
-                Err(concern.into())
-            }
-            _ => Ok(()),
+        match self.regression(&options, &new) {
+            Some(flaw) => Err(TlsError::WorseOverride { place: new.place, flaw }),
+            None => Ok(()),
         }
     }
 
-    /// Reloads the certificates if the files or the overrides have changed, and returns whether it did. Blocks.
+    /// Reloads the certificates if the files or the overrides have changed, and returns whether it did. A certificate that is worse
+    /// than the present one is refused. Blocks.
     pub fn reload(&self) -> bool {
-        let _reloading = self.reloading.lock();
+        let mut is_starting = self.reloading.lock();
+        let may_be_worse = std::mem::take(&mut *is_starting);
         let overrides = self.overrides.get().map(|source| source()).unwrap_or_default();
         let present = self.loaded();
         let options = overrides.apply(&self.options);
-        if present.overrides.as_ref() == Some(&overrides) && versions_of(&options) == present.files {
+        let is_changed =
+            present.overrides.as_ref() != Some(&overrides) || versions_of(&options) != present.files;
+        if !is_changed && !present.has_refused_keystore {
             *self.crl_failure.lock() = None;
+            *self.refusal.lock() = None;
             return false;
         }
         let keeps_truststore =
             present.overrides.as_ref().is_some_and(|old| old.has_truststore_of(&overrides));
         let (is_reloaded, failure) = match load(&self.options, overrides) {
             Ok(new) => {
-                let revoked = new.truststore.as_ref().and_then(|truststore| truststore.revoked());
-                info!(ends_at = new.validity.1, revoked, "reloaded TLS certificates: {}", new.place);
-                self.install(Arc::new(new));
-                (true, None)
+                let flaw = if may_be_worse { None } else { self.regression(&options, &new) };
+                let is_accepted = flaw.is_none();
+                match flaw {
+                    None => self.accept_renewal(&present, new),
+                    Some(flaw) => self.refuse_renewal(&options, &present, new, flaw),
+                }
+                (is_accepted, None)
             }
             // Files may be half-way through being replaced: the next reload tries again.
             Err(error) if keeps_truststore => {
-                warn!("cannot load the changed TLS certificates; the previous ones remain in use: {error}");
+                self.report(CANNOT_LOAD, &error);
                 (false, self.reload_lists(&options, &present).err())
             }
             Err(error) => {
-                warn!(
-                    "cannot apply the dynamic TLS configs; the listener's current certificate remains in use: {error}"
-                );
+                self.report(CANNOT_APPLY, &error);
                 (false, self.replace_truststore(&options, &present).err())
             }
         };
         *self.crl_failure.lock() = failure.filter(|_| options.crl.is_some()).map(|error| error.to_string());
         is_reloaded
+    }
+
+    /// Why clients that accept the present certificate may reject that of `new`, which was loaded with `options`. Blocks.
+    fn regression(&self, options: &TlsOptions, new: &Loaded) -> Option<ChainFlaw> {
+        let (present, now) = (self.loaded(), self.clock.wall_ms() / 1000);
+        let (new, present) = (Chain::new(&new.chain, now)?, Chain::new(&present.chain, now)?);
+        with_known_roots(options, |roots| new.regression(&present, &self.hosts, roots))
+    }
+
+    fn accept_renewal(&self, present: &Loaded, new: Loaded) {
+        let revoked = new.truststore.as_ref().and_then(|truststore| truststore.revoked());
+        info!(ends_at = new.validity.1, revoked, "reloaded TLS certificates: {}", new.place);
+        // Clients can bootstrap through a name that the broker does not know.
+        let dropped = self.dropped_names(present, &new);
+        if !dropped.is_empty() {
+            warn!(
+                "{}: the new certificate is no longer valid for {}; check that no client connects through these names",
+                new.place,
+                dropped.join(", ")
+            );
+        }
+        *self.refusal.lock() = None;
+        self.install(Arc::new(new));
+    }
+
+    fn dropped_names(&self, present: &Loaded, new: &Loaded) -> Vec<String> {
+        let Some(chain) = Chain::new(&new.chain, self.clock.wall_ms() / 1000) else { return Vec::new() };
+        let (before, after) = (hosts(&present.chain[0]), hosts(&new.chain[0]));
+        before.difference(&after).filter(|name| !chain.covers(name)).cloned().collect()
+    }
+
+    /// Applies only the truststore and the revocation lists of `new`, so that a refusal does not delay the withdrawal of a CA.
+    fn refuse_renewal(&self, options: &TlsOptions, present: &Loaded, new: Loaded, flaw: ChainFlaw) {
+        self.report(CANNOT_LOAD, &TlsError::Worse { place: new.place, flaw });
+        let is_applied =
+            present.has_refused_keystore && new.files == present.files && new.overrides == present.overrides;
+        if !is_applied {
+            self.install(Arc::new(Loaded {
+                overrides: new.overrides,
+                files: new.files,
+                has_refused_keystore: true,
+                ..present.trusting(options, new.truststore)
+            }));
+        }
+    }
+
+    /// Records why the files are not in use. Every check finds the same error again, but only the first logs it.
+    fn report(&self, consequence: &str, error: &TlsError) {
+        let reason = error.to_string();
+        let previous = self.refusal.lock().replace(reason.clone());
+        if previous.as_ref() != Some(&reason) {
+            error!("{consequence}: {reason}");
+        }
+    }
+
+    /// Why the last [`reload`](Self::reload) has kept the previous certificates, although the files have changed.
+    pub fn refusal(&self) -> Option<String> {
+        self.refusal.lock().clone()
     }
 
     /// Why the last [`reload`](Self::reload) could not apply the revocation lists.
@@ -263,10 +359,6 @@ impl Tls {
         read.map(drop)
     }
 
-    fn concern_of(&self, loaded: &Loaded) -> Option<ValidityProblem> {
-        ValidityProblem::of(&loaded.place, loaded.validity, self.clock.wall_ms() / 1000)
-    }
-
     /// The lock is held only to copy the pointer. A reload reads its files before it takes this lock.
     fn loaded(&self) -> Arc<Loaded> {
         self.loaded.lock().clone()
@@ -299,9 +391,19 @@ fn load(options: &TlsOptions, overrides: StoreOverrides) -> Result<Loaded, TlsEr
     let files = versions_of(options);
     let truststore = (options.client_auth != "none").then(|| required_truststore(options)).transpose()?;
     let (builder, notices) = config_builder(options, truststore.clone())?;
-    let Identity { place, key, validity } = identity(options)?;
+    let Identity { place, key, chain, validity } = identity(options)?;
     let config = Arc::new(builder.with_cert_resolver(key));
-    Ok(Loaded { config, truststore, place, validity, overrides: Some(overrides), files, notices })
+    Ok(Loaded {
+        config,
+        truststore,
+        place,
+        chain,
+        validity,
+        overrides: Some(overrides),
+        files,
+        has_refused_keystore: false,
+        notices,
+    })
 }
 
 fn required_truststore(options: &TlsOptions) -> Result<Arc<Truststore>, TlsError> {
@@ -326,4 +428,10 @@ fn config_builder(
         }
     };
     Ok((builder, notices))
+}
+
+/// Calls `judge` with the truststore of `options`, even if clients are not asked for certificates, and the system's CAs. Blocks.
+fn with_known_roots<T>(options: &TlsOptions, judge: impl FnOnce(KnownRoots<'_>) -> T) -> T {
+    let truststore = truststore(options).ok().flatten();
+    judge(KnownRoots { truststore: truststore.as_deref(), system: &system_roots() })
 }

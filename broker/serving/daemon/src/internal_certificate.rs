@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aquifer_peer::NodeTls;
 use aquifer_runtime::{Clock, OnEnd, TaskGroup};
 use aquifer_tls::{Renewable, StoreSource, ValidityProblem, keep_current};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 struct InternalCertificate(Arc<NodeTls>);
 
@@ -33,6 +33,7 @@ fn place(tls: &NodeTls) -> StoreSource {
 
 impl Renewable for InternalCertificate {
     fn renew(&self) -> bool {
+        let previous_refusal = self.0.refusal();
         match self.0.reload() {
             Ok(false) => false,
             Ok(true) => {
@@ -49,9 +50,11 @@ impl Renewable for InternalCertificate {
                 true
             }
             Err(error) => {
-                warn!(
-                    "cannot load the changed certificates of the internal port; the previous ones remain in use: {error}"
-                );
+                if self.0.refusal() != previous_refusal {
+                    error!(
+                        "cannot load the changed certificates of the internal port; the previous ones remain in use: {error}"
+                    );
+                }
                 false
             }
         }

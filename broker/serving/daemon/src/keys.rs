@@ -8,7 +8,7 @@ use aquifer_tls::ValidityProblem;
 use aquifer_types::NodeId;
 
 use crate::internal_certificate;
-use crate::listeners::certificates;
+use crate::listeners::{advertised_host, certificates};
 use crate::logins::Logins;
 
 /// The results of the checks.
@@ -18,6 +18,8 @@ pub struct Findings {
     pub problems: Vec<String>,
     /// Findings that need attention, but not immediately.
     pub notices: Vec<String>,
+    /// Reasons why clients may reject a certificate. They are no problems, because only the clients know what they verify.
+    pub warnings: Vec<String>,
     /// Files that a start needs, but that may not be installed yet.
     pub missing: Vec<String>,
 }
@@ -30,18 +32,21 @@ pub struct Unusable(pub Vec<String>);
 /// Checks all configured keys and certificates, and the audit log.
 pub fn check(settings: &Settings) -> Findings {
     let mut findings = Findings::default();
-    let http = settings.http.listen.as_ref().and(settings.http.tls.as_ref()).map(|tls| ("http", tls));
-    let clients = settings
-        .listeners
-        .iter()
-        .filter_map(|listener| Some((listener.name.as_str(), listener.tls.as_ref()?)));
-    for (listener, options) in clients.chain(http) {
-        match certificates(listener, options) {
+    let http =
+        settings.http.listen.as_ref().and(settings.http.tls.as_ref()).map(|tls| ("http", tls, Vec::new()));
+    let clients = settings.listeners.iter().filter_map(|listener| {
+        Some((listener.name.as_str(), listener.tls.as_ref()?, vec![advertised_host(listener)]))
+    });
+    for (listener, options, hosts) in clients.chain(http) {
+        match certificates(listener, options, hosts) {
             Err(error) => findings.problems.push(error.to_string()),
             Ok(tls) => {
                 findings
                     .notices
                     .extend(tls.notices().iter().map(|notice| format!("listener '{listener}': {notice}")));
+                findings
+                    .warnings
+                    .extend(tls.flaws().iter().map(|flaw| format!("listener '{listener}': {flaw}")));
                 findings.add_concern(listener, tls.concern());
             }
         }

@@ -33,13 +33,23 @@ pub(crate) struct CertificateError {
     error: TlsError,
 }
 
-/// Reads the keys and certificates of one listener.
+/// Reads the keys and certificates of one port, to which clients connect through `hosts`.
 ///
 /// # Errors
 /// A key or certificate is unusable. The error names the file, the cause and the remedy.
-pub(crate) fn certificates(listener: &str, options: &TlsOptions) -> Result<Tls, CertificateError> {
+pub(crate) fn certificates(
+    listener: &str,
+    options: &TlsOptions,
+    hosts: Vec<String>,
+) -> Result<Tls, CertificateError> {
     Tls::load(options.clone(), Clock::system())
+        .map(|tls| tls.advertising(hosts))
         .map_err(|error| CertificateError { listener: listener.to_owned(), error })
+}
+
+/// The host that a listener tells its clients to connect to.
+pub(crate) fn advertised_host(listener: &Listener) -> String {
+    listener.advertised.as_ref().map_or(&listener.host, |(host, _)| host).clone()
 }
 
 /// The bound ports of `listeners`, which do not accept connections yet.
@@ -71,8 +81,11 @@ impl Bound {
             let (host, port) = listener.advertised.clone().unwrap_or_else(|| (listener.host.clone(), port));
             let endpoint =
                 Endpoint { listener: listener.name.clone(), host, port, security: listener.protocol };
-            let tls =
-                listener.tls.as_ref().map(|options| certificates(&listener.name, options)).transpose()?;
+            let tls = listener
+                .tls
+                .as_ref()
+                .map(|options| certificates(&listener.name, options, vec![advertised_host(listener)]))
+                .transpose()?;
             let logins = match &listener.sasl {
                 Some(settings) => Some(Logins::open(&listener.name, settings, listeners).await?),
                 None => None,
@@ -123,10 +136,14 @@ impl Bound {
 /// Listens on `http.listen`, which also responds while the node starts.
 pub(crate) async fn bind_http(
     settings: &HttpSettings,
+    listeners: &[Listener],
 ) -> aquifer_lifecycle::Result<Option<(TcpListener, Protection)>> {
     let Some(address) = &settings.listen else { return Ok(None) };
     let refused = |source| ListenError { option: "http.listen", address: address.to_owned(), source };
-    let tls = settings.tls.as_ref().map(|options| certificates("http", options)).transpose()?;
+    // The port advertises no address, so its clients probably use one of these.
+    let own_host = address.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']).to_owned());
+    let hosts = listeners.iter().map(advertised_host).chain(own_host).collect();
+    let tls = settings.tls.as_ref().map(|options| certificates("http", options, hosts)).transpose()?;
     let protection = Protection { tls: tls.map(Arc::new), password: settings.password.clone() };
     Ok(Some((listen_on(address).await.map_err(refused)?, protection)))
 }

@@ -90,7 +90,7 @@ impl Node {
         let audit = Audit::start(&settings.audit, node.get(), clock.clone(), deciding)?;
         // The sockets come first, so that a port in use is reported before anything has changed.
         let clients = Bound::to(&settings.listeners).await?;
-        let http_socket = bind_http(&settings.http).await?;
+        let http_socket = bind_http(&settings.http, &settings.listeners).await?;
         if let Some(storage) = &settings.storage {
             crate::host::free_space_for_start(storage).await;
         }

@@ -207,3 +207,21 @@ async fn renewed_files_are_used_in_both_directions_and_unusable_ones_are_not() {
     assert_eq!(handshake(&of_new, &one).await, (Ok(()), Ok(())));
     assert!(handshake(&of_old, &one).await.0.is_err());
 }
+
+#[tokio::test]
+async fn a_renewed_certificate_is_refused_until_the_truststore_accepts_it() {
+    let (old, new) = (Authority::new(), Authority::new());
+    let (files, renewed) = (old.node(1), new.node(1));
+    let one = bind(1, files.clone()).await.expect("bound");
+    let two = bind(2, old.node(2)).await.expect("bound");
+    let tls = one.tls().expect("it uses TLS");
+    std::fs::rename(renewed.certificate, &files.certificate).expect("renamed");
+    std::fs::rename(renewed.key, &files.key).expect("renamed");
+    assert!(matches!(tls.reload(), Err(SetupError::Worse { .. })));
+    assert!(tls.refusal().is_some_and(|reason| reason.contains("node-1.pem")));
+    assert_eq!(handshake(&one, &two).await, (Ok(()), Ok(())));
+
+    std::fs::rename(renewed.ca, &files.ca).expect("renamed");
+    assert!(tls.reload().expect("the truststore accepts it"));
+    assert_eq!(tls.refusal(), None);
+}

@@ -29,6 +29,9 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
     found.extend(
         page.certificates.iter().filter_map(|(listener, it)| unusable_crl(node, listener, it, now_ms)),
     );
+    found.extend(
+        page.certificates.iter().filter_map(|(listener, it)| refused_certificate(node, listener, it)),
+    );
     found.extend(page.identity_providers.iter().filter_map(|(listener, provider)| {
         let message = format!("listener '{listener}': {}", provider.problem()?);
         Some(Condition::IDENTITY_PROVIDER_UNAVAILABLE.found_on(node, message))
@@ -100,6 +103,16 @@ fn blocked_takeovers(monitor: &Monitor) -> impl Iterator<Item = Finding> {
         Condition::TAKEOVER_BLOCKED
             .found_on(id(owner), format!("the takeover of its WAL is blocked: {reason}"))
     })
+}
+
+fn refused_certificate(node: i32, listener: &str, certificate: &Certificate) -> Option<Finding> {
+    let reason = certificate.refusal()?;
+    if certificate.crl_reload_failure().as_ref() == Some(&reason) {
+        // `crl-unusable` reports it.
+        return None;
+    }
+    let message = format!("listener '{listener}' keeps its previous certificates: {reason}");
+    Some(Condition::CERTIFICATE_REFUSED.found_on(node, message))
 }
 
 fn unusable_crl(node: i32, listener: &str, certificate: &Certificate, now_ms: i64) -> Option<Finding> {

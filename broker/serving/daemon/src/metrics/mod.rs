@@ -69,6 +69,14 @@ pub(crate) enum Certificate {
 }
 
 impl Certificate {
+    /// Why changed files are not in use.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        match self {
+            Self::Listener(tls) => tls.refusal(),
+            Self::Internal(tls) => tls.refusal(),
+        }
+    }
+
     /// Why changed revocation lists were not loaded.
     pub(crate) fn crl_reload_failure(&self) -> Option<String> {
         match self {
