@@ -222,7 +222,9 @@ def measure_transactions(name: str, primary: Site, other: Site) -> None:
         time.sleep(0.01)
     copied = time.monotonic()
     written_rate, copied_rate = count / (ended - began), count / (copied - began)
-    say(f"{name}: {written_rate:.0f} transactions/s, copied at {copied_rate:.0f}/s, {copied - ended:.2f} s behind")
+    say(
+        f"{name}: {written_rate:.0f} transactions/s, copied at {copied_rate:.0f}/s, {copied - ended:.2f} s behind"
+    )
 
 
 def switch() -> None:

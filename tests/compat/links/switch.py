@@ -152,7 +152,9 @@ def mistakes() -> None:
     until(lambda: "delete it here too" in standby.link("status", expect=None), standby.status)
     check_refusal("has stopped partitions")
     primary.run("topic", "undelete", "orders")
-    until(lambda: "link resume old --topics orders" in standby.link("status", expect=None), standby.status, 30)
+    until(
+        lambda: "link resume old --topics orders" in standby.link("status", expect=None), standby.status, 30
+    )
     standby.link("resume", "--topics=orders")
     standby.link("alter", "--exclude-topics=orders")
     check_refusal("no longer selected")
@@ -235,7 +237,9 @@ def under_load() -> None:
     reader = kafka.Consumer({"bootstrap.servers": sites[0].bootstrap, **options})
     reader.assign([kafka.TopicPartition("orders", index, 0) for index in range(3)])
     received: list[int] = []
-    reading = Loop(lambda: received.extend(int(it.value()) for it in reader.consume(500, 0.1) if not it.error()))
+    reading = Loop(
+        lambda: received.extend(int(it.value()) for it in reader.consume(500, 0.1) if not it.error())
+    )
     loops = [writing(site) for site in sites]
     for _ in range(6):
         count = len(acknowledged)
@@ -272,7 +276,9 @@ def dead_host() -> None:
     primary.kill(2)
     # The fetches that were hanging fail now.
     time.sleep(2)
-    until(lambda: "None; this cluster is a standby" in standby.link("status", expect=None), standby.status, 40)
+    until(
+        lambda: "None; this cluster is a standby" in standby.link("status", expect=None), standby.status, 40
+    )
     standby.link("switch", "--yes")
     check_roles(standby, primary)
     primary.stop()
