@@ -237,7 +237,12 @@ fn next_issuer(certificates: &[X509Certificate<'_>], path: &[usize], now: i64) -
         return None;
     }
     let unused = (0..certificates.len()).filter(|position| !path.contains(position));
-    let issuers = unused.filter(|position| has_signed(&certificates[*position], &certificates[last]));
+    let issuers = unused.filter(|position| {
+        let issuer = &certificates[*position];
+        // A root of version 1 has no extension that marks it as a CA.
+        let may_issue = issuer.is_ca() || is_self_issued(issuer);
+        may_issue && has_signed(issuer, &certificates[last])
+    });
     issuers.min_by_key(|position| (invalidity(&certificates[*position], now).is_some(), *position < last))
 }
 

@@ -103,8 +103,11 @@ fn a_worse_certificate_is_refused_until_the_file_is_corrected() {
     let root = ca("root", None);
     let (middle, next) = (ca("middle", Some(&root)), ca("next", Some(&root)));
     let (expired, namesake) = (ca_until("old", Some(&root), 2020), ca("root", None));
+    let no_ca =
+        Ca::signed_by(params("no CA", &[]), KeyPair::generate().expect("a key"), &root).expect("signed");
     let with = |change| changed(&middle, &[&middle], change);
     let cases = [
+        (keystore(&no_ca, &[&no_ca]), "ends at the issuer 'CN=no CA'"),
         (keystore(&middle, &[]), "ends at the issuer 'CN=middle'"),
         (keystore(&middle, &[&root]), "ends at the issuer 'CN=middle'"),
         (keystore(&next, &[&middle]), "ends at the issuer 'CN=next'"),
