@@ -221,10 +221,8 @@ def measure_transactions(name: str, primary: Site, other: Site) -> None:
     while not fetch(other.ports[0], "payments", 0, last):
         time.sleep(0.01)
     copied = time.monotonic()
-    written_rate, copied_rate = count / (ended - began), count / (copied - began)
-    say(
-        f"{name}: {written_rate:.0f} transactions/s, copied at {copied_rate:.0f}/s, {copied - ended:.2f} s behind"
-    )
+    rates = f"{count / (ended - began):.0f} transactions/s, copied at {count / (copied - began):.0f}/s"
+    say(f"{name}: {rates}, {copied - ended:.2f} s behind")
 
 
 def switch() -> None:

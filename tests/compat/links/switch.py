@@ -212,6 +212,41 @@ def interruptions() -> None:
     primary.stop()
 
 
+def leftovers() -> None:
+    """What one site has deleted or left behind does not undo the other site's changes."""
+    primary, standby = Site("former"), Site("latter")
+    set_up(primary, standby, "orders")
+    produce(primary, "orders", range(90))
+
+    say("a member that stays, and records that were just deleted")
+    options = {"group.id": "static", "group.instance.id": "one", "enable.auto.commit": False, "log_level": 2}
+    member = kafka.Consumer(
+        {"bootstrap.servers": primary.bootstrap, "session.timeout.ms": 120_000, **options}
+    )
+    member.subscribe(["orders"])
+    until(lambda: member.poll(0.1) or member.assignment(), "the assignment")
+    member.commit(offsets=[kafka.TopicPartition("orders", 0, 11)], asynchronous=False)
+    member.close()
+    primary.run("topic", "delete-records", "orders:0", "--before-offset=5", "--execute")
+    standby.link("switch", "--yes", "--force")
+    check(standby.json("topic", "offsets", "orders:0")[0]["earliest"] == 5, "deleted records have returned")
+    standby.run("group", "reset", "static", "--topic=orders:0", "--to-offset=20", "--execute")
+    primary.link("switch", "--yes", "--force")
+    check(position(primary, "static") == 20, "the position is", position(primary, "static"))
+
+    say("a problem")
+    primary.run("group", "reset", "reused", "--topic=orders", "--to-earliest", "--execute")
+    until(lambda: "reused" in standby.run("group", "list"), "the copy of the group")
+    primary.run("group", "delete", "reused", "--yes")
+    primary.run("group", "reset", "reused", "--share", "--topic=orders", "--to-earliest", "--execute")
+    until(lambda: "another kind of group" in standby.link("status", expect=None), standby.status)
+    check("another kind of group" in (text := standby.link("switch", "--yes", "--timeout=0", expect=1)), text)
+    standby.run("group", "delete", "reused", "--yes")
+    standby.link("switch", "--yes", "--force")
+    primary.stop()
+    standby.stop()
+
+
 def under_load() -> None:
     """Every acknowledged record survives forced switches, and a consumer of a fixed site sees each once."""
     sites = [Site("east"), Site("west")]
@@ -285,4 +320,4 @@ def dead_host() -> None:
     standby.stop()
 
 
-run_cases(drill, mistakes, interruptions, under_load, dead_host)
+run_cases(drill, mistakes, interruptions, leftovers, under_load, dead_host)

@@ -265,6 +265,7 @@ impl Links {
             skipped: link.skipped.iter().cloned().collect(),
             switch: link.switch,
             has_failed_over: link.failover.is_some(),
+            has_copied_users: !link.users.is_empty(),
             next_producer: image.next_producer().get(),
             final_logs,
         };

@@ -1,6 +1,7 @@
 //! What each broker knows about a link, and how one broker collects it from all.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -139,20 +140,20 @@ impl Progress {
         (0..topic.partition_count).map(|index| (index, self.partitions.get(&(topic.id, index))))
     }
 
-    /// The end of each partition, if its leader has applied `state`, all its records are durable, and no transaction is open.
-    pub(crate) fn settled_ends(&self, topic: &Topic, state: LinkState) -> Result<Vec<i64>> {
-        let end = |(index, report): (i32, Option<&PartitionProgress>)| {
+    /// The offsets of each partition, if its leader has applied `state`, all its records are durable, and no transaction is open.
+    pub(crate) fn settled_offsets(&self, topic: &Topic, state: LinkState) -> Result<Vec<Range<i64>>> {
+        let offsets = |(index, report): (i32, Option<&PartitionProgress>)| {
             let reason = match report.filter(|report| report.state == Some(state)) {
                 None => "has no leader that reports its end".to_owned(),
                 Some(PartitionProgress { open_producer: Some(producer), .. }) => {
                     format!("has an open transaction of producer id {producer}")
                 }
                 Some(report) if !report.is_durable => "has records that are not durable yet".to_owned(),
-                Some(report) => return Ok(report.end),
+                Some(report) => return Ok(report.start..report.end),
             };
             Err(other(format!("partition {}-{index} {reason}", topic.name)))
         };
-        self.of(topic).map(end).collect()
+        self.of(topic).map(offsets).collect()
     }
 }
 

@@ -90,7 +90,7 @@ pub enum SwitchStep {
     /// On the standby: begins a switch, unless one is in progress.
     Begin,
     /// On the primary: creates the link, and makes its topics read-only.
-    Demote(Demotion),
+    Demote(Box<Demotion>),
     /// On the standby: makes the topics writable. This step decides the switch.
     Promote(LogIndex),
     /// On the old primary: lets the topics follow the new one.
@@ -99,8 +99,8 @@ pub enum SwitchStep {
         id: LogIndex,
         /// The leader epoch of the partitions afterwards, which is far above the new primary's epochs.
         first_epoch: LeaderEpoch,
-        /// The proposer's wall clock.
-        now_ms: i64,
+        /// Whether the new primary has copied this cluster's SCRAM users.
+        has_copied_users: bool,
     },
     /// Ends this cluster's part. A cluster that is promoting or demoting has its former role again.
     End(Switch),
@@ -121,6 +121,8 @@ pub struct Demotion {
     pub skipped: Vec<String>,
     /// The id here and the id on the standby, for the topics in which the two differ.
     pub source_ids: Vec<(TopicId, TopicId)>,
+    /// The proposer's wall clock. The topics count as current at this time, however late the result arrives.
+    pub now_ms: i64,
 }
 
 impl LinkChange {

@@ -37,14 +37,19 @@ fn promoting() -> Cluster {
 }
 
 fn demote() -> ChangeLink {
-    step(SwitchStep::Demote(Demotion {
+    step(SwitchStep::Demote(Box::new(Demotion {
         id: SWITCH,
         source: "standby".to_owned(),
         source_producer: 5 * LINK_PRODUCER_IDS,
         settings: settings(),
         skipped: vec!["detached".to_owned(), "gone".to_owned()],
         source_ids: vec![(ID, OTHER_ID)],
-    }))
+        now_ms: 5,
+    })))
+}
+
+fn follow(has_copied_users: bool) -> ChangeLink {
+    step(SwitchStep::Follow { id: SWITCH, first_epoch: LeaderEpoch(2_000), has_copied_users })
 }
 
 /// A primary whose topic `events` is read-only.
@@ -110,10 +115,10 @@ fn the_selected_topics_of_the_old_primary_do_not_change_until_they_follow() {
     cluster.refused(demote());
 
     let late = step(SwitchStep::End(switch(&cluster)));
-    cluster.ok(step(SwitchStep::Follow { id: SWITCH, first_epoch: LeaderEpoch(2_000), now_ms: 5 }));
+    cluster.ok(follow(true));
     cluster.refused(late);
     let link = cluster.image.topic(ID).unwrap().link.as_deref().unwrap();
-    assert_eq!((link.state, link.source_id), (LinkState::Following, OTHER_ID));
+    assert_eq!((link.state, link.source_id, link.synced_ms), (LinkState::Following, OTHER_ID, 5));
     assert_eq!(cluster.partition("events", 0).leader_epoch, LeaderEpoch(2_000));
     assert_eq!(Vec::from_iter(&cluster.image.link("old").unwrap().skipped), ["detached"]);
     assert!(cluster.image.lowest_usable_producer() > 5 * LINK_PRODUCER_IDS);
@@ -126,6 +131,32 @@ fn a_cancelled_switch_or_a_failover_releases_the_old_primary() {
         let mut cluster = demoting();
         cluster.ok(release);
         assert!(read_only(&cluster).is_empty());
-        cluster.refused(step(SwitchStep::Follow { id: SWITCH, first_epoch: LeaderEpoch(2_000), now_ms: 5 }));
+        cluster.refused(follow(true));
+    }
+}
+
+#[test]
+fn the_new_primary_governs_the_grants_and_the_users_that_it_has_copied() {
+    let acl = |permission| Acl {
+        resource_type: 2,
+        resource_name: "events".to_owned(),
+        pattern_type: 3,
+        principal: "User:*".to_owned(),
+        host: "*".to_owned(),
+        operation: 4,
+        permission,
+    };
+    let (denial, grant) = (acl(2), acl(3));
+    let keys =
+        ScramKeys { salt: vec![1; 16], stored_key: vec![2; 32], server_key: vec![3; 32], iterations: 4_096 };
+    let user = ScramChange { user: "eve".to_owned(), mechanism: 1, keys: Some(keys) };
+    for has_copied_users in [false, true] {
+        let mut cluster = demoting();
+        cluster.ok(AlterAcls { add: vec![denial.clone(), grant.clone()], remove: Vec::new() });
+        cluster.ok(AlterScram { changes: vec![user.clone()] });
+        cluster.ok(follow(has_copied_users));
+        let link = cluster.image.link("old").unwrap();
+        assert_eq!(Vec::from_iter(&link.acls), [&grant]);
+        assert_eq!(link.users.len(), usize::from(has_copied_users));
     }
 }

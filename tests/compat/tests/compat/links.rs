@@ -80,7 +80,7 @@ mod standby {
     #[tokio::test]
     #[ignore = "needs librdkafka"]
     async fn a_switch_checks_first_and_loses_nothing_under_load() {
-        run("switch.py", &["mistakes", "under_load", "dead_host"], &[]).await;
+        run("switch.py", &["mistakes", "leftovers", "under_load", "dead_host"], &[]).await;
     }
 
     #[tokio::test]

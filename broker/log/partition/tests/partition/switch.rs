@@ -36,6 +36,7 @@ fn demotion() -> Demotion {
         settings,
         skipped: Vec::new(),
         source_ids: Vec::new(),
+        now_ms: START_MS,
     }
 }
 
@@ -50,10 +51,13 @@ async fn the_log_of_the_old_primary_continues_with_the_epochs_of_the_new_one() {
     let node = machine.start().await;
     let partition = node.get("t");
 
-    take_step(&node, SwitchStep::Demote(demotion())).await;
+    take_step(&node, SwitchStep::Demote(Box::new(demotion()))).await;
     assert!(matches!(produce(&partition, numbered(1, 0, 1, &["late"])).await, Err(AppendError::Linked)));
-    take_step(&node, SwitchStep::Follow { id: SWITCH, first_epoch: LeaderEpoch(2_000), now_ms: START_MS })
-        .await;
+    take_step(
+        &node,
+        SwitchStep::Follow { id: SWITCH, first_epoch: LeaderEpoch(2_000), has_copied_users: false },
+    )
+    .await;
     assert_eq!((partition.leader_epoch(), partition.last_source_epoch()), (2_000, None));
 
     let mut batch = numbered(2, 0, 0, &["after"]);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aquifer_cli::{confirm, note};
 use aquifer_image::SwitchStage;
-use aquifer_link::{LinkStatus, Operation};
+use aquifer_link::{LinkStatus, Operation, Reply};
 use tokio::time::{Instant, sleep};
 
 use super::arguments::SwitchArgs;
@@ -13,6 +13,7 @@ use super::{PATIENCE, POLL_INTERVAL, Result, Session, code, text};
 
 /// The brokers decide a switch within a minute. Each failure of the broker that supervises it can add another one.
 const DECISION_LIMIT: Duration = Duration::from_secs(180);
+const MAX_ATTEMPTS: u32 = 10;
 /// The most reasons for a wait that are printed.
 const MAX_REASONS: usize = 10;
 
@@ -41,29 +42,43 @@ pub(super) async fn run(arguments: &SwitchArgs) -> Result<ExitCode> {
         );
         return Ok(ExitCode::SUCCESS);
     }
-    if status.switch.is_none() {
+    let reply = if status.switch.is_some() {
+        session.operate(&Operation::Switch { force, dry_run: false }).await?
+    } else {
         // A mistake in the setup is reported before any question and any wait.
         session.send(&Operation::Switch { force, dry_run: true }).await?;
         confirm(
             yes,
             &format!("cluster {} becomes read-only, and this cluster becomes the primary", status.source),
         )?;
-        await_readiness(&session, force, Duration::from_secs(timeout)).await?;
-    }
-    let reply = session.operate(&Operation::Switch { force, dry_run: false }).await?;
-    let unfinished = await_result(&session).await?;
-    let standby = match &unfinished {
-        None => format!("Cluster {} is its standby.", status.source),
-        Some(status) => {
-            format!("The old primary is read-only, but does not follow yet.\n{}", text::next_step(status))
-        }
+        begin(&session, force, Instant::now() + Duration::from_secs(timeout)).await?
     };
-    let outcome = format!(
-        "This cluster is the primary. {standby}\nStart the applications with this cluster's bootstrap.servers. To switch back, run \
-         `aquifer link switch {name}` on the other cluster."
-    );
+    let unfinished = await_result(&session).await?;
+    let outcome = match &unfinished {
+        None => format!(
+            "This cluster is the primary. Cluster {} is its standby.\nStart the applications with this cluster's bootstrap.servers. \
+             To switch back, run `aquifer link switch {name}` on the other cluster.",
+            status.source
+        ),
+        Some(status) => format!(
+            "This cluster accepts writes, but the old primary does not follow it.\n{}",
+            text::next_step(status)
+        ),
+    };
     link.admin.print(&reply, &outcome);
     Ok(code(unfinished.is_none()))
+}
+
+/// Repeats a refused request, because a partition that moves between the wait and the request is not current for a moment.
+async fn begin(session: &Session<'_>, force: bool, deadline: Instant) -> Result<Reply> {
+    let mut attempts = 1;
+    loop {
+        await_readiness(session, force, deadline.saturating_duration_since(Instant::now())).await?;
+        match session.operate(&Operation::Switch { force, dry_run: false }).await {
+            Err(_) if attempts < MAX_ATTEMPTS && Instant::now() < deadline => attempts += 1,
+            result => return result,
+        }
+    }
 }
 
 /// Gives applications that were just stopped the time to leave their groups and to end their transactions.
@@ -75,7 +90,7 @@ async fn await_readiness(session: &Session<'_>, force: bool, limit: Duration) ->
             return true;
         }
         if !has_announced {
-            note(&format!("waiting up to {} s, because:", limit.as_secs()));
+            note(&format!("waiting up to {} s, because:", limit.as_secs_f32().round()));
             awaited.iter().take(MAX_REASONS).for_each(|reason| note(&format!("  {reason}")));
         }
         has_announced = true;

@@ -186,11 +186,14 @@ impl LinkedGroups {
 
     /// Whether a group consumed here before the link selected it, so that it has nothing to wait for.
     async fn is_already_here(&self, id: &str, local: Option<&LocalGroup>) -> bool {
-        // On a standby, earlier members were those of a rehearsal, or of its own time as the primary.
-        let Some(local) = local.filter(|it| has_members(it) || !self.context.is_standby()) else {
-            return false;
-        };
+        let Some(local) = local else { return false };
         let group = Group { groups: self, id, is_share: local.kind == LocalKind::Share };
+        if self.context.is_standby() {
+            // Members of one of the primary's groups are left from a rehearsal, or from this cluster's own time as the primary.
+            return has_members(local)
+                && (self.table.is_unlisted(id)
+                    || within(REFRESH_LIMIT, group.reads_source()).await == Ok(false));
+        }
         // Copied positions create a share group, or a group without a protocol.
         let had_members = !group.is_share && !local.protocol_type.is_empty();
         has_members(local) || within(REFRESH_LIMIT, group.has_moved_before(had_members)).await == Ok(true)
@@ -366,6 +369,18 @@ fn is_share(local: Option<&LocalGroup>, source: Option<&ListedGroup>) -> bool {
     }
 }
 
+/// The positions of a share group and those of other groups cannot replace each other.
+fn check_kinds(local: Option<&LocalGroup>, source: Option<&ListedGroup>) -> Result<()> {
+    let (Some(local), Some(kind)) = (local, source.and_then(|source| source.kind)) else { return Ok(()) };
+    if (local.kind == LocalKind::Share) == (kind == GroupKind::Share) {
+        Ok(())
+    } else {
+        Err(other(
+            "the source has another kind of group of this name; delete this cluster's with `aquifer group delete`",
+        ))
+    }
+}
+
 fn has_source_members(group: &ListedGroup) -> bool {
     group.state.as_deref().is_some_and(|state| !["Empty", "Dead"].contains(&state))
 }
@@ -460,6 +475,9 @@ impl Round<'_> {
                 return Ok(None);
             }
             if !groups.is_already_here(id, local).await {
+                if groups.context.is_standby() {
+                    check_kinds(local, source)?;
+                }
                 group.follow(false).await?;
                 let is_active = source.is_some_and(has_source_members);
                 return Ok(Some(if is_active { GroupState::OnSource } else { GroupState::Idle }));

@@ -54,7 +54,10 @@ impl Group<'_> {
         if let Some(place) = theirs.keys().find(|place| last && stage(place) == Stage::Coming) {
             return Err(other(format!("the link has not created the partition {place} yet")));
         }
-        self.copy_here(Comparison { ours: &ours, theirs: &theirs, stage: &stage }.follow(), None).await?;
+        // After a switch, a standby can still have members of the group, which must not keep it from following.
+        let ignores_members = self.groups.context.is_standby() && !self.is_share;
+        let newer = Comparison { ours: &ours, theirs: &theirs, stage: &stage }.follow();
+        self.copy_here(newer, ignores_members.then_some(&ours)).await?;
         if last {
             let mut agreed = theirs.clone();
             agreed.retain(|place, _| stage(place).is_shared());

@@ -38,8 +38,8 @@ impl LinkStatus {
                  cancels the switch."
             ),
             SwitchStage::Promoted => format!(
-                "This cluster is the primary. The link ends as soon as the old primary follows it. If that cluster is permanently lost, \
-                 finish with `aquifer link delete {name}`."
+                "Resolve any problem above. The link ends as soon as the old primary follows this cluster. If the old primary is \
+                 permanently lost, finish with `aquifer link delete {name}`."
             ),
             SwitchStage::Demoting => format!(
                 "Wait: the topics are read-only until the other cluster reports the result of its switch. If that cluster is lost, \

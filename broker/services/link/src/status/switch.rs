@@ -1,6 +1,7 @@
 //! What keeps a standby from switching. Pure.
 
 use super::{END_TRANSACTIONS, LinkStatus};
+use crate::ErrorKind;
 use crate::text::listed;
 
 /// A producer that has written to the primary within this time counts as running.
@@ -9,7 +10,11 @@ const RUNNING_MS: i64 = 5_000;
 impl LinkStatus {
     /// What a switch has to wait for. With `force`, it does not wait for applications.
     pub fn switch_delays(&self, force: bool) -> Vec<String> {
-        let mut delays = Vec::new();
+        // A problem would keep both clusters read-only until the switch is cancelled, or would remain on the new primary.
+        let problems = self.problems.iter().filter(|problem| problem.remedy != ErrorKind::Cancelled.remedy());
+        let mut delays: Vec<String> = problems
+            .map(|problem| format!("the link has a problem with {}", String::from(problem.clone())))
+            .collect();
         for topic in &self.topics {
             if !topic.is_current {
                 delays.push(format!("the copy of topic '{}' is not current", topic.topic));

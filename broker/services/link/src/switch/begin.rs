@@ -9,7 +9,7 @@ use super::demotion::check_level;
 use super::role::{self, DemoteRequest, cluster_id};
 use crate::reply::{Reply, reply};
 use crate::text::{listed, refuse, shortened};
-use crate::topics::Linked;
+use crate::topics::{Linked, selects};
 use crate::view::{QUERY_LIMIT, within};
 use crate::{Result, other, status};
 
@@ -38,6 +38,13 @@ impl Switches {
             })
             .collect();
         let mut warnings = status.notices.clone();
+        let own = image.topics().filter(|topic| topic.link.is_none() && selects(link, &topic.name));
+        let own = listed(own.map(|topic| &topic.name));
+        if !own.is_empty() {
+            warnings.push(format!(
+                "the old primary will also copy these topics, which only this cluster has: {own}"
+            ));
+        }
         let delays = status.switch_delays(force);
         let applications = status.applications_on_source();
         if dry_run {

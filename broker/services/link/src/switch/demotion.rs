@@ -42,8 +42,8 @@ pub(crate) async fn demote(broker: &Broker, name: &str, request: DemoteRequest) 
     if confirmed.is_some() && theirs.switch != confirmed {
         return Err(other("the standby does not confirm the switch"));
     }
-    let demotion = plan(&image, &view, theirs, request.switch.unwrap_or(LogIndex(0)));
-    let change = LinkChange::Switch(SwitchStep::Demote(demotion));
+    let demotion = plan(&image, &view, theirs, request.switch.unwrap_or(LogIndex(0)), broker.now_ms());
+    let change = LinkChange::Switch(SwitchStep::Demote(Box::new(demotion)));
     let mut planned = Image::clone(&image);
     let command = ChangeLink { name: name.to_owned(), change: change.clone() };
     planned.apply(planned.applied().next(), &command.into()).map_err(other)?;
@@ -72,7 +72,7 @@ async fn read_standby(broker: &Broker, name: &str, standby: &str) -> Result<(Vie
     Ok((view, theirs))
 }
 
-fn plan(image: &Image, standby: &View, theirs: RemoteLink, id: LogIndex) -> Demotion {
+fn plan(image: &Image, standby: &View, theirs: RemoteLink, id: LogIndex, now_ms: i64) -> Demotion {
     let ids =
         standby.topics.iter().filter_map(|(name, topic)| Some((image.topic_by_name(name)?.id, topic.id)));
     Demotion {
@@ -82,6 +82,7 @@ fn plan(image: &Image, standby: &View, theirs: RemoteLink, id: LogIndex) -> Demo
         settings: theirs.settings,
         skipped: theirs.skipped,
         source_ids: ids.filter(|(own, theirs)| own != theirs).collect(),
+        now_ms,
     }
 }
 
@@ -126,8 +127,8 @@ impl Switches {
             if topic.link.is_none() {
                 return Err(other(format!("topic '{}' was created during the switch", topic.name)));
             }
-            let ends = progress.settled_ends(topic, LinkState::Demoting)?;
-            logs.push(FinalLog { topic: topic.name.to_string(), id: topic.id, ends });
+            let offsets = progress.settled_offsets(topic, LinkState::Demoting)?;
+            logs.push(FinalLog { topic: topic.name.to_string(), id: topic.id, offsets });
         }
         if progress.has_pending_positions {
             return Err(other(
@@ -149,8 +150,8 @@ impl Switches {
             Outcome::Promoted => {
                 let epochs = view.topics.values().flat_map(|topic| &topic.leaders).map(|(_, epoch)| *epoch);
                 let first_epoch = LeaderEpoch(epochs.fold(0, i32::max).saturating_add(EPOCH_DISTANCE));
-                let step =
-                    SwitchStep::Follow { id: switch.id, first_epoch, now_ms: self.context.broker.now_ms() };
+                let has_copied_users = standby.is_some_and(|link| link.has_copied_users);
+                let step = SwitchStep::Follow { id: switch.id, first_epoch, has_copied_users };
                 self.take_step(step, "this cluster is the standby").await
             }
             Outcome::Cancelled => {
@@ -187,6 +188,7 @@ mod tests {
             skipped: Vec::new(),
             switch: switch.map(|(stage, id)| Switch { id, stage }),
             has_failed_over: false,
+            has_copied_users: false,
             next_producer: 0,
             final_logs: None,
         }

@@ -1,6 +1,8 @@
 //! The standby's part in a switch: it copies the last changes of the read-only primary, and then decides.
 
 use std::collections::BTreeMap;
+use std::iter::zip;
+use std::ops::Range;
 
 use aquifer_image::{Switch, SwitchStage, SwitchStep};
 use aquifer_peer::codec::PackedMap;
@@ -57,8 +59,8 @@ impl Switches {
             self.reporter.gather(Some(topics.iter().map(|(topic, _)| topic.id).collect()), &image).await;
         let mut logs = Vec::new();
         for (topic, link) in topics {
-            let ends = progress.settled_ends(topic, link.state)?;
-            logs.push(FinalLog { topic: topic.name.to_string(), id: link.source_id, ends });
+            let offsets = progress.settled_offsets(topic, link.state)?;
+            logs.push(FinalLog { topic: topic.name.to_string(), id: link.source_id, offsets });
         }
         Ok(logs)
     }
@@ -86,8 +88,8 @@ impl Switches {
                 self.take_step(SwitchStep::End(switch), "the old primary is the standby").await
             }
             _ => Err(other(
-                "the link of the old primary was deleted or has failed over, so both clusters accept writes; stop the clients of one \
-                 cluster, and see docs/operate/standby.md#an-interrupted-switch",
+                "the link of the old primary was deleted or has failed over, so both clusters may accept writes; start no \
+                 applications here, and see docs/operate/standby.md#an-interrupted-switch",
             )),
         }
     }
@@ -96,11 +98,17 @@ impl Switches {
 /// Checks that the copies are the primary's logs, and no others.
 fn compare(copies: &[FinalLog], originals: &[FinalLog]) -> Result<()> {
     let mut copies: BTreeMap<_, _> = copies.iter().map(|copy| (&copy.topic, copy)).collect();
-    for FinalLog { topic, id, ends } in originals {
+    let ends = |offsets: &[Range<i64>]| Vec::from_iter(offsets.iter().map(|range| range.end));
+    for FinalLog { topic, id, offsets } in originals {
+        let has_deleted_records =
+            |copy: &FinalLog| zip(&copy.offsets, offsets).any(|(ours, theirs)| ours.start < theirs.start);
         let reason = match copies.remove(topic) {
             None => "has no copy",
             Some(copy) if copy.id != *id => "was created again on the primary",
-            Some(copy) if copy.ends != *ends => "has records or partitions that are not copied yet",
+            Some(copy) if ends(&copy.offsets) != ends(offsets) => {
+                "has records or partitions that are not copied yet"
+            }
+            Some(copy) if has_deleted_records(copy) => "still has records that the primary has deleted",
             Some(_) => continue,
         };
         return Err(other(format!("topic '{topic}' {reason}")));
@@ -119,7 +127,8 @@ mod tests {
     use super::*;
 
     fn log(topic: &str, id: u64, ends: &[i64]) -> FinalLog {
-        FinalLog { topic: topic.to_owned(), id: TopicId(Random::seeded(id).uuid()), ends: ends.to_vec() }
+        let offsets = ends.iter().map(|end| 0..*end).collect();
+        FinalLog { topic: topic.to_owned(), id: TopicId(Random::seeded(id).uuid()), offsets }
     }
 
     #[test]
@@ -132,6 +141,7 @@ mod tests {
             vec![log("a", 1, &[3, 7, 0])],
             vec![log("a", 2, &[3, 7])],
             vec![log("a", 1, &[3, 7]), log("b", 2, &[0])],
+            vec![FinalLog { offsets: vec![0..3, 2..7], ..log("a", 1, &[]) }],
             vec![],
         ] {
             assert!(compare(&copies, &originals).is_err(), "{originals:?}");

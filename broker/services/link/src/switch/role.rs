@@ -1,5 +1,7 @@
 //! What the two clusters of a switch request from each other, through their admin APIs.
 
+use std::ops::Range;
+
 use aquifer_image::{Image, LinkSettings, Switch};
 use aquifer_kafka_client::RemoteResponse;
 use aquifer_types::{LogIndex, TopicId};
@@ -29,6 +31,7 @@ pub(crate) struct RemoteLink {
     pub(crate) skipped: Vec<String>,
     pub(crate) switch: Option<Switch>,
     pub(crate) has_failed_over: bool,
+    pub(crate) has_copied_users: bool,
     pub(crate) next_producer: i64,
     /// While the cluster is demoting: its logs, or why they can still change.
     pub(crate) final_logs: Option<std::result::Result<Vec<FinalLog>, String>>,
@@ -39,8 +42,8 @@ pub(crate) struct RemoteLink {
 pub(crate) struct FinalLog {
     pub(crate) topic: String,
     pub(crate) id: TopicId,
-    /// The end of each partition.
-    pub(crate) ends: Vec<i64>,
+    /// The offsets of each partition.
+    pub(crate) offsets: Vec<Range<i64>>,
 }
 
 /// Makes a primary read-only. It obeys only after the standby that its own file names has confirmed the switch.

@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aquifer_types::{LeaderEpoch, LogIndex};
+use imbl::OrdSet;
 
 use super::{Applied, Editor, refuse};
-use crate::{Demotion, LinkState, Switch, SwitchStage, SwitchStep, TopicLink, is_internal};
+use crate::{Demotion, LinkState, Security, Switch, SwitchStage, SwitchStep, TopicLink, is_internal};
+
+/// Kafka's code of an ACL that grants a permission.
+const ALLOW: i8 = 3;
 
 impl Editor<'_> {
     pub(super) fn switch(&mut self, step: &SwitchStep) -> Applied {
@@ -14,7 +18,11 @@ impl Editor<'_> {
             SwitchStep::Begin => self.begin_switch(),
             SwitchStep::Demote(_) => unreachable!("it creates the link"),
             SwitchStep::Promote(id) => self.promote_all(id),
-            SwitchStep::Follow { id, first_epoch, now_ms } => self.follow_all(id, first_epoch, now_ms),
+            SwitchStep::Follow { id, first_epoch, has_copied_users } => {
+                self.follow_all(id, first_epoch)?;
+                self.hand_over_access(has_copied_users);
+                Ok(())
+            }
             SwitchStep::End(switch) => self.end_switch(switch),
         }
     }
@@ -48,7 +56,7 @@ impl Editor<'_> {
     }
 
     pub(super) fn demote(&mut self, demotion: &Demotion) -> Applied {
-        let Demotion { id, source, source_producer, settings, skipped, source_ids } = demotion;
+        let Demotion { id, source, source_producer, settings, skipped, source_ids, now_ms } = demotion;
         self.create(source, *source_producer, settings)?;
         self.link().switch = Some(Switch { id: *id, stage: SwitchStage::Demoting });
         let source_ids: BTreeMap<_, _> = source_ids.iter().copied().collect();
@@ -68,7 +76,11 @@ impl Editor<'_> {
                 ));
             }
             let source_id = source_ids.get(&topic_id).copied().unwrap_or(topic_id);
-            let link = TopicLink { state: LinkState::Demoting, ..self.new_topic_link(source_id) };
+            let link = TopicLink {
+                state: LinkState::Demoting,
+                synced_ms: *now_ms,
+                ..self.new_topic_link(source_id)
+            };
             self.topic_mut(topic_id).link = Some(Arc::new(link));
         }
         Ok(())
@@ -82,13 +94,12 @@ impl Editor<'_> {
         }
         let link = self.link();
         link.switch = Some(Switch { id, stage: SwitchStage::Promoted });
-        // The copied ACLs and users are this cluster's own from now on.
+        // The copied ACLs are this cluster's own from now on, even those that look like a fence.
         link.acls.clear();
-        link.users.clear();
         Ok(())
     }
 
-    fn follow_all(&mut self, id: LogIndex, first_epoch: LeaderEpoch, now_ms: i64) -> Applied {
+    fn follow_all(&mut self, id: LogIndex, first_epoch: LeaderEpoch) -> Applied {
         self.check_switch(id, SwitchStage::Demoting)?;
         self.link().switch = None;
         let applied = self.image.applied;
@@ -104,13 +115,33 @@ impl Editor<'_> {
                 link.since = applied;
                 link.first_epoch = first_epoch;
                 link.demoted_epoch = demoted_epoch;
-                link.synced_ms = now_ms;
             });
             // The repairs of an earlier failover are complete, because the new primary has copied them.
             self.topic_mut(topic_id).failover_offsets.clear();
             super::topics::raise_to_first_epoch(self.image, topic_id);
         }
         Ok(())
+    }
+
+    /// Records this cluster's grants, quotas and users as copies, so that the link deletes those that the new primary has revoked
+    /// before the first round. Denials are left out, because the link removes a copied one that looks like a fence.
+    fn hand_over_access(&mut self, has_copied_users: bool) {
+        if !self.link().settings.copies_access {
+            return;
+        }
+        let Security { mut acls, mut quotas, scram, .. } = self.image.security().clone();
+        let mut users: OrdSet<_> = scram.keys().cloned().collect();
+        for other in self.image.links().filter(|link| *link.name != *self.name) {
+            acls = acls.relative_complement(other.acls.clone());
+            quotas = quotas.relative_complement(other.quotas.clone());
+            users = users.relative_complement(other.users.clone());
+        }
+        let link = self.link();
+        link.acls = acls.into_iter().filter(|acl| acl.permission == ALLOW).collect();
+        link.quotas = quotas;
+        if has_copied_users {
+            link.users = users;
+        }
     }
 
     fn end_switch(&mut self, Switch { id, stage }: Switch) -> Applied {
