@@ -12,6 +12,7 @@ NOT_READY = {"node-starting", "node-not-ready"}
 # be the reason for the run, such as a password that has expired.
 LOCAL = {
     "broker-degraded",
+    "certificate-refused",
     "clock-skew",
     "crl-unusable",
     "directory-degraded",

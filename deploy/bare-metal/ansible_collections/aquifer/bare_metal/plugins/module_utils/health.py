@@ -3,7 +3,6 @@
 import base64
 import http.client
 import json
-import re
 import socket
 import ssl
 import time
@@ -23,6 +22,8 @@ NOT_NOW = 3
 
 # The output of `aquifer node conditions`; see docs/operate/monitoring.md#checking-cluster-health.
 Report = Dict[str, Any]
+# An entry in the output of `aquifer link status`.
+Link = Dict[str, Any]
 
 
 def wait(seconds: float, obstacles: Callable[[], List[str]]) -> List[str]:
@@ -33,6 +34,14 @@ def wait(seconds: float, obstacles: Callable[[], List[str]]) -> List[str]:
         if not found or time.monotonic() >= deadline:
             return found
         time.sleep(POLL_SECONDS)
+
+
+def connection_error(host: str, port: int) -> str:
+    try:
+        socket.create_connection((host or "localhost", port), CONNECT_SECONDS).close()
+    except OSError as error:
+        return str(error)
+    return ""
 
 
 class Node:
@@ -47,16 +56,16 @@ class Node:
 
     def listener_errors(self) -> Dict[str, str]:
         """For each listener, why this host cannot connect to its advertised address, or an empty string."""
-        entries = f"{self.options.get('listeners', '')},{self.options.get('advertised.listeners', '')}"
-        found = re.findall(r"(\w+)://\[?([^],]*)]?:([0-9]+)", entries)
         errors = {}
-        for name, (host, port) in {name.upper(): (host, port) for name, host, port in found}.items():
-            try:
-                socket.create_connection((host or "localhost", int(port)), CONNECT_SECONDS).close()
-                errors[name] = ""
-            except OSError as error:
-                errors[name] = f"{name}://{host}:{port}: {error}"
+        for name, (host, port) in settings.advertised(self.options).items():
+            error = connection_error(host, port)
+            errors[name] = error and f"{name}://{host}:{port}: {error}"
         return errors
+
+    def links(self) -> List[Link]:
+        """The links of the cluster. It has none that are known if the node does not respond."""
+        output = self._admin("link", "status")
+        return list(json.loads(output.stdout)) if output.status in (0, NOT_NOW) else []
 
     def leads_quorum(self) -> bool:
         return "aquifer_quorum_leader 1" in self._get("/metrics")[1].splitlines()
@@ -81,8 +90,11 @@ class Node:
         return {"conditions": [silent], "not_checked": ["the other nodes"]}
 
     def _command(self, *arguments: str) -> Output:
+        return self._admin("node", *arguments)
+
+    def _admin(self, *arguments: str) -> Output:
         admin = f"--socket={self.options.get('metadata.dir')}/admin.sock"
-        return system.run(BINARY, "node", *arguments, admin, "--format=json", timeout=QUERY_SECONDS)
+        return system.run(BINARY, *arguments, admin, "--format=json", timeout=QUERY_SECONDS)
 
     def _get(self, path: str) -> Tuple[int, str]:
         """Unlike urllib, http.client ignores the proxy in the environment."""

@@ -4,10 +4,11 @@ import time
 from typing import Dict, List, NamedTuple, Optional, Set
 
 from . import conditions, files, health, settings, system
+from .certificates import Certificates
 from .change import Change
 from .conditions import DOWN, NOT_READY, SLOW, Condition
 from .health import Node, Report
-from .system import UNIT, NodeError, require
+from .system import UNIT, NodeError, listed, require
 
 # How long the cluster must be free of new conditions. Nodes report reduced copies after 8 s.
 OBSERVE_SECONDS = 10
@@ -37,11 +38,13 @@ class StillStarting(NodeError):
 
 def start(change: Change, rollout: Rollout) -> None:
     """Starts a node that does not serve. A start that is in progress with the right settings continues."""
+    certificates = Certificates(change, rollout.skip_checks)
     if change.reasons or not change.has_process:
         _stop()
     try:
         change.install()
         _start(change, rollout)
+        certificates.require_no_worse()
     except (NodeError, OSError) as error:
         advice = f"\n{RESTORE_ADVICE}" if "run `aquifer restore`" in str(error) else ""
         # A new node may only be waiting for the others, and has no better files to return to.
@@ -61,9 +64,10 @@ def restart(change: Change, rollout: Rollout) -> None:
     if found and not conditions.named(node.report(), DOWN):
         found = health.wait(rollout.gate_seconds - seconds, lambda: obstacles(node, rollout))
     if found:
-        raise NodeError(_listed("The node was not restarted, and its files are unchanged:", found))
+        raise NodeError(listed("The node was not restarted, and its files are unchanged:", found))
     before = node.report()
-    stoppable = [other for other in rollout.nodes if not node.stop_obstacles(other)]
+    stoppable = safe_to_stop(node, rollout)
+    certificates = Certificates(change, rollout.skip_checks)
     reachable = [name for name, error in node.listener_errors().items() if not error]
     # The node hands over its partitions, uploads its WAL, and transfers the leadership of the quorum.
     _stop()
@@ -72,17 +76,27 @@ def restart(change: Change, rollout: Rollout) -> None:
         _start(change, rollout)
         if "advertised-listeners" not in rollout.skip_checks:
             _require_listeners(reachable)
-        _observe(before, stoppable, rollout)
+        certificates.require_no_worse()
+        observe(before, stoppable, rollout)
     except (NodeError, OSError) as error:
         raise NodeError(f"{error}\n{_roll_back(change, rollout)}") from None
+
+
+def safe_to_stop(node: Node, rollout: Rollout) -> List[int]:
+    return [other for other in rollout.nodes if not node.stop_obstacles(other)]
+
+
+def late_conditions(report: Optional[Report], rollout: Rollout) -> List[str]:
+    """The conditions that have appeared after the previous host passed its checks."""
+    # A problem that precedes the first update may be the reason for the run.
+    late = _added(rollout.last_health, report, rollout.restarted, rollout) if rollout.restarted else []
+    return [f"since the previous host was updated: {line}" for line in conditions.describe(late)]
 
 
 def obstacles(node: Node, rollout: Rollout) -> List[str]:
     """The reasons not to restart the node now."""
     report = node.report()
-    # A problem that precedes the first restart may be the reason for the run.
-    late = _added(rollout.last_health, report, rollout.restarted, rollout) if rollout.restarted else []
-    found = [f"since the previous restart: {line}" for line in conditions.describe(late)]
+    found = late_conditions(report, rollout)
     mismatches = conditions.named(report, {"store-mismatch"} - set(rollout.skip_checks))
     found += [f"a broker would not start again: {line}" for line in conditions.describe(mismatches)]
     # A single node is never safe to stop.
@@ -141,12 +155,14 @@ def _require_listeners(names: List[str]) -> None:
     if found:
         advice = "\nIf only the clients can reach it, add -e aquifer_skip_checks=advertised-listeners"
         raise NodeError(
-            _listed("A listener is no longer reachable at its advertised address:", found) + advice
+            listed("A listener is no longer reachable at its advertised address:", found) + advice
         )
 
 
-def _observe(before: Optional[Report], stoppable: List[int], rollout: Rollout) -> None:
-    """Waits until the cluster has been as healthy as before the restart for OBSERVE_SECONDS."""
+def observe(
+    before: Optional[Report], stoppable: List[int], rollout: Rollout, seconds: int = OBSERVE_SECONDS
+) -> None:
+    """Waits until the cluster has been as healthy as before the change for this time."""
     node = Node()
     first_seen: Dict[str, float] = {}
     began = troubled = time.monotonic()
@@ -156,7 +172,7 @@ def _observe(before: Optional[Report], stoppable: List[int], rollout: Rollout) -
         found = conditions.describe(added) or node.unready()
         if found:
             troubled = now
-        elif now - troubled >= OBSERVE_SECONDS:
+        elif now - troubled >= seconds:
             found = [reason for other in stoppable for reason in node.stop_obstacles(other)]
             if not found:
                 return
@@ -166,7 +182,7 @@ def _observe(before: Optional[Report], stoppable: List[int], rollout: Rollout) -
             advice = (
                 f"\nIf that has another cause, add -e aquifer_skip_checks={','.join(names)}" if names else ""
             )
-            raise NodeError(_listed("The cluster is less healthy than before the restart:", found) + advice)
+            raise NodeError(listed("The cluster is less healthy than before the change:", found) + advice)
         time.sleep(2 * health.POLL_SECONDS)
 
 
@@ -201,7 +217,3 @@ def _added(
     return [
         it for it in conditions.added(before, now, restarted) if it["condition"] not in rollout.skip_checks
     ]
-
-
-def _listed(title: str, lines: List[str]) -> str:
-    return "\n  - ".join([title, *lines])

@@ -3,7 +3,7 @@
 import json
 import os
 import re
-from typing import Dict, List, Optional
+from typing import Dict, List, Optional, Tuple
 
 from . import files, system
 from .files import CONFIG, CONFIG_DIR, MANIFEST, SECRETS, File, Files
@@ -12,7 +12,9 @@ CONTROLLERS = "controller.quorum.bootstrap.servers"
 # The settings of the running process. It is needed once a file has been replaced without a restart.
 RECORD = "/run/aquifer-settings.json"
 # The node also reloads truststore.pem, but only a restart shows whether the other nodes accept a new CA.
-RELOADED = (f"{CONFIG_DIR}/listener-", f"{CONFIG_DIR}/keystore.pem", f"{CONFIG_DIR}/ldap-password", MANIFEST)
+LISTENER_KEYSTORE = f"{CONFIG_DIR}/listener-keystore"
+NODE_KEYSTORE = f"{CONFIG_DIR}/keystore.pem"
+RELOADED = (f"{CONFIG_DIR}/listener-", NODE_KEYSTORE, f"{CONFIG_DIR}/ldap-password", MANIFEST)
 
 # The settings of each file by name. None means that the file has changed since the node read it.
 Settings = Dict[str, Optional[Dict[str, str]]]
@@ -22,6 +24,21 @@ def options(config: Optional[File]) -> Dict[str, str]:
     """Parses a properties file with one option on each line."""
     lines = re.findall(r"^[ \t]*([^#!=:\s]+)[ \t]*[=: ][ \t]*(.*?)\r?$", files.text(config), re.MULTILINE)
     return {name: re.sub(r"\\u([0-9a-f]{4})", lambda it: chr(int(it[1], 16)), value) for name, value in lines}
+
+
+def endpoints(value: str) -> Dict[str, Tuple[str, int]]:
+    """The host and the port of each listener in an option such as `listeners`."""
+    found = re.findall(r"(\w+)://\[?([^],]*)]?:([0-9]+)", value)
+    return {name.upper(): (host, int(port)) for name, host, port in found}
+
+
+def advertised(options: Dict[str, str]) -> Dict[str, Tuple[str, int]]:
+    return endpoints(f"{options.get('listeners', '')},{options.get('advertised.listeners', '')}")
+
+
+def links_directory(options: Dict[str, str]) -> str:
+    """The path ends with a slash."""
+    return os.path.join(options.get("link.config.dir", f"{CONFIG_DIR}/links"), "")
 
 
 def of_file(path: str, file: Optional[File]) -> Dict[str, str]:
@@ -42,8 +59,7 @@ def of_file(path: str, file: Optional[File]) -> Dict[str, str]:
 
 def read_at_start(installation: Files) -> Settings:
     """The settings that only a restart applies."""
-    links = options(installation[CONFIG]).get("link.config.dir", f"{CONFIG_DIR}/links")
-    reloaded = (*RELOADED, os.path.join(links, ""))
+    reloaded = (*RELOADED, links_directory(options(installation[CONFIG])))
     return {path: of_file(path, file) for path, file in installation.items() if not path.startswith(reloaded)}
 
 

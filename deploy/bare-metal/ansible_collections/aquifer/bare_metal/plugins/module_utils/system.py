@@ -4,13 +4,17 @@ The code in module_utils and modules runs on the hosts, where RHEL 8 has only Py
 """
 
 import subprocess
-from typing import Dict, NamedTuple, Optional
+from typing import Dict, List, NamedTuple, Optional
 
 UNIT = "aquifer.service"
 
 
 class NodeError(Exception):
     """Ends the task. The message is for the operator."""
+
+
+def listed(title: str, lines: List[str]) -> str:
+    return "\n  - ".join([title, *lines])
 
 
 class Output(NamedTuple):

@@ -8,7 +8,8 @@ from typing import Any, Dict, List, Optional
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils import files, package, restart, settings, trial
+from ..module_utils import certificates, files, package, reload, restart, settings, trial
+from ..module_utils.certificates import Certificates
 from ..module_utils.change import Change
 from ..module_utils.files import BINARY, CACHE_DIR, LOCAL_UNIT, File, Files
 from ..module_utils.health import Node
@@ -20,7 +21,7 @@ module: node
 short_description: Tries and installs a node's files, and restarts the node if they require it
 description:
   - The roles of this collection call this module. Its arguments can change in any release.
-  - A restart, its health checks and the rollback are one task, which ends even if the connection is lost.
+  - An update, its health checks and the rollback are one task, which ends even if the connection is lost.
 author: The Aquifer authors
 options:
   state:
@@ -37,7 +38,7 @@ options:
   rollout:
     description:
       - C(node_id), C(nodes) and C(brokers) have the ids in the inventory.
-      - C(restarted) lists the nodes that this run has restarted, and C(last_health) is the report after that.
+      - C(restarted) lists the nodes that this run has updated, and C(last_health) is the report after that.
       - C(skip_checks), C(start_seconds) and C(gate_seconds) have the values of the inventory's variables.
     type: dict
     required: true
@@ -62,6 +63,8 @@ ARGUMENTS = {
 # Keeps a new program between its trial and its installation.
 UPLOAD = f"{CACHE_DIR}/upload"
 LOCK = "/run/aquifer-ansible.lock"
+# The turn of the hosts that are updated together, before all others.
+CONCURRENT = 0
 
 
 class ProgramNeeded(Exception):
@@ -92,33 +95,48 @@ def try_change(change: Change, rollout: Rollout, check_mode: bool) -> List[str]:
         change.require_same_data()
     if not change.paths and not change.reasons:
         return []
+    notes = Certificates(change, rollout.skip_checks).require_usable_files()
     missing = trial.missing(change) if check_mode else []
     if missing:
-        return [f"the settings were not tried, because only a real run provides {', '.join(missing)}"]
+        return [*notes, f"the settings were not tried, because only a real run provides {', '.join(missing)}"]
     warnings = trial.perform(change, rollout.skip_checks)
     trial.reject_new_warnings(warnings, change, rollout.skip_checks)
-    return warnings
+    return notes + warnings
+
+
+def reload_turn(node: Node, change: Change) -> int:
+    """Reloads precede the restarts."""
+    # Without a quorum, the files may be the remedy that all nodes need, such as valid certificates.
+    if not node.has_quorum():
+        return CONCURRENT
+    # A node needs its new certificate before the other nodes learn that the old one is revoked.
+    return 1 if settings.NODE_KEYSTORE in change.paths else 2
 
 
 def turn(node: Node) -> int:
     """Nodes that do not serve restart first, and the leader of the quorum last."""
     if node.unready():
-        return 1
+        return 3
     # If the controllers' addresses change, a broker can start only after one of them has its new address.
     if "controller" not in node.options.get("process.roles", "controller"):
-        return 3
-    return 4 if node.leads_quorum() else 2
+        return 5
+    return 6 if node.leads_quorum() else 4
 
 
 def converge(parameters: Dict[str, Any], check_mode: bool) -> Dict[str, Any]:
     state, rollout = parameters["state"], Rollout(**parameters["rollout"])
     wanted = wanted_program(parameters["program"], check_mode) if parameters["program"] else {}
     change = Change({**wanted, **{it["dest"]: wanted_file(**it) for it in parameters["files"]}})
+    # A running node refuses a certificate that looks worse, but loads it at its start.
+    if {certificates.ALL, certificates.AUTHORITY} & set(rollout.skip_checks):
+        change.reasons += [path for path in change.paths if path.startswith(settings.LISTENER_KEYSTORE)]
     action = "install" if change.paths or change.enables else "none"
     if state != "installed" and not change.was_active:
         action = "start"
     elif state != "installed" and (change.reasons or parameters["restart"]):
         action = "restart"
+    elif state != "installed" and change.paths:
+        action = "reload"
     if action == "restart" and parameters["concurrent"]:
         raise NodeError("The node has become ready with its old settings meanwhile. Run the playbook again")
     notes = [] if state == "started" else try_change(change, rollout, check_mode)
@@ -128,10 +146,13 @@ def converge(parameters: Dict[str, Any], check_mode: bool) -> Dict[str, Any]:
         node = Node()
         if action == "restart" and check_mode:
             notes += [f"the restart would wait, because {it}" for it in restart.obstacles(node, rollout)]
-        order = [turn(node) if action == "restart" else 0, rollout.node_id]
-        subjects = {"restart": change.reasons, "install": change.paths}.get(action, [])
+        place = turn(node) if action == "restart" else CONCURRENT
+        if action == "reload":
+            place = reload_turn(node, change)
+        subjects = {"restart": change.reasons, "reload": change.paths}.get(action, [])
         subjects = ["the package" if it in package.PATHS else it for it in subjects if it != files.MANIFEST]
-        return dict(result, subjects=subjects, notes=notes, order=order)
+        order = [place, rollout.node_id]
+        return dict(result, subjects=subjects, notes=notes, order=order, in_turn=place != CONCURRENT)
     if not check_mode:
         if change.has_process:
             settings.record(change.running)
@@ -139,10 +160,12 @@ def converge(parameters: Dict[str, Any], check_mode: bool) -> Dict[str, Any]:
             restart.start(change, rollout)
         elif action == "restart":
             restart.restart(change, rollout)
+        elif action == "reload":
+            reload.reload(change, rollout)
         else:
             change.install()
         files.write(UPLOAD, None)
-        if action in ("start", "restart"):
+        if action in ("start", "restart", "reload"):
             result["health"] = Node().report()
     return dict(result, changed=action != "none", diff=change.diff())
 

@@ -21,8 +21,8 @@
   register: install_result
   vars:
     install_earlier: >-
-      {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('install_result', 'defined') | map(attribute='install_result')
-         | selectattr('health', 'defined') | selectattr('action', 'eq', 'restart') | list }}
+      {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('install_result', 'defined') | selectattr('install_plan.in_turn')
+         | map(attribute='install_result') | selectattr('health', 'defined') | list }}
   when: install_plan.action != 'none'
 
 - name: Close the old ports in firewalld

@@ -28,5 +28,5 @@
       {{ [inventory_hostname ~ ' will ' ~ install_verbs[install_plan.action] ~ (': ' if install_plan.subjects else '')
           ~ install_plan.subjects | join(', ')] + install_plan.notes }}
   vars:
-    install_verbs: { start: start, restart: restart, install: keep running and receive files }
+    install_verbs: { start: start, restart: restart, reload: keep running and receive files, install: start at boot }
   when: install_plan.action != 'none'
