@@ -8,5 +8,10 @@
   become: true
   gather_facts: false
   any_errors_fatal: true
+  pre_tasks:
+    - name: Check the values
+      ansible.builtin.import_role:
+        name: aquifer.bare_metal.aquifer
+        tasks_from: values.yml
   roles:
     - aquifer.bare_metal.access

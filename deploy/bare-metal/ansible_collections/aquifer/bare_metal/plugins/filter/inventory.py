@@ -55,8 +55,8 @@ def listener_list(listeners: Iterable[Mapping[str, Any]], address: str, unbound:
 def property_value(value: object) -> str:
     """A value in a properties file, whose escapes are those of JSON."""
     if isinstance(value, (list, tuple)):
-        value = ",".join(map(str, value))
-    elif value is None or isinstance(value, (bool, dict)):
+        return ",".join(map(property_value, value))
+    if value is None or isinstance(value, (bool, dict)):
         value = json.dumps(value)
     # Before version 2.19, a value from ansible-vault is not a string.
     return json.dumps(str(value))[1:-1]

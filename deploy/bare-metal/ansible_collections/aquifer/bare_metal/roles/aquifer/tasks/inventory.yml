@@ -1,5 +1,8 @@
 ---
 # Ansible has already checked the types against meta/argument_specs.yml. These checks cover the remaining rules.
+- name: Check the values
+  ansible.builtin.import_tasks: values.yml
+
 - name: Check that the inventory is consistent
   ansible.builtin.assert:
     that: aquifer_found | length == 0
