@@ -32,8 +32,8 @@ aquifer:
       store.hdfs.config.dir: /etc/aquifer/hadoop
       store.hdfs.principal: aquifer@EXAMPLE.COM
       store.hdfs.keytab: /etc/aquifer/aquifer.keytab
-      wal.dir: /srv/nvme0/aquifer/wal
-      metadata.dir: /srv/nvme0/aquifer/metadata
+      wal.dir: "{{ aquifer_wal_mount }}/aquifer/wal"
+      metadata.dir: "{{ aquifer_wal_mount }}/aquifer/metadata"
       # The nominal replica count of new topics. Monitoring tools compare it with min.insync.replicas.
       default.replication.factor: 3
       min.insync.replicas: 2

@@ -32,8 +32,8 @@ aquifer:
       store.s3.endpoint: https://s3.example.com:9000
       store.s3.ca.file: /etc/aquifer/store-ca.pem
       store.s3.access.key: aquifer
-      wal.dir: /srv/nvme0/aquifer/wal
-      metadata.dir: /srv/nvme0/aquifer/metadata
+      wal.dir: "{{ aquifer_wal_mount }}/aquifer/wal"
+      metadata.dir: "{{ aquifer_wal_mount }}/aquifer/metadata"
       # The nominal replica count of new topics. Monitoring tools compare it with min.insync.replicas.
       default.replication.factor: 3
       min.insync.replicas: 2

@@ -3,12 +3,6 @@
 - name: Query the cluster
   ansible.builtin.import_tasks: live_node.yml
 
-- name: Show the health conditions
-  ansible.builtin.debug:
-    var: survey_health
-  when: (survey_health.conditions + survey_health.not_checked) | length > 0
-  run_once: true
-
 - name: Query the nodes of the unreachable hosts
   ansible.builtin.command:
     argv: [/usr/bin/aquifer, node, status, "{{ hostvars[item].aquifer_node_id }}", --format, json, --config, "{{ aquifer_config_file }}"]
@@ -31,4 +25,19 @@
   vars:
     survey_reply: "{{ survey_nodes.results | selectattr('item', 'eq', item) | first }}"
     survey_node: "{{ survey_reply.stdout | from_json if survey_reply.rc == 0 else {'live': true} }}"
+  run_once: true
+
+- name: Connect to the listeners
+  aquifer.bare_metal.health:
+    describe: true
+  register: survey_described
+  # In check mode, a host may have no node yet.
+  when: survey_live_host | length > 0 or not ansible_check_mode
+
+- name: Show the cluster's status and address
+  ansible.builtin.debug:
+    msg: >-
+      {{ ansible_play_hosts | aquifer.bare_metal.summary(hostvars, groups['aquifer'], survey_health,
+           {'protocols': aquifer_protocols, 'ca': '' if aquifer_keystore else aquifer_paths.certs ~ '/ca.pem'}) }}
+  when: survey_described is not skipped
   run_once: true
