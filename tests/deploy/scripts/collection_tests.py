@@ -1,19 +1,39 @@
 """Tests of the collection's decisions that need no host. PYTHONPATH must name the collection's directory."""
 
+import os
+import socket
+import ssl
+import subprocess
 import tempfile
+import threading
 import unittest
 from collections import UserString
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock, patch
 
+import plugins
+import yaml
 from plugins.action.check_names import unknown
+from plugins.action.check_values import Values, spellings
 from plugins.filter.inventory import internal_endpoints, property_value
-from plugins.module_utils import change, conditions, files, restart, settings, trial
+from plugins.filter.summary import console, status
+from plugins.module_utils import (
+    certificates,
+    change,
+    conditions,
+    files,
+    reload,
+    restart,
+    settings,
+    tls,
+    trial,
+)
 from plugins.module_utils.files import CONFIG, SECRETS
 from plugins.module_utils.system import NodeError
-from plugins.modules.node import converge, turn
+from plugins.modules.node import CONCURRENT, converge, reload_turn, turn
 
 Found = tuple[str, int | None]
 
@@ -63,6 +83,12 @@ class Order(unittest.TestCase):
         )
         self.assertTrue(follower < broker < leader)
 
+    def test_reloads_take_turns_unless_the_quorum_is_lost(self) -> None:
+        renewed, other = Mock(paths=[settings.NODE_KEYSTORE]), Mock(paths=[CONFIG])
+        node = Mock(has_quorum=lambda: True)
+        self.assertTrue(CONCURRENT < reload_turn(node, renewed) < reload_turn(node, other) < turn(Mock()))
+        self.assertEqual(reload_turn(Mock(has_quorum=lambda: False), renewed), CONCURRENT)
+
     def test_a_node_that_became_ready_is_not_restarted_beside_others(self) -> None:
         rollout = restart.Rollout(1, [1], [1], [], None, [], 0, 0)._asdict()
         task = {"state": "started", "concurrent": True, "rollout": rollout, "program": None, "files": []}
@@ -81,7 +107,7 @@ class Obstacles(unittest.TestCase):
         return " ".join(restart.obstacles(node, rollout))
 
     def test_a_late_condition_stops_the_run(self) -> None:
-        self.assertIn("since the previous restart", self.obstacles(("uploads-behind", 1)))
+        self.assertIn("since the previous host", self.obstacles(("uploads-behind", 1)))
         self.assertEqual(self.obstacles(("uploads-behind", 1), skipped=["uploads-behind"]), "")
 
     def before_the_first_restart(self, found: Found, skipped: Sequence[str] = ()) -> str:
@@ -148,12 +174,227 @@ class Inventory(unittest.TestCase):
         )
 
     def test_a_value_from_the_vault_is_not_a_list_of_letters(self) -> None:
-        values = [UserString("key"), ["a", 1], True, 5, "a\\b"]
-        self.assertEqual(list(map(property_value, values)), ["key", "a,1", "true", "5", "a\\\\b"])
+        values = [UserString("key"), ["a", 1, False], True, 5, "a\\b"]
+        self.assertEqual(list(map(property_value, values)), ["key", "a,1,false", "true", "5", "a\\\\b"])
 
     def test_controllers_are_ordered_by_id(self) -> None:
         hosts = {"a": {"aquifer_node_id": "10"}, "b": {"aquifer_node_id": 9, "ansible_host": "2001:db8::1"}}
         self.assertEqual(internal_endpoints(hosts, hosts), ["[2001:db8::1]:9093", "a:9093"])
+
+
+class AlteredValues(unittest.TestCase):
+    def faults(self, text: str, templated: object = None) -> str:
+        """Checks the first variable. `templated` is its value after templating."""
+        path = Path(plugins.__path__[0], "../roles/aquifer/meta/argument_specs.yml")
+        specification = yaml.safe_load(path.read_text())["argument_specs"]["inventory"]["options"]
+        raw = yaml.safe_load(text)
+        values = Values(raw, spellings(yaml.compose(text), ("all", "vars")), specification)
+        name = next(iter(raw))
+        return "\n".join(values.faults((name,), raw[name], templated or raw[name]))
+
+    def test_a_secret_must_be_a_text_and_is_never_shown(self) -> None:
+        for value in ["", "01234567", "342391", "yes", "1.10", "2027-01-08", "[342391]", "{a: 342391}"]:
+            found = self.faults(f"aquifer_secret_options: {{store.journal.secret: {value} }}")
+            self.assertRegex(found, "^store.journal.secret of aquifer_secret_options .*(quotes|no value)")
+            self.assertNotRegex(found, "[0-9]")
+        for value in ["'01234567'", "''", "1e3"]:
+            self.assertEqual(self.faults(f"aquifer_secret_options: {{a: {value}}}"), "")
+
+    def test_an_option_keeps_its_spelling(self) -> None:
+        for value in [
+            "",
+            "010",
+            "0x10",
+            "1:30",
+            "1.10",
+            "no",
+            "On",
+            "2027-01-08",
+            "{a: b}",
+            "[a, 010]",
+            "1_2",
+        ]:
+            self.assertIn(
+                "broker.rack", self.faults(f"aquifer_host_options: {{broker.rack: {value} }}"), value
+            )
+        for value in ["8", "-1", "0", "0.5", "1_000_000", "true", "False", "'010'", "[a, 1]", "64MiB"]:
+            self.assertEqual(self.faults(f"aquifer_options: {{a: {value}}}"), "", value)
+
+    def test_yes_and_no_are_valid_for_every_boolean_option(self) -> None:
+        manual = Path(__file__).parents[3] / "docs/reference/configuration.md"
+        rows = [line.split("`")[1] for line in manual.read_text().splitlines() if "| true or false |" in line]
+        self.assertIn("console.enable", rows)
+        self.assertEqual(self.faults("aquifer_options:" + "".join(f"\n  {name}: no" for name in rows)), "")
+
+    def test_the_other_variables_are_checked(self) -> None:
+        for text, name in [
+            ("aquifer_users: [{name: a, absent: yes}, {name: b, password: 1234}]", "password of entry 2"),
+            ("aquifer_acls: [{operations: [Read], prefixed: on, topic: no}]", "topic of entry 1"),
+            ("aquifer_ldap: {urls: [a], bind_dn: }", "bind_dn"),
+            ("aquifer_files: [{dest: a, content: [realms]}]", "content"),
+            ("aquifer_audit: {logins: yes, topics: [a, 1.10]}", "entry 2 of topics"),
+            ("aquifer_node_id: 010", "aquifer_node_id"),
+        ]:
+            self.assertRegex(self.faults(text), f"^[^\n]*{name}[^\n]*$")
+
+    def test_a_template_does_not_hide_an_altered_value(self) -> None:
+        files = "aquifer_files: [{content: 'password={{ vault.link }}'}]\nvault: {link: %s}"
+        for value in ["01234567", "", "off"]:
+            self.assertIn("link of vault", self.faults(files % value, [{"content": "password=1"}]))
+        self.assertEqual(self.faults(files % "1234", [{"content": "password=1234"}]), "")
+        shared = "aquifer_options: '{{ shared }}'\nshared: {broker.rack: 010}"
+        self.assertIn("broker.rack of shared", self.faults(shared, {"broker.rack": 8}))
+
+
+class Renewals(unittest.TestCase):
+    """A keystore is described by the names of its certificates. The CA of the site is `root`."""
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        directory = tempfile.TemporaryDirectory()
+        cls.addClassCleanup(directory.cleanup)
+        cls.addClassCleanup(os.chdir, os.getcwd())
+        script = Path(__file__).resolve().with_name("site-ca")
+        os.chdir(directory.name)
+        own = "IP:127.0.0.1"
+        for line in [f"old root {own}", f"new root {own}", f"foreign other {own}", "nameless root DNS:a"]:
+            subprocess.run([script, *line.split()], check=True, capture_output=True)
+        subprocess.run([script, "expired", "root", own, "0"], check=True, capture_output=True)
+        Path("index").touch()
+        Path("ca.cnf").write_text("[ca]\ndefault_ca=a\n[a]\ndatabase=index\ndefault_md=sha256\n")
+        sign = "openssl ca -config ca.cnf -cert root-middle.pem -keyfile root-middle.key"
+        revoke = f"{sign} -revoke old.pem && {sign} -gencrl -crldays 1 -out crl.pem"
+        subprocess.run(revoke, shell=True, check=True, capture_output=True)
+
+    def pem(self, names: str, key: bool = True) -> str:
+        paths = [f"{name}.key" for name in names.split()[:key]] + [f"{name}.pem" for name in names.split()]
+        return "".join(Path(path).read_text() for path in paths)
+
+    def verdict(self, old: str, new: str, trusted: str = "root", skipped: str = "", crl: str = "") -> str:
+        options = "listeners=SSL://127.0.0.1:1\nssl.keystore.location=/k\nssl.truststore.location=/t\n"
+        texts = {CONFIG: options + "ssl.crl.location=/c", "/t": self.pem(trusted, key=False), "/c": ""}
+        texts[certificates.CLUSTER_CA] = ""
+        before = {**texts, "/k": self.pem(old)} if old else {CONFIG: ""}
+        after = {**texts, "/k": self.pem(new), "/c": crl}
+        old_files, new_files = (
+            {k: files.new(k, v.encode()) for k, v in it.items()} for it in (before, after)
+        )
+        renewal = Mock(before=old_files, after=new_files, paths=["/k"], running={}, was_active=False)
+        renewal.options = settings.options(new_files[CONFIG])
+        try:
+            return " ".join(certificates.Certificates(renewal, [skipped]).require_usable_files())
+        except NodeError as error:
+            return f"refused: {error}"
+
+    def test_a_correct_renewal_passes(self) -> None:
+        for old in ["", "old root-middle", "old root-middle root", "old", "expired root-middle"]:
+            self.assertEqual(self.verdict(old, "new root-middle"), "", old)
+            self.assertRegex(self.verdict(old, "new root-middle", trusted=""), "^warning.*cannot be verified")
+
+    def test_a_faulty_certificate_is_refused_with_and_without_the_root_ca(self) -> None:
+        for trusted in ["root", "root root-middle", ""]:
+            for old in ["old root-middle", "expired root-middle"]:
+                for new in ["new", "new root", "nameless root-middle", "foreign other-middle"]:
+                    self.assertRegex(self.verdict(old, new, trusted), "^refused", (trusted, old, new))
+            self.assertIn("not valid now", self.verdict("old root-middle", "expired root-middle", trusted))
+
+    def test_the_first_certificate_is_checked(self) -> None:
+        self.assertRegex(self.verdict("", "new"), "^refused")
+        self.assertRegex(self.verdict("", "nameless root-middle", trusted=""), "^refused")
+
+    def test_an_earlier_defect_is_only_a_warning(self) -> None:
+        self.assertRegex(self.verdict("nameless root-middle", "nameless root-middle"), "^warning.*name")
+
+    def test_the_ca_changes_through_the_truststore_or_with_the_override(self) -> None:
+        old, new = "old root-middle", "foreign other-middle"
+        self.assertEqual(self.verdict(old, new, trusted="root other"), "")
+        self.assertRegex(self.verdict(old, new, skipped="certificate-authority"), "^warning")
+        self.assertRegex(
+            self.verdict(old, "nameless root-middle", skipped="certificate-authority"), "^refused"
+        )
+        self.assertEqual(self.verdict(old, "nameless", skipped="certificates"), "")
+
+    def test_a_list_that_revokes_the_own_certificate_needs_a_renewal(self) -> None:
+        old, crl = "old root-middle", Path("crl.pem").read_text()
+        self.assertRegex(self.verdict(old, old, crl=crl), "(?s)^refused.*is revoked")
+        self.assertEqual(self.verdict(old, "new root-middle", crl=crl), "")
+
+    def test_a_listener_that_requires_client_certificates_is_inspected(self) -> None:
+        Path("keystore").write_text(self.pem("nameless root-middle"))
+        for version in [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain("keystore")
+            context.minimum_version = context.maximum_version = version
+            context.verify_mode = ssl.CERT_REQUIRED
+            with socket.create_server(("127.0.0.1", 0)) as port:
+                thread = threading.Thread(target=self.serve, args=(port, context))
+                thread.start()
+                address = f"SSL://127.0.0.1:{port.getsockname()[1]}"
+                options = {"listeners": address, "ssl.keystore.location": "keystore"}
+                listener = certificates.listeners({**options, "ssl.truststore.location": "root.pem"})[0]
+                seen = certificates.served(listener, certificates.reader({}))
+                port.shutdown(socket.SHUT_RDWR)
+                thread.join()
+            assert seen
+            self.assertEqual(seen.chain, tls.in_pem(self.pem("nameless root-middle")))
+            self.assertEqual(list(seen.defects), ["lacks the advertised name"])
+            self.assertEqual(seen.trusted_by(), {certificates.TRUSTSTORE})
+
+    def serve(self, port: socket.socket, context: ssl.SSLContext) -> None:
+        with suppress(OSError):
+            while True:
+                with port.accept()[0] as connection, suppress(OSError):
+                    context.wrap_socket(connection, server_side=True).close()
+
+
+class Reloads(unittest.TestCase):
+    def outcome(self, found: Sequence[Found] = (), not_loaded: Sequence[str] = ()) -> tuple[str, bool]:
+        """The error, and whether the files were restored, if the node keeps its previous certificate."""
+        node = Mock(options={"node.id": "1"}, report=lambda: report(*found), stop_obstacles=lambda _: [])
+        listeners = Mock(unchanged=lambda: ["SSL"], not_loaded=lambda: not_loaded, not_restored=list)
+        renewal = Mock(paths=[f"{settings.LISTENER_KEYSTORE}.p12"], options={})
+        doubles: dict[str, Any] = {"Node": lambda: node, "Certificates": lambda *_: listeners}
+        with patch.multiple(reload, LOAD_SECONDS=0, PATIENCE_SECONDS=0, **doubles):
+            try:
+                reload.reload(renewal, restart.Rollout(1, [1], [1], [], None, [], 0, 0))
+            except NodeError as error:
+                return str(error).splitlines()[0], renewal.revert.called
+        return "", renewal.revert.called
+
+    def test_a_file_that_the_node_does_not_load_is_put_back(self) -> None:
+        refused = ("The node has not loaded the new certificate:", True)
+        self.assertEqual(self.outcome(not_loaded=["SSL"]), refused)
+        self.assertEqual(self.outcome([("certificate-refused", 1)]), refused)
+        self.assertEqual(self.outcome([("certificate-refused", 2)]), ("", False))
+
+    def test_a_list_without_a_reachable_controller_is_not_installed(self) -> None:
+        own = f"listeners=CONTROLLER://a:1\n{settings.CONTROLLERS}=a:1,"
+        old, new = (files.new(CONFIG, f"{own}{it}:1".encode()) for it in "bc")
+        moved = Mock(paths=[CONFIG], before={CONFIG: old}, options=settings.options(new))
+        with (
+            patch.object(reload, "Node"),
+            patch("plugins.module_utils.health.connection_error", lambda host, _: "refused" * (host == "c")),
+        ):
+            rollout = restart.Rollout(1, [1], [1], [], None, [], 0, 0)
+            self.assertRaisesRegex(NodeError, "no other controller", reload.reload, moved, rollout)
+        moved.install.assert_not_called()
+
+
+class Summary(unittest.TestCase):
+    def test_only_a_checked_cluster_is_called_healthy(self) -> None:
+        def verdict(problems: list[str], not_checked: list[str]) -> str:
+            nodes = {"a": {"problems": problems, "warnings": []}}
+            return status(nodes, ["a"], {"conditions": [], "not_checked": not_checked})[0].split(".")[0]
+
+        found = [verdict([], []), verdict(["not ready"], []), verdict([], ["all nodes"])]
+        self.assertEqual(found, ["Status: healthy", "Status: needs attention", "Status: unknown"])
+
+    def test_the_console_is_named_as_a_browser_reaches_it(self) -> None:
+        def line(http: str) -> str:
+            return console({"a": {"http": http, "is_https": False, "listeners": {"SSL": ["b", 1]}}})[0]
+
+        self.assertIn("ssh -L 9644:127.0.0.1:9644 b", line("127.0.0.1:9644"))
+        self.assertEqual(line("0.0.0.0:9644"), "Console: http://b:9644/console")
 
 
 class TrialUnit(unittest.TestCase):

@@ -78,7 +78,11 @@ async fn three_empty_hosts_become_a_cluster_that_restarts_only_as_announced() {
     let (minio, example) = on_minio(Artifact::OldestAnsible, &dir, &hosts).await;
     check_mode_plans_a_new_cluster(&example, &hosts, &dir);
     example.refused("site", &["--limit", "broker-1*"], &["run site for all controllers together"]);
-    example.played("site", &[]);
+    let first = example.played("site", &[]);
+    let servers = format!("Bootstrap servers (PLAINTEXT): {}", hosts.bootstrap());
+    assert!(first.contains("3 of 3 checked nodes are ready") && first.contains(&servers), "{first}");
+    let octal = example.replacing("room-b", "010").replacing("\"{{ vault_store_secret_key }}\"", "");
+    octal.refused("site", &[], &["YAML reads broker.rack of", "key of aquifer_secret_options has no value"]);
     let modes =
         "cd /etc/aquifer && stat -c '%a %U %G' secrets.env keystore.pem store-ca.pem /var/lib/aquifer";
     assert_eq!(
@@ -141,6 +145,9 @@ async fn a_mistake_is_rejected_or_rolled_back() {
     mistyped.refused("site", &[], &["Nothing was installed", "store: "]);
     mistyped.refused("site", &["--check", "--limit", "broker-2*"], &["store: "]);
     example.with_variable("aquifer_acl: []").refused("access", &[], &["Did you mean aquifer_acls?"]);
+    example.write_encrypted("host_vars/broker-1.example.com/vault.yml", "vault_pin: 01234567");
+    let pinned = example.with_variable("aquifer_users: [{ name: ann, password: 'pin-{{ vault_pin }}' }]");
+    pinned.refused("access", &["--limit", "broker-1*"], &["YAML reads vault_pin as a number"]);
     // The user can write to this directory, but the unit cannot. The other hosts have a valid change.
     let _ = hosts.host(3).shell("install -d -o aquifer /srv/audit");
     let audited =

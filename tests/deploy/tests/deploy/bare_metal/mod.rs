@@ -3,6 +3,7 @@
 
 mod directory;
 mod examples;
+mod renewal;
 mod unit;
 
 use std::fs;
@@ -234,8 +235,9 @@ const PASSWORD: &str = r#"p"a$s\w'd"#;
 
 /// What an operator adds to the inventory on the way to a secured cluster.
 fn secured(binary: &Path, listeners: &str, options: &[&str]) -> String {
-    let options: String = options.iter().map(|option| format!("  {option}\n")).collect();
+    let options: String = options.iter().chain(&renewal::OPTIONS).map(|line| format!("  {line}\n")).collect();
     variables(binary).replace("aquifer_options:\n", &format!("aquifer_options:\n{options}"))
+        + &format!("  {}\n", renewal::SECRET)
         + &format!(
             "  http.password: '{secret}'\n\
              aquifer_listeners: {listeners}\n\
@@ -245,17 +247,22 @@ fn secured(binary: &Path, listeners: &str, options: &[&str]) -> String {
                - {{ principal: 'User:ann', operations: [Read, Write, Create], topic: first }}\n",
             secret = PASSWORD.replace('\'', "''"),
         )
+        + renewal::VARIABLES
+}
+
+/// The arguments with which kcat uses the topic `first` as ann.
+fn ann(dir: &Path, bootstrap: &str) -> Vec<String> {
+    let ca = format!("ssl.ca.location={}", dir.join("site/root.pem").display());
+    let password = format!("sasl.password={PASSWORD}");
+    let settings =
+        ["security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-256", "sasl.username=ann", &password, &ca];
+    let settings = settings.into_iter().flat_map(|set| ["-X", set]);
+    ["-b", bootstrap, "-t", "first"].into_iter().chain(settings).map(str::to_owned).collect()
 }
 
 /// What ann reads through the secured port of the first host, after she has written `text` there.
 async fn written_and_read_by_ann(dir: &Path, address: &str, text: &str) -> String {
-    let ca = format!("ssl.ca.location={}", dir.join("certs/ca.pem").display());
-    let password = format!("sasl.password={PASSWORD}");
-    let settings =
-        ["security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-256", "sasl.username=ann", &password, &ca];
-    let common =
-        ["-b", address, "-t", "first"].into_iter().chain(settings.iter().flat_map(|set| ["-X", set]));
-    let common: Vec<&str> = common.collect();
+    let common = ann(dir, address);
     let mut produce = kcat();
     produce.args(["-P", "-X", "message.timeout.ms=30000"]).args(&common).stdin(Stdio::piped());
     let mut child = produce.spawn().expect("kcat starts");
@@ -282,6 +289,7 @@ async fn a_running_cluster_is_secured_listener_by_listener() {
     // The new listener beside the old one, and a protected HTTP port, which the collection itself queries.
     let both = "[{ protocol: PLAINTEXT, port: 9092 }, { protocol: SASL_SSL, port: 9094 }]";
     let http = "http.security.protocol: SSL";
+    renewal::issue(&dir, &hosts, "first", renewal::WHOLE_CHAIN).await;
     let _ = hosts.inventory(&secured(&binary, both, &[http]));
     let output = played(&inventory, "site", &[]);
     assert!(!output.contains("p\"a$s") && !output.contains("p\\\"a$s"), "site shows a password:\n{output}");
@@ -291,6 +299,7 @@ async fn a_running_cluster_is_secured_listener_by_listener() {
     let address = format!("{}:9094", hosts.iter().next().expect("there are three").address());
     let read = written_and_read_by_ann(&dir, &address, "beside").await;
     assert!(read.contains("beside"), "{read}");
+    renewal::a_wrong_one_is_undone_and_a_right_one_is_unnoticed(&dir, &hosts, &inventory).await;
 
     // Clients of the old listener keep working until they switch, and none of their records is lost.
     load.tell("enough").await;
@@ -325,7 +334,7 @@ fn the_collection_passes_ansible_lint() {
 }
 
 #[test]
-#[ignore = "needs Ansible"]
+#[ignore = "needs Ansible and OpenSSL"]
 fn the_collection_passes_its_unit_tests() {
     let mut python = Command::new(Artifact::Ansible.path());
     python.args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/collection_tests.py")]);
