@@ -4,6 +4,7 @@
 mod directory;
 mod examples;
 mod renewal;
+mod sites;
 mod unit;
 
 use std::fs;

@@ -13,5 +13,7 @@
       ansible.builtin.import_role:
         name: aquifer.bare_metal.aquifer
         tasks_from: values.yml
+      vars:
+        aquifer_checked_names: [aquifer_users, aquifer_acls, aquifer_other_site]
   roles:
     - aquifer.bare_metal.access

@@ -24,7 +24,7 @@
         name: aquifer.bare_metal.access
       when:
         - install_everything
-        - aquifer_users | length + aquifer_acls | length > 0
+        - aquifer_users | length + aquifer_acls | length + aquifer_other_site | length > 0
 
     - name: Order the updates
       ansible.builtin.add_host:

@@ -196,7 +196,7 @@ class ActionModule(ActionBase):
         paths = variable_files(task_vars, context.CLIARGS.get("extra_vars") or [])
         values = Values(task_vars, [it for path in paths for it in self.spellings_in(path)], specification)
         faults: list[str] = []
-        for name in specification:
+        for name in self._task.args["names"] or specification:
             if name in task_vars and specification[name]["type"] != "raw":
                 faults += values.faults((name,), task_vars[name], self._templar.template(task_vars[name]))
         return {"failed": True, "msg": "\n".join(dict.fromkeys(faults))} if faults else {}

@@ -62,9 +62,16 @@ def property_value(value: object) -> str:
     return json.dumps(str(value))[1:-1]
 
 
+def scram_login(user: object, password: object) -> str:
+    """A value of the client option `sasl.jaas.config`."""
+    name, secret = (json.dumps(str(it), ensure_ascii=False) for it in (user, password))
+    module = "org.apache.kafka.common.security.scram.ScramLoginModule"
+    return f"{module} required username={name} password={secret};"
+
+
 class FilterModule:
     def filters(self) -> dict[str, object]:
         return {
             it.__name__: it
-            for it in (site_path, with_role, internal_endpoints, listener_list, property_value)
+            for it in (site_path, with_role, internal_endpoints, listener_list, property_value, scram_login)
         }

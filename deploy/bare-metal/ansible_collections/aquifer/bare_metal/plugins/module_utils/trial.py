@@ -62,8 +62,8 @@ def reject_new_warnings(warnings: List[str], change: Change, skipped: List[str])
             raise NodeError(f"A changed setting does not work. Nothing was installed.\n{warning}\n{advice}")
 
 
-def perform(change: Change, skipped: List[str]) -> List[str]:
-    """Returns the warnings, or fails if the node could not work with the new files."""
+def perform(change: Change, skipped: List[str], hidden: List[str]) -> List[str]:
+    """Returns the warnings, or fails if the node could not work with the new files, except `hidden`."""
     new = dict(change.after)
     for path in package.PATHS:
         file = new[path] if path in change.paths else None
@@ -77,6 +77,8 @@ def perform(change: Change, skipped: List[str]) -> List[str]:
             if binary == NEW_BINARY:
                 files.write(binary, new[BINARY])
             _stage(change, stage)
+            for path in hidden:
+                files.write(stage + path, None)
             lines = [line.replace(SECRETS, stage + SECRETS) for line in service_settings(_unit_texts(new))]
             lines += [
                 "Type=oneshot",

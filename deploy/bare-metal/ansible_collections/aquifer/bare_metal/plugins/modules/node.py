@@ -35,6 +35,7 @@ options:
   site_files: {description: "The value of C(aquifer_files), if C(files) is set.", type: list}
   restart: {description: Whether to restart a node whose settings are unchanged., type: bool, default: false}
   concurrent: {description: "Forbids a restart, because other hosts run this task too.", type: bool}
+  other_site: {description: The name of the link in C(aquifer_other_site)., type: str}
   rollout:
     description:
       - C(node_id), C(nodes) and C(brokers) have the ids in the inventory.
@@ -58,6 +59,7 @@ ARGUMENTS = {
     "files": {"type": "list", "elements": "dict", "options": FILE, "default": []},
     "restart": {"type": "bool", "default": False},
     "concurrent": {"type": "bool", "default": False},
+    "other_site": {"default": ""},
     "rollout": {"type": "dict", "options": ROLLOUT, "required": True},
 }
 # Keeps a new program between its trial and its installation.
@@ -89,7 +91,15 @@ def wanted_file(dest: str, content: Optional[str], absent: Optional[bool]) -> Op
     return None if absent else files.new(dest, None if content is None else base64.b64decode(content))
 
 
-def try_change(change: Change, rollout: Rollout, check_mode: bool) -> List[str]:
+def unused_link_files(change: Change, other_site: str) -> List[str]:
+    """Only a standby uses its link. The other site of a primary may be lost, or may not have the user yet."""
+    links = Node().links() if other_site and change.was_active else []
+    is_used = any(link["name"] == other_site and not link.get("failover") for link in links)
+    path = f"{settings.links_directory(change.options)}{other_site}.properties"
+    return [path] if other_site and not is_used else []
+
+
+def try_change(change: Change, rollout: Rollout, other_site: str, check_mode: bool) -> List[str]:
     """Returns notes for the operator."""
     if "data-location" not in rollout.skip_checks:
         change.require_same_data()
@@ -99,7 +109,7 @@ def try_change(change: Change, rollout: Rollout, check_mode: bool) -> List[str]:
     missing = trial.missing(change) if check_mode else []
     if missing:
         return [*notes, f"the settings were not tried, because only a real run provides {', '.join(missing)}"]
-    warnings = trial.perform(change, rollout.skip_checks)
+    warnings = trial.perform(change, rollout.skip_checks, unused_link_files(change, other_site))
     trial.reject_new_warnings(warnings, change, rollout.skip_checks)
     return notes + warnings
 
@@ -139,7 +149,7 @@ def converge(parameters: Dict[str, Any], check_mode: bool) -> Dict[str, Any]:
         action = "reload"
     if action == "restart" and parameters["concurrent"]:
         raise NodeError("The node has become ready with its old settings meanwhile. Run the playbook again")
-    notes = [] if state == "started" else try_change(change, rollout, check_mode)
+    notes = [] if state == "started" else try_change(change, rollout, parameters["other_site"], check_mode)
     result = {"node": rollout.node_id, "action": action}
 
     if state == "tried":

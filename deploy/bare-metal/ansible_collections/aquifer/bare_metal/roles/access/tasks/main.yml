@@ -15,12 +15,25 @@
   when: not survey_live_host
   run_once: true
 
+- name: Query whether this cluster is a standby
+  ansible.builtin.include_role:
+    name: aquifer.bare_metal.survey
+    tasks_from: link.yml
+  when: aquifer_other_site | length > 0 and survey_live_host | length > 0
+
+# An outdated inventory would bring back a password or a permission that the primary has revoked.
+- name: Leave users and ACLs to the primary
+  ansible.builtin.debug:
+    msg: This cluster is a standby, so its users and ACLs follow the primary. Change them with the inventory of the primary
+  run_once: true
+  when: access_follows_primary | bool
+
 - name: Apply users and ACLs
   ansible.builtin.command:
     argv: >-
       {{ ['/usr/bin/aquifer', 'access', 'apply', '-', '--format', 'json', '--config', aquifer_config_file]
          + (['--dry-run'] if ansible_check_mode else []) }}
-    stdin: "{{ {'users': aquifer_users, 'acls': aquifer_acls} | to_json(vault_to_text=true) }}"
+    stdin: "{{ access_wanted | to_json(vault_to_text=true) }}"
   register: access_applied
   # The input contains passwords. The output does not, and the next task shows it.
   no_log: true
@@ -29,7 +42,7 @@
   failed_when: false
   run_once: true
   delegate_to: "{{ survey_live_host or inventory_hostname }}"
-  when: survey_live_host | length > 0
+  when: survey_live_host | length > 0 and not access_follows_primary
 
 - name: Report the changes to users and ACLs
   ansible.builtin.assert:
@@ -43,7 +56,7 @@
   vars:
     access_report: "{{ access_applied.stdout | default('{}', true) | from_json }}"
   run_once: true
-  when: survey_live_host | length > 0
+  when: survey_live_host | length > 0 and not access_follows_primary
 
 # `ansible-vault encrypt_string` keeps the line break that ends its input.
 - name: Warn of passwords that end with a line break

@@ -13,6 +13,7 @@ aquifer_keystore: ""
 aquifer_certificate_names: "{{ [inventory_hostname, aquifer_address] | unique }}"
 aquifer_users: []
 aquifer_acls: []
+aquifer_other_site: {}
 aquifer_ldap: {}
 aquifer_audit: {}
 aquifer_crl_files: []

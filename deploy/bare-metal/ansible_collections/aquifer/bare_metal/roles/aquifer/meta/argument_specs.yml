@@ -88,6 +88,39 @@ argument_specs:
         type: list
         elements: dict
         default: []
+      aquifer_other_site:
+        description: >-
+          The other cluster of a primary and its standby. The inventories of both sites set it, with the same C(name), C(user) and
+          C(password). C(site) installs the link's file, and creates its user and ACLs. The playbook C(standby) creates the link.
+        type: dict
+        options:
+          bootstrap_servers:
+            description: The brokers of the other site, each as C(HOST:PORT). It is required.
+            type: list
+            elements: str
+          password:
+            description: The password of the link's user; keep it in a vault. It is required.
+            type: str
+          ca_file:
+            description: The path on the control host of a PEM file with the other site's CA. By default the system's CAs are trusted.
+            type: path
+          name:
+            description: The name of the link. The default is C(main).
+            type: str
+          user:
+            description: The SCRAM user of the link. The default is C(link).
+            type: str
+          protocol:
+            description: The security protocol of the other site's listener. The default is C(SASL_SSL).
+            type: str
+            choices: [SASL_SSL, SASL_PLAINTEXT]
+          rate:
+            description: The limit of the copy in bytes per second, such as C(500MiB). The default for a new link is C(100MiB).
+            type: str
+          topics: { description: The patterns of the topics to copy. The default is all., type: list, elements: str }
+          exclude_topics: { description: The patterns of the topics that are not copied., type: list, elements: str }
+          groups: { description: The patterns of the groups whose positions are copied. The default is all., type: list, elements: str }
+          exclude_groups: { description: The patterns of the groups whose positions are not copied., type: list, elements: str }
       aquifer_ldap:
         description: >-
           The directory with the users and their groups. Set C(password_file), or put C(ldap.bind.password) in
@@ -240,6 +273,7 @@ argument_specs:
       aquifer_accept_loss: { description: Whether C(uninstall) and C(force_quorum) continue although data may be lost., type: bool }
       aquifer_confirm_force: { description: Whether C(force_quorum) changes the cluster., type: bool }
       aquifer_without_store: { description: Whether C(force_quorum) works without the object store., type: bool }
+      aquifer_confirm_switch: { description: Whether C(switch) changes the clusters., type: bool }
       aquifer_confirm_restore: { description: Whether C(restore) changes the cluster., type: bool }
       aquifer_discard_metadata: { description: Whether C(restore) continues although a controller has metadata., type: bool }
       aquifer_fence_running: { description: Whether C(restore) and C(force_quorum) shut down a running cluster., type: bool }

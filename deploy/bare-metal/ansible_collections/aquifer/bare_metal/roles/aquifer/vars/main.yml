@@ -15,6 +15,7 @@ aquifer_paths:
   keystore: "{{ aquifer_keystore | aquifer.bare_metal.site_path(aquifer_search_path) }}"
   ldap_password: "{{ aquifer_ldap.password_file | default('') | aquifer.bare_metal.site_path(aquifer_search_path) }}"
   ldap_ca: "{{ aquifer_ldap.ca_file | default('') | aquifer.bare_metal.site_path(aquifer_search_path) }}"
+  other_ca: "{{ aquifer_other_site.ca_file | default('') | aquifer.bare_metal.site_path(aquifer_search_path) }}"
   crls: "{{ aquifer_crl_files | map('aquifer.bare_metal.site_path', aquifer_search_path) | list }}"
 # Equivalent to `systemd-run --wait --pipe`, which fails where SELinux forbids passing the pipes of an SSH session to systemd.
 aquifer_systemd_run:
@@ -41,6 +42,12 @@ aquifer_rollout:
   skip_checks: "{{ aquifer_skip_checks }}"
   start_seconds: "{{ aquifer_start_limit_seconds }}"
   gate_seconds: "{{ aquifer_gate_limit_seconds }}"
+
+aquifer_link: "{{ {'name': 'main', 'user': 'link', 'protocol': 'SASL_SSL'} | combine(aquifer_other_site) }}"
+# The path of the link's files, without their endings.
+aquifer_link_path: "{{ aquifer_effective_options['link.config.dir'] | default('/etc/aquifer/links') }}/{{ aquifer_link.name }}"
+# survey_link is set by link.yml of the role survey.
+aquifer_is_standby: "{{ survey_link.settings.standby | default(false) and not survey_link.failover | default(none) }}"
 
 aquifer_all_listeners: >-
   {{ (aquifer_listeners if aquifer_is_broker else [])
@@ -135,6 +142,16 @@ aquifer_inventory_faults:
     say: "password_file in aquifer_ldap must be the path of a file on the control host"
   - when: "{{ 'ca_file' in aquifer_ldap and aquifer_paths.ldap_ca is not ansible.builtin.file }}"
     say: "ca_file in aquifer_ldap must be the path of a file on the control host; it is '{{ aquifer_paths.ldap_ca }}'"
+  - when: "{{ aquifer_other_site | length > 0 and not (aquifer_link.bootstrap_servers | default('') and aquifer_link.password | default('')) }}"
+    say: "aquifer_other_site needs bootstrap_servers and password"
+  - when: "{{ 'ca_file' in aquifer_other_site and aquifer_paths.other_ca is not ansible.builtin.file }}"
+    say: "ca_file in aquifer_other_site must be the path of a file on the control host; deploy the other site first if its CA does not exist yet"
+  - when: >-
+      {{ aquifer_other_site | length > 0 and aquifer_is_broker
+         and not (aquifer_sasl_options and aquifer_effective_options['authorizer.class.name'] | default('')) }}
+    say: "aquifer_other_site needs a SASL listener in aquifer_listeners, and authorizer.class.name in aquifer_options"
+  - when: "{{ aquifer_other_site | length > 0 and aquifer_link.user in aquifer_users | map(attribute='name', default='') }}"
+    say: "the user {{ aquifer_link.user }} belongs to aquifer_other_site: remove it from aquifer_users"
   - when: "{{ aquifer_paths.binary is not ansible.builtin.file }}"
     say: >-
       aquifer_binary must be the path of the binary on the control host; it is '{{ aquifer_binary }}'{{ '. With aquifer_package, install the package

@@ -13,6 +13,7 @@
     site_files: "{{ install_site_files }}"
     restart: "{{ install_restart }}"
     rollout: "{{ aquifer_rollout }}"
+    other_site: "{{ aquifer_link.name if aquifer_other_site else '' }}"
   changed_when: false
   when:
     - aquifer_ldap | length > 0 or 'ldap.url' in aquifer_options

@@ -4,7 +4,12 @@ install_directories: "{{ (['/var/lib/aquifer'] + aquifer_directories + aquifer_s
 install_program: "{{ '' if install_scope == 'nothing' else aquifer_paths.package or aquifer_paths.binary }}"
 # Without the lookups, Ansible would evaluate the secrets even for a playbook that installs none.
 install_files: "{{ lookup('ansible.builtin.vars', 'install_own_files') if install_everything else [] }}"
-install_site_files: "{{ lookup('ansible.builtin.vars', 'aquifer_files') if install_everything else [] }}"
+install_site_files: "{{ lookup('ansible.builtin.vars', 'aquifer_files') + lookup('ansible.builtin.vars', 'install_link_files') if install_everything else [] }}"
+# Like the files of aquifer_files, they are removed when they leave the inventory.
+install_link_files: >-
+  {{ [{'dest': aquifer_link_path ~ '.properties', 'content': lookup('ansible.builtin.template', 'link.properties.j2')}]
+     + ([{'dest': aquifer_link_path ~ '-ca.pem', 'src': aquifer_paths.other_ca}] if aquifer_paths.other_ca else [])
+     if aquifer_other_site and aquifer_is_broker else [] }}
 install_own_files:
   - dest: "{{ aquifer_config_file }}"
     content: "{{ lookup('ansible.builtin.template', 'aquifer.properties.j2') }}"

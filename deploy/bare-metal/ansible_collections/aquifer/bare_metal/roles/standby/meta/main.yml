@@ -1,0 +1,3 @@
+---
+dependencies:
+  - role: aquifer.bare_metal.aquifer
