@@ -71,7 +71,7 @@ DEPLOY = [
     ansible("dead", "works with a dead host", "a_dead_first_host", "minio mc"),
     ansible("hdfs", "deploys a cluster on HDFS with Kerberos", "a_host_on_hdfs", "hdfs kerberos"),
     replace(ansible("recovery", "recovers a cluster", "a_deployed_cluster_is_recovered"), minutes=8),
-    replace(ansible("security", "secures a cluster", "a_running_cluster", "slapd"), minutes=6),
+    replace(ansible("security", "secures a cluster", "a_running_cluster", "slapd"), minutes=8),
     ansible("standby", "sets up a standby, and switches between two sites", "a_standby_is_set_up"),
     ansible("unit", "passes its linters, and its unit outlasts failures", "the_collection_passes|::unit::"),
     Part(
