@@ -138,7 +138,7 @@ def mistakes() -> None:
         check(reason in (text := site.link("switch", "--yes", expect=1)), text)
         check(primary.is_primary(), "a refused switch has changed the primary")
 
-    check_refusal("run the command on the standby", primary)
+    check_refusal("it is not a standby", primary)
     primary.link_file.unlink()
     check_refusal(str(primary.link_file))
     primary.login("link", "link-secret", primary.link_file)

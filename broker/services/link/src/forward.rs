@@ -221,7 +221,7 @@ impl<'a> Series<'a> {
             partition.note_refusal(records);
         }
         not_stored(format!(
-            "The topic is a read-only copy until the standby link '{}' fails over.",
+            "This cluster is a standby, and the topic is a read-only copy of link '{}'. Use the primary's bootstrap.servers.",
             self.forwarder.context.name
         ))
     }

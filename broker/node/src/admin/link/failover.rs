@@ -34,6 +34,9 @@ pub(super) async fn run(arguments: &FailoverArgs) -> Result<ExitCode> {
     let (count, name) = (reply.topics.len(), &link.name);
     let outcome = match dry_run {
         true => format!("Dry run: {count} topic(s) would fail over. No change was made."),
+        false if count == 0 => {
+            format!("All topics of link '{name}' are already writable; see `aquifer link status {name}`.")
+        }
         false => format!(
             "{count} topic(s) have failed over, and all topics of link '{name}' are writable.\nNext step: Change bootstrap.servers to \
              this cluster for all clients. Keep the link until `aquifer link status {name}` reports that the source is fenced."

@@ -247,7 +247,14 @@ async fn create(link: &LinkArgs, settings: &LinkSettings) -> Result<ExitCode> {
     let is_started = |status: &LinkStatus| {
         status.pending_topics == Some(0) && status.topics.iter().all(|topic| topic.lag.is_some())
     };
-    let status = session.poll(PATIENCE, is_started).await?;
+    let status = match session.poll(PATIENCE, is_started).await {
+        Ok(status) => status,
+        // A standby link may just have replaced the password of this command's user.
+        Err(error) => {
+            warn(&format!("the link exists, but its status is unavailable: {error}"));
+            return Ok(code(false));
+        }
+    };
     link.admin.print(&status, &text::status(&status));
     Ok(code(status.problems.is_empty()))
 }

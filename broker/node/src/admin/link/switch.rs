@@ -6,10 +6,11 @@ use std::time::Duration;
 use aquifer_cli::{confirm, note};
 use aquifer_image::SwitchStage;
 use aquifer_link::{LinkStatus, Operation, Reply};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::arguments::SwitchArgs;
-use super::{PATIENCE, POLL_INTERVAL, Result, Session, code, text};
+use super::{PATIENCE, POLL_INTERVAL, Result, Session, code, statuses, text};
 
 /// The brokers decide a switch within a minute. Each failure of the broker that supervises it can add another one.
 const DECISION_LIMIT: Duration = Duration::from_secs(180);
@@ -21,23 +22,28 @@ pub(super) async fn run(arguments: &SwitchArgs) -> Result<ExitCode> {
     let SwitchArgs { ref link, dry_run, force, cancel, timeout, yes } = *arguments;
     let session = Session::of(link)?;
     let name = &link.name;
-    let Some(status) = session.find().await? else {
-        return Err(format!(
-            "this cluster has no link '{name}', so it may already be the primary; run the command on the standby"
-        )
-        .into());
+    if statuses(&session.client).await?.is_empty() {
+        return Err("this cluster has no link, so it is not a standby. If you have switched to it, that switch is complete, and \
+            `aquifer link status` on the other cluster shows the standby. A switch on that cluster would switch back"
+            .into());
+    }
+    let status = session.status().await?;
+    let print = |reply: &Reply, changed: bool, text: &str| {
+        link.admin
+            .print(&json!({"changed": changed, "topics": reply.topics, "warnings": reply.warnings}), text);
     };
     if cancel {
         let reply = session.operate(&Operation::CancelSwitch).await?;
         let outcome = "The switch is cancelled. The primary accepts writes again as soon as it has reached this cluster.";
-        link.admin.print(&reply, outcome);
+        print(&reply, true, outcome);
         return Ok(ExitCode::SUCCESS);
     }
     if dry_run {
         let reply = session.operate(&Operation::Switch { force, dry_run }).await?;
         let count = reply.topics.len();
-        link.admin.print(
+        print(
             &reply,
+            false,
             &format!("Dry run: {count} topic(s) would switch to this cluster. No change was made."),
         );
         return Ok(ExitCode::SUCCESS);
@@ -65,7 +71,7 @@ pub(super) async fn run(arguments: &SwitchArgs) -> Result<ExitCode> {
             text::next_step(status)
         ),
     };
-    link.admin.print(&reply, &outcome);
+    print(&reply, true, &outcome);
     Ok(code(unfinished.is_none()))
 }
 

@@ -213,7 +213,7 @@ impl LinkedGroups {
                     let group = Group { groups: self, id, is_share: found.kind == GroupKind::Share };
                     if self.context.is_standby() && within(QUERY_LIMIT / 2, group.reads_source()).await? {
                         return Err(other(format!(
-                            "the group belongs to the source until the standby link '{}' fails over",
+                            "the group belongs to the primary until the standby link '{}' switches or fails over",
                             self.context.name
                         )));
                     }

@@ -11,7 +11,7 @@ use crate::reply::{Reply, reply};
 use crate::text::{listed, refuse, shortened};
 use crate::topics::{Linked, selects};
 use crate::view::{QUERY_LIMIT, within};
-use crate::{Result, other, status};
+use crate::{ErrorKind, Result, other, status};
 
 impl Switches {
     /// Begins a switch. One that is in progress is left alone, so that the command can be repeated.
@@ -65,6 +65,10 @@ impl Switches {
         };
         match within(QUERY_LIMIT + QUERY_LIMIT / 2, check).await {
             Ok(demoted) => obstacles.extend(differing_topics(&link.name, &topics, &demoted)),
+            Err(reason) if reason.kind == ErrorKind::Unreachable => obstacles.insert(
+                0,
+                format!("the primary does not respond: {reason}; if it is lost, see `aquifer link failover {} --dry-run`", link.name),
+            ),
             Err(reason) => obstacles.insert(0, reason.into()),
         }
         refuse("switched", obstacles)?;

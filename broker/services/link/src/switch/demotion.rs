@@ -36,7 +36,7 @@ pub(crate) async fn demote(broker: &Broker, name: &str, request: DemoteRequest) 
     check_level(&image)?;
     let (view, theirs) =
         within(QUERY_LIMIT, read_standby(broker, name, &request.standby)).await.map_err(|error| {
-            error.about(format_args!("as a standby, it needs a link '{name}' that leads to the new primary"))
+            error.about(format_args!("it cannot follow the standby with its own file {name}.properties, which must have the standby's addresses"))
         })?;
     let confirmed = request.switch.map(|id| Switch { id, stage: SwitchStage::Promoting });
     if confirmed.is_some() && theirs.switch != confirmed {

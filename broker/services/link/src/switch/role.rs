@@ -81,7 +81,7 @@ async fn call<T: DeserializeOwned>(view: &View, method: &str, path: String, body
         ));
     };
     let RemoteResponse { status, body } = remote::send(&view.client, broker, method, path, body).await?;
-    let reason = || format!("the other cluster reports: {}", body["error"].as_str().unwrap_or_default());
+    let reason = || format!("the other cluster refuses: {}", body["error"].as_str().unwrap_or_default());
     match status {
         200 => serde_json::from_value(body).map_err(other),
         403 => Err(ErrorKind::Permission.error(reason())),

@@ -68,8 +68,7 @@ async fn a_standby_is_set_up_and_the_sites_switch_there_and_back() {
     assert!(played(&west, "standby", &[]).contains("following"));
     assert_eq!(changed(&played(&west, "standby", &[])), [0]);
     refused(&east, "standby", "This cluster is the primary");
-    let read =
-        |host| as_admin(host, "current", "aquifer consume orders --from-beginning --until-end");
+    let read = |host| as_admin(host, "current", "aquifer consume orders --from-beginning --until-end");
     until("the password follows the primary", async || (read(second) == "one").then_some(())).await;
     let outdated = played(&west, "site", &[]);
     assert!(changed(&outdated) == [0] && outdated.contains("This cluster is a standby"), "{outdated}");
