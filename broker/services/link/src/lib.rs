@@ -70,12 +70,13 @@ pub use failover::MAX_OFFSET_GAP;
 pub use groups::{GroupState, GroupStatus};
 pub use links::Links;
 pub use metrics::LinkMetrics;
-pub use operations::{Operation, ScramUser};
+pub use operations::Operation;
 pub use problem::Problem;
 pub use reply::{DoubtfulTransaction, FailoverReport, PartitionLoss, PositionAhead, Reply};
 pub use source_config::{ConfigDirectory, SourceConfigs};
 pub use status::{LinkStatus, TopicStatus};
 pub use switch::role::{DEMOTE, DemoteRequest, LINK_ROLE, Role};
+pub use tools::ScramUser;
 pub use writers::Writer;
 
 use crate::error::other;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{
-    AlterScram, Image, LINK_PRODUCER_IDS, LinkChange, LinkSettings, LinkState, ScramChange, ScramKeys,
-    Selection, SwitchStage, TopicLink, check_topic_name,
+    AlterScram, Image, LINK_PRODUCER_IDS, LinkChange, LinkSettings, LinkState, ScramChange, Selection,
+    SwitchStage, TopicLink, check_topic_name,
 };
 use aquifer_runtime::boxed;
 use kafka_protocol::messages::InitProducerIdRequest;
@@ -21,6 +21,7 @@ use crate::status::LinkStatus;
 use crate::switch::demotion;
 use crate::switch::role::{DemoteRequest, RemoteLink, Role, cluster_id};
 use crate::text::refuse;
+use crate::tools::ScramUser;
 use crate::topics::{Linked, step};
 use crate::view::{QUERY_LIMIT, View, connect, within};
 use crate::{Result, fence, other, status};
@@ -86,17 +87,6 @@ pub enum Operation {
         /// Also if topics are not promoted.
         force: bool,
     },
-}
-
-/// One SCRAM credential of a user of the source.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ScramUser {
-    /// The user's name.
-    pub user: String,
-    /// Kafka's number of the mechanism.
-    pub mechanism: i8,
-    /// The keys.
-    pub keys: ScramKeys,
 }
 
 impl Links {

@@ -11,7 +11,7 @@ const SWITCH: LogIndex = LogIndex(900);
 
 fn settings() -> LinkSettings {
     let all = Selection { include: vec!["*".to_owned()], exclude: Vec::new() };
-    let topics = Selection { exclude: vec!["local".to_owned()], ..all.clone() };
+    let topics = Selection { exclude: vec!["local".to_owned(), "t".to_owned()], ..all.clone() };
     LinkSettings { topics, groups: all, copies_access: true, bytes_per_second: 1, standby: true }
 }
 

@@ -6,5 +6,5 @@ mod verify;
 
 pub(crate) use check::missing_permissions;
 pub use check::{CheckReport, CheckedTopic, check};
-pub use scram::ScramExport;
+pub use scram::{ScramExport, ScramUser};
 pub use verify::{Difference, Verification, verify};

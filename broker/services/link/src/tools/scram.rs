@@ -7,8 +7,8 @@ use aquifer_record::{FetchedBatches, Records, varint};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf as _, Bytes};
+use serde::{Deserialize, Serialize};
 
-use crate::operations::ScramUser;
 use crate::{Result, other};
 
 /// The types of Kafka's metadata records that set and remove a credential.
@@ -17,6 +17,17 @@ const REMOVAL_RECORD: u32 = 22;
 /// Kafka neither creates nor accepts a credential with fewer iterations.
 const MIN_ITERATIONS: u32 = 4096;
 const MECHANISMS: [(&str, i8); 2] = [("SCRAM-SHA-256=", 1), ("SCRAM-SHA-512=", 2)];
+
+/// One SCRAM credential of a user of the source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScramUser {
+    /// The user's name.
+    pub user: String,
+    /// Kafka's number of the mechanism.
+    pub mechanism: i8,
+    /// The keys.
+    pub keys: ScramKeys,
+}
 
 /// The credentials in the files that have been read so far.
 #[derive(Debug, Default)]
