@@ -254,6 +254,9 @@ def under_load() -> None:
     acknowledged: list[int] = []
     values = iter(range(1_000_000))
 
+    def await_writes(count: int) -> None:
+        until(lambda: len(acknowledged) > count, "writes")
+
     def writing(site: Site) -> Loop:
         writer = producer(site, retries=0, linger_ms=0, request_timeout_ms=1000)
 
@@ -277,8 +280,7 @@ def under_load() -> None:
     )
     loops = [writing(site) for site in sites]
     for _ in range(6):
-        count = len(acknowledged)
-        until(lambda count=count: len(acknowledged) > count + 500, "writes")
+        await_writes(len(acknowledged) + 500)
         began = time.monotonic()
         sites[1].link("switch", "--yes", "--force")
         say(f"the switch took {time.monotonic() - began:.1f} s")

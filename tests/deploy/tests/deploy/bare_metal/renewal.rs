@@ -66,6 +66,7 @@ async fn site(
     load: &mut Load,
 ) -> (Result<String, String>, BTreeSet<String>) {
     let inventory = inventory.to_owned();
+    #[expect(clippy::disallowed_methods, reason = "the playbook blocks its thread, and is joined below")]
     let run = std::thread::spawn(move || play(&inventory, "site", &[]));
     let mut rejected = BTreeSet::new();
     while !run.is_finished() {
