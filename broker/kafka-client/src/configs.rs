@@ -52,6 +52,9 @@ codes! {
     }
 }
 
+/// The config by which Aquifer changes the replication factor of a topic. Brokers list it only if a request names it.
+pub const REPLICATION_FACTOR: &str = "replication.factor";
+
 /// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
@@ -127,10 +130,29 @@ impl Client {
     /// The resource does not exist, or the user may not describe its configs.
     #[boxed]
     pub async fn configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>, ClientError> {
+        self.describe_configs(resource, None).await
+    }
+
+    /// A topic's [`REPLICATION_FACTOR`]. `None` if the cluster has no such config, as Apache Kafka.
+    ///
+    /// # Errors
+    /// The topic does not exist, or the user may not describe its configs.
+    #[boxed]
+    pub async fn replication_factor(&self, topic: &Resource) -> Result<Option<ConfigEntry>, ClientError> {
+        let keys = vec![StrBytes::from_static_str(REPLICATION_FACTOR)];
+        let entries = self.describe_configs(topic, Some(keys)).await?;
+        Ok(entries.into_iter().find(|entry| entry.name == REPLICATION_FACTOR))
+    }
+
+    async fn describe_configs(
+        &self,
+        resource: &Resource,
+        keys: Option<Vec<StrBytes>>,
+    ) -> Result<Vec<ConfigEntry>, ClientError> {
         let wanted = DescribeConfigsResource::default()
             .with_resource_type(resource.kind.code())
             .with_resource_name(StrBytes::from_string(resource.name.clone()))
-            .with_configuration_keys(None);
+            .with_configuration_keys(keys);
         let request = DescribeConfigsRequest::default().with_resources(vec![wanted]);
         self.with_retries(|| async {
             let answer = self.of(resource, &request).await?;

@@ -23,6 +23,7 @@ mod config_docs;
 mod configs;
 mod connection;
 mod consumer;
+mod copies;
 mod error;
 mod features;
 mod file;
@@ -60,8 +61,9 @@ pub use conditions::{
     Condition, Finding, Findings, backlog_finding, blocking_backlog, rejection_finding, spool_findings,
 };
 pub use config::{ClientConfig, ClientOptions, ConfigError};
-pub use configs::{ConfigEntry, ConfigSource, ConfigValues, Resource, ResourceKind};
+pub use configs::{ConfigEntry, ConfigSource, ConfigValues, REPLICATION_FACTOR, Resource, ResourceKind};
 pub use consumer::{ConsumedRecord, Consumer, Fetched};
+pub use copies::{Copies, WalCopies};
 pub use error::{ClientError, accepted, code_name};
 pub use features::Feature;
 pub use file::ClientFile;

@@ -129,7 +129,7 @@ pub struct Topic {
     pub name: Arc<str>,
     /// Partitions `0 .. partition_count`.
     pub partition_count: i32,
-    /// Reported to clients as requested, but has no effect.
+    /// The number of replicas that clients see, which also limits `min.insync.replicas`. It does not set the number of copies.
     pub replication_factor: i16,
     /// Dynamic configs.
     pub configs: OrdMap<String, String>,

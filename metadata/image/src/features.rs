@@ -32,12 +32,14 @@ use aquifer_types::{NodeId, Symptom};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::check_update;
-use crate::command::{Bootstrap, Command, FeatureUpdate, MergedRange, UpdateFeatures};
+use crate::command::{
+    AlterConfigs, Bootstrap, Command, ConfigResource, FeatureUpdate, MergedRange, UpdateFeatures,
+};
 use crate::entities::Broker;
 use crate::image::Image;
 use crate::rejection::Rejection;
 use crate::supported::Supported;
-use crate::{ERASE_DELAY_CONFIG, Erase, EraseStep, PointStep, PurgeTopic, Stage};
+use crate::{ERASE_DELAY_CONFIG, Erase, EraseStep, PointStep, PurgeTopic, REPLICATION_FACTOR_CONFIG, Stage};
 
 /// A level of `aquifer.version`: which commands and which fields may be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -91,6 +93,10 @@ impl Level {
     pub const FITNESS: Self = Self::STORE_SAFETY;
     /// The planned switch between a primary and its standby.
     pub const SWITCH: Self = Self::STORE_SAFETY;
+    /// Changes of a topic's replication factor.
+    pub const REPLICATION_FACTOR: Self = Self::STORE_SAFETY;
+    /// The call by which a replica serves a fetch with the records of the leader.
+    pub const FETCH_RELAY: Self = Self::STORE_SAFETY;
     /// The highest level, at which new clusters start.
     pub const NEWEST: Self = Self::STORE_SAFETY;
 }
@@ -111,6 +117,11 @@ impl Command {
                 if create.configs.iter().any(|(name, _)| name == ERASE_DELAY_CONFIG) =>
             {
                 Level::ERASURE
+            }
+            Self::AlterConfigs(AlterConfigs { resource: ConfigResource::Topic(_), changes, .. })
+                if changes.iter().any(|(name, _)| name == REPLICATION_FACTOR_CONFIG) =>
+            {
+                Level::REPLICATION_FACTOR
             }
             Self::AlterConfigs(alter)
                 if alter

@@ -82,7 +82,8 @@ pub use links::{
 };
 pub use manifests::{Extent, Head, Manifest, ManifestBlock, Summary};
 pub use names::{
-    INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, SHARE_STATE_TOPIC, check_topic_name, is_internal,
+    INTERNAL_TOPICS, InvalidTopicName, MAX_TOPIC_NAME_LEN, REPLICATION_FACTOR_CONFIG, SHARE_STATE_TOPIC,
+    check_topic_name, is_internal,
 };
 pub use object_ids::{NESTED_OBJECTS, OBJECTS_PER_FOLDER};
 pub use points::{Boundary, OpenPoint, Point, PointReplay, Stage};

@@ -4,6 +4,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+/// The name under which [`AlterConfigs`](crate::AlterConfigs) changes a topic's replication factor. It is not stored among the
+/// topic's configs.
+pub const REPLICATION_FACTOR_CONFIG: &str = "replication.factor";
+
 /// Longest topic name.
 pub const MAX_TOPIC_NAME_LEN: usize = 249;
 

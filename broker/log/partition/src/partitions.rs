@@ -311,6 +311,11 @@ impl Partitions {
         self.0.streams.backpressure().pause()
     }
 
+    /// The copies of this broker's WAL, or `None` if acknowledgements wait for the store instead.
+    pub fn wal_copies(&self) -> Option<i32> {
+        self.0.streams.wal_copies()
+    }
+
     /// Applies retention now, and returns the number of partitions whose log start advanced. Retention also
     /// runs every [`PartitionsConfig::retention_interval`].
     pub async fn apply_retention(&self) -> usize {

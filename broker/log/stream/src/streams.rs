@@ -459,6 +459,11 @@ impl Streams {
         self.0.tier.access.store().refusal()
     }
 
+    /// The copies of the WAL's present segment, or `None` if acknowledgements wait for the store instead.
+    pub fn wal_copies(&self) -> Option<i32> {
+        (self.0.context.config.durability == Durability::Wal).then(|| self.0.segments.copies())
+    }
+
     /// Counters and gauges.
     pub fn stats(&self) -> StreamStats {
         let Streams(shared) = self;

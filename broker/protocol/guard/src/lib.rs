@@ -37,6 +37,10 @@ pub const LEAVING_TAG: i32 = 0x4151;
 /// Another tagged field of DescribeCluster. In a request it asks the broker to check its own health; in the response it holds the result.
 pub const HEALTH_TAG: i32 = 0x4152;
 
+/// Another tagged field of DescribeCluster. In a request, it asks for the number of copies of the broker's WAL. In the response,
+/// it has that number in decimal digits, or is empty if acknowledgements wait for the object store instead.
+pub const COPIES_TAG: i32 = 0x4153;
+
 /// The tagged field of DescribeCluster that carries a request to the node's admin API, and its response. The response to an empty request is
 /// the broker's id in decimal digits.
 pub const ADMIN_TAG: i32 = 0x4160;

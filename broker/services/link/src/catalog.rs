@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use aquifer_controller::{place, place_more};
 use aquifer_groups::OFFSETS_TOPIC;
-use aquifer_image::{ChangeLink, CreateTopic, FollowedTopic, Image, LinkChange, LinkState, LinkStop, Topic};
+use aquifer_image::{
+    ChangeLink, CreateTopic, FollowedTopic, Image, Level, LinkChange, LinkState, LinkStop, Topic,
+};
 use aquifer_kafka_client::ResourceKind;
 use aquifer_partition::config::{ConfigSources, TopicConfig};
 use aquifer_types::{LeaderEpoch, TopicId};
@@ -155,11 +157,14 @@ fn plan(
             "max.message.bytes is 1 on the source, so another standby has probably replaced it",
         ));
     }
+    let replication_factor = i16::try_from(source.replicas.min(image.brokers().count()).max(1)).unwrap_or(1);
     let (id, leaders) = match image.topic_by_name(name) {
         Some(local) => {
             let added = source.leaders.len().saturating_sub(local.partition_count.unsigned_abs() as usize);
-
-            if added == 0 && local.configs.iter().eq(configs.iter().map(|(name, value)| (name, value))) {
+            let has_same_configs = local.configs.iter().eq(configs.iter().map(|(name, value)| (name, value)));
+            let raises_factor =
+                image.level() >= Level::REPLICATION_FACTOR && replication_factor > local.replication_factor;
+            if added == 0 && has_same_configs && !raises_factor {
                 return Ok(None);
             }
             (local.id, place_more(image, local.id, added).map_err(other)?)
@@ -176,7 +181,7 @@ fn plan(
         name: name.to_owned(),
         id,
         source_id: source.id,
-        replication_factor: i16::try_from(source.replicas.min(image.brokers().count()).max(1)).unwrap_or(1),
+        replication_factor,
         first_epoch: LeaderEpoch(epoch.saturating_add(EPOCH_DISTANCE)),
         configs,
         total: i32::try_from(source.leaders.len()).map_err(other)?,

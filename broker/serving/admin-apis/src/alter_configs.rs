@@ -6,7 +6,8 @@ use aquifer_access::Operation;
 use aquifer_client::ProposeError;
 use aquifer_group_configs::GroupKey;
 use aquifer_image::{
-    AlterConfigs, ConfigResource, Configs, ERASE_DELAY_CONFIG, Image, Level, Rejection, is_internal,
+    AlterConfigs, ConfigResource, Configs, ERASE_DELAY_CONFIG, Image, Level, REPLICATION_FACTOR_CONFIG,
+    Rejection, is_internal,
 };
 use aquifer_options::{KafkaType, Kind, Update, entries};
 use aquifer_partition::config::{ConfigSources, InvalidConfig, check_topic_configs};
@@ -164,6 +165,7 @@ fn shown(call: &Call, resource_type: i8, changes: &Changes) -> String {
     let is_open = |name: &str| {
         let option = describe_configs::find_broker_option(call, name);
         describe_configs::topic_config(name).is_ok()
+            || name == REPLICATION_FACTOR_CONFIG
             || GroupKey::find(name).is_some()
             || option.is_some_and(|option| !option.is_secret())
     };
@@ -217,11 +219,15 @@ async fn carry_out(
             other => return Err(describe_configs::unsupported(other)),
         };
         let listeners = call.keystores().check(image.configs(&resource), &changes).await?;
-        if validate_only || changes.is_empty() {
+        if changes.is_empty() {
             return Ok(());
         }
         let expected = expected(&image, &resource, &lists);
-        match call.services().metadata.propose(AlterConfigs { resource, changes, expected }).await {
+        let command = AlterConfigs { resource, changes, expected };
+        if validate_only {
+            return try_on_copy(&image, command);
+        }
+        match call.services().metadata.propose(command).await {
             // This broker's image has the other change by now.
             Err(ProposeError::Rejected(Rejection::ConfigChanged { .. })) => {}
             proposed => {
@@ -235,6 +241,14 @@ async fn carry_out(
         "The update conflicted {MAX_ATTEMPTS} times with concurrent changes to the same list configs. Retry the request."
     );
     Err(ApiError::new(Code::RequestTimedOut, message))
+}
+
+/// Fails if the quorum would reject the command.
+fn try_on_copy(image: &Image, command: AlterConfigs) -> Result<(), ApiError> {
+    let command = command.into();
+    image.check_level(&command)?;
+    image.clone().apply(image.applied().next(), &command)?;
+    Ok(())
 }
 
 /// The values that the lists must still have when a change that was computed from them is applied.
@@ -263,6 +277,8 @@ fn topic(
     replace: bool,
 ) -> Result<Vec<(String, Option<String>)>, ApiError> {
     let topic = image.topic_by_name(name).ok_or_else(unknown_partition)?;
+    let (factor, changes): (Changes, Changes) =
+        changes.into_iter().partition(|(name, _)| name == REPLICATION_FACTOR_CONFIG);
     let config = call.config();
     let present = ConfigSources::new(image, config.node, &config.options, Some(&topic.configs));
     let mut plain = removed(&topic.configs, &changes, replace);
@@ -291,6 +307,11 @@ fn topic(
     }
     let defaults = ConfigSources::new(image, config.node, &config.options, None);
     check_topic_configs(after, |definition| defaults.value(definition))?;
+    // The quorum validates the replication factor, and rejects every other operation than setting it.
+    plain.extend(factor.into_iter().map(|(name, change)| match change {
+        Change::Set(value) => (name, Some(value)),
+        Change::Delete | Change::Append(_) | Change::Subtract(_) => (name, None),
+    }));
     Ok(plain)
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aquifer_access::{Operation, Resource};
-use aquifer_guard::{ADMIN_TAG, HEALTH_TAG, LEAVING, LEAVING_TAG};
+use aquifer_guard::{ADMIN_TAG, COPIES_TAG, HEALTH_TAG, LEAVING, LEAVING_TAG};
 use aquifer_image::{Broker, Image, Leaving};
 use aquifer_server::handler::{Answer, Call};
 use aquifer_server::view;
@@ -53,6 +53,10 @@ pub(crate) fn handle(call: Call, admin: Option<Arc<dyn AdminApi>>) -> Answer {
         let mut response = DescribeClusterResponse::default();
         if let Some(health) = call.services().health.as_ref().filter(|_| wants_health) {
             response = response.with_unknown_tagged_field(HEALTH_TAG, health.run().await);
+        }
+        if request.unknown_tagged_fields.contains_key(&COPIES_TAG) {
+            let copies = call.services().partitions.wal_copies().map(|copies| copies.to_string());
+            response = response.with_unknown_tagged_field(COPIES_TAG, copies.unwrap_or_default().into());
         }
         let image = call.image();
         let tells_leaving = request.unknown_tagged_fields.contains_key(&LEAVING_TAG)

@@ -1,7 +1,7 @@
 //! DescribeConfigs for topics, groups, brokers and their loggers. Client metrics have no configs.
 
 use aquifer_access::{Operation, Resource};
-use aquifer_image::{ConfigResource, Image, check_topic_name};
+use aquifer_image::{ConfigResource, Image, REPLICATION_FACTOR_CONFIG, check_topic_name};
 use aquifer_options::{Spec, Update};
 use aquifer_partition::config::{ConfigSource, ConfigSources, Definition, SynonymValue};
 use aquifer_server::handler::{Answer, ApiError, Call, distinct, invalid, unknown_partition};
@@ -69,7 +69,7 @@ fn describe(
     let image = call.image();
     call.allow(Operation::DescribeConfigs, accessed(resource.resource_type, &resource.resource_name))?;
     let mut configs = match resource.resource_type {
-        TOPIC => topic(call, &image, &resource.resource_name, include)?,
+        TOPIC => topic(call, &image, resource, include)?,
         BROKER => match broker(call, &resource.resource_name)? {
             Some(node) => broker_configs(call, &image, node, include),
             None => default_broker_configs(call, &image, include),
@@ -132,14 +132,15 @@ pub(crate) fn source(source: ConfigSource) -> i8 {
 fn topic(
     call: &Call,
     image: &Image,
-    name: &str,
+    resource: &DescribeConfigsResource,
     include: Include,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
+    let name = &*resource.resource_name;
     check_topic_name(name).map_err(|error| ApiError::new(Code::InvalidTopicException, error.to_string()))?;
     let topic = image.topic_by_name(name).ok_or_else(unknown_partition)?;
     let config = call.config();
     let sources = ConfigSources::new(image, config.node, &config.options, Some(&topic.configs));
-    Ok(sources
+    let mut lines: Vec<_> = sources
         .listed(&topic.name)
         .map(|definition| {
             let effective = sources.describe(definition);
@@ -150,7 +151,13 @@ fn topic(
             }
             documented(call, line, &definition.option, include)
         })
-        .collect())
+        .collect();
+    // Tools copy the listed configs to other clusters, or remove those that they do not manage, so the factor is listed only by name.
+    if resource.configuration_keys.iter().flatten().any(|key| **key == *REPLICATION_FACTOR_CONFIG) {
+        let factor = topic.replication_factor.to_string();
+        lines.push(line(REPLICATION_FACTOR_CONFIG, Some(factor), ConfigSource::Topic));
+    }
+    Ok(lines)
 }
 
 /// The options of this process, overridden by the dynamic configs of this broker and of the cluster.

@@ -51,6 +51,12 @@ pub struct UnpinReport {
     pub unpinned: Vec<i32>,
     /// False if none of the requested partitions was pinned.
     pub changed: bool,
+    /// The topic's replication factor, which the unpinned partitions now have. Releases before 0.6.0 do not report it.
+    #[serde(default)]
+    pub replication_factor: Option<i16>,
+    /// The unpinned partitions that had more replicas than that.
+    #[serde(default)]
+    pub with_fewer_replicas: Vec<i32>,
 }
 
 /// Answers while its node is the active controller.
@@ -125,7 +131,12 @@ impl BalanceAdmin {
             let command = UnpinPartitions { topic: topic.id, partitions: unpinned.clone() };
             self.propose(&image, command.into()).await?;
         }
-        Ok(UnpinReport { topic: name, unpinned, changed })
+        let factor = usize::from(topic.replication_factor.unsigned_abs());
+        let had_more =
+            |index: &i32| image.assigned_replicas(topic.id, *index).is_some_and(|it| it.len() > factor);
+        let with_fewer_replicas = unpinned.iter().copied().filter(had_more).collect();
+        let replication_factor = Some(topic.replication_factor);
+        Ok(UnpinReport { topic: name, unpinned, changed, replication_factor, with_fewer_replicas })
     }
 
     async fn propose(&self, image: &Image, command: Command) -> Result<(), String> {

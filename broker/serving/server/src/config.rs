@@ -27,7 +27,7 @@ options! {
         /// Default number of partitions for a new topic.
         pub default_partitions: i32 = kafka("num.partitions", POSITIVE).default("1"),
         /// Default replication factor for a new topic. The factor is nominal: it sets the number of replicas that clients see,
-        /// up to the number of brokers, and does not affect how data is stored.
+        /// up to the number of brokers, and limits `min.insync.replicas`. It does not affect how data is stored.
         pub default_replication_factor: i16 = kafka("default.replication.factor", POSITIVE).default("1"),
         /// Whether a Metadata request for an unknown topic creates the topic, if the client also allows that.
         pub auto_create_topics: bool = kafka("auto.create.topics.enable", Kind::Bool).default("true"),

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use aquifer_kafka_client::{Client, ConfigEntry, ConfigSource, Resource, ResourceKind};
+use aquifer_kafka_client::{Client, ConfigEntry, ConfigSource, REPLICATION_FACTOR, Resource, ResourceKind};
 use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
@@ -225,7 +225,10 @@ async fn send(
     wanted: &[Alteration],
     dry_run: bool,
 ) -> Result<(Vec<ConfigEntry>, Vec<String>), Box<dyn Error>> {
-    let present = client.configs(resource).await?;
+    let mut present = client.configs(resource).await?;
+    if resource.kind == ResourceKind::Topic && wanted.iter().any(|(name, _)| name == REPLICATION_FACTOR) {
+        present.extend(client.replication_factor(resource).await?);
+    }
     let known = option_names(client, resource, &present).await;
     match client.alter_configs(resource, wanted, dry_run).await {
         Err(error)

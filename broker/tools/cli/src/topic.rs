@@ -1,6 +1,7 @@
 //! `aquifer topic …`
 
 mod offsets;
+mod replication;
 mod sizes;
 
 use std::error::Error;
@@ -75,14 +76,17 @@ enum TopicCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Increase the partition count of a topic.
+    /// Increase the partition count of a topic, or change its replication factor.
     Alter {
         /// Topic name, or a pattern such as `'orders-*'`.
         #[arg(value_name = "TOPIC")]
         name: String,
         /// New total number of partitions. The count cannot be reduced.
-        #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
-        partitions: i32,
+        #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..), required_unless_present = "replication_factor")]
+        partitions: Option<i32>,
+        /// New replication factor. It sets the number of replicas that clients see, and limits `min.insync.replicas`.
+        #[arg(long, short, value_parser = clap::value_parser!(i16).range(1..))]
+        replication_factor: Option<i16>,
         #[command(flatten)]
         safeguards: Safeguards,
     },
@@ -163,14 +167,24 @@ async fn execute(client: &Client, arguments: &TopicArguments) -> Result<(), Box<
         TopicCommand::Offsets(arguments) => offsets::show(client, arguments, connect).await?,
         TopicCommand::Sizes(arguments) => sizes::show(client, arguments, connect).await?,
         TopicCommand::DeleteRecords(arguments) => offsets::delete_records(client, arguments, connect).await?,
-        TopicCommand::Alter { name, partitions, safeguards } => {
+        TopicCommand::Alter { name, partitions, replication_factor, safeguards } => {
             let names = topic_pattern::expand(client, std::slice::from_ref(name), false).await?;
             if is_pattern(name) {
-                safeguards.require("permanently add partitions to", "topic", &names)?;
+                let action = if partitions.is_some() {
+                    "permanently add partitions to"
+                } else {
+                    "change the replication factor of"
+                };
+                safeguards.require(action, "topic", &names)?;
             }
             let mut changes = Vec::new();
             for name in &names {
-                changes.push(grow(client, name, *partitions, safeguards.dry_run).await);
+                if let Some(factor) = replication_factor {
+                    changes.push(replication::set_factor(client, name, *factor, safeguards.dry_run).await);
+                }
+                if let Some(partitions) = partitions {
+                    changes.push(grow(client, name, *partitions, safeguards.dry_run).await);
+                }
             }
             connect.print_changes(changes)?;
         }

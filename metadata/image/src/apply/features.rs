@@ -5,17 +5,25 @@
 
 use std::collections::BTreeSet;
 
-use super::check_count;
+use super::{check_count, replication};
 use crate::command::{FeatureChange, FeatureUpdate, Outcome, UpdateFeatures};
-use crate::features::AQUIFER_VERSION;
+use crate::features::{AQUIFER_VERSION, Level};
 use crate::image::Image;
 use crate::limits::MAX_FEATURES;
 use crate::rejection::Rejection;
 
 pub(super) fn update(image: &mut Image, command: &UpdateFeatures) -> Result<Outcome, Rejection> {
     check_update(image, command)?;
+    let former = image.level();
     for FeatureUpdate { feature, level, .. } in &command.updates {
         image.set_feature(feature, *level);
+    }
+    if former < Level::REPLICATION_FACTOR {
+        // Below that level, reassignments have left the factor of their topic as it was.
+        let pinned: BTreeSet<_> = image.assigned_partitions().map(|(topic, _)| topic).collect();
+        for topic in pinned {
+            replication::follow_assignments(image, topic);
+        }
     }
     Ok(Outcome::Done)
 }

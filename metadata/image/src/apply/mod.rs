@@ -18,6 +18,7 @@ mod objects;
 mod points;
 mod quotas;
 mod registry;
+mod replication;
 mod security;
 mod segments;
 mod spool;

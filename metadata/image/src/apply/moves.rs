@@ -1,9 +1,11 @@
 //! Partition moves between brokers. No records are copied, because they are in the store.
 
+use std::collections::BTreeSet;
+
 use aquifer_types::{NodeId, TopicId};
 
 use super::takeover::lead;
-use super::{check_count, check_epoch};
+use super::{check_count, check_epoch, replication};
 use crate::command::{HandOver, HandedOver, MovePartition, MovePartitions, Outcome};
 use crate::entities::{Moving, Reassignment};
 use crate::image::Image;
@@ -15,6 +17,11 @@ pub(super) fn start(image: &mut Image, command: &MovePartitions) -> Result<Outco
     command.moves.iter().try_for_each(|asked| check(image, asked))?;
     for asked in &command.moves {
         begin(image, asked);
+    }
+    let is_reassignment = |asked: &&MovePartition| asked.replicas.is_some() || asked.to.is_none();
+    let topics: BTreeSet<_> = command.moves.iter().filter(is_reassignment).map(|asked| asked.topic).collect();
+    for topic in topics {
+        replication::follow_assignments(image, topic);
     }
     image.changed.topics = image.applied;
     Ok(Outcome::Done)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aquifer_types::{BrokerEpoch, NodeId, ProducerId};
 
+use super::replication;
 use super::security::altered;
 use super::{check_count, check_epoch};
 use crate::command::{
@@ -17,6 +18,7 @@ use crate::limits::{
     MAX_CONFIG_NAME_BYTES, MAX_CONFIG_RESOURCES, MAX_CONFIG_VALUE_BYTES, MAX_CONFIGS_PER_RESOURCE,
     MAX_ENDPOINTS, MAX_PRODUCER_IDS_PER_BLOCK,
 };
+use crate::names::REPLICATION_FACTOR_CONFIG;
 use crate::rejection::Rejection;
 use crate::supported::Supported;
 
@@ -143,19 +145,27 @@ fn grant_leadership_again(image: &mut Image, node: NodeId) {
 }
 
 pub(super) fn alter_configs(image: &mut Image, command: &AlterConfigs) -> Result<Outcome, Rejection> {
-    let mut configs = match &command.resource {
-        ConfigResource::Topic(name) => match image.topic_by_name(name) {
-            Some(topic) => super::links::check_not_following(topic).map(|()| topic.configs.clone())?,
-            None => return Err(Rejection::UnknownTopicName { name: name.clone() }),
-        },
-        resource => image.configs.get(resource).cloned().unwrap_or_default(),
+    let topic = match &command.resource {
+        ConfigResource::Topic(name) => Some(
+            image.topic_by_name(name).ok_or_else(|| Rejection::UnknownTopicName { name: name.clone() })?,
+        ),
+        _ => None,
     };
+    topic.map_or(Ok(()), super::links::check_not_following)?;
+    let mut configs = image.configs(&command.resource).cloned().unwrap_or_default();
     if let Some((name, _)) = command.expected.iter().find(|(name, value)| configs.get(name) != value.as_ref())
     {
         return Err(Rejection::ConfigChanged { name: name.clone() });
     }
+    let mut new_factor = None;
     for (name, value) in &command.changes {
         check_config(name, value.as_deref())?;
+        if let Some(topic) = topic
+            && name == REPLICATION_FACTOR_CONFIG
+        {
+            new_factor = Some((topic.id, replication::check(image, topic, value.as_deref())?));
+            continue;
+        }
         match value {
             Some(value) => configs.insert(name.clone(), value.clone()),
             None => configs.remove(name),
@@ -164,6 +174,9 @@ pub(super) fn alter_configs(image: &mut Image, command: &AlterConfigs) -> Result
     check_count("configs of a resource", configs.len(), 0, MAX_CONFIGS_PER_RESOURCE)?;
     check_config_capacity(image, &command.resource, &configs)?;
     keep_configs(image, &command.resource, configs);
+    if let Some((topic, factor)) = new_factor {
+        replication::set(image, topic, factor);
+    }
     Ok(Outcome::Done)
 }
 

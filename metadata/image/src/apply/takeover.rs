@@ -213,8 +213,10 @@ pub(super) fn lead(image: &mut Image, key: (TopicId, i32), leader: NodeId) {
     image.streams.follow_leader(partition);
     image.moving.remove(&key);
     image.led.entry(leader).or_default().insert(key);
-    if image.assigned.get(&key).is_some_and(|assigned| assigned.contains(&leader)) {
+    let is_assigned = image.assigned.get(&key).is_some_and(|assigned| assigned.contains(&leader));
+    if is_assigned && image.reassignments.contains_key(&key) {
         image.reassignments.remove(&key);
+        super::replication::follow_assignments(image, key.0);
     }
     image.recovery.points.leader_changed(image.level());
     image.changed.topics = image.applied;

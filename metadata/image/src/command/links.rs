@@ -147,7 +147,8 @@ pub struct FollowedTopic {
     pub id: TopicId,
     /// Its id on the source.
     pub source_id: TopicId,
-    /// The nominal replication factor of a new topic.
+    /// Its nominal replication factor. That of an existing topic only rises: a source with fewer brokers lists fewer replicas,
+    /// which must not end `min.insync.replicas` here.
     pub replication_factor: i16,
     /// The first leader epoch of a new topic.
     pub first_epoch: LeaderEpoch,

@@ -12,7 +12,7 @@ fn update(feature: &str, level: i16, change: FeatureChange) -> UpdateFeatures {
     UpdateFeatures { updates: vec![FeatureUpdate { feature: feature.to_owned(), level, change }] }
 }
 
-fn raise(level: Level) -> UpdateFeatures {
+pub(crate) fn raise(level: Level) -> UpdateFeatures {
     update(AQUIFER_VERSION, level.0, FeatureChange::Upgrade)
 }
 

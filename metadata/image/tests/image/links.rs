@@ -132,3 +132,16 @@ fn a_standby_needs_its_level_and_never_has_a_promoted_topic() {
     advance(&mut cluster, &[LinkState::Fencing]);
     cluster.refused(configure(true));
 }
+
+#[test]
+fn the_replication_factor_of_a_copy_rises_with_that_of_the_source_and_never_falls() {
+    let mut cluster = linked();
+    for (of_source, expected) in [(3, 3), (1, 3)] {
+        let mut command = follow("events");
+        let LinkChange::Follow { topics, .. } = &mut command.change else { unreachable!() };
+        topics[0].replication_factor = of_source;
+        topics[0].leaders.clear();
+        cluster.ok(command);
+        assert_eq!(cluster.image.topic(ID).map(|topic| topic.replication_factor), Some(expected));
+    }
+}

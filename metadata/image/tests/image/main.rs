@@ -22,6 +22,7 @@ mod moves;
 mod objects;
 mod points;
 mod recovery_format;
+mod replication;
 mod restore;
 mod retention;
 mod scale;

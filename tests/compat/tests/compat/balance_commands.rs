@@ -68,7 +68,7 @@ async fn pause_is_visible_everywhere(cluster: &QuickstartCluster) {
     }
     let page = async || http::get(cluster.http_port(2), "/console/balance").await.expect("a page").body;
     let page = until_shown("<strong>Paused.</strong>", page).await;
-    assert!(page.contains("Broker 3") && !page.contains("<form"), "{page}");
+    assert!(page.contains("Broker 3") && page.contains("Resume balancing"), "{page}");
 }
 
 /// The topic `pinned` has six partitions, all of which are assigned to broker 1.
@@ -87,8 +87,33 @@ async fn pins_are_removed(cluster: &QuickstartCluster) {
         let (code, output) = balance(cluster, 2, words).await;
         assert!(code == exit_code && output.contains(expected), "{words:?}: {code}, {output}");
     }
-    let rest = json!({ "topic": "pinned", "unpinned": [1, 3, 4, 5], "changed": true });
+    let rest = json!({ "topic": "pinned", "unpinned": [1, 3, 4, 5], "changed": true, "replication_factor": 1, "with_fewer_replicas": [] });
     assert_eq!(balance_json(cluster, 3, &["unpin", "pinned"]).await, rest);
+}
+
+async fn the_replication_factor_is_a_setting(cluster: &QuickstartCluster) {
+    let says = async |line: &str, expected: &str| {
+        let mut command = Command::new(aquifer());
+        let (_, text) = output(command.args(line.split(' ')).args(["-b", &cluster.bootstrap()])).await;
+        assert!(text.contains(expected), "{line}: {text}");
+    };
+    let unpin = async || balance(cluster, 1, &["unpin", "raised"]).await.1;
+    cluster.until_copies(3).await;
+    says("topic create raised --partitions 2", "created").await;
+    says("topic describe raised", "3 in the WAL").await;
+
+    says("partition move raised:0 --to 1,2,3 --execute", "1,2,3").await;
+    says("topic alter raised -r 2 --dry-run", "aquifer balance unpin raised").await;
+    assert!(unpin().await.contains("the replication factor of 1 partition has fallen to 1"));
+
+    says("partition move raised --to 1,2,3 --execute", "1,2,3").await;
+    assert_eq!(unpin().await, "unpinned 2 partitions of topic 'raised': 0, 1\n");
+    says("topic alter raised -r 3", "already has replication factor 3").await;
+    says("partition move raised --to 2", "lowers the replication factor of 2 partitions").await;
+
+    says("topic alter raised -r 5", "from 3 to 5; clients see only 3 replicas").await;
+    assert!(unpin().await.contains("nothing was changed"));
+    says("topic delete raised", "deleted").await;
 }
 
 #[tokio::test]
@@ -119,6 +144,7 @@ async fn an_operator_pauses_unpins_previews_and_resumes() {
     ] {
         until_shown(event, async || std::fs::read_to_string(&audit).expect("the audit log")).await;
     }
+    the_replication_factor_is_a_setting(&cluster).await;
 
     cluster.kill(2);
     cluster.kill(3);

@@ -113,9 +113,8 @@ async fn a_broker_replaces_a_spool_directory_that_cannot_be_opened() {
 async fn a_drain_that_blocks_writes_is_reported() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let cluster = start(dir.path()).await;
-    cluster
-        .client("topic create strict --partitions 3 --replication-factor 3 --config min.insync.replicas=3")
-        .await;
+    cluster.client("topic create strict --partitions 3 --config min.insync.replicas=3").await;
+    cluster.client("topic alter strict --replication-factor 3").await;
     cluster.run(CONTROLLER, "node drain 3").await.success();
     cluster.until_condition("below-min-insync-replicas", Some(1)).await;
     cluster.run(CONTROLLER, "node resume 3").await.success();

@@ -150,7 +150,8 @@ pub(super) fn pause(PauseReport { paused, changed }: PauseReport) -> &'static st
     }
 }
 
-pub(super) fn unpin(UnpinReport { topic, unpinned, .. }: &UnpinReport, whole_topic: bool) -> String {
+pub(super) fn unpin(report: &UnpinReport, whole_topic: bool) -> String {
+    let UnpinReport { topic, unpinned, replication_factor, with_fewer_replicas, .. } = report;
     if unpinned.is_empty() {
         let subject = if whole_topic { "no partition" } else { "none of these partitions" };
         return format!("{subject} of topic '{topic}' is pinned; nothing was changed");
@@ -159,7 +160,19 @@ pub(super) fn unpin(UnpinReport { topic, unpinned, .. }: &UnpinReport, whole_top
     if unpinned.len() > MAX_UNPINNED {
         listed.push("…".to_owned());
     }
-    format!("unpinned {} of topic '{topic}': {}", Counted(unpinned.len(), "partition"), listed.join(", "))
+    let done = format!(
+        "unpinned {} of topic '{topic}': {}",
+        Counted(unpinned.len(), "partition"),
+        listed.join(", ")
+    );
+    match replication_factor {
+        Some(factor) if !with_fewer_replicas.is_empty() => format!(
+            "{done}\nwarning: the replication factor of {} has fallen to {factor}, that of the topic, which also limits \
+             min.insync.replicas; to raise it, run `aquifer topic alter {topic} --replication-factor N`",
+            Counted(with_fewer_replicas.len(), "partition")
+        ),
+        _ => done,
+    }
 }
 
 /// A bar with a mark at the broker's share. It ends in an arrow if the load exceeds twice the share.

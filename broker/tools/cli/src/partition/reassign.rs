@@ -72,6 +72,7 @@ struct PartitionMove {
 pub(super) async fn run(client: &Client, arguments: &Move, connect: &ConnectionArgs) -> Outcome {
     let (before, mut targets) = arguments.targets(client).await?;
     check_brokers(client, &targets).await?;
+    warn_of_fewer_replicas(&before, &targets);
     let (mut failures, mut waited) = (Vec::new(), Ok(None));
     if arguments.execute {
         let request: Vec<_> =
@@ -146,6 +147,18 @@ async fn check_brokers(client: &Client, targets: &Targets) -> Outcome {
         }
     }
     Ok(())
+}
+
+fn warn_of_fewer_replicas(before: &Selected, targets: &Targets) {
+    let reduced =
+        targets.iter().filter(|(partition, replicas)| replicas.len() < before[*partition].replicas.len());
+    if let count @ 1.. = reduced.count() {
+        warn(&format!(
+            "this lowers the replication factor of {}, which also limits min.insync.replicas; to keep it, list as many brokers \
+             as there are replicas now",
+            Counted(count, "partition")
+        ));
+    }
 }
 
 /// Waits until the partitions have their new replicas, and returns their state.

@@ -8,6 +8,7 @@ use aquifer_types::{LeaderEpoch, TopicId};
 use imbl::OrdMap;
 
 use super::{check_count, quotas, registry, security, topics};
+use crate::features::Level;
 use crate::limits::{MAX_CONFIGS_PER_RESOURCE, MAX_LINKS, MAX_MOVED_GROUPS};
 use crate::{
     AccessChanges, AlterAcls, AlterConfigs, AlterQuotas, AlterScram, ChangeLink, ConfigResource, Configs,
@@ -285,8 +286,12 @@ impl Editor<'_> {
         if !leaders.is_empty() {
             topics::create_partitions(self.image, &CreatePartitions { id, total, leaders: leaders.clone() })?;
         }
+        let may_raise_factor = self.image.level() >= Level::REPLICATION_FACTOR;
         let topic = self.topic_mut(id);
         (topic.configs, topic.link) = (configs.iter().cloned().collect(), link);
+        if may_raise_factor {
+            topic.replication_factor = topic.replication_factor.max(followed.replication_factor);
+        }
         topics::raise_to_first_epoch(self.image, id);
         Ok(())
     }
