@@ -129,6 +129,8 @@ channels! {
     74 LINK_FAILOVER "link-failover": Bulk, PackedMap => PackedMap, 64 * MIB, 128 * MIB, 16;
     /// Makes a broker copy the positions of its groups for the last time, in a planned switch.
     75 LINK_SWITCH "link-switch": Bulk, PackedMap => PackedMap, 64 * KIB, MIB, 16;
+    /// Reads records from their leader, for a consumer that fetches them from another replica.
+    76 FETCH_RELAY "fetch-relay": Bulk, Raw => Raw, 128 * MIB, 32 * MIB, 1_024;
 }
 
 const _: () = {
@@ -191,6 +193,7 @@ mod tests {
         "73 erasure Bulk Empty PackedMap 67108864 67108864 16",
         "74 link-failover Bulk PackedMap PackedMap 67108864 134217728 16",
         "75 link-switch Bulk PackedMap PackedMap 65536 1048576 16",
+        "76 fetch-relay Bulk Raw Raw 134217728 33554432 1024",
     ];
 
     #[test]

@@ -41,6 +41,8 @@ BROKERS = 3
 RECORD_INTERVAL_S = 0.05
 # kafka-go refreshes its metadata within 6 s, so each move includes its switch to the new leader.
 MOVE_INTERVAL_S = 7
+# A former leader relays fetches for this long. Consumers that have stayed with it notice the move only then.
+RELAY_PERIOD_S = 30
 CATCH_UP_LIMIT_S = 60
 
 
@@ -240,7 +242,7 @@ def run(admin: AdminClient, topics: list[str], clients: list[Client]) -> list[st
         # A record that is in flight when the move starts belongs to this move.
         moved_at.append(time.monotonic() - RECORD_INTERVAL_S)
         move(admin, topics, number % BROKERS + 1)
-        time.sleep(MOVE_INTERVAL_S)
+        time.sleep(MOVE_INTERVAL_S if number < MOVES else RELAY_PERIOD_S + MOVE_INTERVAL_S)
         catch_up(clients)
     stop.set()
     feeder.join()

@@ -308,7 +308,7 @@ impl Claim {
     }
 
     /// Absorbs another claim on the same budget.
-    fn merge(&mut self, other: Self) {
+    pub(crate) fn merge(&mut self, other: Self) {
         match (&mut *self, other) {
             (Self::Own(held), Self::Own(other)) => held.permit.merge(other.permit),
             (Self::Nothing, other) => *self = other,

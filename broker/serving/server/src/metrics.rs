@@ -30,6 +30,7 @@ pub struct Metrics {
     pub(crate) held_requests: Counter,
     pub(crate) forwarded_batches: Counter,
     pub(crate) forwarding_failures: Counter,
+    pub(crate) relayed_bytes: Counter,
     /// Request latencies of each API.
     answers: Vec<(&'static ApiSpec, Times)>,
 }
@@ -163,6 +164,11 @@ impl Metrics {
                 "aquifer_server_forwarding_failures_total",
                 "Produced batches of moving partitions that did not reach the leader in time, or whose outcome is unknown.",
                 &self.forwarding_failures,
+            ),
+            counter(
+                "aquifer_server_relayed_bytes_total",
+                "Bytes of records that this leader sent to other brokers, because consumers fetched them there.",
+                &self.relayed_bytes,
             ),
         ]
     }

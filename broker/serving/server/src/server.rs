@@ -26,6 +26,7 @@ use crate::connection::{self, ConnectionError};
 use crate::context::Context;
 use crate::errors::FatalRequestError;
 use crate::frame::FrameError;
+use crate::handlers::fetch::relayed;
 use crate::handlers::produce::forwarded;
 use crate::legacy::LegacyClient;
 use crate::listener::{ConnectionUsage, Listener, NewConnection, Open};
@@ -194,6 +195,17 @@ impl Server {
             let batches =
                 codec::decode_request(request).ok_or_else(|| rejected("the request is malformed"))?;
             Ok(codec::encode_response(&forwarded::append_durably(context, &batches).await))
+        })
+    }
+
+    /// Reads the records that another broker's [`Forwarder`] has requested, and returns the response.
+    ///
+    /// # Errors
+    /// [`ForwardError::NotDelivered`] if the request is malformed.
+    pub fn read_relayed(&self, request: Bytes) -> BoxFuture<'_, Result<Bytes, ForwardError>> {
+        Box::pin(async move {
+            let response = relayed::answer(&self.0.context, request).await;
+            response.ok_or_else(|| ForwardError::NotDelivered("the request is malformed".to_owned()))
         })
     }
 

@@ -47,7 +47,7 @@ pub struct Services {
     pub replayers: Pool,
     /// Checks this node for `aquifer cluster status` and the console.
     pub health: Option<Arc<dyn HealthCheck>>,
-    /// Carries produced batches to the new leaders of moved partitions. A standalone node has none.
+    /// Carries produced batches and fetches to the leaders of partitions. A standalone node has none.
     pub forwarder: Option<Arc<dyn Forwarder>>,
     /// Whether other brokers may have taken over without this broker's knowledge.
     pub is_isolated: watch::Receiver<bool>,

@@ -6,9 +6,11 @@ mod tests;
 
 use std::sync::Arc;
 
+use aquifer_image::{Image, Topic};
 use aquifer_partition::Subscription;
 use aquifer_runtime::Random;
 use aquifer_sasl::Principal;
+use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -28,6 +30,15 @@ pub(crate) enum TopicKey {
     Name(StrBytes),
     /// From version 13 on.
     Id(Uuid),
+}
+
+impl TopicKey {
+    pub(crate) fn find<'a>(&self, image: &'a Image) -> Option<&'a Topic> {
+        match self {
+            Self::Name(name) => image.topic_by_name(name),
+            Self::Id(id) => image.topic(TopicId(*id)),
+        }
+    }
 }
 
 /// One partition of a Fetch request.

@@ -13,7 +13,7 @@ use aquifer_group_apis::GROUP_APIS;
 use aquifer_heartbeat::Port;
 use aquifer_lifecycle::{Broker, BrokerDeps};
 use aquifer_link::Links;
-use aquifer_peer::channels::PRODUCE_FORWARDING;
+use aquifer_peer::channels::{FETCH_RELAY, PRODUCE_FORWARDING};
 use aquifer_peer::{CallError, Caller, Declined, Peers};
 use aquifer_rebalancing::ForwardingActivity;
 use aquifer_runtime::Pool;
@@ -77,6 +77,11 @@ impl KafkaServer {
             let server = receiver.clone();
             async move { server.append_forwarded(request).await.map_err(|error| Declined(error.to_string())) }
         });
+        let reader = server.clone();
+        port.listener.serve(&FETCH_RELAY, move |_: Caller, request: Bytes| {
+            let server = reader.clone();
+            async move { server.read_relayed(request).await.map_err(|error| Declined(error.to_string())) }
+        });
         Self { server, links: linked.map(|linked| linked.links.clone()) }
     }
 
@@ -110,6 +115,18 @@ impl Forwarder for Node {
                 CallError::NotDelivered(reason) => ForwardError::NotDelivered(reason),
                 CallError::NoAnswer(reason) => ForwardError::Unknown(reason),
             })
+        })
+    }
+
+    fn fetch(
+        &self,
+        to: NodeId,
+        request: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, ForwardError>> {
+        Box::pin(async move {
+            let response = self.peers.call(to, &FETCH_RELAY, request, limit).await;
+            response.map_err(|error| ForwardError::Unknown(error.to_string()))
         })
     }
 

@@ -8,7 +8,7 @@ mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 pub(crate) mod api_versions;
 mod end_txn;
-mod fetch;
+pub(crate) mod fetch;
 mod find_coordinator;
 mod init_producer_id;
 mod list_offsets;

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   client ──Produce──> former leader: divert ─> the connection's queue ─> Forwarder ──> leader: append
+//!   client ──Fetch──> former leader: relay ─> Forwarder ──> leader: read
 //!   client ──Produce, Fetch, ListOffsets──> next leader: holds the request until the partition is open
 //! ```
 //!
@@ -39,10 +40,18 @@ pub(crate) const IDEMPOTENT_FORWARDING_PERIOD: Duration = Duration::from_secs(30
 /// slowly.
 pub(crate) const DEGRADED_FORWARDING_PERIOD: Duration = Duration::from_secs(10);
 
-/// Carries produced batches to other brokers.
+/// Carries produced batches and fetches to other brokers.
 pub trait Forwarder: Send + Sync {
     /// Passes `request` to [`Server::append_forwarded`](crate::Server::append_forwarded) on `leader`, and returns its result.
     fn send(
+        &self,
+        leader: NodeId,
+        request: Bytes,
+        limit: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, ForwardError>>;
+
+    /// Passes `request` to [`Server::read_relayed`](crate::Server::read_relayed) on `leader`, and returns its result.
+    fn fetch(
         &self,
         leader: NodeId,
         request: Bytes,

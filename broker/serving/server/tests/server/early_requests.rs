@@ -151,7 +151,7 @@ async fn a_client_with_an_older_leader_epoch_is_not_held() {
     let (node, _) = next_leader().await;
     let began = Instant::now();
     let response = node.client().call(12, &early_fetch(0)).await;
-    assert_eq!(response.responses[0].partitions[0].error_code, Code::NotLeaderOrFollower.code());
+    assert_eq!(response.responses[0].partitions[0].error_code, Code::FencedLeaderEpoch.code());
     assert!(began.elapsed() < Duration::from_millis(100));
     node.stop().await;
 }

@@ -1,143 +1,28 @@
 //! Produce requests that reach the former leader of a partition, in a cluster of three brokers.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_image::{DeleteTopic, MarkDegraded, MovePartition, MovePartitions};
+use aquifer_image::{DeleteTopic, MarkDegraded};
 use aquifer_record::legacy::Magic;
-use aquifer_record::{BatchBuilder, Batches, Compression, NewRecord};
-use aquifer_server::{ForwardError, Forwarder, Server, ServerConfig};
+use aquifer_record::{BatchBuilder, Compression, NewRecord};
+use aquifer_server::ForwardError;
 use aquifer_stream::StreamsConfig;
 use aquifer_types::{NodeId, Symptom, TopicId};
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use kafka_protocol::ResponseError as Code;
+use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
-use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
-use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
-use crate::client::{Client, batch, fetch, produce};
-use crate::node::{NOW_MS, Node, Setup, open_store};
+use crate::client::{Client, batch, produce};
+use crate::cluster::{Cluster, LATENCY, NOT_LEADER};
+use crate::node::NOW_MS;
 use crate::{old_formats, transactions};
 
-const LATENCY: Duration = Duration::from_millis(5);
 const HEAD_START: Duration = Duration::from_millis(100);
-const NOT_LEADER: i16 = 6;
-
-/// The network between the brokers.
-#[derive(Default)]
-struct Network {
-    servers: Mutex<BTreeMap<NodeId, Server>>,
-    calls: AtomicUsize,
-    extra_latency: Mutex<Duration>,
-    /// The result of the next call.
-    fault: Mutex<Option<ForwardError>>,
-}
-
-impl Forwarder for Network {
-    fn send(
-        &self,
-        leader: NodeId,
-        request: Bytes,
-        _: Duration,
-    ) -> BoxFuture<'_, Result<Bytes, ForwardError>> {
-        Box::pin(async move {
-            self.calls.fetch_add(1, Ordering::Relaxed);
-            let latency = LATENCY + *self.extra_latency.lock();
-            sleep(latency).await;
-            let (server, fault) = (self.servers.lock()[&leader].clone(), self.fault.lock().take());
-            match fault {
-                None => server.append_forwarded(request).await,
-                Some(error @ ForwardError::NotDelivered(_)) => Err(error),
-                Some(error @ ForwardError::Unknown(_)) => {
-                    server.append_forwarded(request).await.and(Err(error))
-                }
-            }
-        })
-    }
-
-    fn note_dependent_client(&self) {}
-}
-
-/// Broker 1 leads the internal topics and both partitions of the topic `t`.
-struct Cluster {
-    nodes: Vec<Node>,
-    network: Arc<Network>,
-    topic: Uuid,
-}
-
-impl Cluster {
-    async fn start() -> Self {
-        Self::start_with(StreamsConfig::default()).await
-    }
-
-    async fn start_with(streams: StreamsConfig) -> Self {
-        let (network, store) = (Arc::new(Network::default()), open_store("memory://").await);
-        let mut cluster = Self { nodes: Vec::new(), network, topic: Uuid::nil() };
-        for id in (1..=3).map(NodeId) {
-            let node = Node::start_as(Setup {
-                config: ServerConfig::new(id),
-                store: Some(store.clone()),
-                streams: streams.clone(),
-                cluster: cluster.nodes.first().map(|first| first.metadata.clone()),
-                forwarder: Some(cluster.network.clone()),
-                ..Setup::default()
-            })
-            .await;
-            if cluster.nodes.is_empty() {
-                cluster.topic = node.client().create("t", 2).await;
-                transactions::init(&mut node.client()).await;
-            }
-            cluster.network.servers.lock().insert(id, node.server.clone());
-            cluster.nodes.push(node);
-        }
-        cluster
-    }
-
-    fn client(&self, broker: u32) -> Client {
-        self.nodes[broker as usize - 1].client()
-    }
-
-    /// Moves partition 0, and returns when the image names the new leader.
-    async fn move_to(&self, broker: u32) {
-        let (metadata, topic, to) = (&self.nodes[0].metadata, TopicId(self.topic), Some(NodeId(broker)));
-        let moves = vec![MovePartition { topic, index: 0, to, replicas: None }];
-        metadata.propose(MovePartitions { moves }).await.expect("the move is valid");
-        while metadata.image().partition(topic, 0).expect("it exists").leader != to {
-            sleep(Duration::from_millis(1)).await;
-        }
-    }
-
-    /// The values of partition 0 at its leader, after all forwarding has finished.
-    async fn values(&self, leader: u32) -> Vec<i32> {
-        sleep(Duration::from_secs(1)).await;
-        let (mut client, mut values) = (self.client(leader), Vec::new());
-        loop {
-            let data = client.fetch("t", values.len() as i64).await;
-            assert_eq!(data.error_code, 0);
-            values.extend(values_of(data.records.unwrap_or_default()));
-            if values.len() as i64 >= data.high_watermark {
-                return values;
-            }
-        }
-    }
-
-    async fn stop(self) {
-        for node in self.nodes.into_iter().rev() {
-            node.stop().await;
-        }
-    }
-}
-
-/// Each batch has one record, whose timestamp is its value.
-fn values_of(records: Bytes) -> Vec<i32> {
-    let headers = Batches::new(records).map(|batch| batch.expect("it is valid").0);
-    headers.map(|header| i32::try_from(header.max_timestamp - NOW_MS).expect("it is small")).collect()
-}
 
 fn numbered(acks: i16, is_idempotent: bool, number: i32) -> ProduceRequest {
     let mut builder = BatchBuilder::new(Compression::None);
@@ -448,21 +333,6 @@ async fn a_stopping_broker_forwards_what_was_sent_before_the_client_saw_the_end_
     client.send(9, &numbered(0, false, 1)).await;
     drop(client);
     assert_eq!(cluster.values(2).await, [0, 1]);
-    cluster.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_a_fetch_like_that_of_kafkajs_is_answered_by_closing_the_connection() {
-    let cluster = Cluster::start().await;
-    cluster.move_to(2).await;
-    let request = fetch(11, "t", Uuid::nil(), 0);
-    let mut kafkajs = cluster.client(1);
-    kafkajs.send(11, &request).await;
-    assert_eq!(kafkajs.reply().await, None);
-    let mut other = cluster.client(1);
-    other.call(2, &ApiVersionsRequest::default()).await;
-    assert_eq!(other.call(11, &request).await.responses[0].partitions[0].error_code, NOT_LEADER);
-    assert_eq!(cluster.client(1).fetch("t", 0).await.error_code, NOT_LEADER);
     cluster.stop().await;
 }
 

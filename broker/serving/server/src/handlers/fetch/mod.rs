@@ -3,6 +3,9 @@
 mod legacy;
 mod read;
 mod redirect;
+mod relay;
+mod relay_codec;
+pub(crate) mod relayed;
 mod respond;
 mod wait;
 

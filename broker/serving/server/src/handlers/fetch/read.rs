@@ -13,6 +13,7 @@ use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::FetchRequest;
 use tokio::time::{Instant, timeout_at};
 
+use super::relay::{self, Relayed};
 use crate::arrival;
 use crate::budget::Claim;
 use crate::call::Call;
@@ -27,7 +28,7 @@ const MAX_COLD_PARTITIONS: usize = 4_096;
 /// The store is read in whole blocks, so a partition may need this much memory beyond its limit.
 const COLD_PARTITION_MEMORY: usize = 1 << 20;
 /// For the same reason, a fetch with a smaller limit may claim this much.
-const COLD_FETCH_MEMORY: usize = 8 << 20;
+pub(super) const COLD_FETCH_MEMORY: usize = 8 << 20;
 
 /// The limits of a fetch.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +52,7 @@ pub(super) struct PartitionFailure {
     pub(super) failure: ApiError,
     pub(super) leader: Option<(NodeId, i32)>,
     /// The client has probably learned of a move before this broker completed it.
-    is_early: bool,
+    pub(super) is_early: bool,
 }
 
 impl From<ApiError> for PartitionFailure {
@@ -95,11 +96,14 @@ pub(super) struct ReadPass {
     /// fetch in a busy loop.
     pub(super) unknown: bool,
     pub(super) hold: Option<Hold>,
-    /// The memory of the unsent records: one claim for cached records, and one for records from the object store.
+    /// The memory of the unsent records: one claim for cached records, and one for records from the object store
+    /// or from other brokers.
     pub(super) claims: [Claim; 2],
     pub(super) partitions: Vec<Option<Arc<Partition>>>,
     /// The source of each partition, and whether it was late.
     pub(super) sources: Vec<(Source, bool)>,
+    /// The position and the topic of each partition that was read from its leader.
+    pub(super) relayed: Vec<(usize, Arc<str>)>,
 }
 
 impl ReadPass {
@@ -132,6 +136,10 @@ impl ReadPass {
         }
         let late = cold.is_none() || sources.iter().any(|(_, is_late)| *is_late);
         let mut cold = cold.unwrap_or_default();
+        cold.shrink(bytes_of(outcomes.iter()) - cached_bytes);
+        let Relayed { partitions: relayed, claim } =
+            relay::complete(call, wanted, limits, &mut outcomes).await;
+        cold.merge(claim);
         let held_until = call.peer.hold_fetch(outcomes.iter().any(is_early));
         let hold =
             held_until.map(|until| Hold { until, is_complete: !has_quiet && outcomes.iter().all(is_early) });
@@ -148,8 +156,7 @@ impl ReadPass {
             });
         let unknown =
             outcomes.iter().flat_map(|outcome| outcome.as_ref().err()).any(PartitionFailure::is_unknown);
-        cold.shrink(bytes - cached_bytes);
-        Self { outcomes, bytes, settled, unknown, hold, claims: [cached, cold], partitions, sources }
+        Self { outcomes, bytes, settled, unknown, hold, claims: [cached, cold], partitions, sources, relayed }
     }
 
     /// Counts the records of this pass as sent.
@@ -230,15 +237,7 @@ impl<'a> Reading<'a> {
     }
 
     fn request(&self, position: usize) -> ReadRequest {
-        let wanted = &self.wanted[position];
-        ReadRequest {
-            offset: wanted.offset,
-            max_bytes: usize::try_from(wanted.max_bytes).unwrap_or(0),
-            min_one_batch: false,
-            read_committed: self.limits.read_committed,
-            current_leader_epoch: (wanted.current_leader_epoch >= 0).then_some(wanted.current_leader_epoch),
-            last_fetched_epoch: (wanted.last_fetched_epoch >= 0).then_some(wanted.last_fetched_epoch),
-        }
+        read_request(&self.wanted[position], self.limits)
     }
 
     /// Reads up to `max_bytes` from the log cache. Returns the reads whose offset is out of range, which only confirm with the
@@ -376,8 +375,19 @@ impl<'a> Reading<'a> {
     }
 }
 
+pub(super) fn read_request(wanted: &RequestedPartition, limits: Limits) -> ReadRequest {
+    ReadRequest {
+        offset: wanted.offset,
+        max_bytes: usize::try_from(wanted.max_bytes).unwrap_or(0),
+        min_one_batch: false,
+        read_committed: limits.read_committed,
+        current_leader_epoch: (wanted.current_leader_epoch >= 0).then_some(wanted.current_leader_epoch),
+        last_fetched_epoch: (wanted.last_fetched_epoch >= 0).then_some(wanted.last_fetched_epoch),
+    }
+}
+
 /// The empty result of a partition whose records do not fit into the response, or have not arrived from the store yet.
-fn nothing(partition: &Partition, read_committed: bool) -> ReadResult {
+pub(super) fn nothing(partition: &Partition, read_committed: bool) -> ReadResult {
     // The offsets only rise, so reading the lowest first keeps them in order.
     ReadResult {
         log_start_offset: partition.log_start_offset(),
@@ -423,11 +433,7 @@ fn find(call: &Call, wanted: &RequestedPartition) -> Result<Arc<Partition>, Part
 /// Whether a partition that this broker did not lead a moment ago is expected here.
 fn is_moving_here(call: &Call, wanted: &RequestedPartition) -> bool {
     let image = call.image();
-    let topic = match &wanted.topic {
-        TopicKey::Name(name) => image.topic_by_name(name).map(|topic| topic.id),
-        TopicKey::Id(id) => Some(TopicId(*id)),
-    };
-    topic.is_some_and(|topic| {
+    wanted.topic.find(&image).map(|topic| topic.id).is_some_and(|topic| {
         let leader = image.partition(topic, wanted.index).and_then(|partition| partition.leader);
         leader == Some(call.context.config.node)
             || arrival::image_is_behind(

@@ -46,13 +46,18 @@ fn empty(call: &Call, code: i16, session: i32) -> Result<Reply, FatalRequestErro
     writer.finish(&BTreeSet::new())
 }
 
-fn audit(call: &Call, pass: &ReadPass) {
+fn audit(call: &Call, fetching: &FetchPlan, pass: &ReadPass) {
     for (outcome, partition) in pass.outcomes.iter().zip(&pass.partitions) {
         let (Ok(ReadResult { records, .. }), Some(partition)) = (outcome, partition) else { continue };
         let (topic, index) = (&partition.id().topic, partition.id().index);
         match call.version < BATCHES_FROM {
             true => records.iter().for_each(|messages| call.audit_messages(topic, index, messages)),
             false => call.audit_batches(topic, index, records),
+        }
+    }
+    for (position, topic) in &pass.relayed {
+        if let Ok(ReadResult { records, .. }) = &pass.outcomes[*position] {
+            call.audit_batches(topic, fetching.wanted[*position].index, records);
         }
     }
 }
@@ -62,7 +67,7 @@ pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Resu
     pass.count_sent();
     pass.record_turns(call);
     if call.context.services.audit.has_topics() {
-        audit(call, &pass);
+        audit(call, fetching, &pass);
     }
     let ReadPass { outcomes, bytes, claims, hold, partitions, .. } = pass;
     let updates = fetching.wanted.iter().zip(&outcomes).zip(&partitions);

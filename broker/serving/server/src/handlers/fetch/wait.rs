@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::read::{Hold, Limits, ReadPass};
+use super::relay::POLL_INTERVAL;
 use crate::call::Call;
 use crate::errors::FatalRequestError;
 use crate::login::check_not_revoked;
@@ -45,6 +46,9 @@ impl Wait {
         let enough = pass.bytes >= limits.min_bytes || settled;
         let now = Instant::now();
         let is_due = enough || now >= self.deadline;
+        // No subscription reports the new records of a relayed partition.
+        let wake =
+            if pass.relayed.is_empty() { self.deadline } else { self.deadline.min(now + POLL_INTERVAL) };
         match pass.hold {
             // There is nothing to report until one of the partitions opens or the hold ends.
             Some(Hold { until, is_complete: true }) => Some(until),
@@ -52,8 +56,8 @@ impl Wait {
                 Some(until - HOLD_LIMIT + EARLY_DELAY).filter(|until| now < *until)
             }
             _ if is_due => None,
-            Some(Hold { until, .. }) => Some(until.min(self.deadline)),
-            None => Some(self.deadline),
+            Some(Hold { until, .. }) => Some(until.min(wake)),
+            None => Some(wake),
         }
     }
 

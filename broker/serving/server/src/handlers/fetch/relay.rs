@@ -1,0 +1,226 @@
+//! Serves a fetch for partitions that another broker leads, as Kafka's followers do (KIP-392).
+//!
+//! Replicas are nominal and have no records, so this broker reads them from the leader. That sends them over the network twice,
+//! and no broker suggests it to a client. It exists for clients that stay with a broker after a move.
+//!
+//! | Leader epoch of the fetch | Former leader, for 30 s | Former leader, for the next minutes | Another listed replica | Any other broker |
+//! |---|---|---|---|---|
+//! | Older | `FENCED_LEADER_EPOCH` | `FENCED_LEADER_EPOCH` if listed | `FENCED_LEADER_EPOCH` | Not served |
+//! | Current | Relayed | Relayed if listed | Relayed | Not served |
+//! | None | Relayed | Not served | Relayed | Not served |
+//!
+//! Some clients that send no epoch look for the leader only after an error, so the former leader must return one at some time.
+//! A broker that is stopping returns it immediately, so that they connect to another broker in time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::{Image, Leaving, Level};
+use aquifer_partition::{EpochError, FetchDeadline, ReadRequest, ReadResult};
+use aquifer_types::{LeaderEpoch, NodeId};
+use futures::future::join_all;
+use kafka_protocol::ResponseError as Code;
+use tokio::time::timeout;
+
+use super::read::{Limits, Outcome, PartitionFailure, read_request};
+use super::relay_codec::{RelayRequest, decode_response};
+use crate::budget::Claim;
+use crate::call::Call;
+use crate::errors::ApiError;
+use crate::moves::{FORWARDING_PERIOD, IDEMPOTENT_FORWARDING_PERIOD, Key};
+use crate::sessions::RequestedPartition;
+use crate::view;
+
+/// From this version on, Kafka's followers serve fetches.
+const FOLLOWERS_FROM: i16 = 11;
+/// How long the former leader serves every client. As for writes, it covers the clients that refresh their metadata on a short timer.
+const RELAY_PERIOD: Duration = IDEMPOTENT_FORWARDING_PERIOD;
+/// The most bytes that a fetch requests from all leaders together. A first batch may be larger.
+const MAX_RELAYED_BYTES: usize = 8 << 20;
+/// The leader may wait for the partition to open, and then for the store.
+const CALL_LIMIT: Duration = Duration::from_secs(5);
+/// How often a waiting fetch asks the leaders for new records.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The partitions of one pass that were read from their leaders.
+#[derive(Default)]
+pub(super) struct Relayed {
+    /// The position of each among the outcomes, and its topic.
+    pub(super) partitions: Vec<(usize, Arc<str>)>,
+    /// The memory of their records.
+    pub(super) claim: Claim,
+}
+
+/// A partition that this broker reads from its leader.
+struct Target {
+    position: usize,
+    key: Key,
+    topic: Arc<str>,
+    request: ReadRequest,
+}
+
+/// Replaces the error of each partition that this broker does not lead, but serves. The error remains if the leader does not respond.
+pub(super) async fn complete(
+    call: &Call,
+    wanted: &[RequestedPartition],
+    limits: Limits,
+    outcomes: &mut [Outcome],
+) -> Relayed {
+    if call.version < FOLLOWERS_FROM || !outcomes.iter().any(is_led_elsewhere) {
+        return Relayed::default();
+    }
+    let by_leader = plan(call, wanted, limits, outcomes);
+    if by_leader.is_empty() {
+        return Relayed::default();
+    }
+    let memory = call.context.fetches.claim_cold(limits.max_bytes.min(MAX_RELAYED_BYTES));
+    let Ok(mut claim) = timeout(FetchDeadline::WAIT, memory).await else { return Relayed::default() };
+    let max_bytes = claim.bytes() / by_leader.len();
+    let reads = by_leader.iter().map(|(leader, targets)| read_from(call, *leader, targets, max_bytes));
+    let responses = join_all(reads).await;
+
+    let mut partitions = Vec::new();
+    for (targets, response) in by_leader.into_values().zip(responses) {
+        for (target, result) in targets.into_iter().zip(response.into_iter().flatten()) {
+            outcomes[target.position] = match result {
+                Ok(result) => Ok(result),
+                // The partition has moved again.
+                Err(error) if concerns_leadership(&error) => continue,
+                Err(error) => Err(error.into()),
+            };
+            partitions.push((target.position, target.topic));
+        }
+    }
+    omit_excess(call, &partitions, limits, outcomes);
+    claim.shrink(partitions.iter().map(|(position, _)| bytes_of(&outcomes[*position])).sum());
+    Relayed { partitions, claim }
+}
+
+fn is_led_elsewhere(outcome: &Outcome) -> bool {
+    outcome
+        .as_ref()
+        .is_err_and(|failed| failed.failure.code == Code::NotLeaderOrFollower.code() && !failed.is_early)
+}
+
+fn concerns_leadership(error: &ApiError) -> bool {
+    [Code::NotLeaderOrFollower, Code::FencedLeaderEpoch, Code::UnknownLeaderEpoch]
+        .map(|it| it.code())
+        .contains(&error.code)
+}
+
+/// Selects the partitions to read from each leader, and fences those with an older leader epoch.
+fn plan(
+    call: &Call,
+    wanted: &[RequestedPartition],
+    limits: Limits,
+    outcomes: &mut [Outcome],
+) -> BTreeMap<NodeId, Vec<Target>> {
+    let image = call.image();
+    let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+    for (position, (wanted, outcome)) in wanted.iter().zip(outcomes).enumerate() {
+        if !is_led_elsewhere(outcome) {
+            continue;
+        }
+        let Some(topic) = wanted.topic.find(&image) else { continue };
+        let (key, request) = ((topic.id, wanted.index), read_request(wanted, limits));
+        let Some((leader, LeaderEpoch(current))) = leader_to_read_from(call, &image, key) else { continue };
+        if !serves(call, &image, key, request.current_leader_epoch.is_some()) {
+            continue;
+        }
+        match request.current_leader_epoch {
+            Some(asked) if asked < current => {
+                let failure = ApiError::from(EpochError::Fenced { asked, current });
+                *outcome = Err(PartitionFailure { leader: Some((leader, current)), ..failure.into() });
+            }
+            Some(asked) if asked > current => {}
+            _ => match call.require_audit(&topic.name) {
+                Ok(()) => {
+                    // With the epoch, a leader that does not know of the move yet waits for it.
+                    let request = ReadRequest { current_leader_epoch: Some(current), ..request };
+                    let target = Target { position, key, topic: topic.name.clone(), request };
+                    by_leader.entry(leader).or_default().push(target);
+                }
+                Err(failure) => *outcome = Err(failure.into()),
+            },
+        }
+    }
+    by_leader
+}
+
+/// The leader of a partition and its epoch, if it is another broker that this broker can read from.
+fn leader_to_read_from(call: &Call, image: &Image, (topic, index): Key) -> Option<(NodeId, LeaderEpoch)> {
+    let partition = image.partition(topic, index)?;
+    let leader = view::live_leader(image, partition)?;
+    let is_other = leader.node != call.context.config.node;
+    (is_other && leader.supports(Level::FETCH_RELAY)).then_some((leader.node, partition.leader_epoch))
+}
+
+/// Whether this broker acts as a follower of the partition. See the table above.
+fn serves(call: &Call, image: &Arc<Image>, key: Key, has_epoch: bool) -> bool {
+    let node = call.context.config.node;
+    let is_stopping = image.broker(node).is_some_and(|broker| broker.leaving == Some(Leaving::Stop));
+    if is_stopping && !has_epoch {
+        return false;
+    }
+    let moves = call.context.moves.up_to(image);
+    if moves.departed_within(key, RELAY_PERIOD) {
+        return true;
+    }
+    let has_missed_move = !has_epoch && moves.departed_within(key, FORWARDING_PERIOD);
+    let (Some(topic), Some(partition)) = (image.topic(key.0), image.partition(key.0, key.1)) else {
+        return false;
+    };
+    !has_missed_move && view::is_replica(image, topic, partition, node)
+}
+
+/// The leader's result for each target, or `None` if it has not responded.
+async fn read_from(
+    call: &Call,
+    leader: NodeId,
+    targets: &[Target],
+    max_bytes: usize,
+) -> Option<Vec<Result<ReadResult, ApiError>>> {
+    let forwarder = call.context.services.forwarder.as_ref()?;
+    let reads = targets.iter().map(|target| (target.key, target.request)).collect();
+    let request = RelayRequest { max_bytes, reads }.encode();
+    let response = forwarder.fetch(leader, request, CALL_LIMIT).await;
+    let response =
+        response.inspect_err(|error| tracing::debug!(%leader, %error, "cannot relay a fetch")).ok()?;
+    decode_response(response).filter(|results| results.len() == targets.len())
+}
+
+/// Omits records if this broker's and the leaders' together exceed the limit of the response.
+fn omit_excess(call: &Call, relayed: &[(usize, Arc<str>)], limits: Limits, outcomes: &mut [Outcome]) {
+    if outcomes.iter().map(bytes_of).sum::<usize>() <= limits.max_bytes {
+        return;
+    }
+    let mut is_relayed = vec![false; outcomes.len()];
+    for (position, _) in relayed {
+        is_relayed[*position] = true;
+    }
+    // A fixed precedence would starve the other source.
+    let is_relayed_last = call.context.services.random.below(2) == 0;
+    let mut order: Vec<_> = (0..outcomes.len()).collect();
+    order.sort_by_key(|position| is_relayed[*position] == is_relayed_last);
+    let mut kept = 0;
+    for position in order {
+        let Ok(result) = &mut outcomes[position] else { continue };
+        if kept == 0 || result.bytes <= limits.max_bytes.saturating_sub(kept) {
+            kept += result.bytes;
+        } else {
+            *result = ReadResult {
+                records: Vec::new(),
+                aborted: limits.read_committed.then(Vec::new),
+                record_count: 0,
+                bytes: 0,
+                more: true,
+                ..*result
+            };
+        }
+    }
+}
+
+fn bytes_of(outcome: &Outcome) -> usize {
+    outcome.as_ref().map_or(0, |result| result.bytes)
+}
