@@ -399,6 +399,7 @@ fn options(plan: &Plan, id: u32, ports: &Ports, controllers: &[String]) -> BTree
         ("http.listen", ports.http.to_string()),
         ("broker.rack", format!("rack-{id}")),
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
+        ("console.anonymous.changes", plan.security.is_none().to_string()),
     ]
     .map(|(name, value)| (name.to_owned(), value))
     .into_iter()

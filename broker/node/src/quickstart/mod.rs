@@ -136,6 +136,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
         ("http.listen", "127.0.0.1:0".to_owned()),
         ("offsets.topic.replication.factor", "1".to_owned()),
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
+        ("console.anonymous.changes", security.is_none().to_string()),
     ] {
         given.default_to(name, value);
     }

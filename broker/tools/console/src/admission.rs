@@ -7,12 +7,21 @@ use aquifer_oauth::CodeFlow;
 /// How the console authenticates its users and connects to the cluster.
 #[derive(Clone, Debug)]
 pub enum AccessMode {
-    /// The cluster has no authentication: the console is read-only and has no sign-in.
-    Open(Box<ClientConfig>),
+    /// The cluster has no authentication, so the console has no sign-in.
+    Open(Box<OpenAccess>),
     /// Users sign in, and their ACLs apply.
     Login(Box<SignInMethods>),
     /// The console is unavailable; the text explains how to enable it.
     Closed(String),
+}
+
+/// The access to a cluster without authentication.
+#[derive(Clone, Debug)]
+pub struct OpenAccess {
+    /// The client configuration.
+    pub config: ClientConfig,
+    /// Whether visitors may change the cluster. Otherwise the console is read-only.
+    pub allows_changes: bool,
 }
 
 /// The ways to sign in. Each has a client configuration without credentials, for a listener that offers its mechanism.

@@ -1,11 +1,12 @@
 mod credentials;
 mod provider;
 mod sign_in;
+mod visitors;
 
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
-use aquifer_kafka_client::{Client, ClientConfig, ClientError};
+use aquifer_kafka_client::{Client, ClientError};
 use aquifer_runtime::{Clock, boxed};
 use bytes::Bytes;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -15,6 +16,7 @@ use subtle::ConstantTimeEq as _;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use self::visitors::Visitors;
 use crate::admission::{AccessDenied, AccessMode, HttpPeer};
 use crate::assets::{CSS, ICON, SCRIPT};
 use crate::clients::Clients;
@@ -47,8 +49,8 @@ pub struct Console {
     access: AccessMode,
     host: Arc<dyn Host>,
     clock: Clock,
-    /// The clients that all visitors share if the cluster has no authentication.
-    open: Option<Clients>,
+    /// Present if the cluster has no authentication.
+    visitors: Option<Visitors>,
     sessions: Mutex<Sessions<Session>>,
     attempts: SignInLimiter,
     signing_in: Semaphore,
@@ -75,11 +77,8 @@ impl Console {
     /// # Errors
     /// The client configuration is invalid.
     pub fn new(access: AccessMode, host: Arc<dyn Host>, clock: Clock) -> Result<Self, ClientError> {
-        let open = match &access {
-            AccessMode::Open(config) => {
-                Client::new(config)?;
-                Some(Clients::new(ClientConfig::clone(config)))
-            }
+        let visitors = match &access {
+            AccessMode::Open(access) => Some(Visitors::new(access)?),
             AccessMode::Login(methods) => {
                 credentials::check(methods)?;
                 None
@@ -94,7 +93,7 @@ impl Console {
             access,
             host,
             clock,
-            open,
+            visitors,
             sessions: Mutex::default(),
             attempts: SignInLimiter::default(),
             signing_in,
@@ -175,26 +174,13 @@ impl Console {
         reply
     }
 
-    /// Serves a cluster without authentication.
-    async fn show(&self, request: &Request<Bytes>, page: &str, peer: HttpPeer) -> Reply {
-        if !is_read(request.method()) {
-            let text = "The console is read-only because this cluster has no authentication.";
-            return self.anonymous_page(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text));
+    /// Prevents cross-site request forgery: another site can submit a form, but does not know the token.
+    fn refuse_foreign_form(&self, form: &Fields, user: &User) -> Option<Reply> {
+        if same(form.text("token"), &user.form_token) {
+            return None;
         }
-        let clients = self.open.as_ref().expect("an open cluster has clients for all");
-        let client = match clients.for_browser(peer.address) {
-            Ok(client) => client,
-            Err(error) => {
-                return self.anonymous_page(StatusCode::BAD_GATEWAY, &PageError::Cluster(error).page());
-            }
-        };
-        let context = self.context(&client, None, request, peer);
-        match Box::pin(pages::answer(&context, &Method::GET, page, &Fields::default())).await {
-            Ok(Outcome::Page(page)) => self.anonymous_page(StatusCode::OK, &page),
-            Ok(Outcome::Download { topic, lines }) => reply::download(&topic, lines),
-            Ok(Outcome::Done { to, .. } | Outcome::Failed { to, .. }) => reply::redirect(&to),
-            Err(error) => self.anonymous_page(error.status(), &error.page()),
-        }
+        let text = "The form does not belong to this session. Reload the page and try again.";
+        Some(self.anonymous_page(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text)))
     }
 
     /// Serves a signed-in user, or redirects to the sign-in page.
@@ -204,14 +190,11 @@ impl Console {
         let Some(Session { clients, user, notice, .. }) = self.session(&token, is_refresh) else {
             return self.require_sign_in(request, is_refresh);
         };
-        let (method, form) = match is_read(request.method()) {
-            true => (Method::GET, Fields::default()),
-            false => (request.method().clone(), Fields::parse(request.body())),
-        };
-        // Prevents cross-site request forgery: another site can submit a form, but does not know the token.
-        if method != Method::GET && !same(form.text("token"), &user.form_token) {
-            let text = "The form does not belong to this session. Reload the page and try again.";
-            return self.anonymous_page(StatusCode::FORBIDDEN, &pages::message("Nothing was changed", text));
+        let (method, form) = method_and_form(request);
+        if method != Method::GET
+            && let Some(refusal) = self.refuse_foreign_form(&form, &user)
+        {
+            return refusal;
         }
         if page == "sign-out" {
             if method == Method::POST {
@@ -316,6 +299,13 @@ fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 fn is_read(method: &Method) -> bool {
     matches!(*method, Method::GET | Method::HEAD)
+}
+
+fn method_and_form(request: &Request<Bytes>) -> (Method, Fields) {
+    match is_read(request.method()) {
+        true => (Method::GET, Fields::default()),
+        false => (request.method().clone(), Fields::parse(request.body())),
+    }
 }
 
 fn same(one: &str, other: &str) -> bool {

@@ -48,12 +48,18 @@ pub(crate) struct Notice {
     pub(crate) text: String,
 }
 
-/// The signed-in user.
+/// Why a console offers no changes, and how to allow them.
+pub(crate) const READ_ONLY: &str = "The console is read-only because this cluster has no authentication. To allow changes here, \
+                                    enable SASL for clients, or set console.anonymous.changes=true and restart the node.";
+
+/// The user who may make changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct User {
     pub(crate) name: String,
     /// The token that each form includes to prevent cross-site request forgery.
     pub(crate) form_token: String,
+    /// False for the visitors of a cluster without authentication.
+    pub(crate) is_signed_in: bool,
 }
 
 /// Renders the whole document. `assets` is the versioned URL of the script and the style sheet.
@@ -94,7 +100,7 @@ pub(crate) fn document(
                                 }
                             }
                         }
-                        @if let Some(user) = user {
+                        @if let Some(user @ User { is_signed_in: true, .. }) = user {
                             form.who method="post" action=(link("sign-out", &[])) {
                                 (token(Some(user)))
                                 span.data { (user.name) }
@@ -117,6 +123,11 @@ pub(crate) fn document(
             }
         }
     }
+}
+
+/// Stands in for a form in a read-only console. `command` does what `action` describes.
+pub(crate) fn instead_of_form(action: &str, command: &str) -> Markup {
+    html! { p.faint { "To " (action) ", run " code { "aquifer " (command) } ". " (READ_ONLY) } }
 }
 
 /// The hidden field with the form token.
@@ -217,7 +228,7 @@ mod tests {
             section: Section::Topics,
             body: html! { p title=(name) { (name) } },
         };
-        let user = User { name: name.to_owned(), form_token: name.to_owned() };
+        let user = User { name: name.to_owned(), form_token: name.to_owned(), is_signed_in: true };
         let notice = Notice { done: true, text: name.to_owned() };
         let text = document(&page, Some(&user), Some(&notice), Some(name), 1, "/a/").into_string();
         assert!(!text.contains("<script>alert") && !text.contains("\"'&"), "{text}");

@@ -28,7 +28,9 @@ mod sessions;
 mod sign_in_limiter;
 mod sorting;
 
-pub use admission::{AccessMode, HttpPeer, KerberosSignIn, OAuthSignIn, PasswordSignIn, SignInMethods};
+pub use admission::{
+    AccessMode, HttpPeer, KerberosSignIn, OAuthSignIn, OpenAccess, PasswordSignIn, SignInMethods,
+};
 pub use console::{Console, PATH};
 pub use history::topics::{TopicCounters, TopicHistory, TopicPoint, TopicTraffic};
 pub use history::{Counters, History, Point, SAMPLE_EVERY, shown};

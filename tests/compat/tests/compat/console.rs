@@ -91,6 +91,13 @@ async fn an_open_cluster_shows_all_pages_and_no_form_that_changes_it() {
         assert!(seen.iter().any(|seen| seen == page), "{page} is not linked: {seen:?}");
     }
     assert!(!seen.iter().any(|page| page.contains("new")), "nothing can be changed: {seen:?}");
+    for page in ["/console/topics", "/console/topic/records/produce?name=orders"] {
+        let text = http::get(node.http_port(), page).await.expect("a page").body;
+        assert!(
+            text.contains("console.anonymous.changes=true") && !text.contains("method=\"post\""),
+            "{text}"
+        );
+    }
     let acls = http::get(node.http_port(), "/console/acls").await.expect("a page").body;
     assert!(acls.contains("This cluster has no authorizer"), "{acls}");
     // The node records the lag of groups even when no user views it.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use aquifer_compat::{JavaTools, LIMIT, aquifer, kcat};
 use aquifer_harness::follow_quickstart;
 use aquifer_services::evidence::Follower;
-use aquifer_services::{Minio, Process, free_port};
+use aquifer_services::{Minio, Process, free_port, http};
 
 /// Runs `aquifer quickstart` to its end.
 async fn ended(dir: &Path, arguments: &[&str]) -> Output {
@@ -129,6 +129,35 @@ async fn beside(dir: &Path, words: &[&str]) -> String {
     let output = tokio::time::timeout(LIMIT, command.output()).await.expect("it ends").expect("it starts");
     assert!(output.status.success(), "{words:?}: {}", text(&output));
     text(&output)
+}
+
+#[tokio::test]
+#[ignore = "needs the aquifer binary"]
+async fn the_console_creates_a_topic_and_produces_a_record() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let node = Quickstart::start(&dir.path().join("aquifer-quickstart"), &[]).await;
+    let between = |text: &str, start: &str, end: char| {
+        let found = text.split(start).nth(1).and_then(|rest| rest.split(end).next());
+        found.unwrap_or_else(|| panic!("{start} is not in {text}")).to_owned()
+    };
+    let port: u16 = between(&node.log_text(), "console   http://127.0.0.1:", '/').parse().expect("a port");
+    let page = async |path: &str| http::get(port, path).await.expect("a page").body;
+    let token = between(&page("/console/topics/new").await, "name=\"token\" value=\"", '"');
+    for (path, form) in [
+        ("/console/topics/new", "name=made&options=retention.ms%3D2d"),
+        ("/console/topic/records/produce?name=made", "value=from+the+console"),
+    ] {
+        let (address, body) = (([127, 0, 0, 1], port).into(), format!("token={token}&{form}"));
+        let response = http::request(address, "POST", path, &[], &body).await.expect("a response");
+        assert_eq!(response.status, 303, "{}", response.body);
+    }
+    let read =
+        beside(dir.path(), &["consume", "made", "--from-beginning", "--until-end", "-b", &node.address])
+            .await;
+    assert!(read.starts_with("from the console\n"), "{read}");
+    let topic = page("/console/topic?name=made").await;
+    assert!(topic.contains("<dt>Retention</dt><dd>2") && topic.contains("1 in the WAL"), "{topic}");
+    node.stop().await;
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aquifer_console::{AccessMode, KerberosSignIn, OAuthSignIn, PasswordSignIn, SignInMethods};
+use aquifer_console::{AccessMode, KerberosSignIn, OAuthSignIn, OpenAccess, PasswordSignIn, SignInMethods};
 use aquifer_image::{Endpoint, SecurityProtocol};
 use aquifer_kafka_client::{ClientConfig, ClientOptions};
 use aquifer_kerberos::PasswordLogin;
@@ -20,7 +20,11 @@ const CALL_LIMIT: Duration = Duration::from_secs(10);
 const PASSWORDS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 
 /// Offers a way to sign in for each kind of SASL mechanism or, if no listener authenticates clients, uses the first listener.
-pub(super) fn access_mode(listeners: &[Listener], endpoints: &[Endpoint]) -> AccessMode {
+pub(super) fn access_mode(
+    listeners: &[Listener],
+    endpoints: &[Endpoint],
+    anonymous_changes: bool,
+) -> AccessMode {
     let candidates = || listeners.iter().zip(endpoints);
     let mut with_sasl: Vec<_> = candidates()
         .filter_map(|(listener, endpoint)| Some((listener.sasl.as_ref()?, config(listener, endpoint))))
@@ -28,6 +32,11 @@ pub(super) fn access_mode(listeners: &[Listener], endpoints: &[Endpoint]) -> Acc
     // Only some listeners accept the directory's users.
     with_sasl.sort_by_key(|(sasl, _)| !sasl.has_directory_logins);
     if !with_sasl.is_empty() {
+        if anonymous_changes {
+            warn!(
+                "console.anonymous.changes has no effect, because clients authenticate and console users must sign in"
+            );
+        }
         return match sign_in_methods(&with_sasl) {
             Ok(methods) => AccessMode::Login(Box::new(methods)),
             Err(reason) => {
@@ -45,7 +54,10 @@ pub(super) fn access_mode(listeners: &[Listener], endpoints: &[Endpoint]) -> Acc
         |listener: &Listener| listener.tls.as_ref().is_some_and(|tls| tls.client_auth != "none");
     // A private listener without authentication must not bypass the authentication of the other listeners.
     match candidates().next().filter(|_| !listeners.iter().any(authenticates)) {
-        Some((listener, endpoint)) => AccessMode::Open(Box::new(config(listener, endpoint))),
+        Some((listener, endpoint)) => {
+            let config = config(listener, endpoint);
+            AccessMode::Open(Box::new(OpenAccess { config, allows_changes: anonymous_changes }))
+        }
         None => AccessMode::Closed(
             "Signing in requires SASL, but the listeners authenticate clients only by certificates. Add a SASL_SSL \
              listener with SCRAM-SHA-512, GSSAPI or OAUTHBEARER."

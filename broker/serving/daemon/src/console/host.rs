@@ -48,6 +48,7 @@ const MAX_CHART_LOADS: usize = 15_000;
 pub(crate) struct ConsoleHost {
     node: NodeId,
     cluster_name: Option<String>,
+    anonymous_changes: bool,
     clock: Clock,
     health: Arc<NodeHealth>,
     audit: Audit,
@@ -70,6 +71,7 @@ impl ConsoleHost {
         Arc::new(Self {
             node: settings.node,
             cluster_name: settings.http.cluster_name.clone(),
+            anonymous_changes: settings.http.anonymous_changes,
             clock,
             health,
             audit,
@@ -83,7 +85,7 @@ impl ConsoleHost {
     /// A console that reaches the cluster through one of this node's listeners.
     pub(crate) fn console(self: &Arc<Self>, listeners: &[Listener], endpoints: &[Endpoint]) -> Console {
         let open = |access_mode| Console::new(access_mode, self.clone(), self.clock.clone());
-        open(access_mode(listeners, endpoints)).unwrap_or_else(|error| {
+        open(access_mode(listeners, endpoints, self.anonymous_changes)).unwrap_or_else(|error| {
             warn!(%error, "the web console cannot connect to the brokers");
             open(AccessMode::Closed(error.to_string())).expect("nothing is opened")
         })

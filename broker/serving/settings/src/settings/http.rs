@@ -28,8 +28,11 @@ options! {
         /// reaches the port can read the metrics and that reason.
         password: Option<Secret> = ours("http.password", Kind::Secret),
         /// Whether the HTTP port serves the web console. If Kafka clients authenticate, console users must sign in too. Otherwise the
-        /// console is read-only, and is available only from the node's own machine or with `http.password`.
+        /// console is available only from the node's own machine or with `http.password`, and is read-only by default.
         console: bool = ours("console.enable", Kind::Bool).default("true"),
+        /// Whether the visitors of the console may make changes if Kafka clients do not authenticate, for example create topics and
+        /// produce records. `aquifer quickstart` enables it.
+        anonymous_changes: bool = ours("console.anonymous.changes", Kind::Bool).default("false"),
         /// Name of the cluster in the header and the page titles of the web console, such as `production`. The sign-in page also
         /// shows it.
         cluster_name: Option<String> = ours("console.cluster.name", Kind::Text),
@@ -110,6 +113,8 @@ pub struct HttpSettings {
     pub password: Option<Secret>,
     /// Whether it serves the console.
     pub console: bool,
+    /// `console.anonymous.changes`
+    pub anonymous_changes: bool,
     /// `console.cluster.name`
     pub cluster_name: Option<String>,
     /// The registry with which the console decodes records.
@@ -134,6 +139,7 @@ pub(super) fn check(raw: &RawConfig, node: &NodeOptions, problems: &mut Problems
         tls: tls?,
         password: options.password,
         console: options.console,
+        anonymous_changes: options.anonymous_changes,
         cluster_name: options.cluster_name.filter(|name| !name.is_empty()),
         schema_registry: schema_registry?,
         metrics: metrics?,

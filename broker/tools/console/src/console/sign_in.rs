@@ -125,8 +125,12 @@ impl Console {
     pub(super) fn begin(&self, signed_in: SignedIn, mut reply: Reply, peer: HttpPeer) -> Reply {
         let (Ok(token), Ok(form_token)) = (secret(), secret()) else { return self.no_randomness() };
         let SignedIn { clients, name, expires_ms } = signed_in;
-        let session =
-            Session { clients: Arc::new(clients), user: User { name, form_token }, notice: None, expires_ms };
+        let session = Session {
+            clients: Arc::new(clients),
+            user: User { name, form_token, is_signed_in: true },
+            notice: None,
+            expires_ms,
+        };
         self.lock().begin(token.clone(), session, Instant::now());
         let cookie = format!("{}={token}; Path={PATH}; HttpOnly; SameSite=Strict", self.cookie_name());
         set_cookie(&mut reply, &cookie, peer);

@@ -4,6 +4,8 @@ use aquifer_runtime::boxed;
 use aquifer_types::BalanceStatus;
 
 use super::credentials::SignedIn;
+use aquifer_kafka_client::ClientConfig;
+
 use super::*;
 use crate::admission::{PasswordSignIn, SignInMethods};
 use crate::history::Point;
@@ -107,6 +109,10 @@ fn console(access: AccessMode) -> Console {
     Console::new(access, Arc::new(Fake), Clock::simulated(1_700_000_000_000).0).expect("a way to the brokers")
 }
 
+fn open(allows_changes: bool) -> Console {
+    console(AccessMode::Open(Box::new(crate::OpenAccess { config: config(), allows_changes })))
+}
+
 fn with_login() -> Console {
     let password = Some(PasswordSignIn { config: config(), mechanisms: vec!["SCRAM-SHA-256".to_owned()] });
     console(AccessMode::Login(Box::new(SignInMethods { password, ..SignInMethods::default() })))
@@ -131,7 +137,7 @@ fn to(reply: &Reply) -> &str {
 /// Starts a session, and returns its cookie header.
 fn signed_in(console: &Console) -> (&'static str, String) {
     let clients = Arc::new(Clients::new(config()));
-    let user = User { name: "ann".to_owned(), form_token: "right".to_owned() };
+    let user = User { name: "ann".to_owned(), form_token: "right".to_owned(), is_signed_in: true };
     console.lock().begin(
         "secret".to_owned(),
         Session { clients, user, notice: None, expires_ms: None },
@@ -159,7 +165,7 @@ async fn pages_carry_the_headers_that_keep_scripts_and_other_sites_out() {
 
 #[tokio::test]
 async fn an_open_cluster_is_read_only_and_rejects_proxied_requests() {
-    let console = console(AccessMode::Open(Box::new(config())));
+    let console = open(false);
     let refused = asked(&console, Method::POST, "/console/topics/new", &[], "name=a").await;
     assert_eq!(refused.status(), StatusCode::FORBIDDEN);
     let elsewhere = asked(&console, Method::GET, "/console/nothing", &[], "").await;
@@ -168,6 +174,33 @@ async fn an_open_cluster_is_read_only_and_rejects_proxied_requests() {
         let sent_on = asked(&console, Method::GET, "/console/nothing", &[(header, "192.0.2.7")], "").await;
         assert_eq!(sent_on.status(), StatusCode::FORBIDDEN, "{header}");
         assert!(!String::from_utf8_lossy(sent_on.body()).contains("production"));
+    }
+}
+
+#[tokio::test]
+async fn visitors_who_may_make_changes_need_the_csrf_token_and_no_proxy() {
+    let console = open(true);
+    let form = asked(&console, Method::GET, "/console/topics/new", &[], "").await;
+    let form = String::from_utf8_lossy(form.body()).into_owned();
+    assert!(!form.contains("Sign out") && !form.contains("read-only"), "{form}");
+    let token = form
+        .split("name=\"token\" value=\"")
+        .nth(1)
+        .and_then(|rest| rest.split('"').next())
+        .expect("a token");
+
+    let change = |token: &str| format!("token={token}&name=t&change=delete&again=other");
+    for (token, headers) in [("", &[][..]), ("wrong", &[]), (token, &[("x-forwarded-for", "192.0.2.7")])] {
+        let refused = asked(&console, Method::POST, "/console/topic", headers, &change(token)).await;
+        assert_eq!(refused.status(), StatusCode::FORBIDDEN, "{token} {headers:?}");
+    }
+    assert_eq!(
+        to(&asked(&console, Method::POST, "/console/topic", &[], &change(token)).await),
+        "/console/topic?name=t"
+    );
+    for is_shown in [true, false] {
+        let page = asked(&console, Method::GET, "/console/topics/new", &[], "").await;
+        assert_eq!(String::from_utf8_lossy(page.body()).contains("Nothing was deleted"), is_shown);
     }
 }
 

@@ -10,7 +10,7 @@ use crate::chart::{Chart, Line};
 use crate::fields::{Fields, link};
 use crate::format::{Unit, count};
 use crate::lags::KEPT_EVERY_MS;
-use crate::layout::{Page, Pagination, Section, table, token};
+use crate::layout::{Page, Pagination, Section, instead_of_form, table, token};
 
 /// Partitions of one page.
 const ROWS: usize = 100;
@@ -84,6 +84,7 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
             (pagination.links("group", &[("id", id)]))
         }
         @if context.user.is_some() { (forms(context, &group, &lag)) }
+        @else { (instead_of_form("change the offsets of this group", "group reset")) }
     };
     Ok(Page { title: format!("Group {id}"), section: Section::Groups, body })
 }

@@ -17,6 +17,7 @@ mod overview;
 mod performance;
 mod quorum;
 mod records;
+mod retention;
 mod sign_in;
 mod topic;
 mod topic_charts;
@@ -45,7 +46,7 @@ pub(crate) struct PageContext<'a> {
     pub(crate) readers: &'a Semaphore,
     /// Limits the blocking tasks that decode records. Such a task outlives a request that the browser abandons.
     pub(crate) decoders: &'a Arc<Semaphore>,
-    /// Absent if the console has no sign-in. It is then read-only.
+    /// Absent if the console is read-only.
     pub(crate) user: Option<&'a User>,
     /// The browser's address.
     pub(crate) address: String,

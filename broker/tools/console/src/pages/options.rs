@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::{Outcome, PageContext, PageError};
 use crate::fields::{Fields, link};
-use crate::layout::{table, token};
+use crate::layout::{instead_of_form, table, token};
 use crate::quantity::{Quantity, option_value, readable};
 
 /// The description of an option that exists only for compatibility with Kafka contains this text. Such options are listed last.
@@ -37,6 +37,7 @@ impl OptionsPage {
         let heads = if may_edit { &heads[..] } else { &heads[..3] };
         Ok(html! {
             @if let (true, Some(entry)) = (may_edit, chosen) { (self.form(context, entry, text(entry))) }
+            @if context.user.is_none() { (instead_of_form("change an option", "config alter")) }
             div.sheet #configuration { (table("Configuration", heads, &rows)) }
         })
     }

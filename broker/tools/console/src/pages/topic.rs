@@ -1,15 +1,15 @@
 //! One topic: its partitions and its options.
 
-use aquifer_kafka_client::{At, Partition, Resource, ResourceKind, Topic, TopicPartition};
+use aquifer_kafka_client::{At, Metadata, Partition, Resource, ResourceKind, Topic, TopicPartition};
 use maud::{Markup, html};
 use tokio::time::timeout;
 
 use super::options::OptionsPage;
 use super::topics::{SIZES_LIMIT, incomplete};
-use super::{Outcome, PageContext, PageError, changed};
+use super::{Outcome, PageContext, PageError, changed, retention};
 use crate::fields::{Fields, link};
 use crate::format::{Unit, count};
-use crate::layout::{Page, Pagination, Section, token};
+use crate::layout::{Page, Pagination, Section, instead_of_form, token};
 use crate::sorting::{Column, Sorting};
 
 /// Partitions of one page.
@@ -64,15 +64,23 @@ pub(super) async fn named(context: &PageContext<'_>, name: &str) -> Result<Topic
 }
 
 pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
-    let topic = found(context).await?;
+    let name = context.query.given("name").ok_or(PageError::Unknown)?;
+    let Metadata { nodes, topics, .. } = context.client.metadata(Some(&[name])).await?;
+    let topic = topics.first().ok_or(PageError::Unknown)?;
     let mut rows: Vec<_> = topic.partitions.iter().cloned().map(Row::new).collect();
     let sorting = Sorting::requested(&context.query, &COLUMNS, "partition");
     let pagination = Pagination::requested(&context.query, ROWS, rows.len());
     sorting.sort(&mut rows);
     let needs_all = sorting.uses(&["start", "end", "retained", "size"]);
     let measured = if needs_all { &mut rows[..] } else { pagination.of_mut(&mut rows) };
-    let ((), rates) =
-        tokio::join!(Box::pin(add_details(context, &topic, measured)), context.host.topic_rates());
+    let names = [name];
+    let ((), rates, copies, retentions) = tokio::join!(
+        Box::pin(add_details(context, topic, measured)),
+        context.host.topic_rates(),
+        context.client.copies(&nodes, &topics),
+        retention::of(context, &names)
+    );
+    let factor = topic.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or(0);
     sorting.sort(&mut rows);
     let rate = rates.topics.get(&topic.name).copied().unwrap_or_default();
     let shown = html! { @for row in pagination.of(&rows) { (row.markup(&topic.name)) } };
@@ -89,15 +97,22 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
                 @if let Some(size) = rows.iter().map(|row| row.size).sum::<Option<f64>>() {
                     div { dt { "Size" } dd { (Unit::Bytes.text(size)) } }
                 }
+                @if let Some(retention) = retentions.get(name) { div { dt { "Retention" } dd { (retention) } } }
+                div { dt { "Replication factor" } dd { (factor) } }
+            }
+            p.faint.remark {
+                "Copies of each record, whatever the replication factor: " (copies.of(topic).as_deref().unwrap_or("unknown")) "."
             }
         }
         div.sheet #partitions data-live {
             (sorting.table("Partitions", "topic", &kept, &shown))
             (sorting.pages(&pagination, "topic", &kept))
         }
-        @if context.user.is_some() && !topic.is_internal { (forms(context, &topic)) }
+        @if topic.is_internal {}
+        @else if context.user.is_some() { (forms(context, topic)) }
+        @else { (instead_of_form("change or delete this topic", "topic --help")) }
     };
-    Ok(Page { title: topic.name, section: Section::Topics, body })
+    Ok(Page { title: topic.name.clone(), section: Section::Topics, body })
 }
 
 async fn add_details(context: &PageContext<'_>, topic: &Topic, rows: &mut [Row]) {

@@ -7,11 +7,11 @@ use aquifer_kafka_client::{NewTopic, Topic, TopicPartition};
 use maud::{Markup, html};
 use tokio::time::timeout;
 
-use super::{Outcome, PageContext, PageError};
+use super::{Outcome, PageContext, PageError, retention};
 use crate::fields::{Fields, link};
 use crate::format::{Unit, count};
 use crate::host::{TopicRate, TopicRates};
-use crate::layout::{Page, Pagination, Section, token};
+use crate::layout::{Page, Pagination, Section, instead_of_form, token};
 use crate::quantity::option_value;
 use crate::sorting::{Column, Sorting};
 
@@ -26,9 +26,10 @@ struct Row {
     offline: usize,
     rate: TopicRate,
     size: Option<f64>,
+    retention: Option<String>,
 }
 
-const COLUMNS: [Column<Row>; 8] = [
+const COLUMNS: [Column<Row>; 9] = [
     Column::text("name", "Topic", |row| &row.topic.name),
     Column::number("in", "Bytes in", |row| Some(row.rate.bytes_in)),
     Column::number("records", "Records in", |row| Some(row.rate.records_in)),
@@ -37,6 +38,7 @@ const COLUMNS: [Column<Row>; 8] = [
     Column::number("partitions", "Partitions", |row| Some(row.topic.partitions.len() as f64)),
     Column::number("offline", "Offline", |row| Some(row.offline as f64)),
     Column::number("replicas", "Replication factor", |row| Some(row.replicas as f64)),
+    Column::unsorted("Retention"),
 ];
 
 pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
@@ -53,6 +55,7 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
     let measured = if sorting.uses(&["size"]) { &mut rows[..] } else { pagination.of_mut(&mut rows) };
     let sizes = add_sizes(context, measured).await;
     sorting.sort(&mut rows);
+    add_retention(context, pagination.of_mut(&mut rows)).await;
     let shown = html! { @for row in pagination.of(&rows) { (row.markup()) } };
     let kept = [("name", part.as_str()), ("internal", if internal { "yes" } else { "" })];
     let body = html! {
@@ -70,7 +73,9 @@ pub(super) async fn list(context: &PageContext<'_>) -> Result<Page, PageError> {
             @else { (sorting.table("Topics", "topics", &kept, &shown)) }
             (sorting.pages(&pagination, "topics", &kept))
             @if let (Err(reason), false) = (&sizes, rows.is_empty()) { p.faint.remark { "Sizes are unavailable: " (reason) "." } }
+            @if !rows.is_empty() { p.faint.remark { "The replication factor does not set the number of copies. A topic's page shows them." } }
         }
+        @if context.user.is_none() { (instead_of_form("create a topic", "topic create NAME")) }
     };
     Ok(Page { title: "Topics".to_owned(), section: Section::Topics, body })
 }
@@ -102,6 +107,14 @@ async fn add_sizes(context: &PageContext<'_>, rows: &mut [Row]) -> Result<(), St
     Ok(())
 }
 
+async fn add_retention(context: &PageContext<'_>, rows: &mut [Row]) {
+    let names: Vec<_> = rows.iter().map(|row| row.topic.name.as_str()).collect();
+    let mut retentions = retention::of(context, &names).await;
+    for row in rows {
+        row.retention = retentions.remove(&row.topic.name);
+    }
+}
+
 impl Row {
     fn new(topic: Topic, rates: &TopicRates) -> Self {
         Self {
@@ -109,6 +122,7 @@ impl Row {
             offline: topic.partitions.iter().filter(|partition| partition.leader.is_none()).count(),
             rate: rates.topics.get(&topic.name).copied().unwrap_or_default(),
             size: None,
+            retention: None,
             topic,
         }
     }
@@ -126,6 +140,7 @@ impl Row {
                 td.number { (count(self.topic.partitions.len())) }
                 td.number { @if self.offline > 0 { b.bad { (count(self.offline)) } } @else { "0" } }
                 td.number { (self.replicas) }
+                td { (self.retention.as_deref().unwrap_or("–")) }
             }
         }
     }

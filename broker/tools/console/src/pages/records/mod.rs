@@ -28,7 +28,7 @@ use maud::{Markup, html};
 use super::{Outcome, PageContext, PageError, topic};
 use crate::fields::{Fields, link};
 use crate::format::ungrouped;
-use crate::layout::{Page, Section};
+use crate::layout::{Page, Section, instead_of_form};
 
 pub(super) use record::next_record;
 
@@ -50,8 +50,8 @@ pub(super) async fn route(
     form: &Fields,
 ) -> Result<Outcome, PageError> {
     match (method, page) {
-        (&Method::GET, BROWSE | SEARCH | TAIL | RECORD | DOWNLOAD) => {}
-        (&Method::GET | &Method::POST, PRODUCE) if context.user.is_some() => {}
+        (&Method::GET, BROWSE | SEARCH | TAIL | RECORD | DOWNLOAD | PRODUCE) => {}
+        (&Method::POST, PRODUCE) if context.user.is_some() => {}
         (_, BROWSE | SEARCH | TAIL | RECORD | DOWNLOAD | PRODUCE) => return Err(PageError::Method),
         _ => return Err(PageError::Unknown),
     }
@@ -62,6 +62,9 @@ pub(super) async fn route(
         TAIL => ("live tail", Box::pin(tail::show(context, &topic)).await?),
         RECORD => ("record", Box::pin(record::show(context, &topic)).await?),
         DOWNLOAD => return Box::pin(download::send(context, &topic)).await,
+        _ if context.user.is_none() => {
+            ("produce", instead_of_form("produce records", &format!("produce {}", topic.name)))
+        }
         _ if method == Method::GET => ("produce", produce::form(context, &topic, form, None)),
         _ => match Box::pin(produce::send(context, &topic, form)).await {
             Ok(done) => return Ok(done),
@@ -73,9 +76,7 @@ pub(super) async fn route(
         (topic::head(&topic.name, BROWSE))
         nav.modes aria-label="Record tools" {
             @for (address, name) in modes {
-                @if address != PRODUCE || context.user.is_some() {
-                    a href=(link(address, &[("name", &topic.name)])) aria-current=[(address == page).then_some("page")] { (name) }
-                }
+                a href=(link(address, &[("name", &topic.name)])) aria-current=[(address == page).then_some("page")] { (name) }
             }
         }
         (body)
