@@ -1,4 +1,7 @@
 //! How fast groups advance on each partition, from successive measurements of their lag.
+//!
+//! The rates of a group's partitions are added, so they must cover the same period. A consumer with a backlog often reads one
+//! partition after another, and the sum of each partition's rate since its own first commit is far above the consumer's rate.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +19,10 @@ const MAX_AGE: Duration = CHECK_INTERVAL.saturating_mul(4);
 
 /// The trends of all partitions in one measurement of the lags.
 #[derive(Debug, Default)]
-pub(crate) struct Trends(HashMap<String, HashMap<(Arc<str>, i32), Trend>>);
+pub(crate) struct Trends(HashMap<String, GroupTrends>);
+
+/// The trends of one group, by topic and partition.
+type GroupTrends = HashMap<(Arc<str>, i32), Trend>;
 
 #[derive(Clone, Copy, Debug)]
 struct Sample {
@@ -40,6 +46,11 @@ struct Trend {
 impl Trend {
     fn new(sample: Sample, committed: i64) -> Self {
         Self { first: sample, next_first: sample, last: sample, committed, waiting_since: sample.at }
+    }
+
+    /// Begins a new period at the last sample. A stall continues to count.
+    fn restarted(self) -> Self {
+        Self { first: self.last, next_first: self.last, ..self }
     }
 
     fn continued(mut self, sample: Sample, committed: i64) -> Self {
@@ -72,6 +83,16 @@ impl Trend {
     }
 }
 
+/// Whether the partitions of the latest measurement share one period. They do not after a partition's first commit, a reset of its
+/// offset, or a missed measurement that began a new period.
+fn has_one_period(trends: &GroupTrends) -> bool {
+    let latest = trends.values().map(|trend| trend.last.at).max();
+    let measured = trends.values().filter(|trend| Some(trend.last.at) == latest);
+    let mut periods = measured.map(|trend| (trend.first.at, trend.next_first.at));
+    let first = periods.next();
+    periods.all(|period| Some(period) == first)
+}
+
 impl Trends {
     /// The trends after the next measurement. `end_of` returns the end offset of a partition.
     pub(super) fn next(
@@ -82,9 +103,11 @@ impl Trends {
     ) -> Self {
         let of_group = |group: &GroupLag| {
             let before = self.0.get(&group.group);
+            let keeps_period = before.is_none_or(has_one_period);
             let trends = group.partitions.iter().filter_map(|partition| {
                 let key = (partition.topic.clone(), partition.index);
                 let before = before.and_then(|before| before.get(&key)).copied();
+                let before = if keeps_period { before } else { before.map(Trend::restarted) };
                 // A leader does not report a partition while the partition moves.
                 let (Some(end), Some(lag), Some(committed)) =
                     (end_of(&key.0, key.1), partition.lag, partition.committed)
@@ -117,23 +140,53 @@ mod tests {
     use super::super::PartitionLag;
     use super::*;
 
-    /// The progress after measurements of the committed offset and the end offset, ten seconds apart.
-    fn progress(offsets: &[(i64, Option<i64>)]) -> Option<Progress> {
+    /// The committed offset and the end offset of a partition.
+    type Offsets = (i64, Option<i64>);
+
+    /// The progress of each partition after measurements that are ten seconds apart.
+    fn progress_by_partition(measurements: impl IntoIterator<Item = Vec<Offsets>>) -> Vec<Progress> {
         let (mut trends, mut now) = (Trends::default(), Instant::now());
-        for &(committed, end) in offsets {
+        for offsets in measurements {
             now += CHECK_INTERVAL;
-            let lag = end.map(|end| end - committed);
-            let partition = PartitionLag {
+            let partitions = (0..).zip(&offsets).map(|(index, &(committed, end))| PartitionLag {
                 topic: "t".into(),
-                index: 0,
+                index,
                 committed: Some(committed),
-                lag,
-                topic_partitions: 1,
-            };
-            let group = GroupLag { group: "g".to_owned(), members: 1, partitions: vec![partition] };
-            trends = trends.next(&[group], |_, _| end, now);
+                lag: end.map(|end| end - committed),
+                topic_partitions: 2,
+            });
+            let group = GroupLag { group: "g".to_owned(), members: 1, partitions: partitions.collect() };
+            trends = trends.next(&[group], |_, index| offsets[index.unsigned_abs() as usize].1, now);
         }
-        trends.of("g", now).pop().map(|(.., progress)| progress)
+        let mut found = trends.of("g", now);
+        found.sort_by_key(|(_, index, _)| *index);
+        found.into_iter().map(|(.., progress)| progress).collect()
+    }
+
+    fn progress(offsets: &[Offsets]) -> Option<Progress> {
+        progress_by_partition(offsets.iter().map(|offsets| vec![*offsets])).pop()
+    }
+
+    #[test]
+    fn the_first_commit_of_a_partition_begins_a_new_period_for_the_group() {
+        // The consumer reads 20 records per second: partition 0 for 30 s, and then partition 1.
+        let end = Some(1000);
+        let offsets = |round: i64| match round {
+            0..=3 => vec![(round * 200, end)],
+            _ => vec![(600, end), ((round - 3) * 200, end)],
+        };
+        let found = progress_by_partition((0..=6).map(offsets));
+        let found: Vec<_> = found.iter().map(|it| (it.window_ms, it.consumed, it.stalled_ms)).collect();
+        assert_eq!(found, [(20_000, 0.0, 30_000), (20_000, 20.0, 0)]);
+    }
+
+    #[test]
+    fn the_periods_are_equal_again_after_any_missed_measurement() {
+        for missed in 0..15 {
+            let offsets = |round: i64| vec![(round, Some(99)), (round, (round != missed).then_some(99))];
+            let found = progress_by_partition((0..=missed + 2).map(offsets));
+            assert_eq!(found[0].window_ms, found[1].window_ms, "measurement {missed} was missed");
+        }
     }
 
     #[test]

@@ -12,6 +12,9 @@ use crate::host::consumers::{GroupActivity, Progress, ReadConditions, Throttled,
 const CONSUMER_TOLERANCE_MS: i64 = 30_000;
 /// Kafka Streams commits every 30 seconds by default.
 const STREAMS_TOLERANCE_MS: i64 = 90_000;
+/// Offsets advance in steps, so a forecast needs rates that cover several commits.
+const CONSUMER_FORECAST_WINDOW_MS: i64 = 25_000;
+const STREAMS_FORECAST_WINDOW_MS: i64 = 60_000;
 /// The partitions whose oldest unread record is looked up. Each lookup can read from the object store.
 pub(super) const MAX_LOOKUPS: usize = 64;
 
@@ -25,6 +28,8 @@ pub(super) struct Evidence<'a> {
     pub(super) conditions: Gathered<ReadConditions>,
     /// Whether the user may see the users and the values of quotas.
     pub(super) may_see_quotas: bool,
+    /// Whether any partition [lacks an offset](Row::lacks_offset).
+    pub(super) has_unknown_backlog: bool,
 }
 
 /// The measurements of one partition.
@@ -41,14 +46,35 @@ pub(super) struct Totals {
     pub(super) lag: Option<i64>,
     /// The age of the oldest unread record that was looked up.
     pub(super) age_ms: Option<i64>,
-    /// Records produced and consumed per second; `None` unless all partitions with an offset were measured.
+    /// Records produced and consumed per second; `None` unless all partitions with an offset were measured over the same period.
     pub(super) rates: Option<(f64, f64)>,
+    pub(super) forecast: Forecast,
+}
+
+/// How the lag will develop at the current rates.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum Forecast {
+    /// The rates are missing, or cover too few commits.
+    #[default]
+    NotMeasured,
+    /// The lag shrinks, but the group has no offset in some partitions, whose records will also take its time.
+    UnknownBacklog,
+    NotShrinking,
+    CatchesUp {
+        records_per_second: f64,
+        in_ms: i64,
+    },
 }
 
 impl Row<'_> {
     /// Whether records wait for the group. Clients often leave a transaction marker at the end uncommitted.
     pub(super) fn has_unread(&self) -> bool {
         self.state.lag.is_some_and(|lag| lag > 0) && self.unread != Some(Unread::Nothing)
+    }
+
+    /// Whether the group has no offset, although the partition has had records.
+    pub(super) fn lacks_offset(&self) -> bool {
+        self.state.offset.is_none() && self.state.end != Some(0)
     }
 
     /// `None` also for a timestamp in the future, which says nothing about the age.
@@ -61,14 +87,6 @@ impl Row<'_> {
 
     pub(super) fn stalled_ms(&self) -> i64 {
         self.progress.filter(|_| self.has_unread()).map_or(0, |progress| progress.stalled_ms)
-    }
-}
-
-impl Totals {
-    /// The time until the lag is zero at the current rates; `None` if it does not shrink, or was not measured.
-    pub(super) fn catch_up_ms(&self) -> Option<i64> {
-        let (produced, consumed) = self.rates?;
-        (consumed > produced).then_some((self.lag? as f64 / (consumed - produced) * 1000.0) as i64)
     }
 }
 
@@ -94,7 +112,9 @@ impl<'a> Evidence<'a> {
         partitions.sort_by_key(|row| {
             Reverse((row.stalled_ms() >= tolerance_ms && row.state.lag > Some(1), row.state.lag))
         });
-        Self { now_ms, group, partitions, activity, conditions: Gathered::default(), may_see_quotas: false }
+        let has_unknown_backlog = partitions.iter().any(Row::lacks_offset);
+        let conditions = Gathered::default();
+        Self { now_ms, group, partitions, activity, conditions, may_see_quotas: false, has_unknown_backlog }
     }
 
     /// The topic, partition and offset of the records that are worth looking up.
@@ -149,15 +169,33 @@ impl<'a> Evidence<'a> {
     }
 
     pub(super) fn totals(&self, rows: &[&Row<'a>]) -> Totals {
-        let with_offset: Vec<_> = rows.iter().filter(|row| row.state.offset.is_some()).collect();
-        let rates = with_offset.iter().try_fold((0.0, 0.0), |(produced, consumed), row| {
-            row.progress.map(|it| (produced + it.produced, consumed + it.consumed))
-        });
+        let lag = rows.iter().filter_map(|row| row.state.lag).reduce(i64::saturating_add);
+        let progress = total_progress(rows);
         Totals {
             partitions: rows.len(),
-            lag: rows.iter().filter_map(|row| row.state.lag).reduce(i64::saturating_add),
+            lag,
             age_ms: rows.iter().filter_map(|row| row.age_ms(self.now_ms)).max(),
-            rates: rates.filter(|_| !with_offset.is_empty()),
+            rates: progress.map(|it| (it.produced, it.consumed)),
+            forecast: self.forecast(lag, progress),
+        }
+    }
+
+    fn forecast(&self, lag: Option<i64>, progress: Option<Progress>) -> Forecast {
+        let (Some(lag), Some(progress)) = (lag, progress) else { return Forecast::NotMeasured };
+        let is_streams = self.group.kind == GroupKind::Streams;
+        let min_window_ms = if is_streams { STREAMS_FORECAST_WINDOW_MS } else { CONSUMER_FORECAST_WINDOW_MS };
+        let records_per_second = progress.consumed - progress.produced;
+        if progress.window_ms < min_window_ms {
+            Forecast::NotMeasured
+        } else if records_per_second <= 0.0 {
+            Forecast::NotShrinking
+        } else if self.has_unknown_backlog {
+            Forecast::UnknownBacklog
+        } else {
+            Forecast::CatchesUp {
+                records_per_second,
+                in_ms: (lag as f64 / records_per_second * 1000.0) as i64,
+            }
         }
     }
 
@@ -202,6 +240,21 @@ impl<'a> Evidence<'a> {
             .try_fold((0.0, 0.0), |(all, store), it| Some((all + it.bytes_out?, store + it.store_bytes_out)));
         sums.filter(|_| missing.is_empty() && !responses.is_empty())
     }
+}
+
+/// The sum of the rates of the partitions with an offset; `None` unless all of them were measured over the same period.
+fn total_progress(rows: &[&Row<'_>]) -> Option<Progress> {
+    let mut measured = rows.iter().filter(|row| row.state.offset.is_some()).map(|row| row.progress);
+    let mut total = measured.next()??;
+    for progress in measured {
+        let progress = progress?;
+        if progress.window_ms != total.window_ms {
+            return None;
+        }
+        total.produced += progress.produced;
+        total.consumed += progress.consumed;
+    }
+    Some(total)
 }
 
 fn tolerance_ms(group: &Group) -> i64 {

@@ -3,7 +3,7 @@
 use aquifer_kafka_client::{GroupKind, Member};
 use maud::{Markup, html};
 
-use super::evidence::{Evidence, Row, Totals};
+use super::evidence::{Evidence, Forecast, Row, Totals};
 use super::findings::quota;
 use super::text::{percent, rate};
 use crate::chart::axes::{moment, zone};
@@ -24,11 +24,11 @@ const FIGURES: [(&str, bool); 5] = [
 
 /// The texts of the columns in [`FIGURES`].
 fn figures(totals: Totals) -> [String; 5] {
-    let catch_up = match (totals.lag, totals.rates, totals.catch_up_ms()) {
-        (Some(0), ..) => Some(span(0)),
-        (.., Some(ms)) => Some(span(ms)),
-        (Some(_), Some(_), None) => Some("not shrinking".to_owned()),
-        _ => None,
+    let catch_up = match (totals.lag, totals.forecast) {
+        (Some(0), _) => Some(span(0)),
+        (_, Forecast::CatchesUp { in_ms, .. }) => Some(span(in_ms)),
+        (_, Forecast::NotShrinking) => Some("not shrinking".to_owned()),
+        (_, Forecast::NotMeasured | Forecast::UnknownBacklog) => None,
     };
     let age_ms = totals.age_ms.or((totals.lag == Some(0)).then_some(0));
     let (produced, consumed) = totals.rates.unzip();

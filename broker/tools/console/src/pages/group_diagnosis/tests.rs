@@ -121,6 +121,38 @@ fn nothing_is_called_fine_without_a_measurement() {
 }
 
 #[test]
+fn rates_of_unequal_periods_are_not_added() {
+    let mut scene = Scene::behind(200.0);
+    assert_eq!(scene.evidence().total().rates, Some((200.0, 300.0)));
+    scene.activity().progress[1].2.window_ms = 40_000;
+    assert_eq!(scene.evidence().total().rates, None);
+}
+
+#[test]
+fn a_forecast_needs_several_commits_and_an_offset_in_every_partition() {
+    let outlook = |scene: &Scene| verdict::verdict(&scene.evidence()).1;
+    assert!(
+        outlook(&Scene::behind(200.0)).contains("shrinks by 100 records/s, and will be gone in about 10 min")
+    );
+
+    let mut scene = Scene::behind(200.0);
+    scene.activity().progress[0].2.window_ms = 10_000;
+    assert!(
+        outlook(&scene).ends_with("not been measured long enough for a forecast."),
+        "{}",
+        outlook(&scene)
+    );
+
+    let mut scene = Scene::behind(200.0);
+    scene.lags[1] = None;
+    assert!(
+        outlook(&scene).contains("no forecast, because the group has no offset in"),
+        "{}",
+        outlook(&scene)
+    );
+}
+
+#[test]
 fn a_quota_precedes_its_symptoms_and_its_value_needs_a_permission() {
     let mut scene = Scene::behind(10.0);
     let quota = "consumer_byte_rate".to_owned();

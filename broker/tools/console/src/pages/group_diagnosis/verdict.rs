@@ -2,7 +2,7 @@
 
 use aquifer_kafka_client::GroupKind;
 
-use super::evidence::{Evidence, MAX_LOOKUPS, Row};
+use super::evidence::{Evidence, Forecast, MAX_LOOKUPS, Row};
 use super::text::{counted, partitions, rate};
 use crate::format::span;
 
@@ -19,17 +19,20 @@ pub(super) enum Verdict {
 pub(super) fn verdict(evidence: &Evidence<'_>) -> (Verdict, String) {
     let (behind, tolerance) = (evidence.behind(), span(evidence.tolerance_ms()));
     if !behind.is_empty() {
-        let totals = evidence.totals(&behind);
-        let outlook = match (totals.rates, totals.catch_up_ms()) {
-            (Some((produced, consumed)), Some(ms)) => {
-                format!(
-                    "The lag there shrinks by {} records/s, and will be gone in about {} at this rate.",
-                    rate(consumed - produced),
-                    span(ms)
-                )
+        let outlook = match evidence.totals(&behind).forecast {
+            Forecast::CatchesUp { records_per_second, in_ms } => format!(
+                "The lag there shrinks by {} records/s, and will be gone in about {} at this rate.",
+                rate(records_per_second),
+                span(in_ms)
+            ),
+            Forecast::NotShrinking => "At the current rates, it will not catch up.".to_owned(),
+            Forecast::UnknownBacklog => format!(
+                "There is no forecast, because the group has no offset in {}.",
+                partitions(&evidence.rows(Row::lacks_offset))
+            ),
+            Forecast::NotMeasured => {
+                "Its rates have not been measured long enough for a forecast.".to_owned()
             }
-            (Some(_), None) => "At the current rates, it will not catch up.".to_owned(),
-            (None, _) => "Its rates have not been measured yet.".to_owned(),
         };
         return (
             Verdict::Behind,
@@ -63,7 +66,7 @@ pub(super) fn unmeasured(evidence: &Evidence<'_>) -> Vec<String> {
     let mut note = |rows: Vec<&Row<'_>>, sentence: &dyn Fn(String) -> String| {
         gaps.extend((!rows.is_empty()).then(|| sentence(partitions(&rows))));
     };
-    note(evidence.rows(|row| row.state.offset.is_none() && row.state.end != Some(0)), &|names| {
+    note(evidence.rows(Row::lacks_offset), &|names| {
         format!(
             "The lag in {names}: the group has no offset there. Its consumers have not committed yet, or store their offsets elsewhere."
         )
