@@ -222,3 +222,13 @@ tests:
           - {labels: '{alertname="AquiferLinkStopped"}', value: 1}
           - {labels: '{alertname="AquiferLinkFails"}', value: 1}
           - {labels: '{alertname="AquiferGroupOnBothClusters"}', value: 1}
+
+  - name: a growing lag keeps its alert across a change of the coordinator
+    interval: 1m
+    input_series:
+      - {series: 'aquifer_group_lag_records{job="aquifer", instance="n1", group="slow", topic="t"}', values: 20000+500x9 stale}
+      - {series: 'aquifer_group_lag_records{job="aquifer", instance="n2", group="slow", topic="t"}', values: _x11 25500 25400 26500+500x9}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="AquiferGroupFallsBehind", alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{labels: '{}', value: 1}]

@@ -245,10 +245,11 @@ groups:
           summary: "Balancing has been paused for more than 4 hours. Uneven load is not corrected, and a degraded broker is not emptied."
           action: "Run `aquifer balance resume` if the pause is no longer needed."
 
+      # The lag is briefly absent while a partition moves, and another node reports it after a change of the coordinator.
       - alert: AquiferGroupFallsBehind
         expr: >-
-          max by (job, group, topic) (aquifer_group_lag_records) > 10000
-          and min by (job, group, topic) (deriv(aquifer_group_lag_records[15m])) > 0
+          max by (job, group, topic) (last_over_time(aquifer_group_lag_records[2m])) > 10000
+          and deriv(max by (job, group, topic) (aquifer_group_lag_records)[15m:30s]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
