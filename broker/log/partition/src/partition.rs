@@ -300,6 +300,9 @@ impl Partition {
     pub fn append(&self, records: BytesMut, request: &AppendRequest) -> Result<Appended, AppendError> {
         let (bytes, header) = (records.len(), BatchHeader::parse(&records).ok());
         let appended = self.check_and_append(records, request);
+        // As in Kafka, a change of the leader is no failure.
+        let has_failed = appended.as_ref().is_err_and(|error| !matches!(error, AppendError::NotLeader));
+        self.traffic.count_append(has_failed);
         match &appended {
             Ok(new) if !new.duplicate => {
                 self.count_written((new.last_offset - new.base_offset + 1).unsigned_abs(), bytes);
@@ -317,6 +320,11 @@ impl Partition {
     pub(crate) fn count_written(&self, records: u64, bytes: usize) {
         self.traffic.wrote(records, bytes);
         self.shared.used.wrote(&self.usage, bytes);
+    }
+
+    /// Counts that a fetch has read this partition, with or without records.
+    pub fn count_fetch(&self, has_failed: bool) {
+        self.traffic.count_fetch(has_failed);
     }
 
     /// Counts a read result as sent to a client.
@@ -354,7 +362,10 @@ impl Partition {
     /// Rejects an append if the WAL has too few copies. If acknowledgements wait for the store, the store is
     /// responsible for redundancy.
     pub(crate) fn check_copies(&self, acks: Acks, min_insync_replicas: i32) -> Result<(), AppendError> {
-        let copies = self.stream.copies();
+        self.check_copy_count(self.stream.copies(), acks, min_insync_replicas)
+    }
+
+    fn check_copy_count(&self, copies: i32, acks: Acks, min_insync_replicas: i32) -> Result<(), AppendError> {
         let is_enough = |wanted| self.stream.durability() == Durability::Store || copies >= wanted;
         // While the WAL can make no copies, for example because its mirrors are unavailable, reject every
         // batch. It would only wait until the client sent it again.
@@ -372,6 +383,13 @@ impl Partition {
     /// Whether writes with `acks=all` are rejected, because the WAL has too few copies.
     pub fn is_below_min_insync_replicas(&self) -> bool {
         self.check_copies(Acks::All, self.config().min_insync_replicas).is_err()
+    }
+
+    /// Whether writes with `acks=all` are accepted, but would be rejected if the WAL had one copy less.
+    pub fn is_at_min_insync_replicas(&self) -> bool {
+        let wanted = self.config().min_insync_replicas;
+        let accepts = |copies| self.check_copy_count(copies, Acks::All, wanted).is_ok();
+        accepts(self.stream.copies()) && !accepts(self.stream.copies_after_loss())
     }
 
     /// The number of copies that the commit of an append must have, or 0 if any commit has enough.

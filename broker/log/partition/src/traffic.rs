@@ -21,6 +21,14 @@ pub struct Traffic {
     pub read_bytes: u64,
     /// The part of `read_bytes` that did not come from the log cache.
     pub store_bytes: u64,
+    /// Attempts to append a batch.
+    pub appends: u64,
+    /// The part of `appends` that was rejected.
+    pub failed_appends: u64,
+    /// Reads of a partition by a fetch.
+    pub fetches: u64,
+    /// The part of `fetches` for which the broker could not read the records.
+    pub failed_fetches: u64,
 }
 
 /// The counters behind [`Traffic`].
@@ -31,6 +39,10 @@ pub(crate) struct Counters {
     read_records: AtomicU64,
     read_bytes: AtomicU64,
     store_bytes: AtomicU64,
+    appends: AtomicU64,
+    failed_appends: AtomicU64,
+    fetches: AtomicU64,
+    failed_fetches: AtomicU64,
 }
 
 impl Counters {
@@ -49,6 +61,20 @@ impl Counters {
         self.store_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
+    pub(crate) fn count_append(&self, has_failed: bool) {
+        self.appends.fetch_add(1, Ordering::Relaxed);
+        if has_failed {
+            self.failed_appends.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn count_fetch(&self, has_failed: bool) {
+        self.fetches.fetch_add(1, Ordering::Relaxed);
+        if has_failed {
+            self.failed_fetches.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
     fn now(&self) -> Traffic {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Traffic {
@@ -57,6 +83,10 @@ impl Counters {
             read_records: read(&self.read_records),
             read_bytes: read(&self.read_bytes),
             store_bytes: read(&self.store_bytes),
+            appends: read(&self.appends),
+            failed_appends: read(&self.failed_appends),
+            fetches: read(&self.fetches),
+            failed_fetches: read(&self.failed_fetches),
         }
     }
 }
@@ -68,6 +98,10 @@ impl std::ops::AddAssign for Traffic {
         self.read_records += more.read_records;
         self.read_bytes += more.read_bytes;
         self.store_bytes += more.store_bytes;
+        self.appends += more.appends;
+        self.failed_appends += more.failed_appends;
+        self.fetches += more.fetches;
+        self.failed_fetches += more.failed_fetches;
     }
 }
 

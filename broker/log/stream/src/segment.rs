@@ -40,13 +40,16 @@ pub(crate) struct CopyLimits {
     /// A commit normally waits for no more copies.
     pub(crate) awaited: i32,
     pub(crate) most: i32,
+    /// With fewer copies, nothing is written (`wal.min.copies`).
+    pub(crate) required: i32,
 }
 
 impl CopyLimits {
     pub(crate) fn of(mirroring: Option<&Mirroring>) -> Self {
-        let Some(mirroring) = mirroring else { return Self { least: 1, awaited: 1, most: 1 } };
+        let Some(mirroring) = mirroring else { return Self { least: 1, awaited: 1, most: 1, required: 1 } };
         let awaited = count(mirroring.needed(mirroring.copies - 1));
-        Self { least: count(mirroring.min_copies).min(awaited), awaited, most: count(mirroring.copies) }
+        let required = count(mirroring.min_copies);
+        Self { least: required.min(awaited), awaited, most: count(mirroring.copies), required }
     }
 }
 

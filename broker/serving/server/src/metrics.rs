@@ -1,10 +1,14 @@
 //! The server's counters, which the metrics page reads.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aquifer_runtime::{Histogram, Times};
+use kafka_protocol::ResponseError;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::errors::NONE;
 use crate::spec::ApiSpec;
 
 /// The server's counters and histograms.
@@ -31,6 +35,8 @@ pub struct Metrics {
     pub(crate) forwarded_batches: Counter,
     pub(crate) forwarding_failures: Counter,
     pub(crate) relayed_bytes: Counter,
+    pub(crate) produce_errors: ErrorCounts,
+    pub(crate) fetch_errors: ErrorCounts,
     /// Request latencies of each API.
     answers: Vec<(&'static ApiSpec, Times)>,
 }
@@ -61,6 +67,38 @@ impl Counter {
     }
 }
 
+/// The number of partitions in the responses of one API, by error code.
+#[derive(Debug, Default)]
+pub(crate) struct ErrorCounts {
+    /// Successes are counted without the lock.
+    none: Counter,
+    /// Has at most one entry for each of Kafka's error codes.
+    errors: Mutex<BTreeMap<i16, u64>>,
+}
+
+impl ErrorCounts {
+    /// Counts the partitions of one response.
+    pub(crate) fn add(&self, codes: impl Iterator<Item = i16>) {
+        let mut successes = 0;
+        for code in codes {
+            if code == NONE {
+                successes += 1;
+            } else {
+                *self.errors.lock().entry(code).or_default() += 1;
+            }
+        }
+        self.none.add(successes);
+    }
+
+    fn counts(&self) -> Vec<(Option<ResponseError>, u64)> {
+        let mut counts = vec![(None, self.none.get())];
+        counts.extend(
+            self.errors.lock().iter().map(|(code, count)| (ResponseError::try_from_code(*code), *count)),
+        );
+        counts
+    }
+}
+
 impl Metrics {
     pub(crate) fn new(apis: &[&'static ApiSpec]) -> Self {
         Self { answers: apis.iter().map(|api| (*api, Times::default())).collect(), ..Self::default() }
@@ -77,6 +115,14 @@ impl Metrics {
     pub fn answer_times(&self) -> impl Iterator<Item = (&'static str, Histogram)> {
         let times = self.answers.iter().map(|(api, times)| (api.shape.api, times.histogram()));
         times.filter(|(_, times)| times.count() > 0)
+    }
+
+    /// The number of partitions in responses, by API and error. Only Produce and Fetch are counted.
+    pub fn partition_errors(&self) -> impl Iterator<Item = (&'static str, Option<ResponseError>, u64)> {
+        let apis = [("Fetch", &self.fetch_errors), ("Produce", &self.produce_errors)];
+        apis.into_iter().flat_map(|(api, errors)| {
+            errors.counts().into_iter().map(move |(error, count)| (api, error, count))
+        })
     }
 
     /// All values now.

@@ -1,5 +1,6 @@
 //! The server: accepts connections, and runs a task for each.
 
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -224,6 +225,11 @@ impl Server {
             Some(ConnectionUsage { listener: Some(listener), open, limit })
         });
         of_listeners.fold(of_broker, |most, next| if next.percent() > most.percent() { next } else { most })
+    }
+
+    /// The number of open connections of each listener that has accepted one.
+    pub fn connections_by_listener(&self) -> BTreeMap<Arc<str>, usize> {
+        self.0.open.counts().1.into_iter().collect()
     }
 
     /// The server's metrics.

@@ -12,6 +12,12 @@ impl Stream {
         self.0.shared.segments.copies()
     }
 
+    /// The value of [`copies`](Self::copies) after the loss of one copy that cannot be replaced.
+    pub fn copies_after_loss(&self) -> i32 {
+        let remaining = self.copies() - 1;
+        if remaining >= self.0.shared.segments.limits.required { remaining } else { 0 }
+    }
+
     /// Limits `wanted` to the copies that the WAL's mode provides. Returns `None` if every commit has that many.
     pub fn uncertain_copies(&self, wanted: i32) -> Option<i32> {
         let limits = self.0.shared.segments.limits;

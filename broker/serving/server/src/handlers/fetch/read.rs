@@ -62,6 +62,11 @@ impl From<ApiError> for PartitionFailure {
 }
 
 impl PartitionFailure {
+    /// Whether the records are damaged, or their storage has failed.
+    fn is_unreadable(&self) -> bool {
+        [Code::CorruptMessage, Code::KafkaStorageError].iter().any(|code| code.code() == self.failure.code)
+    }
+
     /// Whether there is no such partition, or the client may not read it.
     fn is_unknown(&self) -> bool {
         let codes = [Code::UnknownTopicOrPartition, Code::UnknownTopicId, Code::TopicAuthorizationFailed];
@@ -159,10 +164,12 @@ impl ReadPass {
         Self { outcomes, bytes, settled, unknown, hold, claims: [cached, cold], partitions, sources, relayed }
     }
 
-    /// Counts the records of this pass as sent.
+    /// Counts the reads of this pass, and its records as sent.
     pub(super) fn count_sent(&self) {
         for (partition, outcome) in self.partitions.iter().zip(&self.outcomes) {
-            if let (Some(partition), Ok(result)) = (partition, outcome)
+            let Some(partition) = partition else { continue };
+            partition.count_fetch(outcome.as_ref().is_err_and(PartitionFailure::is_unreadable));
+            if let Ok(result) = outcome
                 && result.bytes > 0
             {
                 partition.sent(result);

@@ -86,6 +86,8 @@ pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Resu
         .map(|((wanted, outcome), _)| (&wanted.topic, wanted.index, outcome))
         .collect();
     call.context.metrics.fetched_bytes.add(bytes);
+    let code = |outcome: &Outcome| outcome.as_ref().map_or_else(|refused| refused.failure.code, |_| NONE);
+    call.context.metrics.fetch_errors.add(told.iter().map(|(.., outcome)| code(outcome)));
     let mut writer = Writer::new(call, told.len());
     writer.head(NONE, fetching.session);
     let topics: Vec<_> = told.chunk_by(|a, b| a.0 == b.0).collect();

@@ -45,6 +45,8 @@ pub(super) fn respond(
         .collect();
     let mut response =
         ProduceResponse::default().with_responses(responses).with_throttle_time_ms(throttle_ms(pause));
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    call.context.metrics.produce_errors.add(partitions.map(|partition| partition.error_code));
     if call.version < legacy::BATCHES_FROM {
         return legacy::reply(call, &response, pause);
     }
