@@ -10,6 +10,7 @@ mod demo;
 mod durability;
 mod fixture;
 mod help;
+mod kafka_metrics;
 mod logging;
 mod process;
 mod records_at_risk;

@@ -6,6 +6,7 @@ use aquifer_image::Image;
 use aquifer_kafka_client::Finding;
 use aquifer_server::LegacyClient;
 use aquifer_types::NodeId;
+use futures::future::BoxFuture;
 
 use crate::BuildInfo;
 
@@ -15,6 +16,8 @@ pub trait Health: Send + Sync + 'static {
     fn ready(&self) -> Result<(), String>;
     /// All metrics in Prometheus' text format.
     fn metrics(&self) -> String;
+    /// The metrics of kafka_exporter with timestamps, in the same format. The error states why they are unavailable.
+    fn kafka_exporter_metrics(&self) -> BoxFuture<'_, Result<String, &'static str>>;
 }
 
 /// The details that health reports and support bundles add to [`Health`].

@@ -16,6 +16,7 @@ use aquifer_share_state::ShareStates;
 use aquifer_stream::Streams;
 use aquifer_transactions::Transactions;
 use aquifer_types::NodeId;
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use crate::conditions::{self, Monitor};
@@ -112,6 +113,13 @@ impl Health for NodeHealth {
     fn metrics(&self) -> String {
         let page = self.layers.get().map(|layers| layers.page.clone());
         metrics::render(self.build, self.ready().is_ok(), self.findings(), page)
+    }
+
+    fn kafka_exporter_metrics(&self) -> BoxFuture<'_, Result<String, &'static str>> {
+        Box::pin(async {
+            let layers = self.layers.get().ok_or("the node is starting")?;
+            metrics::render_kafka_exporter(&layers.page).await
+        })
     }
 }
 

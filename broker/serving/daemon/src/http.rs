@@ -1,4 +1,4 @@
-//! The operator's HTTP port: `/livez`, `/readyz`, `/metrics` and the web console.
+//! The operator's HTTP port: `/livez`, `/readyz`, `/metrics`, `/metrics/kafka_exporter` and the web console.
 //!
 //! Load balancer probes carry no password, so any client can see whether the node is live and ready. Only a client that may read
 //! the metrics sees why it is not ready.
@@ -161,7 +161,7 @@ impl HttpPort {
                 let peer = HttpPeer { address: from, encrypted: tls.is_some(), password };
                 console.answer(request, peer, slot).await
             }
-            None => respond(&request, &*self.health, auth),
+            None => respond(request.method(), request.uri().path(), &*self.health, auth).await,
         }
     }
 }
@@ -195,11 +195,11 @@ fn is_right(authorization: &[u8], password: &Secret) -> bool {
     credentials.ct_eq(password.reveal().as_bytes()).into()
 }
 
-fn respond(request: &Request<Incoming>, health: &dyn Health, auth: HttpAuth) -> Response<Full<Bytes>> {
+async fn respond(method: &Method, path: &str, health: &dyn Health, auth: HttpAuth) -> Response<Full<Bytes>> {
     const TEXT: &str = "text/plain; charset=utf-8";
     const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
     let trusted = auth == HttpAuth::Trusted;
-    let (status, content_type, body) = match (request.method(), request.uri().path()) {
+    let (status, content_type, body) = match (method, path) {
         (&Method::GET | &Method::HEAD, "/livez") => (StatusCode::OK, TEXT, "ok\n".to_owned()),
         (&Method::GET | &Method::HEAD, "/readyz") => match health.ready() {
             Ok(()) => (StatusCode::OK, TEXT, "ok\n".to_owned()),
@@ -209,18 +209,25 @@ fn respond(request: &Request<Incoming>, health: &dyn Health, auth: HttpAuth) -> 
         (&Method::GET | &Method::HEAD, "/metrics") if trusted => {
             (StatusCode::OK, PROMETHEUS, health.metrics())
         }
-        (&Method::GET | &Method::HEAD, "/metrics") => (
+        (&Method::GET | &Method::HEAD, "/metrics/kafka_exporter") if trusted => {
+            match health.kafka_exporter_metrics().await {
+                Ok(page) => (StatusCode::OK, PROMETHEUS, page),
+                Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{reason}\n")),
+            }
+        }
+        (&Method::GET | &Method::HEAD, "/metrics" | "/metrics/kafka_exporter") => (
             StatusCode::UNAUTHORIZED,
             TEXT,
             "authentication required: send the password that is set in http.password\n".to_owned(),
         ),
-        (_, "/livez" | "/readyz" | "/metrics") => {
+        (_, "/livez" | "/readyz" | "/metrics" | "/metrics/kafka_exporter") => {
             (StatusCode::METHOD_NOT_ALLOWED, TEXT, "method not allowed: use GET or HEAD\n".to_owned())
         }
         _ => (
             StatusCode::NOT_FOUND,
             TEXT,
-            "not found: the available paths are /livez, /readyz and /metrics\n".to_owned(),
+            "not found: the available paths are /livez, /readyz, /metrics and /metrics/kafka_exporter\n"
+                .to_owned(),
         ),
     };
     let mut response = Response::new(Full::new(Bytes::from(body)));
@@ -235,6 +242,7 @@ fn respond(request: &Request<Incoming>, health: &dyn Health, auth: HttpAuth) -> 
 
 #[cfg(test)]
 mod tests {
+    use futures::future::BoxFuture;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
@@ -248,6 +256,10 @@ mod tests {
 
         fn metrics(&self) -> String {
             String::new()
+        }
+
+        fn kafka_exporter_metrics(&self) -> BoxFuture<'_, Result<String, &'static str>> {
+            Box::pin(async { Ok(String::new()) })
         }
     }
 
@@ -293,6 +305,7 @@ mod tests {
         assert!(
             get(address, "/metrics", "Authorization: Bearer guess\r\n").await.starts_with("HTTP/1.1 401")
         );
+        assert!(get(address, "/metrics/kafka_exporter", "").await.starts_with("HTTP/1.1 401"));
         tasks.shutdown(Duration::from_secs(5)).await.expect("it stops");
         let log = std::fs::read_to_string(file.path()).expect("written");
         assert!(

@@ -174,7 +174,7 @@ impl Node {
             ClockWatch { clock, port, source, image, hold: clocks::JUMP_HOLD }.start(serving).await;
         }
         let scraped = broker.as_ref().filter(|_| http.is_some());
-        let lags = scraped.map(|broker| lag_monitor(broker, port).start(serving));
+        let lags = scraped.map(|broker| lag_monitor(broker, port, clock.clone()).start(serving));
         let options = settings.http.metrics.clone();
         health.complete(StartedLayers {
             page: Arc::new(Page {
@@ -376,6 +376,8 @@ fn measured_layers(
     directory: Option<Arc<Directory>>,
 ) -> BrokerLayers {
     BrokerLayers {
+        node: broker.node,
+        groups: broker.groups.clone(),
         directory,
         links,
         metadata: broker.metadata.clone(),
@@ -392,13 +394,14 @@ fn measured_layers(
 }
 
 /// The task that computes the lag of the groups that this broker coordinates.
-fn lag_monitor(broker: &Broker, port: Option<Port>) -> lag::LagMonitor {
+fn lag_monitor(broker: &Broker, port: Option<Port>, clock: aquifer_runtime::Clock) -> lag::LagMonitor {
     lag::LagMonitor {
         node: broker.node,
         groups: broker.groups.clone(),
         partitions: broker.partitions.clone(),
         metadata: broker.metadata.clone(),
         port,
+        clock,
     }
 }
 

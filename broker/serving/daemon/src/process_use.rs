@@ -89,6 +89,13 @@ pub(crate) fn resident_bytes() -> Option<u64> {
     kib(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }
 
+/// The bytes that this process has read from and written to block devices.
+pub(crate) fn disk_bytes() -> Option<(u64, u64)> {
+    let text = fs::read_to_string("/proc/self/io").ok()?;
+    let value = |name| text.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok();
+    Some((value("read_bytes:")?, value("write_bytes:")?))
+}
+
 /// The value of the line `name`, in bytes. The kernel's "kB" means KiB.
 fn kib(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;

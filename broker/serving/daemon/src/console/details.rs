@@ -83,12 +83,15 @@ fn disk(content: &str, path: &Path) -> NodeDisk {
     NodeDisk { content: content.to_owned(), path: path.display().to_string(), space }
 }
 
+/// The advertised endpoints of a broker's client listeners.
+pub(crate) fn client_endpoints(broker: &Broker) -> impl Iterator<Item = &Endpoint> {
+    // Only the names of pseudo-endpoints contain a colon.
+    broker.endpoints.iter().filter(|it| !it.listener.contains(':'))
+}
+
 /// What the metadata has about a node that did not describe itself.
 pub(super) fn registered(broker: Option<&Broker>, reason: String) -> NodeDetails {
-    // Only the names of pseudo-endpoints contain a colon.
-    let endpoints =
-        broker.iter().flat_map(|broker| &broker.endpoints).filter(|it| !it.listener.contains(':'));
-    let addresses = endpoints.map(|it| NodeAddress {
+    let addresses = broker.into_iter().flat_map(client_endpoints).map(|it| NodeAddress {
         listener: it.listener.clone(),
         bound: None,
         advertised: Some(address(&it.host, it.port)),
@@ -101,6 +104,6 @@ pub(super) fn registered(broker: Option<&Broker>, reason: String) -> NodeDetails
     }
 }
 
-pub(super) fn address(host: &str, port: u16) -> String {
+pub(crate) fn address(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

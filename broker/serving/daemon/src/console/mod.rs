@@ -1,7 +1,7 @@
 //! Connects the web console to this node.
 
 mod access;
-mod details;
+pub(crate) mod details;
 mod host;
 mod links;
 mod measurements;

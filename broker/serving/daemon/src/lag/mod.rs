@@ -24,7 +24,7 @@ use aquifer_groups::{
 use aquifer_heartbeat::Port;
 use aquifer_image::Image;
 use aquifer_partition::Partitions;
-use aquifer_runtime::{OnEnd, TaskGroup};
+use aquifer_runtime::{Clock, OnEnd, TaskGroup};
 use aquifer_types::{NodeId, TopicId};
 use futures::future::join_all;
 use tokio::sync::watch;
@@ -49,6 +49,8 @@ pub(crate) struct Lags {
     pub(crate) counts: BTreeMap<(GroupKind, &'static str), usize>,
     /// The rates of the groups, for the console.
     pub(crate) trends: Trends,
+    /// When the measurement began, as a Unix timestamp.
+    pub(crate) measured_ms: i64,
 }
 
 #[derive(Debug)]
@@ -82,6 +84,7 @@ pub(crate) struct LagMonitor {
     pub(crate) metadata: MetadataClient,
     /// The internal port for queries to other leaders. A standalone node has none.
     pub(crate) port: Option<Port>,
+    pub(crate) clock: Clock,
 }
 
 impl LagMonitor {
@@ -112,6 +115,7 @@ impl LagMonitor {
     }
 
     async fn compute(&self, trends: &Trends) -> Option<Lags> {
+        let measured_ms = self.clock.wall_ms();
         let committed = async {
             let progress = self.groups.progress(MOST_OFFSETS).await.ok()?;
             let image = self.metadata.image();
@@ -141,7 +145,7 @@ impl LagMonitor {
             let key = (image.topic_by_name(topic)?.id, index);
             ends.get(&key).or(share_ends.get(&key)).copied()
         };
-        Some(Lags { trends: trends.next(&lags.groups, end_of, Instant::now()), ..lags })
+        Some(Lags { trends: trends.next(&lags.groups, end_of, Instant::now()), measured_ms, ..lags })
     }
 
     /// The end offsets of the partitions of these leaders.
@@ -186,7 +190,7 @@ impl Lags {
             };
             GroupLag { group: group.group_id, members: group.members, partitions }
         });
-        Self { groups: groups.collect(), left_out, counts: count_by_state(listed), trends: Trends::default() }
+        Self { groups: groups.collect(), left_out, counts: count_by_state(listed), ..Self::default() }
     }
 }
 

@@ -348,8 +348,11 @@ catalog! {
             "Requests to the share coordinator that timed out and were repeated.";
     }
 
-    "Names of kafka_exporter", "Brokers export these metrics if `metrics.exporter.names` includes `kafka_exporter`. The names \
-                                and labels are those of danielqsj/kafka_exporter." {
+    "Names of kafka_exporter", "Brokers serve these metrics at `/metrics/kafka_exporter`, and also at `/metrics` if \
+                                `metrics.exporter.names` includes `kafka_exporter`. The names and labels are those of \
+                                danielqsj/kafka_exporter." {
+        KAFKA_BROKER_INFO: Gauge "kafka_broker_info" [address, id]
+            "Always 1. Each live broker reports its node id, and the advertised address of its first client listener.";
         KAFKA_BROKERS: Gauge "kafka_brokers" "Live brokers in the cluster.";
         KAFKA_TOPIC_PARTITIONS: Gauge "kafka_topic_partitions" [topic]
             "Partitions of the topic. Reported by the leader of partition 0.";
@@ -378,16 +381,53 @@ catalog! {
     }
 
     "Names of the JMX exporter", "Brokers export these metrics if `metrics.exporter.names` includes `jmx_exporter`. The names and \
-                                  labels are those of the Prometheus JMX exporter with its example configuration for Kafka." {
+                                  labels are those of the Prometheus JMX exporter with its example configuration for Kafka. A dedicated \
+                                  controller exports the metrics of the controller, the quorum and the disks. Within \
+                                  `metrics.max.series`, the partitions that lack replicas or copies come first." {
         JMX_MESSAGES_IN: Counter "kafka_server_brokertopicmetrics_messagesin_total" [topic]
             "Records produced through this broker. The series without a label covers all topics.";
         JMX_BYTES_IN: Counter "kafka_server_brokertopicmetrics_bytesin_total" [topic]
             "Bytes produced through this broker. The series without a label covers all topics.";
         JMX_BYTES_OUT: Counter "kafka_server_brokertopicmetrics_bytesout_total" [topic]
             "Bytes that this broker sent to consumers. The series without a label covers all topics.";
+        JMX_PRODUCES: Counter "kafka_server_brokertopicmetrics_totalproducerequests_total" [topic]
+            "Attempts to append a batch to a partition that this broker leads. The series without a label covers all topics.";
+        JMX_FAILED_PRODUCES: Counter "kafka_server_brokertopicmetrics_failedproducerequests_total" [topic]
+            "Attempts that were rejected for a reason other than a change of the leader. The series without a label covers all topics.";
+        JMX_FETCHES: Counter "kafka_server_brokertopicmetrics_totalfetchrequests_total" [topic]
+            "Reads of a partition for a Fetch response. A fetch session does not read idle partitions. The series without a label \
+             covers all topics.";
+        JMX_FAILED_FETCHES: Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" [topic]
+            "Reads that failed because of damaged records or a storage error. The series without a label covers all topics.";
+        JMX_LOG_START: Gauge "kafka_log_log_logstartoffset" [partition, topic] "Log start offset of the partition.";
+        JMX_LOG_END: Gauge "kafka_log_log_logendoffset" [partition, topic] "Log end offset of the partition.";
         JMX_LOG_SIZE: Gauge "kafka_log_log_size" [partition, topic]
             "Size of the partition in bytes, in the WAL and the object store together.";
-        JMX_REQUESTS: Counter "kafka_network_requestmetrics_requests_total" [request] "Completed requests of each API.";
+        JMX_REQUESTS: Counter "kafka_network_requestmetrics_requests_total" [request]
+            "Completed requests of each API, except for Produce requests with `acks=0`.";
+        JMX_ERRORS: Counter "kafka_network_requestmetrics_errors_total" [error, request]
+            "Partitions in Produce and Fetch responses, by error. A success has the error `NONE`. Other APIs are not counted.";
+        JMX_CONNECTIONS: Gauge "kafka_server_socket_server_metrics_connection_count" [listener]
+            "Open client connections. Absent until the listener's first connection.";
+        JMX_BROKER_STATE: Gauge "kafka_server_kafkaserver_brokerstate"
+            "3 (running) if the metadata lists this broker as serving clients, otherwise 1 (starting).";
+        JMX_DISK_READ: Gauge "kafka_server_kafkaserver_linux_disk_read_bytes" "Bytes that the process has read from disks.";
+        JMX_DISK_WRITTEN: Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" "Bytes that the process has written to disks.";
+        JMX_REPLICAS: Gauge "kafka_cluster_partition_replicascount" [partition, topic]
+            "Replicas of the partition, as reported to clients.";
+        JMX_IN_SYNC_REPLICAS: Gauge "kafka_cluster_partition_insyncreplicascount" [partition, topic]
+            "In-sync replicas of the partition, as reported to clients.";
+        JMX_IS_UNDER_REPLICATED: Gauge "kafka_cluster_partition_underreplicated" [partition, topic]
+            "1 if the partition has fewer in-sync replicas than replicas, otherwise 0.";
+        JMX_IS_UNDER_MIN_ISR: Gauge "kafka_cluster_partition_underminisr" [partition, topic]
+            "1 if writes with `acks=all` are rejected because the WAL has fewer copies than `min.insync.replicas` or \
+             `wal.min.copies` requires, otherwise 0.";
+        JMX_IS_AT_MIN_ISR: Gauge "kafka_cluster_partition_atminisr" [partition, topic]
+            "1 if writes with `acks=all` are accepted, but would be rejected with one copy of the WAL less, otherwise 0.";
+        JMX_UNDER_MIN_ISR: Gauge "kafka_server_replicamanager_underminisrpartitioncount"
+            "Partitions led by this broker for which `kafka_cluster_partition_underminisr` is 1.";
+        JMX_AT_MIN_ISR: Gauge "kafka_server_replicamanager_atminisrpartitioncount"
+            "Partitions led by this broker for which `kafka_cluster_partition_atminisr` is 1.";
         JMX_LEADERS: Gauge "kafka_server_replicamanager_leadercount" "Partitions that this broker leads.";
         JMX_PARTITIONS: Gauge "kafka_server_replicamanager_partitioncount"
             "Partitions on this broker. Always equal to the number of partitions that it leads.";
@@ -402,5 +442,22 @@ catalog! {
             "Registered brokers that are not serving clients.";
         JMX_GLOBAL_TOPICS: Gauge "kafka_controller_kafkacontroller_globaltopiccount" "Topics in the cluster.";
         JMX_GLOBAL_PARTITIONS: Gauge "kafka_controller_kafkacontroller_globalpartitioncount" "Partitions in the cluster.";
+        JMX_QUORUM_LEADER: Gauge "kafka_server_raftmetrics_current_leader"
+            "Node id of the leader of the metadata quorum, or -1 if it is unknown. Only controllers export the `raftmetrics`.";
+        JMX_QUORUM_EPOCH: Gauge "kafka_server_raftmetrics_current_epoch" "Current term of the metadata quorum.";
+        JMX_QUORUM_HIGH_WATERMARK: Gauge "kafka_server_raftmetrics_high_watermark"
+            "Index after the last committed entry that this controller has applied.";
+        JMX_QUORUM_LOG_END: Gauge "kafka_server_raftmetrics_log_end_offset"
+            "Index after the last entry in this controller's metadata log.";
+        JMX_GROUPS: Gauge "kafka_coordinator_group_groupmetadatamanager_numgroups"
+            "Groups of the classic protocol that this broker coordinates. Updated every 10 s.";
+        JMX_GROUPS_EMPTY: Gauge "kafka_coordinator_group_groupmetadatamanager_numgroupsempty"
+            "Classic groups in the state `Empty`.";
+        JMX_GROUPS_PREPARING: Gauge "kafka_coordinator_group_groupmetadatamanager_numgroupspreparingrebalance"
+            "Classic groups in the state `PreparingRebalance`.";
+        JMX_GROUPS_COMPLETING: Gauge "kafka_coordinator_group_groupmetadatamanager_numgroupscompletingrebalance"
+            "Classic groups in the state `CompletingRebalance`.";
+        JMX_GROUPS_STABLE: Gauge "kafka_coordinator_group_groupmetadatamanager_numgroupsstable"
+            "Classic groups in the state `Stable`.";
     }
 }

@@ -5,14 +5,17 @@ mod catalog;
 mod encoder;
 mod erasure;
 mod groups;
+mod jmx;
 mod kafka;
 mod links;
+mod partitions;
 mod recovery;
 #[cfg(test)]
 mod reference;
 mod shares;
 mod spool;
 mod store;
+mod timestamped;
 mod topics;
 
 use std::fmt::Result;
@@ -21,6 +24,7 @@ use std::sync::Arc;
 use aquifer_admin::{BuildInfo, JournalMonitor};
 use aquifer_client::MetadataClient;
 use aquifer_group_apis::ShareSessions;
+use aquifer_groups::Groups;
 use aquifer_kafka_client::{Condition, Finding};
 use aquifer_mirror::{PeerCopies, Takeovers};
 use aquifer_oauth::OAuthBearer;
@@ -34,9 +38,11 @@ use aquifer_settings::MetricsOptions;
 use aquifer_stream::Streams;
 use aquifer_tls::{Tls, Truststore};
 use aquifer_transactions::Transactions;
+use aquifer_types::NodeId;
 use tokio::sync::watch;
 
 use self::encoder::{Encoder, Metric};
+pub(crate) use self::timestamped::render_kafka_exporter;
 use self::topics::Topics;
 use crate::lag::Lags;
 use crate::process_use::ProcessUse;
@@ -106,6 +112,8 @@ impl Certificate {
 
 /// The layers of a broker.
 pub(crate) struct BrokerLayers {
+    pub(crate) node: NodeId,
+    pub(crate) groups: Groups,
     pub(crate) metadata: MetadataClient,
     pub(crate) server: Server,
     pub(crate) share_sessions: ShareSessions,
@@ -188,7 +196,15 @@ impl Page {
             }
         }
         self.write_identity_providers(out)?;
+        if self.options.has_jmx_exporter() {
+            jmx::write_node(out, self)?;
+        }
         self.write_topics_and_groups(out)
+    }
+
+    /// The latest measurement of the groups.
+    fn lags(&self) -> Arc<Lags> {
+        self.lags.as_ref().map(|lags| lags.borrow().clone()).unwrap_or_default()
     }
 
     fn write_identity_providers(&self, out: &mut Encoder<'_>) -> Result {
@@ -211,19 +227,23 @@ impl Page {
         let Some(broker) = &self.broker else { return Ok(()) };
         let limit = self.options.max_series;
         let topics = Topics::snapshot(broker);
-        let lags = self.lags.as_ref().map(|lags| lags.borrow().clone()).unwrap_or_default();
+        let lags = self.lags();
+        let all_groups: Vec<_> = lags.groups.iter().collect();
         topics::write(out, &topics, limit)?;
         groups::write(out, &lags, limit)?;
         if self.options.has_kafka_exporter() {
-            kafka::exporter(out, broker, &topics, &lags, limit)?;
+            kafka::write_broker(out, &topics.image, broker.node)?;
+            kafka::write_topics(out, &topics, limit)?;
+            kafka::write_groups(out, &all_groups, limit)?;
         }
         if self.options.has_jmx_exporter() {
-            kafka::jmx(out, broker, &topics, self.quorum.as_ref(), limit)?;
+            jmx::write_broker(out, broker, &topics, &lags, limit)?;
         }
         let mut family = out.family(catalog::LEFT_OUT)?;
         family.series(&["topics"], topics.by_name.len().saturating_sub(limit))?;
         // Only the metrics of the other exporters have per-partition series.
-        let of_groups = if self.options.has_kafka_exporter() { kafka::left_out(&lags, limit) } else { 0 };
+        let of_groups =
+            if self.options.has_kafka_exporter() { kafka::left_out(&all_groups, limit) } else { 0 };
         if self.options.has_kafka_exporter() || self.options.has_jmx_exporter() {
             family.series(&["partitions"], topics.partitions.len().saturating_sub(limit) + of_groups)?;
         }
