@@ -130,7 +130,8 @@ EXTENDED = [
         "the layout and the diagnosis pages of the web console in Chromium",
         tests=matching("compat", "the_console_explains_why|an_open_cluster_shows_all_pages"),
         installs=f"{NEXTEST} system browser",
-        covers=f"{COMPAT}/console* tests/compat/scripts broker/tools/console broker/kafka-client",
+        covers=f"{COMPAT}/console* tests/compat/scripts broker/tools/console broker/kafka-client "
+        "broker/tools/schema-registry",
         minutes=3,
     ),
     Part(

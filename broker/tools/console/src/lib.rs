@@ -22,7 +22,6 @@ mod lags;
 mod layout;
 mod pages;
 mod quantity;
-mod registry;
 mod reply;
 mod sessions;
 mod sign_in_limiter;
@@ -31,6 +30,7 @@ mod sorting;
 pub use admission::{
     AccessMode, HttpPeer, KerberosSignIn, OAuthSignIn, OpenAccess, PasswordSignIn, SignInMethods,
 };
+pub use aquifer_schema_registry::{Registry, RegistryConfig};
 pub use console::{Console, PATH};
 pub use history::topics::{TopicCounters, TopicHistory, TopicPoint, TopicTraffic};
 pub use history::{Counters, History, Point, SAMPLE_EVERY, shown};
@@ -38,5 +38,4 @@ pub use host::consumers::{GroupActivity, Progress, ReadConditions, ReadQuery, Re
 pub use host::{Gathered, NodeAddress, NodeCache, NodeDetails, NodeDisk, TopicRate, TopicRates};
 pub use host::{Host, LegacyClient, LegacyClients, LinkView, LinkedTopic, NodeChange, NodeReport};
 pub use lags::Lags;
-pub use registry::{Registry, RegistryConfig};
 pub use sign_in_limiter::Delay;

@@ -70,7 +70,8 @@ const ALLOWED: &str = "
     shares: controller coordinator group-configs image partition peer record runtime share-state types
     kafka-client: guard kerberos oauth options record runtime sasl tls types
     schemas:
-    console: kafka-client kerberos oauth options runtime schemas tls types
+    schema-registry: options runtime schemas tls
+    console: kafka-client kerberos oauth options runtime schema-registry schemas types
     planner: sizing
     cli: kafka-client options planner record runtime sasl tls types
     lifecycle: client controller coordinator disk erasure groups heartbeat image maintenance mirror objects partition peer quorum rebalancing recovery runtime share-state shares spool stream tier transactions types wal

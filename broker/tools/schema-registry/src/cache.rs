@@ -47,6 +47,10 @@ impl Cache {
         }
     }
 
+    pub(super) fn has_outage(&self, now: Instant) -> bool {
+        self.failures.iter().any(|(failed, id, _)| id.is_none() && now < *failed + FAILURE_LIFETIME)
+    }
+
     pub(super) fn insert(&mut self, id: SchemaId, schema: Arc<Schema>, bytes: usize, now: Instant) {
         self.schemas.insert(id, Entry { schema, bytes, loaded: now });
         while self.schemas.len() > MAX_SCHEMAS
@@ -83,7 +87,9 @@ mod tests {
         }
         assert!(matches!(cache.get(other, now), Some(Err(_))));
         assert!(cache.get(other, now + FAILURE_LIFETIME).is_none());
+        assert!(!cache.has_outage(now));
         cache.fail(None, SchemaError::new("outage"), now);
+        assert!(cache.has_outage(now) && !cache.has_outage(now + FAILURE_LIFETIME));
         assert!(matches!(cache.get(other, now), Some(Err(error)) if error.to_string() == "outage"));
     }
 }

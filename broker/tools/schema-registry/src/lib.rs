@@ -1,4 +1,4 @@
-//! The HTTP client of a Confluent-compatible schema registry.
+//! The HTTP client of a Confluent-compatible schema registry, for the console and the command line.
 
 mod cache;
 
@@ -33,6 +33,8 @@ pub struct RegistryConfig {
     pub url: String,
     /// `user:password` for HTTP basic authentication.
     pub user_info: Option<Secret>,
+    /// What precedes `schema.registry.` in the names of the caller's options, for error messages.
+    pub option_prefix: &'static str,
     /// A PEM file with the trusted CAs. Without one, the operating system's CAs are trusted.
     pub truststore: Option<PathBuf>,
 }
@@ -44,6 +46,7 @@ pub struct Registry(Arc<Shared>);
 struct Shared {
     url: Url,
     user_info: Option<Secret>,
+    option_prefix: &'static str,
     http: reqwest::Client,
     cache: Mutex<Cache>,
     /// One schema is loaded and compiled at a time.
@@ -92,13 +95,24 @@ impl Registry {
         };
         Resolver::system().prefetch(url.host_str().unwrap_or_default());
         let http = http_client(tls.as_ref()).build().map_err(SchemaError::new)?;
-        let (user_info, loading) = (config.user_info.clone(), Arc::new(Semaphore::new(1)));
-        Ok(Self(Arc::new(Shared { url, user_info, http, cache: Mutex::default(), loading })))
+        Ok(Self(Arc::new(Shared {
+            url,
+            user_info: config.user_info.clone(),
+            option_prefix: config.option_prefix,
+            http,
+            cache: Mutex::default(),
+            loading: Arc::new(Semaphore::new(1)),
+        })))
     }
 
     /// The result of [`Self::schema`], if it is available without a request.
     pub fn cached(&self, id: SchemaId) -> Option<Result<Arc<Schema>>> {
         self.0.cache.lock().get(id, Instant::now())
+    }
+
+    /// Whether a recent lookup has failed for a reason that applies to all schemas, such as a timeout or wrong credentials.
+    pub fn has_outage(&self) -> bool {
+        self.0.cache.lock().has_outage(Instant::now())
     }
 
     /// Returns a schema from the cache or from the registry, within a few seconds.
@@ -185,7 +199,7 @@ impl Registry {
         if let Some((user, password)) = self.0.user_info.as_ref().and_then(|it| it.reveal().split_once(':')) {
             request = request.basic_auth(user, Some(password));
         }
-        let unavailable = |error| LookupError::Registry(format!("is unavailable: {}", http_failure(&error)));
+        let unavailable = |error| self.unavailable(&error);
         let mut response = request.send().await.map_err(unavailable)?;
         match response.status() {
             StatusCode::OK => {}
@@ -193,8 +207,11 @@ impl Registry {
                 return Err(LookupError::Schema(format!("the registry does not have {what}")));
             }
             StatusCode::UNAUTHORIZED => {
-                let remedy = "check console.schema.registry.basic.auth.user.info";
-                return Err(LookupError::Registry(format!("rejected the credentials; {remedy}")));
+                let option = format!("{}schema.registry.basic.auth.user.info", self.0.option_prefix);
+                return Err(LookupError::Registry(match self.0.user_info {
+                    Some(_) => format!("rejected the credentials; check {option}"),
+                    None => format!("requires credentials; set {option} to USER:PASSWORD"),
+                }));
             }
             status if status.is_client_error() => {
                 return Err(LookupError::Schema(format!("the registry returned {status} for {what}")));
@@ -210,6 +227,13 @@ impl Registry {
         }
         serde_json::from_slice(&body)
             .map_err(|error| LookupError::Schema(format!("the registry's response is malformed: {error}")))
+    }
+
+    fn unavailable(&self, error: &reqwest::Error) -> LookupError {
+        // The remedy for an untrusted certificate names the option for brokers.
+        let option = "ssl.truststore.location";
+        let own_option = format!("{}schema.registry.{option}", self.0.option_prefix);
+        LookupError::Registry(format!("is unavailable: {}", http_failure(error).replace(option, &own_option)))
     }
 }
 
