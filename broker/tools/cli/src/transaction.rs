@@ -102,7 +102,7 @@ struct Abort {
     #[arg(value_name = "TOPIC:PARTITION")]
     partition: Selection,
     /// The first offset of the transaction, as `find-hanging` and `producers` show it.
-    #[arg(long, value_name = "OFFSET")]
+    #[arg(long, value_name = "OFFSET", value_parser = crate::units::number)]
     start_offset: i64,
     /// Do not check that the transaction is hanging. Its coordinator may then commit it in the other partitions.
     #[arg(long)]

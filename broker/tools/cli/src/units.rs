@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aquifer_kafka_client::ungrouped;
 use aquifer_options::units::{self, BINARY_SIZES, DAY, HOUR, MINUTE, SECOND, Strictness};
 
 use crate::assignment::Assignment;
@@ -131,6 +132,19 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     units::bytes(text, Strictness::Exact)
 }
 
+/// Parses a number of records or offsets, also with the thousands separators of the console.
+pub(crate) fn number(text: &str) -> Result<i64, String> {
+    ungrouped(text).parse().map_err(|_| "expected a whole number".to_owned())
+}
+
+/// Parses a [`number`] that is not negative.
+pub(crate) fn offset(text: &str) -> Result<i64, String> {
+    match number(text)? {
+        offset @ 0.. => Ok(offset),
+        _ => Err("an offset cannot be negative".to_owned()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -178,6 +192,13 @@ mod tests {
         assert!(duration("30").is_err() && duration("").is_err());
         assert!(misplaced_unit("group.max.size", "1KiB").is_some());
         assert_eq!(misplaced_unit("retention.ms", "7d"), None);
+    }
+
+    #[test]
+    fn an_offset_can_be_pasted_from_the_console() {
+        assert_eq!([offset("1\u{202f}048\u{202f}214"), offset("1 048 214")], [Ok(1_048_214), Ok(1_048_214)]);
+        assert_eq!(number("-1\u{202f}000"), Ok(-1000));
+        assert!(offset("-1").is_err() && offset("1 2").is_err());
     }
 
     #[test]

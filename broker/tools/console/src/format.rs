@@ -1,5 +1,7 @@
 //! Human-readable formatting of numbers.
 
+pub(crate) use aquifer_kafka_client::ungrouped;
+
 const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
 /// The unit of a number.
@@ -71,18 +73,6 @@ pub(crate) fn count(number: impl TryInto<i64>) -> String {
         text.push(digit);
     }
     if number < 0 { format!("-{text}") } else { text }
-}
-
-/// Trims input and removes its thousands separators, so that a number from [`count`] can be pasted into a form.
-pub(crate) fn ungrouped(text: &str) -> String {
-    let text = text.trim();
-    let is_separator = |at: usize, character: char| {
-        let digits = text[at + character.len_utf8()..].bytes().take_while(u8::is_ascii_digit);
-        character.is_whitespace()
-            && text[..at].ends_with(|it: char| it.is_ascii_digit())
-            && digits.count() == 3
-    };
-    text.char_indices().filter(|(at, it)| !is_separator(*at, *it)).map(|(_, it)| it).collect()
 }
 
 /// Formats a duration in its largest unit.

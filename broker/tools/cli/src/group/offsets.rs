@@ -20,6 +20,7 @@ use crate::suggestion::{group_hint, hint};
 use crate::table::{Table, cell};
 use crate::text_input::read_text;
 use crate::topic_pattern::is_pattern;
+use crate::units;
 
 #[derive(Debug, Args)]
 pub(super) struct Reset {
@@ -62,10 +63,10 @@ struct Target {
     #[arg(long)]
     to_latest: bool,
     /// Reset to this offset.
-    #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
+    #[arg(long, value_name = "OFFSET", value_parser = units::offset)]
     to_offset: Option<i64>,
     /// Move the current offset by this many records; a negative number moves it back.
-    #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
+    #[arg(long, value_name = "NUMBER", allow_hyphen_values = true, value_parser = units::number)]
     shift_by: Option<i64>,
     /// Reset to the first record at or after this time: a timestamp (2026-01-31T18:30:00Z), an age (2h), or milliseconds
     /// since the Unix epoch.

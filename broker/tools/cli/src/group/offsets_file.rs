@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use aquifer_kafka_client::TopicPartition;
 use serde::Deserialize;
 
+use crate::units;
+
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// An entry in the output of `aquifer group describe --format json`.
@@ -52,8 +54,8 @@ fn csv(text: &str) -> Result<BTreeMap<String, Offsets>, String> {
         if is_heading || [offset, partition, topic, group] == [""; 4] {
             continue;
         }
-        let (false, Ok(partition @ 0..), Ok(offset @ 0..)) =
-            (topic.is_empty(), partition.parse::<i32>(), offset.parse::<i64>())
+        let (false, Ok(partition @ 0..), Ok(offset)) =
+            (topic.is_empty(), partition.parse::<i32>(), units::offset(offset))
         else {
             return Err(format!("line {number}: expected TOPIC,PARTITION,OFFSET, such as orders,0,1500"));
         };

@@ -13,6 +13,7 @@ use crate::connect::ConnectionArgs;
 use crate::risk::{self, Risk};
 use crate::selection::{self, Selection};
 use crate::table::{Table, cell};
+use crate::units;
 
 #[derive(Debug, Args)]
 pub(super) struct Offsets {
@@ -47,7 +48,7 @@ pub(super) struct DeleteRecords {
 #[group(required = true, multiple = false)]
 struct Boundary {
     /// Delete the records before this offset. Requires exactly one partition.
-    #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
+    #[arg(long, value_name = "OFFSET", value_parser = units::offset)]
     before_offset: Option<i64>,
     /// Delete the records before the first record at or after this time: a timestamp (2026-01-31T18:30:00Z), an age (7d), or
     /// milliseconds since the Unix epoch.
