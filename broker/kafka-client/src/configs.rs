@@ -167,7 +167,8 @@ impl Client {
         .await
     }
 
-    /// These options of several topics, or of one broker, by the name of the resource. Omits the resources that fail.
+    /// These options of several topics, or of one broker, by the name of the resource. An empty list selects all options.
+    /// Omits the resources that fail.
     ///
     /// # Errors
     /// No broker responds.
@@ -179,11 +180,12 @@ impl Client {
     ) -> Result<BTreeMap<String, Vec<ConfigValues>>, ClientError> {
         let Some(first) = resources.first() else { return Ok(BTreeMap::new()) };
         let keys: Vec<_> = options.iter().map(|option| StrBytes::from_string((*option).to_owned())).collect();
+        let keys = if keys.is_empty() { None } else { Some(keys) };
         let wanted = resources.iter().map(|resource| {
             DescribeConfigsResource::default()
                 .with_resource_type(resource.kind.code())
                 .with_resource_name(StrBytes::from_string(resource.name.clone()))
-                .with_configuration_keys(Some(keys.clone()))
+                .with_configuration_keys(keys.clone())
         });
         let request =
             DescribeConfigsRequest::default().with_resources(wanted.collect()).with_include_synonyms(true);

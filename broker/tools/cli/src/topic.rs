@@ -1,5 +1,6 @@
 //! `aquifer topic …`
 
+mod describe;
 mod offsets;
 mod replication;
 mod sizes;
@@ -49,7 +50,7 @@ enum TopicCommand {
         #[arg(long)]
         internal: bool,
     },
-    /// Show the leader and replicas of each partition of a topic.
+    /// Show the leader, replicas, offsets and size of each partition of a topic, and the options that are set for the topic.
     Describe {
         /// Topic names, or patterns such as `'orders-*'`.
         #[arg(required = true, value_name = "TOPIC")]
@@ -119,6 +120,8 @@ struct DescribedTopic {
     id: Option<String>,
     internal: bool,
     partitions: Vec<DescribedPartition>,
+    #[serde(flatten)]
+    details: Option<describe::TopicDetails>,
 }
 
 #[derive(Debug, Serialize)]
@@ -127,6 +130,8 @@ struct DescribedPartition {
     leader: Option<i32>,
     replicas: Vec<i32>,
     in_sync: Vec<i32>,
+    #[serde(flatten)]
+    details: Option<describe::PartitionDetails>,
 }
 
 /// Runs a subcommand of `aquifer topic`.
@@ -148,13 +153,7 @@ async fn execute(client: &Client, arguments: &TopicArguments) -> Result<(), Box<
             let topics: Vec<_> = topics.into_iter().map(DescribedTopic::from).collect();
             connect.print_result(&topics, listed(&topics));
         }
-        TopicCommand::Describe { names } => {
-            let names = topic_pattern::expand(client, names, false).await?;
-            let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            let topics = client.metadata(Some(&names)).await?.topics;
-            let topics: Vec<_> = topics.into_iter().map(DescribedTopic::from).collect();
-            connect.print_result(&topics, described(&topics));
-        }
+        TopicCommand::Describe { names } => describe::show(client, names, connect).await?,
         TopicCommand::Create { names, partitions, replication_factor, configs, if_not_exists, dry_run } => {
             let topic = NewTopic {
                 name: String::new(),
@@ -357,12 +356,14 @@ impl From<Topic> for DescribedTopic {
             leader: partition.leader,
             replicas: partition.replicas,
             in_sync: partition.in_sync,
+            details: None,
         });
         Self {
             name: topic.name,
             id: topic.id.map(|id| id.to_string()),
             internal: topic.is_internal,
             partitions: partitions.collect(),
+            details: None,
         }
     }
 }
@@ -380,26 +381,6 @@ fn listed(topics: &[DescribedTopic]) -> String {
         ]);
     }
     if table.is_empty() { "no topics found".to_owned() } else { table.to_string() }
-}
-
-fn described(topics: &[DescribedTopic]) -> String {
-    let mut table = Table::new(["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"]);
-    let nodes = |nodes: &[i32]| {
-        let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
-        nodes.join(",")
-    };
-    for topic in topics {
-        for partition in &topic.partitions {
-            table.row([
-                topic.name.clone(),
-                partition.partition.to_string(),
-                cell(partition.leader),
-                nodes(&partition.replicas),
-                nodes(&partition.in_sync),
-            ]);
-        }
-    }
-    table.to_string()
 }
 
 #[cfg(test)]
