@@ -42,6 +42,8 @@ pub struct Client {
     /// The address that responded last. It is tried first, because detecting a dead broker is slow. Until a broker has responded,
     /// failures are not retried: a wrong address is then more likely than a restart.
     answered: Mutex<Option<String>>,
+    /// The error that caused the most recent retry.
+    retried: Mutex<Option<String>>,
 }
 
 impl Client {
@@ -60,6 +62,7 @@ impl Client {
             nodes: Mutex::default(),
             leaders: Mutex::default(),
             answered: Mutex::default(),
+            retried: Mutex::default(),
         })
     }
 
@@ -153,8 +156,19 @@ impl Client {
         if begun.elapsed() + pause > limit {
             return Err(error);
         }
+        *self.retried.lock() = Some(error.to_string());
         sleep(pause).await;
         Ok(())
+    }
+
+    /// Returns and forgets the error that caused the most recent retry, so that a caller can explain a delay.
+    pub fn take_retried_error(&self) -> Option<String> {
+        self.retried.lock().take()
+    }
+
+    /// How long a call is retried: `default.api.timeout.ms`.
+    pub fn retry_limit(&self) -> Duration {
+        self.config.options.api_timeout
     }
 
     /// Sends `request` to the first broker that answers, once.

@@ -1,5 +1,6 @@
 //! `aquifer produce`
 
+mod delay;
 mod lines;
 mod parser;
 
@@ -10,7 +11,7 @@ use std::io::IsTerminal as _;
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 
-use aquifer_kafka_client::Producer;
+use aquifer_kafka_client::{Client, Producer};
 use aquifer_record::Compression;
 use aquifer_runtime::boxed;
 use aquifer_types::Counted;
@@ -127,7 +128,8 @@ impl ProduceError {
 #[boxed(?Send)]
 pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     let client = produce.connect.client()?;
-    let producer = Producer::new(&client, &produce.topic, produce.compression.into()).await;
+    let producer = Producer::new(&client, &produce.topic, produce.compression.into());
+    let producer = delay::explained(&client, &Progress::none(), producer).await;
     let mut producer = match producer {
         Err(error) if error.code() == Some(ResponseError::UnknownTopicOrPartition) => {
             let similar = hint_for(&client, &error).await;
@@ -146,8 +148,15 @@ pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     let typed = produce.file.is_none() && std::io::stdin().is_terminal();
     let progress = if typed { Progress::none() } else { Progress::bytes("writing", size) };
     let mut parts = BTreeMap::<i32, PartitionSummary>::new();
-    let written =
-        write(Lines::new(input), Parser::new(produce, &client), &mut producer, &progress, &mut parts).await;
+    let written = write(
+        &client,
+        Lines::new(input),
+        Parser::new(produce, &client),
+        &mut producer,
+        &progress,
+        &mut parts,
+    )
+    .await;
     progress.end();
     let parts: Vec<PartitionSummary> = parts.into_values().collect();
     let records = parts.iter().map(|part| part.records).sum();
@@ -161,6 +170,7 @@ pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
 
 /// Writes the lines up to the first one that is bad, and counts in `parts` what was acknowledged.
 async fn write(
+    client: &Client,
     mut lines: Lines<impl AsyncBufRead + Unpin>,
     mut parser: Parser<'_>,
     producer: &mut Producer<'_>,
@@ -188,7 +198,7 @@ async fn write(
             last = line;
         }
         let (partitions, records): (Vec<_>, Vec<_>) = records.into_iter().unzip();
-        let sent = producer.send_partitioned(&partitions, &records).await;
+        let sent = delay::explained(client, progress, producer.send_partitioned(&partitions, &records)).await;
         for written in
             sent.map_err(|error| ProduceError::Unacknowledged { first, last, reason: error.to_string() })?
         {
