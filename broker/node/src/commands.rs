@@ -44,7 +44,7 @@ pub(crate) enum Command {
     Cluster(cluster::ClusterArguments),
     /// List, describe, create, alter and delete topics.
     Topic(TopicCommand),
-    /// Produce records to a topic, one per input line.
+    /// Produce records to a topic: one for each input line, or one for a whole file.
     Produce(produce::Produce),
     /// Consume records from a topic and print them.
     Consume(consume::Consume),

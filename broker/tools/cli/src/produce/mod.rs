@@ -19,9 +19,9 @@ use clap::{Args, ValueEnum};
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 use tokio::fs::File;
-use tokio::io::{AsyncBufRead, BufReader};
+use tokio::io::{AsyncBufRead, AsyncReadExt as _, BufReader};
 
-use self::lines::Lines;
+use self::lines::{Lines, MAX_LINE_BYTES};
 use self::parser::Parser;
 use crate::assignment::Assignment;
 use crate::connect::ConnectionArgs;
@@ -35,8 +35,11 @@ const READ_BUFFER_BYTES: usize = 1 << 20;
 pub struct Produce {
     /// Topic to produce to.
     topic: String,
-    /// Input file with one record per line. Default: standard input.
+    /// Input file. Each line is one record, unless --whole-file is set. Default: standard input.
     file: Option<PathBuf>,
+    /// Write the whole input as the value of one record, byte for byte.
+    #[arg(long, conflicts_with_all = ["json", "key_separator"])]
+    whole_file: bool,
     /// Partition to produce to. Default: chosen by key, as the Java producer does.
     #[arg(long, short, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
@@ -46,15 +49,15 @@ pub struct Produce {
     /// Separator between the key and the value in each line.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["key", "json"])]
     key_separator: Option<String>,
-    /// Header to add to all records. May be repeated.
-    #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", conflicts_with = "json")]
+    /// Header to add to all records, after the headers of a JSON record. May be repeated.
+    #[arg(long = "header", short = 'H', value_name = "NAME=VALUE")]
     headers: Vec<Assignment>,
     /// Read each line as JSON in the format of `aquifer consume --format json`: `value` (null for a tombstone), and
     /// optionally `key`, `headers` and `time`.
     #[arg(long, conflicts_with = "key")]
     json: bool,
     /// Write each JSON record to the partition in its `partition` field, as a copy of a topic requires.
-    #[arg(long, requires = "json", conflicts_with_all = ["partition", "key", "key_separator", "headers"])]
+    #[arg(long, requires = "json", conflicts_with_all = ["partition", "key", "key_separator", "whole_file"])]
     keep_partitions: bool,
     /// Compression codec.
     #[arg(long, value_enum, default_value = "none")]
@@ -147,25 +150,42 @@ pub async fn run(produce: &Produce) -> Result<(), Box<dyn Error>> {
     // Interactive input needs no progress bar.
     let typed = produce.file.is_none() && std::io::stdin().is_terminal();
     let progress = if typed { Progress::none() } else { Progress::bytes("writing", size) };
-    let mut parts = BTreeMap::<i32, PartitionSummary>::new();
-    let written = write(
-        &client,
-        Lines::new(input),
-        Parser::new(produce, &client),
-        &mut producer,
-        &progress,
-        &mut parts,
-    )
-    .await;
+    let parser = Parser::new(produce, &client);
+    let written = if produce.whole_file {
+        write_whole(&client, input, parser, &mut producer).await
+    } else {
+        let mut parts = BTreeMap::new();
+        let written = write(&client, Lines::new(input), parser, &mut producer, &progress, &mut parts).await;
+        let records = parts.values().map(|part| part.records).sum();
+        written.map(|()| parts.into_values().collect()).map_err(|stop| stop.message(&produce.topic, records))
+    };
     progress.end();
-    let parts: Vec<PartitionSummary> = parts.into_values().collect();
+    let parts = written?;
     let records = parts.iter().map(|part| part.records).sum();
-    written.map_err(|stop| stop.message(&produce.topic, records))?;
     let answer = ProduceSummary { topic: produce.topic.clone(), records, partitions: parts };
     produce
         .connect
         .print_result(&answer, format!("wrote {} to topic '{}'", Counted(records, "record"), produce.topic));
     Ok(())
+}
+
+/// Writes the input as one record.
+async fn write_whole(
+    client: &Client,
+    input: impl AsyncBufRead + Unpin,
+    mut parser: Parser<'_>,
+    producer: &mut Producer<'_>,
+) -> Result<Vec<PartitionSummary>, String> {
+    let mut value = Vec::new();
+    let read = input.take(MAX_LINE_BYTES as u64).read_to_end(&mut value).await;
+    read.map_err(|error| format!("cannot read the input: {error}"))?;
+    let record = parser.whole(value.into(), producer).await;
+    let (partition, record) =
+        record.map_err(|reason| format!("the input is too large for one record: {reason}"))?;
+    let records = [record];
+    let sent = delay::explained(client, &Progress::none(), producer.send(Some(partition), &records)).await;
+    let written = sent.map_err(|error| error.to_string())?;
+    Ok(written.iter().map(|it| PartitionSummary { partition, records: 1, offset: it.offset }).collect())
 }
 
 /// Writes the lines up to the first one that is bad, and counts in `parts` what was acknowledged.

@@ -20,6 +20,8 @@ const MAX_REQUEST_BYTES: usize = 100 << 20;
 
 const CARRIAGE_RETURN: &str = "a carriage return (CR) without a line feed does not end a record; if the lines of the input end \
                                in CR, convert them with `tr '\\r' '\\n'`";
+const MULTI_LINE_JSON: &str =
+    "each line becomes one record; to write a JSON document as one record, add --whole-file";
 const OTHER_PARTITION: &str =
     "the field \"partition\" is ignored, so records change their partition; add --keep-partitions to use it";
 const IMPLAUSIBLE_TIME: &str =
@@ -54,6 +56,10 @@ impl<'a> Parser<'a> {
         if line.contains(&b'\r') {
             self.warn_once(number, CARRIAGE_RETURN);
         }
+        let opens_document = number == 1 && matches!(line.trim_ascii(), b"{" | b"[");
+        if opens_document && !json {
+            self.warn_once(number, MULTI_LINE_JSON);
+        }
         if is_truncated {
             return Err(format!(
                 "the line exceeds the limit of {} MiB; each line is one record",
@@ -64,16 +70,17 @@ impl<'a> Parser<'a> {
             true if line.trim_ascii().is_empty() => return Ok(None),
             true => {
                 let parsed = JsonRecord::parse(&line)?;
-                (parsed.partition, parsed.into_record(now_ms)?)
+                let named = parsed.partition;
+                let mut record = parsed.into_record(now_ms)?;
+                record.headers.extend(self.headers());
+                (named, record)
             }
             false => (None, self.text_record(line, now_ms)?),
         };
         if json && record.timestamp_ms > 0 && !When::PLAUSIBLE_MS.contains(&record.timestamp_ms) {
             self.warn_once(number, IMPLAUSIBLE_TIME);
         }
-        if record.payload_bytes() >= CHECKED_RECORD_BYTES {
-            self.check_size(producer.encoded_bytes(&record)).await?;
-        }
+        self.check_size(&record, producer).await?;
         let kept = named.filter(|_| self.arguments.keep_partitions);
         if let Some(kept) = kept.filter(|kept| !(0..producer.partitions() as i32).contains(kept)) {
             let count = Counted(producer.partitions(), "partition");
@@ -86,6 +93,20 @@ impl<'a> Parser<'a> {
         Ok(Some((partition, record)))
     }
 
+    /// The partition and the record for `--whole-file`. The only error is that the value is too large.
+    pub(super) async fn whole(
+        &mut self,
+        value: Bytes,
+        producer: &Producer<'_>,
+    ) -> Result<(i32, ProducedRecord), String> {
+        if value.len() >= MAX_LINE_BYTES {
+            return Err(format!("it must be smaller than {} MiB", MAX_LINE_BYTES >> 20));
+        }
+        let record = self.text_record(value, Clock::system().wall_ms())?;
+        self.check_size(&record, producer).await?;
+        Ok((self.arguments.partition.unwrap_or_else(|| producer.partition_for(&record)), record))
+    }
+
     fn text_record(&self, line: Bytes, now_ms: i64) -> Result<ProducedRecord, String> {
         let (key, value) = match &self.arguments.key_separator {
             None => (self.arguments.key.clone().map(Bytes::from), line),
@@ -95,13 +116,20 @@ impl<'a> Parser<'a> {
                 (Some(line.slice(..at)), line.slice(at + separator.len()..))
             }
         };
-        let headers = self.arguments.headers.iter();
-        let headers =
-            headers.map(|header| (header.name.clone(), Some(Bytes::from(header.value.clone())))).collect();
-        Ok(ProducedRecord { timestamp_ms: now_ms, key, value: Some(value), headers })
+        Ok(ProducedRecord { timestamp_ms: now_ms, key, value: Some(value), headers: self.headers() })
     }
 
-    async fn check_size(&mut self, bytes: usize) -> Result<(), String> {
+    /// The headers of `--header`.
+    fn headers(&self) -> Vec<(String, Option<Bytes>)> {
+        let headers = self.arguments.headers.iter();
+        headers.map(|header| (header.name.clone(), Some(Bytes::from(header.value.clone())))).collect()
+    }
+
+    async fn check_size(&mut self, record: &ProducedRecord, producer: &Producer<'_>) -> Result<(), String> {
+        if record.payload_bytes() < CHECKED_RECORD_BYTES {
+            return Ok(());
+        }
+        let bytes = producer.encoded_bytes(record);
         let (limit, option) = match self.limit {
             Some(limit) => limit,
             None => *self.limit.insert(self.query_limit().await),
