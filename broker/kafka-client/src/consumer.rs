@@ -42,6 +42,16 @@ pub struct ConsumedRecord {
     pub headers: Vec<Header>,
 }
 
+impl ConsumedRecord {
+    /// The value of the last header with this name.
+    pub fn last_header(&self, name: &str) -> Option<&[u8]> {
+        self.headers.iter().rfind(|header| header.key == name.as_bytes())?.value.as_deref()
+    }
+}
+
+/// The records of each partition that has any.
+type ByPartition = Vec<(TopicPartition, Vec<ConsumedRecord>)>;
+
 /// Reads partitions from chosen offsets on, without a group.
 pub struct Consumer<'a> {
     client: &'a Client,
@@ -77,12 +87,21 @@ impl<'a> Consumer<'a> {
     /// A leader does not respond before the timeout, or an offset is out of range.
     #[boxed]
     pub async fn poll(&mut self) -> Result<Vec<ConsumedRecord>, ClientError> {
+        Ok(self.poll_by_partition().await?.into_iter().flat_map(|(_, records)| records).collect())
+    }
+
+    /// The same for a consumer of several topics: the records of each partition that has any.
+    ///
+    /// # Errors
+    /// As for [`Self::poll`].
+    #[boxed]
+    pub async fn poll_by_partition(&mut self) -> Result<ByPartition, ClientError> {
         // An idle leader must not delay the records of another, so a long poll starts only if no leader has records.
         let records = self.fetch(0).await?;
         if records.is_empty() { self.fetch(WAIT_MS).await } else { Ok(records) }
     }
 
-    async fn fetch(&mut self, wait_ms: i32) -> Result<Vec<ConsumedRecord>, ClientError> {
+    async fn fetch(&mut self, wait_ms: i32) -> Result<ByPartition, ClientError> {
         let places: Vec<TopicPartition> = self.positions.keys().cloned().collect();
         let positions = &self.positions;
         let (client, committed_only) = (self.client, self.committed_only);
@@ -109,15 +128,19 @@ impl<'a> Consumer<'a> {
                 Ok(fetched)
             })
             .await?;
-        let mut records = Vec::new();
+        let mut by_partition = Vec::new();
         for (place, bytes, aborted) in fetched {
             let Some(next) = self.positions.get_mut(&place) else { continue };
+            let mut records = Vec::new();
             read(&place, next, bytes, aborted, &mut records).map_err(|error| ClientError::Records {
                 what: place.to_string(),
                 reason: error.to_string(),
             })?;
+            if !records.is_empty() {
+                by_partition.push((place, records));
+            }
         }
-        Ok(records)
+        Ok(by_partition)
     }
 }
 

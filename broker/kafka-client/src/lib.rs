@@ -68,7 +68,7 @@ pub use copies::{Copies, WalCopies};
 pub use digit_groups::ungrouped;
 pub use error::{ClientError, accepted, code_name};
 pub use features::Feature;
-pub use file::ClientFile;
+pub use file::{ClientFile, SchemaRegistryOptions};
 pub use groups::{
     Assignment, Committed, Group, GroupKind, GroupLag, GroupOffsets, ListedGroup, Member, PartitionLag,
     TotalLag,

@@ -46,7 +46,7 @@ pub(crate) enum Command {
     Topic(TopicCommand),
     /// Produce records to a topic: one for each input line, or one for a whole file.
     Produce(produce::Produce),
-    /// Consume records from a topic and print them.
+    /// Consume records from topics and print them.
     Consume(consume::Consume),
     /// List, describe and delete consumer, share and streams groups, and reset or delete their offsets.
     Group(group::GroupArguments),

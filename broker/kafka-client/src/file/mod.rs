@@ -4,6 +4,7 @@
 //! security is an error: without it, the client might trust other brokers or send a password unprotected.
 
 mod librdkafka;
+mod schema_registry;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,6 +14,7 @@ use aquifer_options::properties::{PROVIDERS, ProviderOption, Providers, unexpand
 use aquifer_options::{Options, Spec};
 use aquifer_tls::{JAVA_TLS_OPTIONS, TlsOptions};
 
+pub use self::schema_registry::SchemaRegistryOptions;
 use crate::config::{ClientConfig, ClientOptions, ConfigError};
 use crate::login::{LoginOptions, is_builtin_class, is_used_by};
 
@@ -49,6 +51,8 @@ pub struct ClientFile {
     pub config: ClientConfig,
     /// Which of its options have no effect.
     pub warnings: Vec<String>,
+    /// The options of a schema registry, if the file has any. An error in them concerns only the commands that use the registry.
+    pub schema_registry: Option<Result<SchemaRegistryOptions, String>>,
 }
 
 impl ClientFile {
@@ -103,6 +107,7 @@ impl ClientFile {
         match specs().find(|spec| spec.name == name) {
             Some(spec) => spec.redacted(value),
             None if is_class || librdkafka::is_public(name) => value.to_owned(),
+            None if schema_registry::is_public(name, value) => value.to_owned(),
             None => "(hidden)".to_owned(),
         }
     }
@@ -112,7 +117,8 @@ impl ClientFile {
     /// # Errors
     /// A value is invalid, or a security option cannot be honoured.
     pub fn parse(bytes: &[u8], environment: &BTreeMap<String, String>) -> Result<Self, String> {
-        let written = Self::decode(bytes)?;
+        let mut written = Self::decode(bytes)?;
+        let schema_registry = schema_registry::take(&mut written, environment);
         let (mut texts, mut ignored) = select(&written, environment)?;
         let typed = librdkafka::translate(&mut texts, &mut ignored)?;
         if let Some(protocol) = texts.get_mut("security.protocol") {
@@ -134,7 +140,7 @@ impl ClientFile {
         if !ignored.is_empty() {
             warnings.push(format!("these options have no effect on this command: {}", ignored.join(", ")));
         }
-        Ok(Self { config, warnings })
+        Ok(Self { config, warnings, schema_registry })
     }
 }
 

@@ -52,7 +52,7 @@ fn a_file_for_kcat_is_understood() {
          ssl.endpoint.identification.algorithm=none\n"
     );
     assert_eq!(login(&text), ("PLAIN", "ann".to_owned(), "gr\\ün".to_owned()));
-    let ClientFile { config, warnings } = parse(&text).expect("valid");
+    let ClientFile { config, warnings, .. } = parse(&text).expect("valid");
     let pem = [config.tls.authorities, config.tls.chain, config.tls.key];
     assert_eq!(pem.map(|pem| pem.expect("set").reveal().to_owned()), ["ca", "crt", "key"]);
     assert_eq!(
@@ -132,4 +132,21 @@ fn no_option_of_kafkas_clients_is_silently_ignored() {
         }
     }
     assert!(count > 100);
+}
+
+#[test]
+fn the_options_of_a_schema_registry_are_read_and_their_errors_affect_nothing_else() {
+    let text = "config.providers=env\n\
+                config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+                schema.registry.url=https://r\nbasic.auth.credentials.source=USER_INFO\nbasic.auth.user.info=ann:${env:PW}";
+    let file = parse(text).expect("valid");
+    let options = file.schema_registry.expect("present").expect("valid");
+    assert_eq!(options.user_info.expect("set").reveal(), "ann:from-env");
+    assert_eq!((options.url.as_deref(), file.warnings), (Some("https://r"), Vec::new()));
+    let unresolved = parse(&text.replace("PW", "ABSENT")).expect("valid for brokers");
+    assert!(unresolved.schema_registry.expect("present").is_err());
+    let shown =
+        ["https://r", "https://ann:secret@r"].map(|url| ClientFile::redacted("schema.registry.url", url));
+    assert_eq!(shown, ["https://r", "(hidden)"]);
+    assert_eq!(ClientFile::redacted("basic.auth.user.info", "ann:secret"), "(hidden)");
 }

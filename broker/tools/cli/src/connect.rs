@@ -3,7 +3,9 @@ use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use aquifer_kafka_client::{Client, ClientConfig, ClientError, ClientFile, ConfigError};
+use aquifer_kafka_client::{
+    Client, ClientConfig, ClientError, ClientFile, ConfigError, SchemaRegistryOptions,
+};
 use clap::Args;
 use serde::Serialize;
 
@@ -14,6 +16,9 @@ use crate::{OutputFormat, local_broker, show};
 
 /// The heading of these options, which all commands have.
 const HEADING: &str = "Connection and output options";
+
+/// The options of a schema registry in a profile or a client properties file, if it has any.
+pub(crate) type ConfiguredRegistry = Option<Result<SchemaRegistryOptions, String>>;
 
 /// The connection and output flags of all commands that use the Kafka protocol.
 #[derive(Clone, Debug, Args)]
@@ -81,8 +86,13 @@ impl ConnectionArgs {
     /// # Errors
     /// The client configuration cannot be read or used.
     pub fn client(&self) -> Result<Client, ClientError> {
+        Ok(self.client_and_registry()?.0)
+    }
+
+    /// A client, and the options of the schema registry from the same file. The file can be a pipe, so it is read only once.
+    pub(crate) fn client_and_registry(&self) -> Result<(Client, ConfiguredRegistry), ClientError> {
         let selection = self.selection()?;
-        let ClientFile { mut config, warnings } = read(&selection)?;
+        let ClientFile { mut config, warnings, schema_registry } = read(&selection)?;
         let mut servers =
             selection.servers(&config.options.bootstrap_servers).map_err(ConfigError::Selection)?;
         selection.warnings.iter().chain(&warnings).for_each(|warning| warn(warning));
@@ -94,7 +104,7 @@ impl ConnectionArgs {
             note(&format!("aquifer: using profile '{name}' ({})", servers.join(",")));
         }
         config.options.bootstrap_servers = servers;
-        Client::new(&config)
+        Ok((Client::new(&config)?, schema_registry))
     }
 
     /// Prints a result as text or as one line of JSON.

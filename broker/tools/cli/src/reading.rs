@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use aquifer_kafka_client::{Client, ClientError, ConsumedRecord, TopicPartition};
+use aquifer_kafka_client::{Client, ClientError, TopicPartition};
+use kafka_protocol::error::ResponseError;
 use tokio::time::{Duration, Instant};
+
+use crate::output::quoted;
 
 /// The commit interval. After an interruption, the records of this period may be read again.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
@@ -34,18 +37,11 @@ impl<'a> OffsetTracker<'a> {
         Ok(reading)
     }
 
-    /// Advances past the printed `records`, and then to `positions`. The caller omits the positions if it has not printed all
-    /// fetched records.
-    pub(super) fn advance<'p>(
-        &mut self,
-        topic: &str,
-        records: &[ConsumedRecord],
-        positions: impl Iterator<Item = (&'p TopicPartition, i64)>,
-    ) {
-        for record in records {
-            self.next.insert(TopicPartition::new(topic, record.partition), record.offset + 1);
+    /// Notes that all records of a partition before `next` have been printed.
+    pub(super) fn advance(&mut self, place: &TopicPartition, next: i64) {
+        if let Some(known) = self.next.get_mut(place) {
+            *known = next;
         }
-        self.next.extend(positions.map(|(place, next)| (place.clone(), next)));
     }
 
     /// Commits the offsets if the interval has elapsed.
@@ -58,10 +54,28 @@ impl<'a> OffsetTracker<'a> {
         if let Some(group) = self.group
             && self.next != self.kept
         {
-            self.client.commit(group, &self.next).await?;
+            match self.client.commit(group, &self.next).await {
+                Err(error) if error.code() == Some(ResponseError::UnknownMemberId) => {
+                    return Err(has_members(group));
+                }
+                committed => committed?,
+            }
             self.kept.clone_from(&self.next);
         }
         self.kept_at = Instant::now();
         Ok(())
+    }
+}
+
+fn has_members(group: &str) -> ClientError {
+    let message = format!(
+        "the group has active members, and this command does not join a group, because it would take records from them; \
+         stop the members first, or read along without --group, from the offsets that `aquifer group describe {}` shows",
+        quoted(group)
+    );
+    ClientError::Refused {
+        what: format!("group '{group}'"),
+        code: ResponseError::UnknownMemberId,
+        message: Some(message),
     }
 }

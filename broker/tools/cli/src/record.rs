@@ -5,10 +5,11 @@ use aquifer_kafka_client::{When, time_text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 /// A record as JSON. Only `value` is needed to write one.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct JsonRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -26,6 +27,11 @@ pub(crate) struct JsonRecord {
     pub(crate) value: Option<Field>,
     #[serde(default)]
     pub(crate) headers: Vec<JsonHeader>,
+    /// [`Self::write_line`] adds the decoded fields. They are accepted as input, so that such output can be copied too.
+    #[serde(default, skip_serializing)]
+    decoded_key: Option<IgnoredAny>,
+    #[serde(default, skip_serializing)]
+    decoded_value: Option<IgnoredAny>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,7 +93,34 @@ impl JsonRecord {
             key: record.key.as_ref().map(Field::from),
             value: record.value.as_ref().map(Field::from),
             headers: headers.collect(),
+            decoded_key: None,
+            decoded_value: None,
         }
+    }
+
+    /// Appends the record as a line, with the JSON texts of its decoded key and value. The texts are not parsed again, so their
+    /// fields keep their order, and their numbers keep their precision.
+    pub(crate) fn write_line(
+        &self,
+        key: Option<&str>,
+        value: Option<&str>,
+        out: &mut Vec<u8>,
+    ) -> serde_json::Result<()> {
+        serde_json::to_writer(&mut *out, self)?;
+        let closing_brace = out.pop();
+        for (name, json) in [("decoded_key", key), ("decoded_value", value)] {
+            if let Some(json) = json {
+                // In valid JSON, a line break can only be white space.
+                out.extend(format!(",\"{name}\":{}", json.replace(['\n', '\r'], " ")).as_bytes());
+            }
+        }
+        out.extend(closing_brace);
+        out.push(b'\n');
+        Ok(())
+    }
+
+    pub(crate) fn has_decoded_fields(&self) -> bool {
+        self.decoded_key.is_some() || self.decoded_value.is_some()
     }
 
     /// Parses one line.

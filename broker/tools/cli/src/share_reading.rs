@@ -21,7 +21,7 @@ pub(crate) async fn read(
     mut consumer: ShareConsumer<'_>,
     limit: u64,
     verdict: Verdict,
-    print: impl Fn(&[ConsumedRecord]) -> Printed,
+    mut print: impl AsyncFnMut(&[ConsumedRecord]) -> Printed,
 ) -> Outcome {
     let acknowledgement = match verdict {
         Verdict::Accept => Acknowledgement::Accept,
@@ -37,7 +37,7 @@ pub(crate) async fn read(
                 records = consumer.poll(left) => records?,
                 _ = &mut interrupted => break,
             };
-            let printed = print(&records);
+            let printed = print(&records).await;
             if !matches!(printed, Ok(true)) {
                 consumer.acknowledge(Acknowledgement::Release).await?;
                 return printed.map(drop);

@@ -73,7 +73,7 @@ const ALLOWED: &str = "
     schema-registry: options runtime schemas tls
     console: kafka-client kerberos oauth options runtime schema-registry schemas types
     planner: sizing
-    cli: kafka-client options planner record runtime sasl tls types
+    cli: kafka-client options planner record runtime sasl schema-registry schemas tls types
     lifecycle: client controller coordinator disk erasure groups heartbeat image maintenance mirror objects partition peer quorum rebalancing recovery runtime share-state shares spool stream tier transactions types wal
     settings: access audit disk group-configs groups image kerberos ldap lifecycle oauth objects options partition peer recovery sasl server sizing spool stream tls transactions types wal
     link: client controller coordinator group-configs groups image kafka-client partition peer record runtime stream types

@@ -133,7 +133,7 @@ fn code(is_fine: bool) -> ExitCode {
 fn source(path: &Path) -> Result<Client> {
     let environment =
         std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    let ClientFile { config, warnings } = ClientFile::read(path, &environment.collect())?;
+    let ClientFile { config, warnings, .. } = ClientFile::read(path, &environment.collect())?;
     warnings.iter().for_each(|warning| warn(warning));
     if config.options.bootstrap_servers.is_empty() {
         return Err(format!("{}: bootstrap.servers is missing", path.display()).into());

@@ -24,6 +24,8 @@ const MULTI_LINE_JSON: &str =
     "each line becomes one record; to write a JSON document as one record, add --whole-file";
 const OTHER_PARTITION: &str =
     "the field \"partition\" is ignored, so records change their partition; add --keep-partitions to use it";
+const DECODED_FIELDS: &str = "the fields \"decoded_key\" and \"decoded_value\" are ignored, because this command cannot encode \
+                              them; the records are written from \"key\" and \"value\"";
 const IMPLAUSIBLE_TIME: &str =
     "the field \"time\" is before 1980 or after 2286, which affects retention; a number counts milliseconds";
 
@@ -70,6 +72,9 @@ impl<'a> Parser<'a> {
             true if line.trim_ascii().is_empty() => return Ok(None),
             true => {
                 let parsed = JsonRecord::parse(&line)?;
+                if parsed.has_decoded_fields() {
+                    self.warn_once(number, DECODED_FIELDS);
+                }
                 let named = parsed.partition;
                 let mut record = parsed.into_record(now_ms)?;
                 record.headers.extend(self.headers());

@@ -9,6 +9,7 @@ use clap::Args;
 
 use super::store::failed;
 use crate::connect::environment;
+use crate::consume;
 use crate::output::warn;
 use crate::user::read_password;
 
@@ -38,12 +39,17 @@ impl NewProfile {
     /// The contents of the profile's file, after the checks that need no connection.
     pub(super) fn contents(&self) -> Result<String, Box<dyn Error>> {
         let text = ClientFile::encode(&self.options()?)?;
-        let ClientFile { config, warnings } = ClientFile::parse(text.as_bytes(), &environment())?;
+        let ClientFile { config, warnings, schema_registry } =
+            ClientFile::parse(text.as_bytes(), &environment())?;
         if config.options.bootstrap_servers.is_empty() {
             return Err("a profile must name its brokers; pass --bootstrap-server".into());
         }
         Client::new(&config)?;
         warnings.iter().for_each(|warning| warn(warning));
+        // Only `consume` needs the registry, so the profile is useful without it.
+        if let Some(Err(problem)) = schema_registry.map(|options| options.and_then(consume::registry)) {
+            warn(&problem);
+        }
         Ok(text)
     }
 

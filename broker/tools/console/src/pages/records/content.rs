@@ -49,8 +49,7 @@ impl Decoder {
     }
 
     fn content<'a>(&self, record: &ConsumedRecord, bytes: &'a [u8], header: &str) -> Content<'a> {
-        let header = record.headers.iter().rfind(|it| it.key == header.as_bytes());
-        let Some(envelope) = Envelope::parse(bytes, header.and_then(|it| it.value.as_deref())) else {
+        let Some(envelope) = Envelope::parse(bytes, record.last_header(header)) else {
             return Content::plain(bytes);
         };
         let id = envelope.id;
