@@ -11,6 +11,7 @@ mod check;
 mod commands;
 mod configuration;
 mod doctor;
+mod equivalents;
 mod executor;
 mod installed;
 mod manual;
@@ -33,7 +34,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() {
     let outcome = match commands::Cli::try_parse() {
         Ok(cli) => commands::run(cli.command),
-        Err(usage) if usage.use_stderr() => usage.exit(),
+        Err(usage) if usage.use_stderr() => {
+            equivalents::with_equivalent(usage, &Vec::from_iter(std::env::args_os())).exit()
+        }
         // clap would ignore a failure to write the help or the version.
         Err(help) => {
             aquifer_cli::show(&help.to_string());
