@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aquifer_kafka_client::{At, Client, ClientError, Resource, ResourceKind, Topic, TopicPartition};
+use aquifer_kafka_client::{
+    At, Client, ClientError, Copies, Metadata, Resource, ResourceKind, Topic, TopicPartition,
+};
 use aquifer_types::Counted;
 use futures::future::{join, join_all};
 use indicatif::BinaryBytes;
@@ -34,6 +36,9 @@ type Overrides = BTreeMap<String, Option<String>>;
 pub(super) struct TopicDetails {
     bytes: Option<u64>,
     configs: Option<Overrides>,
+    /// The copies of its records in words. Only Aquifer reports them.
+    #[serde(skip)]
+    copies: Option<String>,
 }
 
 /// What `topic describe` adds to the metadata of a partition. `None` is unknown.
@@ -43,6 +48,8 @@ pub(super) struct PartitionDetails {
     latest: Option<i64>,
     /// The size of the leader's replica.
     bytes: Option<u64>,
+    /// The copies of the leader's WAL.
+    wal_copies: Option<u32>,
 }
 
 /// The results of the optional queries.
@@ -53,13 +60,15 @@ struct Known {
     /// By broker and partition.
     sizes: BTreeMap<(i32, TopicPartition), u64>,
     overrides: BTreeMap<String, Overrides>,
+    copies: Copies,
 }
 
 pub(super) async fn show(client: &Client, patterns: &[String], connect: &ConnectionArgs) -> Outcome {
     let names = topic_pattern::expand(client, patterns, false).await?;
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let topics = client.metadata(Some(&names)).await?.topics;
-    let known = Known::query(client, &topics).await;
+    let Metadata { nodes, topics, .. } = client.metadata(Some(&names)).await?;
+    let copies = client.copies(&nodes, &topics).await;
+    let known = Known { copies, ..Known::query(client, &topics).await };
     let topics: Vec<_> = topics.into_iter().map(|topic| known.describe(topic)).collect();
     connect.print_result(&topics, described(&topics));
     Ok(())
@@ -94,6 +103,7 @@ impl Known {
     }
 
     fn describe(&self, topic: Topic) -> DescribedTopic {
+        let copies = self.copies.of(&topic);
         let mut topic = DescribedTopic::from(topic);
         for partition in &mut topic.partitions {
             let place = TopicPartition::new(&topic.name, partition.partition);
@@ -101,10 +111,12 @@ impl Known {
                 earliest: self.earliest.get(&place).copied(),
                 latest: self.latest.get(&place).copied(),
                 bytes: partition.leader.and_then(|leader| self.sizes.get(&(leader, place)).copied()),
+                wal_copies: self.copies.in_wal(partition.leader),
             });
         }
         let bytes = topic.partitions.iter().map(|partition| partition.details?.bytes).sum();
-        topic.details = Some(TopicDetails { bytes, configs: self.overrides.get(&topic.name).cloned() });
+        topic.details =
+            Some(TopicDetails { bytes, configs: self.overrides.get(&topic.name).cloned(), copies });
         topic
     }
 }
@@ -203,7 +215,7 @@ fn described(topics: &[DescribedTopic]) -> String {
 }
 
 fn summary(topic: &DescribedTopic) -> Option<String> {
-    let TopicDetails { bytes, configs } = topic.details.as_ref()?;
+    let TopicDetails { bytes, configs, copies } = topic.details.as_ref()?;
     let size = bytes.map_or_else(|| "size unknown".to_owned(), |bytes| BinaryBytes(bytes).to_string());
     let options = match configs {
         None => "options unknown".to_owned(),
@@ -215,6 +227,9 @@ fn summary(topic: &DescribedTopic) -> Option<String> {
         let value = value.as_ref().map_or_else(|| "(hidden)".to_owned(), |it| units::annotated(name, it));
         lines.push(format!("  {name}={value}"));
     }
+    lines.extend(
+        copies.iter().map(|copies| format!("copies of each record, whatever the replicas: {copies}")),
+    );
     Some(lines.join("\n"))
 }
 
@@ -244,7 +259,8 @@ mod tests {
         let summary = "topic 't': 2 partitions, size unknown, options unknown";
         assert_eq!(lines[1..], ["t 0 2 1,2 - 3 7 90 B", "t 1 - 1,2 - - - -", "", summary]);
         let json = serde_json::to_string(&topics).expect("it encodes");
-        let end = r#""earliest":null,"latest":null,"bytes":null}],"bytes":null,"configs":null}]"#;
+        let end =
+            r#""earliest":null,"latest":null,"bytes":null,"wal_copies":null}],"bytes":null,"configs":null}]"#;
         assert!(json.ends_with(end), "{json}");
     }
 }
