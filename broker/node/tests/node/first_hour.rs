@@ -80,7 +80,7 @@ async fn a_topic_is_described_and_read_in_ranges() {
     ] {
         assert_eq!(node.run(&format!("consume {flags}")), expected, "{flags}");
     }
-    let pasted = output(node.command("consume log-a -p 0 --until-end -o").arg("3:1\u{202f}000"));
+    let pasted = output(node.command("consume log-a -p 0 --until-end").arg("--offset=3:1\u{202f}000"));
     assert_eq!(pasted, "a3\na4\n");
 
     node.run("topic delete-records log-a:0 --before-offset 2 --execute");

@@ -12,6 +12,7 @@ pub(crate) const CREDENTIALS: &str = "ann:secret";
 const AUTHORIZATION: &str = "Basic YW5uOnNlY3JldA==";
 
 /// Serves until the tests end, and returns the URL.
+#[expect(clippy::disallowed_methods, reason = "the test blocks its runtime while a command runs")]
 pub(crate) fn serve() -> String {
     let address = free_address();
     let listener = TcpListener::bind(&address).expect("a free port");

@@ -62,7 +62,7 @@ fn with_local(mut request: FetchRequest) -> FetchRequest {
 }
 
 fn bytes(data: &PartitionData) -> usize {
-    data.records.as_ref().map_or(0, |records| records.len())
+    data.records.as_ref().map_or(0, bytes::Bytes::len)
 }
 
 #[tokio::test(start_paused = true)]

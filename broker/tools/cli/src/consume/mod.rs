@@ -85,7 +85,7 @@ pub async fn run(consume: &Consume) -> Result<(), Box<dyn Error>> {
     let mut printer = Printer { layout: &consume.layout, format, decoder };
     match &consume.share_group {
         Some(group) => {
-            with_hints(&client, Box::pin(read_shared(&client, consume, group, &mut printer))).await?
+            with_hints(&client, Box::pin(read_shared(&client, consume, group, &mut printer))).await?;
         }
         None => with_hints(&client, Box::pin(read(&client, consume, &mut printer))).await?,
     }
