@@ -76,6 +76,15 @@ async fn a_listed_replica_responds_like_a_follower_of_kafka() {
     assert_eq!(code(&cluster, 1, 10, NO_EPOCH).await, NOT_LEADER);
     let fenced = first(&mut cluster.client(1), 17, &with_epoch(fetch(17, "t", cluster.topic, 0), 0)).await;
     assert_eq!((fenced.current_leader.leader_id.0, fenced.current_leader.leader_epoch), (2, 1));
+    let mut platformatic = with_epoch(fetch(17, "t", cluster.topic, 0), 0);
+    platformatic.topics[0].partitions[0].last_fetched_epoch = 0;
+    for broker in [1, 2] {
+        let fenced = first(&mut cluster.client(broker), 17, &platformatic).await;
+        assert_eq!(
+            (fenced.error_code, fenced.current_leader.leader_id.0),
+            (Code::FencedLeaderEpoch.code(), -1)
+        );
+    }
     assert_eq!(cluster.client(3).fetch("t", 9).await.error_code, Code::OffsetOutOfRange.code());
 
     sleep(LATER).await;

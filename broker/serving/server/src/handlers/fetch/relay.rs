@@ -74,8 +74,12 @@ pub(super) async fn complete(
     if by_leader.is_empty() {
         return Relayed::default();
     }
-    let memory = call.context.fetches.claim_cold(limits.max_bytes.min(MAX_RELAYED_BYTES));
-    let Ok(mut claim) = timeout(FetchDeadline::WAIT, memory).await else { return Relayed::default() };
+    // A leader can be as unresponsive as the store, so the claim leaves memory for this broker's own reads. Without memory, each
+    // leader still returns one batch.
+    let asked =
+        by_leader.values().flatten().map(|target| target.request.max_bytes).fold(0, usize::saturating_add);
+    let memory = call.context.fetches.claim_stalled(asked.min(limits.max_bytes).min(MAX_RELAYED_BYTES));
+    let [mut claim, _turn] = timeout(FetchDeadline::WAIT, memory).await.unwrap_or_default();
     let max_bytes = claim.bytes() / by_leader.len();
     let reads = by_leader.iter().map(|(leader, targets)| read_from(call, *leader, targets, max_bytes));
     let responses = join_all(reads).await;

@@ -13,7 +13,7 @@ use super::read::{Outcome, PartitionFailure, ReadPass, is_early};
 use crate::call::Call;
 use crate::errors::{FatalRequestError, NONE, without_storage_error};
 use crate::reply::{Reply, ReplyBuilder};
-use crate::sessions::{FetchPlan, PartitionUpdate, TopicKey};
+use crate::sessions::{FetchPlan, PartitionUpdate, RequestedPartition, TopicKey};
 use crate::view;
 use crate::wire;
 
@@ -77,13 +77,13 @@ pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Resu
         partition: partition.as_ref(),
     }));
     let is_held = |outcome: &Outcome| hold.is_some() && is_early(outcome);
-    let told: Vec<(&TopicKey, i32, &Outcome)> = fetching
+    let told: Vec<(&TopicKey, &RequestedPartition, &Outcome)> = fetching
         .wanted
         .iter()
         .zip(&outcomes)
         .zip(news)
         .filter(|((_, outcome), new)| !fetching.incremental || (*new && !is_held(outcome)))
-        .map(|((wanted, outcome), _)| (&wanted.topic, wanted.index, outcome))
+        .map(|((wanted, outcome), _)| (&wanted.topic, wanted, outcome))
         .collect();
     call.context.metrics.fetched_bytes.add(bytes);
     let code = |outcome: &Outcome| outcome.as_ref().map_or_else(|refused| refused.failure.code, |_| NONE);
@@ -96,14 +96,20 @@ pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Resu
     for partitions in topics {
         writer.topic(partitions[0].0);
         writer.length(partitions.len());
-        for (_, index, outcome) in partitions {
-            writer.partition(*index, outcome, &mut leaders);
+        for (_, wanted, outcome) in partitions {
+            writer.partition(wanted, outcome, &mut leaders);
         }
         writer.no_tags();
     }
     let mut reply = writer.finish(&leaders)?;
     reply.claims = claims;
     Ok(reply)
+}
+
+/// Whether the request looks like one of `@platformatic/kafka` 1.x, which cannot parse the partitions that follow a leader hint.
+/// Other consumers send no last fetched epoch. A client without the hint finds the leader in the metadata.
+fn misreads_hints(wanted: &RequestedPartition) -> bool {
+    wanted.last_fetched_epoch >= 0 && wanted.last_fetched_epoch == wanted.current_leader_epoch
 }
 
 struct Writer<'a> {
@@ -152,10 +158,10 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn partition(&mut self, index: i32, outcome: &Outcome, leaders: &mut BTreeSet<NodeId>) {
+    fn partition(&mut self, wanted: &RequestedPartition, outcome: &Outcome, leaders: &mut BTreeSet<NodeId>) {
         match outcome {
-            Ok(result) => self.records(index, result),
-            Err(refused) => self.refused(index, refused, leaders),
+            Ok(result) => self.records(wanted.index, result),
+            Err(refused) => self.refused(wanted, refused, leaders),
         }
     }
 
@@ -185,15 +191,20 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn refused(&mut self, index: i32, refused: &PartitionFailure, leaders: &mut BTreeSet<NodeId>) {
+    fn refused(
+        &mut self,
+        wanted: &RequestedPartition,
+        refused: &PartitionFailure,
+        leaders: &mut BTreeSet<NodeId>,
+    ) {
         let code = refused.failure.code;
         let code = if self.call.version >= STORAGE_ERROR_FROM { code } else { without_storage_error(code) };
-        self.fixed(index, code, [-1; 3], None);
+        self.fixed(wanted.index, code, [-1; 3], None);
         self.length(0);
         if self.flexible {
-            let hint = refused.leader.filter(|(node, _)| {
-                self.call.version >= ENDPOINTS_FROM && view::serves(&self.call.image(), *node)
-            });
+            let takes_hints = self.call.version >= ENDPOINTS_FROM && !misreads_hints(wanted);
+            let hint =
+                refused.leader.filter(|(node, _)| takes_hints && view::serves(&self.call.image(), *node));
             let out = self.out();
             match hint {
                 None => out.put_u8(0),
