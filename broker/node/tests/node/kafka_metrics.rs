@@ -64,6 +64,7 @@ async fn the_minimum_isr_gauges_and_the_error_counters_follow_the_rejection_of_w
 
     cluster.kill(2);
     until_minimum_isr(&cluster, 2, 0).await;
+    cluster.until_metric(&[1], "kafka_controller_kafkacontroller_activecontrollercount 0").await;
     let page = get(&cluster.http(1), "/metrics/kafka_exporter").expect("a response");
     assert!(
         page.starts_with("HTTP/1.1 503"),

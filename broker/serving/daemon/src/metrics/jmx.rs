@@ -3,6 +3,7 @@
 //! A metric of Kafka that Aquifer cannot measure is absent. A constant in its place would make an alert look as if it worked.
 
 use std::fmt::Result;
+use std::time::Duration;
 
 use aquifer_groups::{GroupKind, GroupPhase};
 use aquifer_image::{Broker, Image};
@@ -21,10 +22,16 @@ use crate::process_use::disk_bytes;
 const STARTING: u64 = 1;
 const RUNNING: u64 = 3;
 
+/// A leader of the quorum that has not heard from a majority for this long is not counted as the active controller.
+const MAJORITY_SILENCE_LIMIT: Duration = Duration::from_secs(5);
+
 /// The metrics that a dedicated controller also has.
 pub(super) fn write_node(out: &mut Encoder<'_>, page: &Page) -> Result {
     let status = page.quorum.as_ref().map(Quorum::status);
-    out.single(catalog::JMX_ACTIVE_CONTROLLER, status.as_ref().is_some_and(|it| it.role == Role::Leader))?;
+    // A leader keeps its role after the loss of its majority, whereas Kafka's resigns.
+    let leads = status.as_ref().is_some_and(|it| it.role == Role::Leader);
+    let has_majority = page.quorum.as_ref().is_some_and(|quorum| quorum.silence() < MAJORITY_SILENCE_LIMIT);
+    out.single(catalog::JMX_ACTIVE_CONTROLLER, leads && has_majority)?;
     if let Some(status) = status {
         out.single(catalog::JMX_QUORUM_LEADER, status.leader.map_or(-1, |node| i64::from(node.get())))?;
         out.single(catalog::JMX_QUORUM_EPOCH, status.term)?;
