@@ -74,6 +74,8 @@ async fn a_topic_is_described_and_read_in_ranges() {
         ("log-a:0 -o 1:3 -f %v/%h,", "a1/h=1,a2/h=1,"),
         ("log-a -o s@1700000000001 -o e@1700000000003", "a1\na2\n"),
         ("log-a --until-time 1700000000001", "a0\n"),
+        // Partition 1 ends before the start.
+        ("log-a -o 3 -n 2", "a3\na4\n"),
         // A group continues exactly after the records that were printed.
         ("log-a:0 log-b:0 -g g -o :2 -n 3", "a0\na1\nb0\n"),
         ("log-a log-b -g g -o start --until-end", "a2\na3\na4\nb1\n"),

@@ -54,7 +54,9 @@ pub(crate) fn handle(call: Call, admin: Option<Arc<dyn AdminApi>>) -> Answer {
         if let Some(health) = call.services().health.as_ref().filter(|_| wants_health) {
             response = response.with_unknown_tagged_field(HEALTH_TAG, health.run().await);
         }
-        if request.unknown_tagged_fields.contains_key(&COPIES_TAG) {
+        // An isolated broker cannot replace the mirrors that it has lost, and still counts them.
+        let knows_copies = !*call.services().is_isolated.borrow();
+        if request.unknown_tagged_fields.contains_key(&COPIES_TAG) && knows_copies {
             let copies = call.services().partitions.wal_copies().map(|copies| copies.to_string());
             response = response.with_unknown_tagged_field(COPIES_TAG, copies.unwrap_or_default().into());
         }

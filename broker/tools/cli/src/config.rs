@@ -226,8 +226,13 @@ async fn send(
     dry_run: bool,
 ) -> Result<(Vec<ConfigEntry>, Vec<String>), Box<dyn Error>> {
     let mut present = client.configs(resource).await?;
-    if resource.kind == ResourceKind::Topic && wanted.iter().any(|(name, _)| name == REPLICATION_FACTOR) {
-        present.extend(client.replication_factor(resource).await?);
+    if resource.kind == ResourceKind::Topic
+        && let Some((_, Some(after))) = wanted.iter().find(|(name, _)| name == REPLICATION_FACTOR)
+        && let Some(factor) = client.replication_factor(resource).await?
+    {
+        let before = factor.value.as_deref().unwrap_or_default();
+        crate::topic::replication::warn_about_minimum(client, resource, before, after).await;
+        present.push(factor);
     }
     let known = option_names(client, resource, &present).await;
     match client.alter_configs(resource, wanted, dry_run).await {

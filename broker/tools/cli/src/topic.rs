@@ -2,7 +2,7 @@
 
 mod describe;
 mod offsets;
-mod replication;
+pub(crate) mod replication;
 mod sizes;
 
 use std::error::Error;
@@ -179,7 +179,13 @@ async fn execute(client: &Client, arguments: &TopicArguments) -> Result<(), Box<
             let mut changes = Vec::new();
             for name in &names {
                 if let Some(factor) = replication_factor {
-                    changes.push(replication::set_factor(client, name, *factor, safeguards.dry_run).await);
+                    let change = replication::set_factor(client, name, *factor, safeguards.dry_run).await;
+                    let is_refused = change.is_err();
+                    changes.push(change);
+                    // New partitions cannot be removed, so they are added only if the whole command can succeed.
+                    if is_refused {
+                        continue;
+                    }
                 }
                 if let Some(partitions) = partitions {
                     changes.push(grow(client, name, *partitions, safeguards.dry_run).await);

@@ -99,16 +99,19 @@ async fn the_replication_factor_is_a_setting(cluster: &QuickstartCluster) {
     };
     let unpin = async || balance(cluster, 1, &["unpin", "raised"]).await.1;
     cluster.until_copies(3).await;
-    says("topic create raised --partitions 2", "created").await;
-    says("topic describe raised", "3 in the WAL").await;
+    says("topic create raised --partitions 2 --config min.insync.replicas=3", "created").await;
+    says("topic describe raised", "limits min.insync.replicas=3 to 1\ncopies of each record: 3 in the WAL")
+        .await;
+    says("config alter topic raised --set replication.factor=2 --dry-run", "changes from 1 to 2").await;
 
     says("partition move raised:0 --to 1,2,3 --execute", "1,2,3").await;
-    says("topic alter raised -r 2 --dry-run", "aquifer balance unpin raised").await;
+    says("topic alter raised -r 2 --partitions 9", "aquifer balance unpin raised").await;
     assert!(unpin().await.contains("the replication factor of 1 partition has fallen to 1"));
 
     says("partition move raised --to 1,2,3 --execute", "1,2,3").await;
     assert_eq!(unpin().await, "unpinned 2 partitions of topic 'raised': 0, 1\n");
     says("topic alter raised -r 3", "already has replication factor 3").await;
+    says("topic alter raised -r 2 --dry-run", "changes from 3 to 2").await;
     says("partition move raised --to 2", "lowers the replication factor of 2 partitions").await;
 
     says("topic alter raised -r 5", "from 3 to 5; clients see only 3 replicas").await;

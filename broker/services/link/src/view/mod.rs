@@ -82,7 +82,8 @@ impl View {
             let found = SourceTopic {
                 id: TopicId(topic.topic_id),
                 is_internal: topic.is_internal,
-                replicas: topic.partitions[0].replica_nodes.len(),
+                // During a reassignment, Kafka lists a partition's former and next replicas together.
+                replicas: topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(1),
                 leaders: leaders.collect(),
             };
             topics.insert(topic.name.as_deref().map(ToString::to_string).unwrap_or_default(), found);

@@ -171,7 +171,14 @@ impl Range {
             Start::Earliest => client.offsets(&places, At::Begin).await,
             Start::Latest => Ok(latest.clone()),
             Start::Time(ms) => client.offsets(&places, At::Time(ms)).await,
-            Start::Offset(offset) => Ok(places.into_iter().map(|place| (place, offset)).collect()),
+            Start::Offset(offset) => {
+                let short: Vec<_> = places.iter().filter(|place| latest[*place] < offset).collect();
+                warn_about(
+                    &format!("these partitions end before offset {offset}, so they are read from their end"),
+                    &short,
+                );
+                Ok(latest.iter().map(|(place, latest)| (place.clone(), offset.min(*latest))).collect())
+            }
             Start::Last(count) => {
                 let mut starts = client.offsets(&places, At::Begin).await?;
                 for (place, start) in &mut starts {

@@ -87,6 +87,7 @@ fn sequence(text: &str) -> Result<(Part, &str), &str> {
         }
     }
     if let Some((digits, rest)) = text.strip_prefix(r"\x").and_then(|rest| rest.split_at_checked(2))
+        && !digits.starts_with('+')
         && let Ok(byte) = u8::from_str_radix(digits, 16)
     {
         return Ok((Part::Byte(byte), rest));

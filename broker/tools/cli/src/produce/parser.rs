@@ -19,7 +19,7 @@ const CHECKED_RECORD_BYTES: usize = 16 << 10;
 const MAX_REQUEST_BYTES: usize = 100 << 20;
 
 const CARRIAGE_RETURN: &str = "a carriage return (CR) without a line feed does not end a record; if the lines of the input end \
-                               in CR, convert them with `tr '\\r' '\\n'`";
+                               in CR, convert them with `tr '\\r' '\\n'`, or add --whole-file for a binary file";
 const MULTI_LINE_JSON: &str =
     "each line becomes one record; to write a JSON document as one record, add --whole-file";
 const OTHER_PARTITION: &str =

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aquifer_kafka_client::{
-    At, Client, ClientError, Copies, Metadata, Resource, ResourceKind, Topic, TopicPartition,
+    At, Client, ClientError, ConfigValues, Copies, Metadata, REPLICATION_FACTOR, Resource, ResourceKind,
+    Topic, TopicPartition,
 };
 use aquifer_types::Counted;
 use futures::future::{join, join_all};
@@ -16,6 +17,7 @@ use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 use tokio::time::timeout;
 
+use super::replication::MIN_INSYNC_REPLICAS;
 use super::{DescribedPartition, DescribedTopic};
 use crate::connect::ConnectionArgs;
 use crate::output::{warn, warn_about};
@@ -36,6 +38,11 @@ type Overrides = BTreeMap<String, Option<String>>;
 pub(super) struct TopicDetails {
     bytes: Option<u64>,
     configs: Option<Overrides>,
+    /// Only Aquifer reports it. It can exceed the number of replicas, which is at most the number of brokers.
+    replication_factor: Option<u32>,
+    /// The topic's `min.insync.replicas`, also if it is inherited.
+    #[serde(skip)]
+    minimum: Option<u32>,
     /// The copies of its records in words. Only Aquifer reports them.
     #[serde(skip)]
     copies: Option<String>,
@@ -61,6 +68,8 @@ struct Known {
     sizes: BTreeMap<(i32, TopicPartition), u64>,
     overrides: BTreeMap<String, Overrides>,
     copies: Copies,
+    /// The replication factor and `min.insync.replicas` of each topic.
+    replication: BTreeMap<String, Vec<ConfigValues>>,
 }
 
 pub(super) async fn show(client: &Client, patterns: &[String], connect: &ConnectionArgs) -> Outcome {
@@ -87,10 +96,11 @@ impl Known {
         warn_about("these partitions have no leader, so their offsets and sizes are unknown", &leaderless);
         // The options come first, because their requests must not queue behind a slow query on the same connection.
         let overrides = overrides(client, topics).await;
+        let replication = replication(client, topics).await;
         let offsets = join_all(by_leader.values().map(|led| offsets(client, topics, led)));
         let led: Vec<_> = by_leader.values().flatten().cloned().collect();
         let (offsets, sizes) = join(offsets, sizes(client, &led)).await;
-        let mut known = Self { sizes, overrides, ..Self::default() };
+        let mut known = Self { sizes, overrides, replication, ..Self::default() };
         for (earliest, latest) in offsets {
             known.earliest.extend(earliest);
             known.latest.extend(latest);
@@ -115,8 +125,18 @@ impl Known {
             });
         }
         let bytes = topic.partitions.iter().map(|partition| partition.details?.bytes).sum();
-        topic.details =
-            Some(TopicDetails { bytes, configs: self.overrides.get(&topic.name).cloned(), copies });
+        let number = |name: &str| {
+            let config =
+                self.replication.get(&topic.name)?.iter().find(|config| config.entry.name == name)?;
+            config.entry.value.as_deref()?.parse().ok()
+        };
+        topic.details = Some(TopicDetails {
+            bytes,
+            configs: self.overrides.get(&topic.name).cloned(),
+            replication_factor: number(REPLICATION_FACTOR),
+            minimum: number(MIN_INSYNC_REPLICAS),
+            copies,
+        });
         topic
     }
 }
@@ -161,10 +181,8 @@ async fn sizes(client: &Client, partitions: &[TopicPartition]) -> BTreeMap<(i32,
 }
 
 async fn overrides(client: &Client, topics: &[Topic]) -> BTreeMap<String, Overrides> {
-    let resource = |topic: &Topic| Resource { kind: ResourceKind::Topic, name: topic.name.clone() };
-    let resources: Vec<_> = topics.iter().map(resource).collect();
     let mut overrides = BTreeMap::new();
-    for resources in resources.chunks(TOPICS_PER_REQUEST) {
+    for resources in resources(topics).chunks(TOPICS_PER_REQUEST) {
         let mut configs = match in_time(client.known_configs(resources, &[])).await {
             Ok(configs) => configs,
             Err(reason) => {
@@ -185,6 +203,17 @@ async fn overrides(client: &Client, topics: &[Topic]) -> BTreeMap<String, Overri
         &refused,
     );
     overrides
+}
+
+/// The query of the overrides has already warned about a topic whose configs cannot be read.
+async fn replication(client: &Client, topics: &[Topic]) -> BTreeMap<String, Vec<ConfigValues>> {
+    let configs =
+        in_time(client.known_configs(&resources(topics), &[REPLICATION_FACTOR, MIN_INSYNC_REPLICAS])).await;
+    configs.unwrap_or_default()
+}
+
+fn resources(topics: &[Topic]) -> Vec<Resource> {
+    topics.iter().map(|topic| Resource { kind: ResourceKind::Topic, name: topic.name.clone() }).collect()
 }
 
 /// One table for the partitions of all topics, followed by a summary of each topic.
@@ -215,7 +244,7 @@ fn described(topics: &[DescribedTopic]) -> String {
 }
 
 fn summary(topic: &DescribedTopic) -> Option<String> {
-    let TopicDetails { bytes, configs, copies } = topic.details.as_ref()?;
+    let TopicDetails { bytes, configs, replication_factor, minimum, copies } = topic.details.as_ref()?;
     let size = bytes.map_or_else(|| "size unknown".to_owned(), |bytes| BinaryBytes(bytes).to_string());
     let options = match configs {
         None => "options unknown".to_owned(),
@@ -227,9 +256,16 @@ fn summary(topic: &DescribedTopic) -> Option<String> {
         let value = value.as_ref().map_or_else(|| "(hidden)".to_owned(), |it| units::annotated(name, it));
         lines.push(format!("  {name}={value}"));
     }
-    lines.extend(
-        copies.iter().map(|copies| format!("copies of each record, whatever the replicas: {copies}")),
-    );
+    match (replication_factor, minimum) {
+        (Some(factor), Some(minimum)) if factor < minimum => {
+            lines.push(format!(
+                "replication factor: {factor}, which limits min.insync.replicas={minimum} to {factor}"
+            ));
+        }
+        (Some(factor), _) => lines.push(format!("replication factor: {factor}")),
+        (None, _) => {}
+    }
+    lines.extend(copies.iter().map(|copies| format!("copies of each record: {copies}")));
     Some(lines.join("\n"))
 }
 
@@ -259,8 +295,7 @@ mod tests {
         let summary = "topic 't': 2 partitions, size unknown, options unknown";
         assert_eq!(lines[1..], ["t 0 2 1,2 - 3 7 90 B", "t 1 - 1,2 - - - -", "", summary]);
         let json = serde_json::to_string(&topics).expect("it encodes");
-        let end =
-            r#""earliest":null,"latest":null,"bytes":null,"wal_copies":null}],"bytes":null,"configs":null}]"#;
+        let end = r#""earliest":null,"latest":null,"bytes":null,"wal_copies":null}],"bytes":null,"configs":null,"replication_factor":null}]"#;
         assert!(json.ends_with(end), "{json}");
     }
 }

@@ -5,6 +5,28 @@ use aquifer_types::Counted;
 use kafka_protocol::error::ResponseError;
 
 use crate::connect::Change;
+use crate::output::warn;
+
+pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+
+/// Warns if a change of the factor changes the number of copies that writes require, because the factor limits that number.
+pub(crate) async fn warn_about_minimum(client: &Client, topic: &Resource, before: &str, after: &str) {
+    let configs = client.configs(topic).await.unwrap_or_default();
+    let configured = configs.iter().find(|entry| entry.name == MIN_INSYNC_REPLICAS);
+    let Some(minimum) = configured.and_then(|entry| entry.value.as_deref()?.parse::<u32>().ok()) else {
+        return;
+    };
+    let required = |factor: &str| factor.parse().ok().map(|factor| minimum.min(factor));
+    if let (Some(before), Some(after)) = (required(before), required(after))
+        && before != after
+    {
+        warn(&format!(
+            "topic '{}' has min.insync.replicas={minimum}, which the replication factor limits: with the new factor, the number of \
+             copies that writes with acks=all require changes from {before} to {after}",
+            topic.name
+        ));
+    }
+}
 
 /// Sets the replication factor of a topic, without assigning replicas.
 pub(super) async fn set_factor(
@@ -35,6 +57,7 @@ pub(super) async fn set_factor(
             format!("topic '{name}' already has replication factor {factor}"),
         ));
     }
+    warn_about_minimum(client, &topic, &present, &wanted).await;
     let transition = format!("the replication factor of topic '{name}' from {present} to {factor}");
     if dry_run {
         return Ok(Change::planned(name, &format!("change {transition}")));
@@ -46,7 +69,7 @@ pub(super) async fn set_factor(
     }
     let copies = client.copies(&metadata.nodes, &metadata.topics).await;
     if let Some(copies) = metadata.topics.first().and_then(|topic| copies.of(topic)) {
-        message.push_str(&format!("\nthe factor does not change the copies of its records: {copies}"));
+        message.push_str(&format!("\ncopies of each record, as before: {copies}"));
     }
     Ok(Change::new(name, true, message))
 }

@@ -183,6 +183,7 @@ async fn route(
         (&Method::GET, "topics/new") if context.user.is_some() => {
             topics::form(context, &Fields::default(), None)
         }
+        (&Method::GET, "topics/new") => message("Create topic", crate::layout::READ_ONLY),
         (&Method::POST, "topics/new") => return Ok(topics::create(context, form).await),
         (&Method::GET, "topic") => topic::show(context).await?,
         (&Method::POST, "topic") => return Ok(topic::change(context, form).await),

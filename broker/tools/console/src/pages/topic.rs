@@ -80,7 +80,7 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
         context.client.copies(&nodes, &topics),
         retention::of(context, &names)
     );
-    let factor = topic.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or(0);
+    let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or(0);
     sorting.sort(&mut rows);
     let rate = rates.topics.get(&topic.name).copied().unwrap_or_default();
     let shown = html! { @for row in pagination.of(&rows) { (row.markup(&topic.name)) } };
@@ -98,10 +98,10 @@ pub(super) async fn show(context: &PageContext<'_>) -> Result<Page, PageError> {
                     div { dt { "Size" } dd { (Unit::Bytes.text(size)) } }
                 }
                 @if let Some(retention) = retentions.get(name) { div { dt { "Retention" } dd { (retention) } } }
-                div { dt { "Replication factor" } dd { (factor) } }
+                div { dt { "Replicas" } dd { (replicas) } }
             }
             p.faint.remark {
-                "Copies of each record, whatever the replication factor: " (copies.of(topic).as_deref().unwrap_or("unknown")) "."
+                "Replicas are nominal. Copies of each record: " (copies.of(topic).as_deref().unwrap_or("unknown")) "."
             }
         }
         div.sheet #partitions data-live {
@@ -143,7 +143,8 @@ impl Row {
     fn markup(&self, topic: &str) -> Markup {
         let partition = &self.partition;
         let nodes: Vec<_> = partition.replicas.iter().map(ToString::to_string).collect();
-        let missing = partition.replicas.len().saturating_sub(partition.in_sync.len());
+        let out_of_sync = partition.replicas.iter().filter(|node| !partition.in_sync.contains(node));
+        let missing: Vec<_> = out_of_sync.map(ToString::to_string).collect();
         let index = partition.index.to_string();
         html! {
             tr {
@@ -153,7 +154,7 @@ impl Row {
                 }
                 td {
                     (if nodes.len() == 1 { "node " } else { "nodes " }) (nodes.join(", "))
-                    @if missing > 0 { " " b.warn { (missing) " out of sync" } }
+                    @if !missing.is_empty() { "; " b.warn { "out of sync: " (missing.join(", ")) } }
                 }
                 @for offset in [self.start, self.end, self.retained()] {
                     td.number { (offset.map_or_else(|| "–".to_owned(), count)) }
