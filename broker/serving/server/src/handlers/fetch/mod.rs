@@ -1,6 +1,8 @@
 //! Fetch: sends records without copying them, with long polls and fetch sessions.
 
 mod legacy;
+mod local;
+mod outcome;
 mod read;
 mod redirect;
 mod relay;
@@ -17,7 +19,8 @@ use aquifer_types::TopicId;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{FetchRequest, TopicName};
 
-use self::read::{Limits, ReadPass};
+use self::outcome::Limits;
+use self::read::ReadPass;
 use self::wait::Wait;
 use crate::call::{Answer, Call};
 use crate::errors::FatalRequestError;

@@ -6,7 +6,8 @@
 
 use kafka_protocol::ResponseError;
 
-use super::read::{PartitionFailure, ReadPass};
+use super::outcome::PartitionFailure;
+use super::read::ReadPass;
 use crate::call::Call;
 use crate::moves::is_live;
 use crate::sessions::FetchPlan;

@@ -17,14 +17,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{Image, Leaving, Level};
-use aquifer_partition::{EpochError, FetchDeadline, ReadRequest, ReadResult};
-use aquifer_types::{LeaderEpoch, NodeId};
+use aquifer_partition::{EpochError, FetchDeadline, ReadResult};
+use aquifer_types::{LeaderEpoch, NodeId, TopicId};
 use futures::future::join_all;
 use kafka_protocol::ResponseError as Code;
 use tokio::time::timeout;
 
-use super::read::{Limits, Outcome, PartitionFailure, read_request};
-use super::relay_codec::{RelayRequest, decode_response};
+use super::outcome::{Limits, Outcome, PartitionFailure, bytes_of, omit_excess};
+use super::relay_codec::{decode_response, encode_request};
 use crate::budget::Claim;
 use crate::call::Call;
 use crate::errors::ApiError;
@@ -40,8 +40,17 @@ const RELAY_PERIOD: Duration = IDEMPOTENT_FORWARDING_PERIOD;
 const MAX_RELAYED_BYTES: usize = 8 << 20;
 /// The leader may wait for the partition to open, and then for the store.
 const CALL_LIMIT: Duration = Duration::from_secs(5);
-/// How often a waiting fetch asks the leaders for new records.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a small fetch that waits asks the leaders for new records.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Each poll reads all partitions of the fetch, so a larger fetch polls less often.
+const PARTITIONS_PER_INTERVAL: usize = 100;
+const LONGEST_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The time between two passes of a waiting fetch with this many partitions, if some of them are relayed.
+pub(super) fn poll_interval(partitions: usize) -> Duration {
+    let intervals = u32::try_from(partitions.div_ceil(PARTITIONS_PER_INTERVAL)).unwrap_or(u32::MAX);
+    POLL_INTERVAL.saturating_mul(intervals).min(LONGEST_POLL_INTERVAL)
+}
 
 /// The partitions of one pass that were read from their leaders.
 #[derive(Default)]
@@ -55,9 +64,9 @@ pub(super) struct Relayed {
 /// A partition that this broker reads from its leader.
 struct Target {
     position: usize,
-    key: Key,
+    topic_id: TopicId,
     topic: Arc<str>,
-    request: ReadRequest,
+    wanted: RequestedPartition,
 }
 
 /// Replaces the error of each partition that this broker does not lead, but serves. The error remains if the leader does not respond.
@@ -70,18 +79,23 @@ pub(super) async fn complete(
     if call.version < FOLLOWERS_FROM || !outcomes.iter().any(is_led_elsewhere) {
         return Relayed::default();
     }
-    let by_leader = plan(call, wanted, limits, outcomes);
+    let mut by_leader = plan(call, wanted, outcomes);
     if by_leader.is_empty() {
         return Relayed::default();
+    }
+    // A leader keeps no state for this fetch, so a fixed order would starve the last partitions.
+    for targets in by_leader.values_mut() {
+        rotate_randomly(call, targets);
     }
     // A leader can be as unresponsive as the store, so the claim leaves memory for this broker's own reads. Without memory, each
     // leader still returns one batch.
     let asked =
-        by_leader.values().flatten().map(|target| target.request.max_bytes).fold(0, usize::saturating_add);
+        by_leader.values().flatten().map(|target| usize::try_from(target.wanted.max_bytes).unwrap_or(0));
+    let asked = asked.fold(0, usize::saturating_add);
     let memory = call.context.fetches.claim_stalled(asked.min(limits.max_bytes).min(MAX_RELAYED_BYTES));
     let [mut claim, _turn] = timeout(FetchDeadline::WAIT, memory).await.unwrap_or_default();
-    let max_bytes = claim.bytes() / by_leader.len();
-    let reads = by_leader.iter().map(|(leader, targets)| read_from(call, *leader, targets, max_bytes));
+    let share = Limits { max_bytes: claim.bytes() / by_leader.len(), ..limits };
+    let reads = by_leader.iter().map(|(leader, targets)| read_from(call, *leader, targets, share));
     let responses = join_all(reads).await;
 
     let mut partitions = Vec::new();
@@ -96,8 +110,14 @@ pub(super) async fn complete(
             partitions.push((target.position, target.topic));
         }
     }
-    omit_excess(call, &partitions, limits, outcomes);
-    claim.shrink(partitions.iter().map(|(position, _)| bytes_of(&outcomes[*position])).sum());
+    if bytes_of(outcomes.iter()) > limits.max_bytes {
+        let has_records =
+            |position: &usize| outcomes[*position].as_ref().is_ok_and(|result| result.bytes > 0);
+        let mut order: Vec<_> = (0..outcomes.len()).filter(has_records).collect();
+        rotate_randomly(call, &mut order);
+        omit_excess(outcomes, order, limits);
+    }
+    claim.shrink(bytes_of(partitions.iter().map(|(position, _)| &outcomes[*position])));
     Relayed { partitions, claim }
 }
 
@@ -117,7 +137,6 @@ fn concerns_leadership(error: &ApiError) -> bool {
 fn plan(
     call: &Call,
     wanted: &[RequestedPartition],
-    limits: Limits,
     outcomes: &mut [Outcome],
 ) -> BTreeMap<NodeId, Vec<Target>> {
     let image = call.image();
@@ -127,12 +146,13 @@ fn plan(
             continue;
         }
         let Some(topic) = wanted.topic.find(&image) else { continue };
-        let (key, request) = ((topic.id, wanted.index), read_request(wanted, limits));
+        let key = (topic.id, wanted.index);
+        let epoch = (wanted.current_leader_epoch >= 0).then_some(wanted.current_leader_epoch);
         let Some((leader, LeaderEpoch(current))) = leader_to_read_from(call, &image, key) else { continue };
-        if !serves(call, &image, key, request.current_leader_epoch.is_some()) {
+        if !serves(call, &image, key, epoch.is_some()) {
             continue;
         }
-        match request.current_leader_epoch {
+        match epoch {
             Some(asked) if asked < current => {
                 let failure = ApiError::from(EpochError::Fenced { asked, current });
                 *outcome = Err(PartitionFailure { leader: Some((leader, current)), ..failure.into() });
@@ -141,8 +161,8 @@ fn plan(
             _ => match call.require_audit(&topic.name) {
                 Ok(()) => {
                     // With the epoch, a leader that does not know of the move yet waits for it.
-                    let request = ReadRequest { current_leader_epoch: Some(current), ..request };
-                    let target = Target { position, key, topic: topic.name.clone(), request };
+                    let wanted = RequestedPartition { current_leader_epoch: current, ..wanted.clone() };
+                    let target = Target { position, topic_id: topic.id, topic: topic.name.clone(), wanted };
                     by_leader.entry(leader).or_default().push(target);
                 }
                 Err(failure) => *outcome = Err(failure.into()),
@@ -183,48 +203,18 @@ async fn read_from(
     call: &Call,
     leader: NodeId,
     targets: &[Target],
-    max_bytes: usize,
+    limits: Limits,
 ) -> Option<Vec<Result<ReadResult, ApiError>>> {
     let forwarder = call.context.services.forwarder.as_ref()?;
-    let reads = targets.iter().map(|target| (target.key, target.request)).collect();
-    let request = RelayRequest { max_bytes, reads }.encode();
+    let request = encode_request(targets.iter().map(|target| (target.topic_id, &target.wanted)), limits);
     let response = forwarder.fetch(leader, request, CALL_LIMIT).await;
     let response =
         response.inspect_err(|error| tracing::debug!(%leader, %error, "cannot relay a fetch")).ok()?;
     decode_response(response).filter(|results| results.len() == targets.len())
 }
 
-/// Omits records if this broker's and the leaders' together exceed the limit of the response.
-fn omit_excess(call: &Call, relayed: &[(usize, Arc<str>)], limits: Limits, outcomes: &mut [Outcome]) {
-    if outcomes.iter().map(bytes_of).sum::<usize>() <= limits.max_bytes {
-        return;
-    }
-    let mut is_relayed = vec![false; outcomes.len()];
-    for (position, _) in relayed {
-        is_relayed[*position] = true;
-    }
-    // A fixed precedence would starve the other source.
-    let is_relayed_last = call.context.services.random.below(2) == 0;
-    let mut order: Vec<_> = (0..outcomes.len()).collect();
-    order.sort_by_key(|position| is_relayed[*position] == is_relayed_last);
-    let mut kept = 0;
-    for position in order {
-        let Ok(result) = &mut outcomes[position] else { continue };
-        if kept == 0 || result.bytes <= limits.max_bytes.saturating_sub(kept) {
-            kept += result.bytes;
-        } else {
-            *result = ReadResult {
-                records: Vec::new(),
-                aborted: limits.read_committed.then(Vec::new),
-                record_count: 0,
-                bytes: 0,
-                more: true,
-                ..*result
-            };
-        }
-    }
-}
-
-fn bytes_of(outcome: &Outcome) -> usize {
-    outcome.as_ref().map_or(0, |result| result.bytes)
+/// Lets any of the items, of which there is at least one, come first.
+fn rotate_randomly<T>(call: &Call, items: &mut [T]) {
+    let first = call.context.services.random.below(items.len() as u64);
+    items.rotate_left(usize::try_from(first).expect("it is below the length"));
 }

@@ -1,7 +1,7 @@
 //! The messages between a broker that [relays](super::relay) a fetch and the leader. They are Kafka's Fetch request and response.
 
 use aquifer_guard::{self as guard, shapes};
-use aquifer_partition::{AbortedTransaction, DivergingEpoch, ReadRequest, ReadResult};
+use aquifer_partition::{AbortedTransaction, DivergingEpoch, ReadResult};
 use aquifer_record::Batches;
 use aquifer_types::TopicId;
 use bytes::{Bytes, BytesMut};
@@ -10,68 +10,44 @@ use kafka_protocol::messages::fetch_response::{self, EpochEndOffset, FetchableTo
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 
+use super::outcome::{Limits, Outcome};
 use crate::errors::{ApiError, NONE};
-use crate::moves::Key;
+use crate::sessions::RequestedPartition;
 
 /// The first version that names topics by id. It never changes, because brokers of different releases must agree on it.
-const VERSION: i16 = 13;
-const NO_EPOCH: i32 = -1;
+pub(super) const VERSION: i16 = 13;
 
-/// The reads of one fetch from one leader. The response has one result for each, in the same order.
-pub(super) struct RelayRequest {
-    /// The limit of all records. A first batch may be larger.
-    pub(super) max_bytes: usize,
-    /// All have the same isolation level.
-    pub(super) reads: Vec<(Key, ReadRequest)>,
+/// Encodes the reads of one fetch from one leader. The response has one result for each, in the same order.
+pub(super) fn encode_request<'a>(
+    reads: impl Iterator<Item = (TopicId, &'a RequestedPartition)>,
+    limits: Limits,
+) -> Bytes {
+    let topics = reads.map(|(topic, wanted)| {
+        let partition = FetchPartition::default()
+            .with_partition(wanted.index)
+            .with_fetch_offset(wanted.offset)
+            .with_partition_max_bytes(wanted.max_bytes)
+            .with_current_leader_epoch(wanted.current_leader_epoch)
+            .with_last_fetched_epoch(wanted.last_fetched_epoch);
+        FetchTopic::default().with_topic_id(topic.0).with_partitions(vec![partition])
+    });
+    let request = FetchRequest::default()
+        .with_max_bytes(i32::try_from(limits.max_bytes).unwrap_or(i32::MAX))
+        .with_isolation_level(i8::from(limits.read_committed))
+        .with_topics(topics.collect());
+    encoded(&request)
 }
 
-impl RelayRequest {
-    pub(super) fn encode(&self) -> Bytes {
-        let limit = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
-        let topics = self.reads.iter().map(|((topic, index), read)| {
-            let partition = FetchPartition::default()
-                .with_partition(*index)
-                .with_fetch_offset(read.offset)
-                .with_partition_max_bytes(limit(read.max_bytes))
-                .with_current_leader_epoch(read.current_leader_epoch.unwrap_or(NO_EPOCH))
-                .with_last_fetched_epoch(read.last_fetched_epoch.unwrap_or(NO_EPOCH));
-            FetchTopic::default().with_topic_id(topic.0).with_partitions(vec![partition])
-        });
-        let read_committed = self.reads.iter().any(|(_, read)| read.read_committed);
-        let request = FetchRequest::default()
-            .with_max_bytes(limit(self.max_bytes))
-            .with_isolation_level(i8::from(read_committed))
-            .with_topics(topics.collect());
-        encoded(&request)
-    }
-
-    /// `None` if the request is malformed.
-    pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
-        guard::check(&shapes::FETCH, VERSION, &bytes).ok()?;
-        let request = FetchRequest::decode(&mut bytes, VERSION).ok()?;
-        let mut reads = Vec::new();
-        for topic in &request.topics {
-            for partition in &topic.partitions {
-                let epoch = |epoch: i32| (epoch != NO_EPOCH).then_some(epoch);
-                let read = ReadRequest {
-                    offset: partition.fetch_offset,
-                    max_bytes: usize::try_from(partition.partition_max_bytes).ok()?,
-                    min_one_batch: false,
-                    read_committed: request.isolation_level == 1,
-                    current_leader_epoch: epoch(partition.current_leader_epoch),
-                    last_fetched_epoch: epoch(partition.last_fetched_epoch),
-                };
-                reads.push(((TopicId(topic.topic_id), partition.partition), read));
-            }
-        }
-        Some(Self { max_bytes: usize::try_from(request.max_bytes).ok()?, reads })
-    }
+/// `None` if the request is malformed.
+pub(super) fn decode_request(mut bytes: Bytes) -> Option<FetchRequest> {
+    guard::check(&shapes::FETCH, VERSION, &bytes).ok()?;
+    FetchRequest::decode(&mut bytes, VERSION).ok()
 }
 
-pub(super) fn encode_response(results: &[Result<ReadResult, ApiError>]) -> Bytes {
-    let partitions = results.iter().map(|result| match result {
+pub(super) fn encode_response(outcomes: &[Outcome]) -> Bytes {
+    let partitions = outcomes.iter().map(|outcome| match outcome {
         Ok(result) => partition_data(result),
-        Err(error) => PartitionData::default().with_error_code(error.code),
+        Err(refused) => PartitionData::default().with_error_code(refused.failure.code),
     });
     let all = FetchableTopicResponse::default().with_partitions(partitions.collect());
     encoded(&FetchResponse::default().with_responses(vec![all]))

@@ -9,7 +9,9 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::ResponseError as Code;
 
 use super::legacy::BATCHES_FROM;
-use super::read::{Outcome, PartitionFailure, ReadPass, is_early};
+use super::local::count_sent;
+use super::outcome::{Outcome, PartitionFailure, is_early};
+use super::read::ReadPass;
 use crate::call::Call;
 use crate::errors::{FatalRequestError, NONE, without_storage_error};
 use crate::reply::{Reply, ReplyBuilder};
@@ -64,7 +66,7 @@ fn audit(call: &Call, fetching: &FetchPlan, pass: &ReadPass) {
 
 /// The answer with the outcomes of a pass, in the order of `fetching`.
 pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Result<Reply, FatalRequestError> {
-    pass.count_sent();
+    count_sent(&pass.partitions, &pass.outcomes);
     pass.record_turns(call);
     if call.context.services.audit.has_topics() {
         audit(call, fetching, &pass);

@@ -6,8 +6,9 @@ use aquifer_partition::Subscription;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::read::{Hold, Limits, ReadPass};
-use super::relay::POLL_INTERVAL;
+use super::outcome::Limits;
+use super::read::{Hold, ReadPass};
+use super::relay::poll_interval;
 use crate::call::Call;
 use crate::errors::FatalRequestError;
 use crate::login::check_not_revoked;
@@ -47,8 +48,11 @@ impl Wait {
         let now = Instant::now();
         let is_due = enough || now >= self.deadline;
         // No subscription reports the new records of a relayed partition.
-        let wake =
-            if pass.relayed.is_empty() { self.deadline } else { self.deadline.min(now + POLL_INTERVAL) };
+        let wake = if pass.relayed.is_empty() {
+            self.deadline
+        } else {
+            self.deadline.min(now + poll_interval(pass.outcomes.len()))
+        };
         match pass.hold {
             // There is nothing to report until one of the partitions opens or the hold ends.
             Some(Hold { until, is_complete: true }) => Some(until),

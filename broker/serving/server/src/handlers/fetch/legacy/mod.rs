@@ -21,7 +21,8 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use tokio::task::yield_now;
 
 use self::convert::{Conversion, Output, Source};
-use super::read::{Limits, ReadPass};
+use super::outcome::Limits;
+use super::read::ReadPass;
 use super::wait::Wait;
 use super::{SCARCE_WAIT, respond};
 use crate::budget::Claim;
