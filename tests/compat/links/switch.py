@@ -104,6 +104,7 @@ def drill() -> None:
     south.run("topic", "create", "later")
     produce(south, "later", range(10))
     south.run("config", "alter", "topic", "orders", "--set=retention.ms=999999999")
+    south.run("topic", "alter", "orders", "--replication-factor=2")
     south.run("user", "delete", "leaver", "--yes")
     applications.run_on(south)
     applications.stop()
@@ -118,6 +119,7 @@ def drill() -> None:
     check_roles(north, south)
     check(position(north, "pending") == 7, "the last transaction's position is", position(north, "pending"))
     check("999999999" in north.run("config", "describe", "topic", "orders"), "the config has not returned")
+    check(north.json("topic", "describe", "orders")[0]["replication_factor"] == 2, "the factor has not returned")
     check(numbers(north, "later") == list(range(10)), "the new topic has not returned")
 
     applications.run_on(north)
@@ -138,6 +140,9 @@ def mistakes() -> None:
         check(reason in (text := site.link("switch", "--yes", expect=1)), text)
         check(primary.is_primary(), "a refused switch has changed the primary")
 
+    until(lambda: "orders" in standby.run("topic", "list"), "the copy of the topic")
+    text = standby.run("config", "alter", "topic", "orders", "--set=segment.ms=9999999", "--dry-run", expect=1)
+    check("link" in text, text)
     check_refusal("it is not a standby", primary)
     primary.link_file.unlink()
     check_refusal(str(primary.link_file))

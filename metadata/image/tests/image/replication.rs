@@ -5,6 +5,7 @@ use aquifer_types::NodeId;
 
 use crate::features::raise;
 use crate::fixture::{Cluster, NODE, OTHER, register};
+use crate::restore::restored;
 
 const THIRD: NodeId = NodeId(77);
 
@@ -81,6 +82,14 @@ fn the_number_of_replicas_of_all_partitions_survives_an_unpin() {
         unpin(&mut cluster);
         assert_eq!(factor(&cluster), expected, "after an assignment of {count}");
     }
+}
+
+#[test]
+fn the_number_of_replicas_of_all_partitions_survives_a_restore_that_ends_the_pins() {
+    let mut cluster = three_brokers(Cluster::new());
+    reassign(&mut cluster, &[0, 1, 2], 2);
+    cluster.image = restored(&cluster.image, &cluster.image, &[7, 8, 9]);
+    assert_eq!((factor(&cluster), cluster.image.assigned_partitions().count()), (2, 0));
 }
 
 #[test]

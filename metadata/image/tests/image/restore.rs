@@ -10,7 +10,7 @@ use crate::fixture::*;
 
 const GENERATION: Generation = Generation { number: 9, token: Uuid::from_u128(9) };
 
-fn restored(point: &Image, newest: &Image, brokers: &[u32]) -> Image {
+pub(crate) fn restored(point: &Image, newest: &Image, brokers: &[u32]) -> Image {
     let brokers: BTreeSet<_> = brokers.iter().copied().map(NodeId).collect();
     let mut image = point.clone();
     image.restore(Restore {

@@ -33,6 +33,16 @@ pub(crate) struct Network {
     pub(crate) fault: Mutex<Option<ForwardError>>,
 }
 
+impl Network {
+    /// Waits for the latency, and returns the leader and the fault of this call.
+    async fn reach(&self, leader: NodeId) -> (Server, Option<ForwardError>) {
+        self.calls.fetch_add(1, Ordering::Relaxed);
+        let latency = LATENCY + *self.extra_latency.lock();
+        sleep(latency).await;
+        (self.servers.lock()[&leader].clone(), self.fault.lock().take())
+    }
+}
+
 impl Forwarder for Network {
     fn send(
         &self,
@@ -41,14 +51,10 @@ impl Forwarder for Network {
         _: Duration,
     ) -> BoxFuture<'_, Result<Bytes, ForwardError>> {
         Box::pin(async move {
-            self.calls.fetch_add(1, Ordering::Relaxed);
-            let latency = LATENCY + *self.extra_latency.lock();
-            sleep(latency).await;
-            let (server, fault) = (self.servers.lock()[&leader].clone(), self.fault.lock().take());
-            match fault {
-                None => server.append_forwarded(request).await,
-                Some(error @ ForwardError::NotDelivered(_)) => Err(error),
-                Some(error @ ForwardError::Unknown(_)) => {
+            match self.reach(leader).await {
+                (server, None) => server.append_forwarded(request).await,
+                (_, Some(error @ ForwardError::NotDelivered(_))) => Err(error),
+                (server, Some(error @ ForwardError::Unknown(_))) => {
                     server.append_forwarded(request).await.and(Err(error))
                 }
             }
@@ -62,11 +68,9 @@ impl Forwarder for Network {
         _: Duration,
     ) -> BoxFuture<'_, Result<Bytes, ForwardError>> {
         Box::pin(async move {
-            sleep(LATENCY).await;
-            let (server, fault) = (self.servers.lock()[&leader].clone(), self.fault.lock().take());
-            match fault {
-                None => server.read_relayed(request).await,
-                Some(error) => Err(error),
+            match self.reach(leader).await {
+                (server, None) => server.read_relayed(request).await,
+                (_, Some(error)) => Err(error),
             }
         })
     }
@@ -87,16 +91,20 @@ impl Cluster {
     }
 
     pub(crate) async fn start_with(streams: StreamsConfig) -> Self {
+        Self::start_as(|_| Setup { streams: streams.clone(), ..Setup::default() }).await
+    }
+
+    /// `setup` has the options of a broker, apart from those that make it a member.
+    pub(crate) async fn start_as(setup: impl Fn(NodeId) -> Setup) -> Self {
         let (network, store) = (Arc::new(Network::default()), open_store("memory://").await);
         let mut cluster = Self { nodes: Vec::new(), network, topic: Uuid::nil() };
         for id in (1..=3).map(NodeId) {
             let node = Node::start_as(Setup {
                 config: ServerConfig::new(id),
                 store: Some(store.clone()),
-                streams: streams.clone(),
                 cluster: cluster.nodes.first().map(|first| first.metadata.clone()),
                 forwarder: Some(cluster.network.clone()),
-                ..Setup::default()
+                ..setup(id)
             })
             .await;
             if cluster.nodes.is_empty() {

@@ -1,10 +1,13 @@
 //! Fetches that reach a broker which does not lead the partition.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use aquifer_image::{AlterConfigs, ConfigResource, REPLICATION_FACTOR_CONFIG, StopBroker};
+use aquifer_audit::AuditOptions;
+use aquifer_image::{AlterConfigs, ConfigResource, CreatePartitions, REPLICATION_FACTOR_CONFIG, StopBroker};
 use aquifer_server::ForwardError;
-use aquifer_types::NodeId;
+use aquifer_stream::StreamsConfig;
+use aquifer_types::{NodeId, TopicId};
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::fetch_request::FetchPartition;
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -14,7 +17,8 @@ use uuid::Uuid;
 
 use crate::client::{Client, batch, fetch, produce};
 use crate::cluster::{Cluster, NOT_LEADER};
-use crate::transactions;
+use crate::node::Setup;
+use crate::{quotas, transactions};
 
 const NO_EPOCH: i32 = -1;
 /// Longer than the former leader serves every client.
@@ -54,10 +58,10 @@ async fn code(cluster: &Cluster, broker: u32, version: i16, epoch: i32) -> i16 {
     data.error_code
 }
 
-/// Adds partition 1, which broker 1 still leads.
-fn with_local(mut request: FetchRequest) -> FetchRequest {
-    let local = FetchPartition::default().with_partition(1).with_partition_max_bytes(1 << 20);
-    request.topics[0].partitions.push(local);
+/// Adds partition 1, which stays with broker 1.
+fn with_second(mut request: FetchRequest) -> FetchRequest {
+    let second = FetchPartition::default().with_partition(1).with_partition_max_bytes(1 << 20);
+    request.topics[0].partitions.push(second);
     request
 }
 
@@ -110,7 +114,7 @@ async fn of_the_brokers_that_are_not_listed_only_the_former_leader_serves_and_on
 async fn a_waiting_fetch_survives_two_moves_and_returns_the_next_record_promptly() {
     let cluster = Cluster::start().await;
     let mut client = cluster.client(1);
-    let request = with_local(fetch(12, "t", Uuid::nil(), 0)).with_max_wait_ms(20_000);
+    let request = with_second(fetch(12, "t", Uuid::nil(), 0)).with_max_wait_ms(20_000);
     let id = client.send(12, &request).await;
     for broker in [2, 3] {
         sleep(Duration::from_secs(1)).await;
@@ -174,7 +178,7 @@ async fn local_and_relayed_records_share_the_limit_of_a_response_and_neither_sta
     let cluster = moved("1").await;
     let mut client = cluster.client(1);
     client.call(9, &produce(9, "t", Uuid::nil(), 1, -1, batch(&["local"]))).await;
-    let request = with_local(fetch(12, "t", Uuid::nil(), 0)).with_max_bytes(1);
+    let request = with_second(fetch(12, "t", Uuid::nil(), 0)).with_max_bytes(1);
     let mut served = [0, 0];
     for _ in 0..30 {
         let partitions = client.call(12, &request).await.responses.remove(0).partitions;
@@ -184,6 +188,94 @@ async fn local_and_relayed_records_share_the_limit_of_a_response_and_neither_sta
     }
     assert!(served.iter().all(|count| *count > 0), "{served:?}");
     cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_relayed_partition_starves_behind_another_one_of_its_leader() {
+    let cluster = Cluster::start().await;
+    for index in [0, 1] {
+        cluster.client(1).call(9, &produce(9, "t", Uuid::nil(), index, -1, batch(&["a"]))).await;
+    }
+    let (mut client, mut served) = (cluster.client(3), [0, 0]);
+    let request = with_second(fetch(12, "t", Uuid::nil(), 0)).with_max_bytes(1);
+    for _ in 0..30 {
+        let partitions = client.call(12, &request).await.responses.remove(0).partitions;
+        served[partitions.iter().position(|it| bytes(it) > 0).expect("the first batch is exempt")] += 1;
+    }
+    assert!(served.iter().all(|count| *count > 0), "{served:?}");
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_fetch_that_waits_polls_its_leader_less_often() {
+    const PARTITIONS: i32 = 1_000;
+    let cluster = Cluster::start().await;
+    let leaders = (2..PARTITIONS).map(|_| NodeId(1)).collect();
+    let more = CreatePartitions { id: TopicId(cluster.topic), total: PARTITIONS, leaders };
+    cluster.nodes[0].metadata.propose(more).await.expect("the count is valid");
+    let mut request = fetch(12, "t", Uuid::nil(), 0).with_max_wait_ms(5_000);
+    let first = request.topics[0].partitions[0].clone();
+    request.topics[0].partitions = (0..PARTITIONS).map(|index| first.clone().with_partition(index)).collect();
+    let partitions = cluster.client(3).call(12, &request).await.responses.remove(0).partitions;
+    assert!(partitions.iter().all(|it| it.error_code == 0));
+    let polls = cluster.network.calls.load(Ordering::Relaxed);
+    assert!((10..=12).contains(&polls), "{polls}");
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn relays_to_an_unresponsive_leader_leave_memory_for_the_brokers_own_reads() {
+    let streams =
+        StreamsConfig { upload_age: Duration::from_secs(1), log_cache_bytes: 0, ..StreamsConfig::default() };
+    let cluster = Cluster::start_with(streams).await;
+    cluster.client(1).call(9, &produce(9, "t", Uuid::nil(), 1, -1, batch(&["stored"]))).await;
+    sleep(Duration::from_secs(10)).await;
+    cluster.move_to(2).await;
+    *cluster.network.extra_latency.lock() = Duration::from_secs(4);
+    let mut large = fetch(12, "t", Uuid::nil(), 0);
+    large.topics[0].partitions[0].partition_max_bytes = 8 << 20;
+    let mut waiting: Vec<_> = (0..20).map(|_| cluster.client(1)).collect();
+    for client in &mut waiting {
+        client.send(12, &large).await;
+    }
+    sleep(Duration::from_secs(1)).await;
+
+    let mut own = fetch(12, "t", Uuid::nil(), 0);
+    own.topics[0].partitions[0].partition = 1;
+    let began = Instant::now();
+    assert!(bytes(&first(&mut cluster.client(1), 12, &own).await) > 0);
+    assert!(began.elapsed() < Duration::from_millis(100), "{:?}", began.elapsed());
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_clients_broker_audits_a_relayed_read_and_charges_its_quota() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = |node: NodeId| dir.path().join(format!("audit-{node}.log"));
+    let cluster = Cluster::start_as(|node| {
+        let log = Some(path(node).display().to_string());
+        let audit = AuditOptions { log, topics: vec!["t".to_owned()], ..AuditOptions::default() };
+        Setup { audit, ..Setup::default() }
+    })
+    .await;
+    cluster.client(1).produce("t", batch(&["a", "x".repeat(10_000).as_str()])).await;
+    quotas::limit(&cluster.nodes[0], "consumer_byte_rate", 100.0).await;
+    let (mut client, request) = (cluster.client(3), fetch(12, "t", Uuid::nil(), 0));
+    assert!(bytes(&first(&mut client, 12, &request).await) > 10_000);
+    let throttled = cluster.client(3).call(12, &request).await;
+    assert!(throttled.responses.is_empty() && throttled.throttle_time_ms > 60_000, "{throttled:?}");
+    cluster.stop().await;
+
+    let reads = |node| {
+        let log = std::fs::read_to_string(path(NodeId(node))).expect("it is there");
+        log.lines().filter(|line| line.contains(r#""action":"Read""#)).map(str::to_owned).collect::<Vec<_>>()
+    };
+    let [read] = &reads(3)[..] else { panic!("{:?}", reads(3)) };
+    assert!(
+        read.contains(r#""resource":"topic:t""#) && read.contains(r#""offsets":{"0":[[0,1]]}"#),
+        "{read}"
+    );
+    assert!(reads(1).is_empty(), "{:?}", reads(1));
 }
 
 #[tokio::test(start_paused = true)]

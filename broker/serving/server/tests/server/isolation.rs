@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::MetadataRequest;
+use aquifer_guard::COPIES_TAG;
+use bytes::Bytes;
+use kafka_protocol::messages::{DescribeClusterRequest, MetadataRequest};
 use tokio::time::{Instant, sleep};
 
 use crate::client::{Client, batch, fetch, produce};
@@ -66,5 +68,17 @@ async fn a_consumer_reads_to_the_end_before_it_is_turned_away() {
     assert!(!receives_metadata(&node, "consumer").await);
     sleep(Duration::from_secs(10)).await;
     assert!(receives_metadata(&node, "consumer").await, "it has found no other broker");
+    node.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_copies_of_the_wal_are_reported_only_while_the_broker_can_know_them() {
+    let node = Node::start().await;
+    let request = DescribeClusterRequest::default().with_unknown_tagged_field(COPIES_TAG, Bytes::new());
+    for (is_isolated, expected) in [(false, Some(Bytes::from_static(b"1"))), (true, None)] {
+        set_isolated(&node, is_isolated).await;
+        let mut response = client(&node, "tool").call(1, &request).await;
+        assert_eq!(response.unknown_tagged_fields.remove(&COPIES_TAG), expected);
+    }
     node.stop().await;
 }
