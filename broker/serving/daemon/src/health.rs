@@ -21,10 +21,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::conditions::{self, Monitor};
 use crate::metrics::{self, Page};
-use crate::readiness::Readiness;
+use crate::readiness::{LEADER_SILENCE, Readiness};
 
-/// A quorum member that has had no contact with its leader for this long may have stale metadata.
-const LEADER_SILENCE: Duration = Duration::from_secs(5);
 /// How often a running node checks its readiness and its conditions.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+/// A quorum member that has had no contact with its leader, or a leader with its majority, for this long may have stale metadata.
+pub(crate) const LEADER_SILENCE: Duration = Duration::from_secs(5);
 /// How long a node is not ready before that is logged.
 const LOG_AFTER: Duration = Duration::from_secs(5);
 /// The interval between further log lines.

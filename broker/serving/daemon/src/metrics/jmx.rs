@@ -3,7 +3,6 @@
 //! A metric of Kafka that Aquifer cannot measure is absent. A constant in its place would make an alert look as if it worked.
 
 use std::fmt::Result;
-use std::time::Duration;
 
 use aquifer_groups::{GroupKind, GroupPhase};
 use aquifer_image::{Broker, Image};
@@ -17,20 +16,18 @@ use super::topics::Topics;
 use super::{BrokerLayers, Page, catalog};
 use crate::lag::Lags;
 use crate::process_use::disk_bytes;
+use crate::readiness::LEADER_SILENCE;
 
 /// The values of Kafka's `BrokerState`.
 const STARTING: u64 = 1;
 const RUNNING: u64 = 3;
-
-/// A leader of the quorum that has not heard from a majority for this long is not counted as the active controller.
-const MAJORITY_SILENCE_LIMIT: Duration = Duration::from_secs(5);
 
 /// The metrics that a dedicated controller also has.
 pub(super) fn write_node(out: &mut Encoder<'_>, page: &Page) -> Result {
     let status = page.quorum.as_ref().map(Quorum::status);
     // A leader keeps its role after the loss of its majority, whereas Kafka's resigns.
     let leads = status.as_ref().is_some_and(|it| it.role == Role::Leader);
-    let has_majority = page.quorum.as_ref().is_some_and(|quorum| quorum.silence() < MAJORITY_SILENCE_LIMIT);
+    let has_majority = page.quorum.as_ref().is_some_and(|quorum| quorum.silence() < LEADER_SILENCE);
     out.single(catalog::JMX_ACTIVE_CONTROLLER, leads && has_majority)?;
     if let Some(status) = status {
         out.single(catalog::JMX_QUORUM_LEADER, status.leader.map_or(-1, |node| i64::from(node.get())))?;
