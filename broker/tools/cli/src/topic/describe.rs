@@ -11,7 +11,7 @@ use aquifer_kafka_client::{
     Topic, TopicPartition,
 };
 use aquifer_types::Counted;
-use futures::future::{join, join_all};
+use futures::future::{join, join_all, try_join};
 use indicatif::BinaryBytes;
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
@@ -66,10 +66,14 @@ struct Known {
     latest: Offsets,
     /// By broker and partition.
     sizes: BTreeMap<(i32, TopicPartition), u64>,
-    overrides: BTreeMap<String, Overrides>,
+    configs: BTreeMap<String, TopicConfigs>,
     copies: Copies,
-    /// The replication factor and `min.insync.replicas` of each topic.
-    replication: BTreeMap<String, Vec<ConfigValues>>,
+}
+
+struct TopicConfigs {
+    overrides: Overrides,
+    replication_factor: Option<u32>,
+    minimum: Option<u32>,
 }
 
 pub(super) async fn show(client: &Client, patterns: &[String], connect: &ConnectionArgs) -> Outcome {
@@ -95,12 +99,11 @@ impl Known {
         let leaderless = by_leader.remove(&None).unwrap_or_default();
         warn_about("these partitions have no leader, so their offsets and sizes are unknown", &leaderless);
         // The options come first, because their requests must not queue behind a slow query on the same connection.
-        let overrides = overrides(client, topics).await;
-        let replication = replication(client, topics).await;
+        let configs = configs(client, topics).await;
         let offsets = join_all(by_leader.values().map(|led| offsets(client, topics, led)));
         let led: Vec<_> = by_leader.values().flatten().cloned().collect();
         let (offsets, sizes) = join(offsets, sizes(client, &led)).await;
-        let mut known = Self { sizes, overrides, replication, ..Self::default() };
+        let mut known = Self { sizes, configs, ..Self::default() };
         for (earliest, latest) in offsets {
             known.earliest.extend(earliest);
             known.latest.extend(latest);
@@ -125,16 +128,12 @@ impl Known {
             });
         }
         let bytes = topic.partitions.iter().map(|partition| partition.details?.bytes).sum();
-        let number = |name: &str| {
-            let config =
-                self.replication.get(&topic.name)?.iter().find(|config| config.entry.name == name)?;
-            config.entry.value.as_deref()?.parse().ok()
-        };
+        let configs = self.configs.get(&topic.name);
         topic.details = Some(TopicDetails {
             bytes,
-            configs: self.overrides.get(&topic.name).cloned(),
-            replication_factor: number(REPLICATION_FACTOR),
-            minimum: number(MIN_INSYNC_REPLICAS),
+            configs: configs.map(|it| it.overrides.clone()),
+            replication_factor: configs.and_then(|it| it.replication_factor),
+            minimum: configs.and_then(|it| it.minimum),
             copies,
         });
         topic
@@ -180,40 +179,45 @@ async fn sizes(client: &Client, partitions: &[TopicPartition]) -> BTreeMap<(i32,
     sizes
 }
 
-async fn overrides(client: &Client, topics: &[Topic]) -> BTreeMap<String, Overrides> {
-    let mut overrides = BTreeMap::new();
-    for resources in resources(topics).chunks(TOPICS_PER_REQUEST) {
-        let mut configs = match in_time(client.known_configs(resources, &[])).await {
-            Ok(configs) => configs,
+async fn configs(client: &Client, topics: &[Topic]) -> BTreeMap<String, TopicConfigs> {
+    let resource = |topic: &Topic| Resource { kind: ResourceKind::Topic, name: topic.name.clone() };
+    let resources: Vec<_> = topics.iter().map(resource).collect();
+    let mut known = BTreeMap::new();
+    for resources in resources.chunks(TOPICS_PER_REQUEST) {
+        // Brokers list the replication factor only if a request names it.
+        let both = try_join(
+            client.known_configs(resources, &[]),
+            client.known_configs(resources, &[REPLICATION_FACTOR]),
+        );
+        let (listed, factors) = match in_time(both).await {
+            Ok(both) => both,
             Err(reason) => {
                 warn(&format!("cannot read the options: {reason}"));
-                return overrides;
+                return known;
             }
         };
         for resource in resources {
-            let Some(options) = configs.remove(&resource.name) else { continue };
-            let set = options.into_iter().map(|option| option.entry).filter(|entry| resource.sets(entry));
-            overrides.insert(resource.name.clone(), set.map(|entry| (entry.name, entry.value)).collect());
+            let Some(options) = listed.get(&resource.name) else { continue };
+            let set = options.iter().map(|option| &option.entry).filter(|entry| resource.sets(entry));
+            let configs = TopicConfigs {
+                overrides: set.map(|entry| (entry.name.clone(), entry.value.clone())).collect(),
+                replication_factor: factors.get(&resource.name).and_then(|it| number(it, REPLICATION_FACTOR)),
+                minimum: number(options, MIN_INSYNC_REPLICAS),
+            };
+            known.insert(resource.name.clone(), configs);
         }
     }
     let names = topics.iter().map(|topic| &topic.name);
-    let refused: Vec<_> = names.filter(|name| !overrides.contains_key(*name)).collect();
+    let refused: Vec<_> = names.filter(|name| !known.contains_key(*name)).collect();
     warn_about(
         "cannot read the options of these topics (they require DescribeConfigs on the topic)",
         &refused,
     );
-    overrides
+    known
 }
 
-/// The query of the overrides has already warned about a topic whose configs cannot be read.
-async fn replication(client: &Client, topics: &[Topic]) -> BTreeMap<String, Vec<ConfigValues>> {
-    let configs =
-        in_time(client.known_configs(&resources(topics), &[REPLICATION_FACTOR, MIN_INSYNC_REPLICAS])).await;
-    configs.unwrap_or_default()
-}
-
-fn resources(topics: &[Topic]) -> Vec<Resource> {
-    topics.iter().map(|topic| Resource { kind: ResourceKind::Topic, name: topic.name.clone() }).collect()
+fn number(options: &[ConfigValues], name: &str) -> Option<u32> {
+    options.iter().find(|option| option.entry.name == name)?.entry.value.as_deref()?.parse().ok()
 }
 
 /// One table for the partitions of all topics, followed by a summary of each topic.
