@@ -82,6 +82,8 @@ async fn a_topic_is_described_and_read_in_ranges() {
     ] {
         assert_eq!(node.run(&format!("consume {flags}")), expected, "{flags}");
     }
+    let (_, records, warning) = node.attempt("consume log-a --until-end");
+    assert!(records.is_empty() && warning.contains("use -o :end"), "{records}{warning}");
     let pasted = output(node.command("consume log-a -p 0 --until-end").arg("--offset=3:1\u{202f}000"));
     assert_eq!(pasted, "a3\na4\n");
 

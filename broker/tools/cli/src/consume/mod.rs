@@ -106,6 +106,11 @@ async fn read_shared(client: &Client, consume: &Consume, group: &str, printer: &
 
 async fn read(client: &Client, consume: &Consume, printer: &mut Printer<'_>) -> Outcome {
     let range = consume.range.range()?;
+    if range.is_empty() && consume.group.is_none() {
+        warn(
+            "the command starts and ends at the end of each partition; to read the existing records, use -o :end",
+        );
+    }
     let places = consume.places(client).await?;
     let committed_only =
         consume.isolation_level.map_or(client.reads_committed(), |level| level == Isolation::ReadCommitted);

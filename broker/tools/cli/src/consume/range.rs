@@ -164,6 +164,11 @@ impl Range {
         !matches!(self.start, Start::Earliest | Start::Latest)
     }
 
+    /// Whether it starts and ends at the current end of each partition.
+    pub(super) fn is_empty(&self) -> bool {
+        self.start == Start::Latest && self.ends.contains(&End::Latest)
+    }
+
     /// The first offset to read from each partition of `latest`.
     pub(super) async fn starts(&self, client: &Client, latest: &Offsets) -> Result<Offsets, ClientError> {
         let places: Vec<_> = latest.keys().cloned().collect();
