@@ -176,6 +176,23 @@ pub enum AppendError {
     Storage(String),
 }
 
+impl AppendError {
+    /// Whether the metrics count this error as a failed request. As in Kafka, they omit changes of the leader, and batches that are
+    /// too large or corrupt.
+    pub(crate) fn counts_as_failure(&self) -> bool {
+        !matches!(
+            self,
+            Self::NotLeader
+                | Self::BehindRefused { .. }
+                | Self::Batch(
+                    BatchError::TooLarge { .. }
+                        | BatchError::BadLength { .. }
+                        | BatchError::BadChecksum { .. }
+                )
+        )
+    }
+}
+
 fn too_few(wanted: i32, copies: i32) -> String {
     if copies == 0 {
         return "the write-ahead log is not accepting writes: fewer brokers are available to mirror it than \

@@ -300,9 +300,7 @@ impl Partition {
     pub fn append(&self, records: BytesMut, request: &AppendRequest) -> Result<Appended, AppendError> {
         let (bytes, header) = (records.len(), BatchHeader::parse(&records).ok());
         let appended = self.check_and_append(records, request);
-        // As in Kafka, a change of the leader is no failure.
-        let has_failed = appended.as_ref().is_err_and(|error| !matches!(error, AppendError::NotLeader));
-        self.traffic.count_append(has_failed);
+        self.traffic.count_append(appended.as_ref().is_err_and(AppendError::counts_as_failure));
         match &appended {
             Ok(new) if !new.duplicate => {
                 self.count_written((new.last_offset - new.base_offset + 1).unsigned_abs(), bytes);

@@ -23,7 +23,7 @@ pub struct Traffic {
     pub store_bytes: u64,
     /// Attempts to append a batch.
     pub appends: u64,
-    /// The part of `appends` that was rejected.
+    /// The part of `appends` that failed. A change of the leader, and a batch that is too large or corrupt, do not count.
     pub failed_appends: u64,
     /// Reads of a partition by a fetch.
     pub fetches: u64,

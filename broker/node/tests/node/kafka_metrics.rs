@@ -31,7 +31,7 @@ async fn until_counted(cluster: &Quickstart, series: &str) {
 async fn the_minimum_isr_gauges_and_the_error_counters_follow_the_rejection_of_writes() {
     let mut cluster = Quickstart::new(3).await;
     cluster.start("--set metrics.exporter.names=jmx_exporter --set metrics.max.series=1").await;
-    output(&mut client(&cluster, "topic create lax -p 1 -r 3"));
+    output(&mut client(&cluster, "topic create lax -p 1 -r 3 -c max.message.bytes=500"));
     output(&mut client(&cluster, "topic create strict -p 1 -r 3 -c min.insync.replicas=3"));
     output(&mut client(&cluster, "partition move lax strict --to 1,2,3 --execute"));
     output(&mut client(&cluster, "partition elect lax strict"));
@@ -39,6 +39,9 @@ async fn the_minimum_isr_gauges_and_the_error_counters_follow_the_rejection_of_w
     until_minimum_isr(&cluster, 0, 1).await;
 
     let input = cluster.dir().join("input");
+    fs::write(&input, "x".repeat(1_000)).expect("written");
+    let oversized = client(&cluster, "produce lax").arg(&input).output().expect("it runs");
+    assert!(String::from_utf8_lossy(&oversized.stderr).contains("MESSAGE_TOO_LARGE"), "{oversized:?}");
     fs::write(&input, "record\n").expect("written");
     output(client(&cluster, "produce lax").arg(&input));
     output(&mut client(&cluster, "consume lax --from-beginning --until-end"));

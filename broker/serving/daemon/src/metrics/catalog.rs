@@ -389,16 +389,16 @@ catalog! {
         JMX_BYTES_IN: Counter "kafka_server_brokertopicmetrics_bytesin_total" [topic]
             "Bytes produced through this broker. The series without a label covers all topics.";
         JMX_BYTES_OUT: Counter "kafka_server_brokertopicmetrics_bytesout_total" [topic]
-            "Bytes that this broker sent to consumers. The series without a label covers all topics.";
+            "Bytes that consumers read from this leader, also through other replicas. The series without a label covers all topics.";
         JMX_PRODUCES: Counter "kafka_server_brokertopicmetrics_totalproducerequests_total" [topic]
             "Attempts to append a batch to a partition that this broker leads. The series without a label covers all topics.";
         JMX_FAILED_PRODUCES: Counter "kafka_server_brokertopicmetrics_failedproducerequests_total" [topic]
-            "Attempts that were rejected for a reason other than a change of the leader. The series without a label covers all topics.";
+            "Rejected attempts, except for leader changes and oversized or corrupt batches. Unlike in Kafka, storage errors count. The series without a label covers all topics.";
         JMX_FETCHES: Counter "kafka_server_brokertopicmetrics_totalfetchrequests_total" [topic]
             "Reads of a partition for a Fetch response. A fetch session does not read idle partitions. The series without a label \
              covers all topics.";
         JMX_FAILED_FETCHES: Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" [topic]
-            "Reads that failed because of damaged records or a storage error. The series without a label covers all topics.";
+            "Reads that failed because of damaged records or, unlike in Kafka, a storage error. The series without a label covers all topics.";
         JMX_LOG_START: Gauge "kafka_log_log_logstartoffset" [partition, topic] "Log start offset of the partition.";
         JMX_LOG_END: Gauge "kafka_log_log_logendoffset" [partition, topic] "Log end offset of the partition.";
         JMX_LOG_SIZE: Gauge "kafka_log_log_size" [partition, topic]
