@@ -9,6 +9,8 @@
 //! | Current | Relayed | Relayed if listed | Relayed | Not served |
 //! | None | Relayed | Not served | Relayed | Not served |
 //!
+//! A fetch with a newer epoch than this broker knows is [held](crate::arrival), because the partition may be moving here.
+//!
 //! Some clients that send no epoch look for the leader only after an error, so the former leader must return one at some time.
 //! A broker that is stopping returns it immediately, so that they connect to another broker in time.
 
