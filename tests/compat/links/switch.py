@@ -119,7 +119,8 @@ def drill() -> None:
     check_roles(north, south)
     check(position(north, "pending") == 7, "the last transaction's position is", position(north, "pending"))
     check("999999999" in north.run("config", "describe", "topic", "orders"), "the config has not returned")
-    check(north.json("topic", "describe", "orders")[0]["replication_factor"] == 2, "the factor has not returned")
+    (orders,) = north.json("topic", "describe", "orders")
+    check(orders["replication_factor"] == 2, "the replication factor has not returned:", orders)
     check(numbers(north, "later") == list(range(10)), "the new topic has not returned")
 
     applications.run_on(north)
@@ -141,8 +142,8 @@ def mistakes() -> None:
         check(primary.is_primary(), "a refused switch has changed the primary")
 
     until(lambda: "orders" in standby.run("topic", "list"), "the copy of the topic")
-    text = standby.run("config", "alter", "topic", "orders", "--set=segment.ms=9999999", "--dry-run", expect=1)
-    check("link" in text, text)
+    dry_run = ["config", "alter", "topic", "orders", "--set=segment.ms=9999999", "--dry-run"]
+    check("follows the source" in (text := standby.run(*dry_run, expect=1)), text)
     check_refusal("it is not a standby", primary)
     primary.link_file.unlink()
     check_refusal(str(primary.link_file))
