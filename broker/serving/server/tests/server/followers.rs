@@ -75,11 +75,12 @@ async fn a_listed_replica_responds_like_a_follower_of_kafka() {
     for (broker, version) in [(1, 11), (1, 17), (3, 11), (3, 12), (3, 17)] {
         assert_eq!(code(&cluster, broker, version, NO_EPOCH).await, 0);
         assert_eq!(code(&cluster, broker, version, 1).await, 0);
-        assert_eq!(code(&cluster, broker, version, 0).await, Code::FencedLeaderEpoch.code());
+        let outdated = if version < 16 { Code::FencedLeaderEpoch.code() } else { NOT_LEADER };
+        assert_eq!(code(&cluster, broker, version, 0).await, outdated);
     }
     assert_eq!(code(&cluster, 1, 10, NO_EPOCH).await, NOT_LEADER);
-    let fenced = first(&mut cluster.client(1), 17, &with_epoch(fetch(17, "t", cluster.topic, 0), 0)).await;
-    assert_eq!((fenced.current_leader.leader_id.0, fenced.current_leader.leader_epoch), (2, 1));
+    let hinted = first(&mut cluster.client(1), 17, &with_epoch(fetch(17, "t", cluster.topic, 0), 0)).await;
+    assert_eq!((hinted.current_leader.leader_id.0, hinted.current_leader.leader_epoch), (2, 1));
     let mut platformatic = with_epoch(fetch(17, "t", cluster.topic, 0), 0);
     platformatic.topics[0].partitions[0].last_fetched_epoch = 0;
     for broker in [1, 2] {
@@ -100,7 +101,7 @@ async fn a_listed_replica_responds_like_a_follower_of_kafka() {
 #[tokio::test(start_paused = true)]
 async fn of_the_brokers_that_are_not_listed_only_the_former_leader_serves_and_only_briefly() {
     let cluster = moved("1").await;
-    assert_eq!(code(&cluster, 1, 17, 0).await, Code::FencedLeaderEpoch.code());
+    assert_eq!(code(&cluster, 1, 12, 0).await, Code::FencedLeaderEpoch.code());
     assert_eq!(
         [code(&cluster, 1, 17, NO_EPOCH).await, code(&cluster, 3, 17, NO_EPOCH).await],
         [0, NOT_LEADER]

@@ -1,5 +1,6 @@
 //! Fetch: sends records without copying them, with long polls and fetch sessions.
 
+mod hints;
 mod legacy;
 mod local;
 mod outcome;

@@ -9,6 +9,7 @@
 //! | Current | Relayed | Relayed if listed | Relayed | Not served |
 //! | None | Relayed | Not served | Relayed | Not served |
 //!
+//! A client that takes leader hints gets `NOT_LEADER_OR_FOLLOWER` with a hint instead of `FENCED_LEADER_EPOCH`.
 //! A fetch with a newer epoch than this broker knows is [held](crate::arrival), because the partition may be moving here.
 //!
 //! Some clients that send no epoch look for the leader only after an error, so the former leader must return one at some time.
@@ -25,6 +26,7 @@ use futures::future::join_all;
 use kafka_protocol::ResponseError as Code;
 use tokio::time::timeout;
 
+use super::hints::takes_hints;
 use super::outcome::{Limits, Outcome, PartitionFailure, bytes_of, omit_excess};
 use super::relay_codec::{decode_response, encode_request};
 use crate::budget::Claim;
@@ -155,6 +157,8 @@ fn plan(
             continue;
         }
         match epoch {
+            // franz-go follows a hint only with NOT_LEADER_OR_FOLLOWER, and otherwise waits up to 5 s for new metadata.
+            Some(asked) if asked < current && takes_hints(call.version, wanted) => {}
             Some(asked) if asked < current => {
                 let failure = ApiError::from(EpochError::Fenced { asked, current });
                 *outcome = Err(PartitionFailure { leader: Some((leader, current)), ..failure.into() });

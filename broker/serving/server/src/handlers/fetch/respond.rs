@@ -8,6 +8,7 @@ use aquifer_types::NodeId;
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::ResponseError as Code;
 
+use super::hints::{HINTS_FROM, takes_hints};
 use super::legacy::BATCHES_FROM;
 use super::local::count_sent;
 use super::outcome::{Outcome, PartitionFailure, is_early};
@@ -25,7 +26,6 @@ const STORAGE_ERROR_FROM: i16 = 6;
 const SESSIONS_FROM: i16 = 7;
 const REPLICAS_FROM: i16 = 11;
 const FLEXIBLE_FROM: i16 = 12;
-const ENDPOINTS_FROM: i16 = 16;
 
 /// A generous estimate of the size of a partition's fields, without its records.
 const PARTITION_BYTES: usize = 80;
@@ -106,12 +106,6 @@ pub(super) fn respond(call: &Call, fetching: &FetchPlan, pass: ReadPass) -> Resu
     let mut reply = writer.finish(&leaders)?;
     reply.claims = claims;
     Ok(reply)
-}
-
-/// Whether the request looks like one of `@platformatic/kafka` 1.x, which cannot parse the partitions that follow a leader hint.
-/// Other consumers send no last fetched epoch. A client without the hint finds the leader in the metadata.
-fn misreads_hints(wanted: &RequestedPartition) -> bool {
-    wanted.last_fetched_epoch >= 0 && wanted.last_fetched_epoch == wanted.current_leader_epoch
 }
 
 struct Writer<'a> {
@@ -204,7 +198,7 @@ impl<'a> Writer<'a> {
         self.fixed(wanted.index, code, [-1; 3], None);
         self.length(0);
         if self.flexible {
-            let takes_hints = self.call.version >= ENDPOINTS_FROM && !misreads_hints(wanted);
+            let takes_hints = takes_hints(self.call.version, wanted);
             let hint =
                 refused.leader.filter(|(node, _)| takes_hints && view::serves(&self.call.image(), *node));
             let out = self.out();
@@ -261,7 +255,7 @@ impl<'a> Writer<'a> {
 
     fn finish(mut self, leaders: &BTreeSet<NodeId>) -> Result<Reply, FatalRequestError> {
         if self.flexible {
-            if leaders.is_empty() || self.call.version < ENDPOINTS_FROM {
+            if leaders.is_empty() || self.call.version < HINTS_FROM {
                 self.out().put_u8(0);
             } else {
                 let image = self.call.context.image();
