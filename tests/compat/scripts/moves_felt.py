@@ -257,6 +257,8 @@ def run(admin: AdminClient, topics: list[str], clients: list[Client]) -> list[st
 
 
 def main() -> None:
+    # A consumer that has stayed with the first leader would never see the end of its relay.
+    check(MOVES % BROKERS != 0, "the number of moves must not be a multiple of", BROKERS)
     admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
     topics = [f"{name}-{side}" for name in NAMES for side in ("in", "out")]
     created = admin.create_topics([NewTopic(name, 1, replica_assignment=[[1]]) for name in topics])

@@ -7,8 +7,8 @@ use std::time::Duration;
 use aquifer_compat::{QuickstartCluster, run_script};
 use aquifer_services::Artifact;
 
-/// One move to each broker.
-const MOVES: u32 = 3;
+/// One move to each broker, and one away from the first leader, with which some consumers have stayed.
+const MOVES: u32 = 4;
 /// The time limit for the start of the clients, and for each move.
 const STEP_LIMIT: Duration = Duration::from_secs(180);
 
