@@ -4,7 +4,7 @@
 //! disk is then rebuilt as of each cut, and a node that starts on it must have all acknowledged records.
 
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -37,6 +37,18 @@ fn settings(disk: &Path) -> Vec<(String, String)> {
     .to_vec()
 }
 
+/// Compiles the library that User Mode Linux needs on processors with Intel AMX.
+fn xsave_library(dir: &Path) -> PathBuf {
+    let library = dir.join("uml_xsave.so");
+    let mut compiler = Command::new("cc");
+    // Symbols are bound at the start, because lazy binding would run on a small stack of the guest's kernel.
+    compiler.args(["-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-Werror", "-Wl,-z,now"]);
+    compiler.arg(script("uml_xsave.c")).arg("-ldl").arg("-o").arg(&library);
+    let output = compiler.output().expect("a C compiler");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    library
+}
+
 /// Runs the node until it has acknowledged enough records, and has stored a large metadata entry.
 async fn run_in_uml(dir: &Path, kernel: &Path, python: &Path, marks: u32, seed: u64) {
     let mut properties = settings(Path::new("/mnt/disk"));
@@ -46,7 +58,10 @@ async fn run_in_uml(dir: &Path, kernel: &Path, python: &Path, marks: u32, seed: 
     fs::write(dir.join("uml.properties"), text).expect("a file can be written");
     let scripts = script("");
     let mut command = Command::new(kernel);
-    command.args(["mem=768M", "rootfstype=hostfs", "rootflags=/", "ro", "quiet", "con=null", "ssl=null"]);
+    command.env("LD_PRELOAD", xsave_library(dir));
+    command.args(["mem=768M", "rootfstype=hostfs", "rootflags=/", "ro", "quiet"]);
+    // The kernel's errors go to its log. All other consoles are disconnected.
+    command.args(["con=null", "con0=null,fd:2", "ssl=null"]);
     command.arg(format!("init={}", script("uml_init.sh").display()));
     for (number, image) in ["disk.image", "log.image"].into_iter().enumerate() {
         command.arg(format!("ubd{number}={}", dir.join(image).display()));
@@ -79,7 +94,7 @@ fn uml_log(dir: &Path) -> String {
 }
 
 /// The first `count` lines of a history, as a history of its own.
-fn history_until(dir: &Path, count: usize) -> std::path::PathBuf {
+fn history_until(dir: &Path, count: usize) -> PathBuf {
     let history = fs::read_to_string(dir.join("history")).expect("it was written");
     let lines: Vec<&str> = history.lines().take(count).collect();
     assert_eq!(lines.len(), count, "a mark follows its lines");
