@@ -56,6 +56,7 @@ pub use acls::{Acl, AclFilter, AclOperation, AclPattern, AclPermission, AclResou
 pub use apis::Api;
 pub use aquifer_record::Compression;
 pub use aquifer_sasl::{ScramMechanism, console_client_id};
+pub use aquifer_types::time_text;
 pub use client::Client;
 pub use cluster::{Broker, Quorum, QuorumMember, Reassigned};
 pub use conditions::{
@@ -90,4 +91,4 @@ pub use transactions::{
     ListedTransaction, PartitionProducer, TRANSACTION_STATES, Transaction, TransactionFilter,
 };
 pub use users::{DEFAULT_ITERATIONS, User};
-pub use when::{When, time_text};
+pub use when::When;

@@ -3,6 +3,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use aquifer_runtime::Clock;
+use aquifer_types::time_text;
 
 /// A timestamp that a user entered, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,20 +76,6 @@ fn zone_offset_ms(zone: &str) -> Option<i64> {
     let minutes = if rest.is_empty() { 0 } else { field(rest.strip_prefix(':').unwrap_or(rest), 60)? };
     Some(sign * (field(hours, 24)? * 60 + minutes) * 60_000)
 }
-
-/// Formats a record's timestamp as a date that [`When`] can parse, or as a number if it has no such date.
-pub fn time_text(ms: i64) -> String {
-    match u64::try_from(ms) {
-        Ok(ms) if ms < LATEST_MS => {
-            let time = std::time::UNIX_EPOCH + Duration::from_millis(ms);
-            humantime::format_rfc3339_millis(time).to_string()
-        }
-        _ => ms.to_string(),
-    }
-}
-
-/// The end of the year 9999. Later dates have no standard format.
-const LATEST_MS: u64 = 253_402_300_800_000;
 
 #[cfg(test)]
 mod tests {

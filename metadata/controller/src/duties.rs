@@ -79,7 +79,9 @@ pub fn due(image: &Image, policy: &Policy, node: NodeId, now_ms: i64) -> Vec<Dut
     let Some(rank) = Rank::of(image, node) else { return duties };
     let is_free = |object: &ObjectId| !image.is_protected(*object);
     let is_early = |object: &ObjectId| matches!(image.object(*object), Some(ObjectState::Marked { at_ms, .. }) if *at_ms > marked_before);
-    let for_erasure: BTreeSet<_> = image.objects_to_erase(now_ms).filter(is_early).collect();
+    // An erasure takes precedence over the delay, and over kept points.
+    let is_due_only_for_erasure = |object: &ObjectId| is_early(object) || image.is_held(*object);
+    let for_erasure: BTreeSet<_> = image.objects_to_erase(now_ms).filter(is_due_only_for_erasure).collect();
     let deletable = || for_erasure.iter().copied().chain(image.marked_until(marked_before)).filter(is_free);
     let is_shared = deletable().nth(UNSHARED).is_some();
     let turn = (now_ms / TURN_MS).cast_unsigned();

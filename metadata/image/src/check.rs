@@ -32,6 +32,7 @@ impl Image {
         self.check_streams()?;
         self.check_objects()?;
         self.check_parked()?;
+        self.check_kept()?;
         self.check_brokers_and_segments()?;
         self.check_derived()
     }
@@ -84,7 +85,11 @@ impl Image {
             ensure!(goes_on, "the reassignment of {topic}-{index} is already complete or has no target");
         }
         let deleted: usize = self.deleted_topics().map(|deleted| deleted.partitions.len()).sum();
-        ensure!(self.streams.len() == 2 * (partitions + deleted), "a stream belongs to no partition");
+        let copied: usize = self.unfinished_copies().map(|copy| copy.partitions.len()).sum();
+        ensure!(
+            self.streams.len() == 2 * (partitions + deleted + copied),
+            "a stream belongs to no partition"
+        );
         for (stream, leader) in self.streams.iter() {
             let owns =
                 |it: &&Partition| it.data == stream.data_stream() && [it.data, it.meta].contains(&stream.id);
@@ -234,6 +239,17 @@ impl Image {
         Ok(())
     }
 
+    /// Each hold has a claim, and an object that existed at its point.
+    fn check_kept(&self) -> Result<(), Violation> {
+        for &(point, scope, object) in self.recovery.kept.holds.keys() {
+            let is_claimed =
+                self.kept_point(point).is_some_and(|kept| kept.has_scope(scope) && object < kept.below);
+            ensure!(is_claimed, "point {point} holds object {object} without a claim");
+            ensure!(self.object(object).is_some(), "point {point} holds the unknown object {object}");
+        }
+        Ok(())
+    }
+
     /// The derived indexes match the primary state.
     fn check_derived(&self) -> Result<(), Violation> {
         let mut rebuilt = self.clone();
@@ -246,6 +262,7 @@ impl Image {
         ensure!(self.led == rebuilt.led, "the index of leaders is wrong");
         ensure!(self.prepared == rebuilt.prepared, "the index of prepared objects is wrong");
         ensure!(self.marked == rebuilt.marked, "the index of marked objects is wrong");
+        ensure!(self.held == rebuilt.held, "the index of held objects is wrong");
         ensure!(self.sparse == rebuilt.sparse, "the index of sparse objects is wrong");
         ensure!(self.releasable == rebuilt.releasable, "the index of releasable streams is wrong");
         Ok(())

@@ -47,17 +47,26 @@ impl Image {
         self.recovery.undeleted.get(&topic).copied()
     }
 
-    /// The topic of a stream, which may be a deleted one.
+    /// The topic of a stream, which may be a deleted one or one that is being restored.
     pub fn topic_of(&self, stream: &Stream) -> &Topic {
-        let deleted = || self.deleted_topic(stream.topic).map(|deleted| &*deleted.topic);
-        self.topic(stream.topic).or_else(deleted).expect("an image has the topics of its streams")
+        let unlisted = || self.unlisted(stream.topic).map(|(topic, _)| topic);
+        self.topic(stream.topic).or_else(unlisted).expect("an image has the topics of its streams")
     }
 
-    /// The partition of a stream, which may be that of a deleted topic.
+    /// The partition of a stream, which may be that of such a topic.
     pub(crate) fn partition_of(&self, stream: &Stream) -> Option<&Partition> {
         match stream.deleted {
             false => self.partition(stream.topic, stream.partition),
-            true => self.deleted_topic(stream.topic)?.partitions.get(usize::try_from(stream.partition).ok()?),
+            true => self.unlisted(stream.topic)?.1.get(usize::try_from(stream.partition).ok()?),
         }
+    }
+
+    /// A topic that has streams but is not served, and its partitions.
+    fn unlisted(&self, id: TopicId) -> Option<(&Topic, &[Partition])> {
+        if let Some(deleted) = self.deleted_topic(id) {
+            return Some((&deleted.topic, &deleted.partitions));
+        }
+        let copy = self.unfinished_copies().find(|copy| copy.topic.id == id)?;
+        Some((&copy.topic, &copy.partitions))
     }
 }

@@ -8,6 +8,7 @@ use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 
 use crate::Image;
+use crate::kept::Hold;
 use crate::table::{Pair, StreamTable};
 
 /// The keys that the earlier image has and the later one lacks.
@@ -19,6 +20,8 @@ pub(crate) struct Removed {
     ranges: Vec<(StreamId, u64)>,
     manifests: Vec<(StreamId, u64)>,
     objects: Vec<ObjectId>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    holds: Vec<Hold>,
 }
 
 /// The primary state of `image` without the rows that equal those of `base`. The cost depends on the changes,
@@ -33,18 +36,22 @@ pub(crate) fn subtract(image: &Image, base: &Image, streams: &[Pair<'_>]) -> (Im
             .collect(),
         ..Removed::default()
     };
-    let changed = Image {
+    let mut changed = Image {
         topics: changed_rows(&base.topics, &image.topics, &mut removed.topics),
         partitions: changed_rows(&base.partitions, &image.partitions, &mut removed.partitions),
         manifests: changed_rows(&base.manifests, &image.manifests, &mut removed.manifests),
         objects: changed_rows(&base.objects, &image.objects, &mut removed.objects),
         ..image.clone()
     };
+    changed.recovery.kept.holds =
+        changed_rows(&base.recovery.kept.holds, &image.recovery.kept.holds, &mut removed.holds);
     (changed, removed)
 }
 
 /// The inverse of [`subtract`]. The result still lacks the new rows of the streams, and the derived indexes.
-pub(crate) fn add(base: &Image, changed: Image, removed: &Removed) -> Image {
+pub(crate) fn add(base: &Image, mut changed: Image, removed: &Removed) -> Image {
+    let holds = &mut changed.recovery.kept.holds;
+    *holds = patched(&base.recovery.kept.holds, std::mem::take(holds), &removed.holds);
     Image {
         topics: patched(&base.topics, changed.topics, &removed.topics),
         partitions: patched(&base.partitions, changed.partitions, &removed.partitions),

@@ -211,7 +211,7 @@ pub struct Stream {
     /// Its next leader reads them to open it. Known from [`Level::SPOOL`](crate::Level::SPOOL) on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_from: Option<u64>,
-    /// Whether its topic is a [deleted topic](crate::DeletedTopic) in its grace period.
+    /// Whether its topic is a [deleted topic](crate::DeletedTopic) in its grace period, or [is being restored](crate::TopicRestore).
     #[serde(default, skip_serializing_if = "is_default")]
     pub deleted: bool,
 }

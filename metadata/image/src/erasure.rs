@@ -137,6 +137,11 @@ impl Erasure {
 }
 
 impl TopicErasure {
+    /// For how long an unreferenced object with its removed records may stay readable.
+    pub fn grace_ms(&self) -> i64 {
+        self.delay_ms / GRACES_PER_DELAY
+    }
+
     pub(crate) fn tracks_copies(&self) -> bool {
         self.is_active || !self.pending.is_empty()
     }

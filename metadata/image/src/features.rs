@@ -97,6 +97,8 @@ impl Level {
     pub const REPLICATION_FACTOR: Self = Self::STORE_SAFETY;
     /// The call by which a replica serves a fetch with the records of the leader.
     pub const FETCH_RELAY: Self = Self::STORE_SAFETY;
+    /// Kept restore points, and the restore of topics from them.
+    pub const KEPT_POINTS: Self = Self::STORE_SAFETY;
     /// The highest level, at which new clusters start.
     pub const NEWEST: Self = Self::STORE_SAFETY;
 }
@@ -188,6 +190,7 @@ impl Command {
             Self::Erase(_) => Level::ERASURE,
             Self::AdvanceSegment(_) => Level::INTEGRITY,
             Self::RecordDisks(_) => Level::STORE_SAFETY,
+            Self::KeepPoints(_) | Self::RestoreTopics(_) => Level::KEPT_POINTS,
         }
     }
 

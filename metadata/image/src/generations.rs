@@ -106,6 +106,6 @@ impl Image {
 
     /// The number of committed objects, including those in the spool.
     pub fn committed_object_count(&self) -> usize {
-        self.objects.len() - self.prepared.len() - self.marked.len()
+        self.objects.len() - self.prepared.len() - self.marked.len() - self.held.marked
     }
 }

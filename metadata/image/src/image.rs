@@ -89,6 +89,7 @@ pub struct Image {
     pub(crate) led: OrdMap<NodeId, OrdSet<(TopicId, i32)>>,
     pub(crate) prepared: OrdSet<(i64, ObjectId)>,
     pub(crate) marked: OrdSet<(i64, ObjectId)>,
+    pub(crate) held: crate::kept::Held,
     pub(crate) sparse: OrdSet<ObjectId>,
     pub(crate) releasable: OrdSet<StreamId>,
 }
@@ -352,7 +353,7 @@ impl Image {
         ObjectId(self.next_object)
     }
 
-    /// Objects that were marked at or before a time, oldest mark first.
+    /// Objects that were marked at or before a time, oldest mark first, except the [held](Self::is_held) ones.
     pub fn marked_until(&self, at_ms: i64) -> impl Iterator<Item = ObjectId> {
         self.marked.range(..=(at_ms, ObjectId(u64::MAX))).map(|(_, id)| *id)
     }

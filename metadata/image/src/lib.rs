@@ -35,6 +35,7 @@ mod erasure;
 pub mod features;
 mod generations;
 mod image;
+mod kept;
 mod limits;
 mod links;
 mod manifests;
@@ -46,6 +47,7 @@ mod points;
 mod recovery;
 mod rejection;
 mod renames;
+mod restores;
 pub mod retention;
 mod salvage;
 mod security;
@@ -75,6 +77,7 @@ pub use erasure::{
 pub use features::Level;
 pub use generations::{ConfirmGeneration, Generation, Generations, ReserveGeneration};
 pub use image::{Changed, Configs, Image};
+pub use kept::{Admission, Claim, Cleanup, KeepReason, KeepSettings, KeptPoint, MAX_KEPT_CHANGES};
 pub use limits::*;
 pub use links::{
     Failover, LINK_PRODUCER_IDS, Link, LinkSettings, LinkState, LinkStop, Selection, Switch, SwitchStage,
@@ -89,6 +92,7 @@ pub use object_ids::{NESTED_OBJECTS, OBJECTS_PER_FOLDER};
 pub use points::{Boundary, OpenPoint, Point, PointReplay, Stage};
 pub use recovery::{Restore, Restored};
 pub use rejection::Rejection;
+pub use restores::{MAX_RESTORED_TOPICS, RestoreState, TopicCopy, TopicRestore};
 pub use salvage::Salvage;
 pub use security::{Acl, AclFilter, DelegationToken, Named, QuotaEntity, ScramKeys, Security};
 pub use store_change::{COPY_LANES, StoreChange, StoreCopy};

@@ -14,8 +14,11 @@ pub const MAX_TOPIC_NAME_LEN: usize = 249;
 /// The topic of the share coordinator.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
+/// The topic of the transaction coordinator.
+pub(crate) const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
+
 /// Topics that brokers write themselves.
-pub const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", SHARE_STATE_TOPIC];
+pub const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC];
 
 /// Whether a topic is one of the [`INTERNAL_TOPICS`].
 pub fn is_internal(topic_name: &str) -> bool {

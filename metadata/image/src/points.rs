@@ -111,6 +111,10 @@ pub(crate) struct Points {
     pub(crate) published: Option<Point>,
     /// Unreferenced objects that the open or the published point may need, each with the entry that released it.
     pub(crate) protected: OrdMap<ObjectId, LogIndex>,
+    /// Referenced objects that have lost ranges which these points may need, each with the last entry that released one. From
+    /// [`Level::KEPT_POINTS`] on.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) reduced: OrdMap<ObjectId, LogIndex>,
     /// Whether the store lacks objects of the published point. From [`Level::STORE_SAFETY`] on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_broken: bool,
@@ -129,6 +133,13 @@ impl Points {
         }
     }
 
+    /// Notes that the entry `at` has released some of the ranges of an object.
+    pub(crate) fn note_reduced(&mut self, object: ObjectId, at: LogIndex) {
+        if self.protects_from().is_some() {
+            self.reduced.insert(object, at);
+        }
+    }
+
     /// Replaces both points, and ends the protection of objects that neither of them needs.
     pub(crate) fn replace(&mut self, open: Option<OpenPoint>, published: Option<Point>) {
         let before = self.protects_from();
@@ -136,8 +147,10 @@ impl Points {
         (self.open, self.published) = (open, published);
         let from = self.protects_from();
         if from != before {
-            let needed = self.protected.iter().filter(|(_, at)| from.is_some_and(|from| **at >= from));
-            self.protected = needed.map(|(object, at)| (*object, *at)).collect();
+            for objects in [&mut self.protected, &mut self.reduced] {
+                let needed = objects.iter().filter(|(_, at)| from.is_some_and(|from| **at >= from));
+                *objects = needed.map(|(object, at)| (*object, *at)).collect();
+            }
         }
     }
 

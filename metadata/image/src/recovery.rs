@@ -11,12 +11,14 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::entities::is_default;
+use crate::kept::Kept;
 use crate::points::Points;
 use crate::renames::Renames;
 use crate::snapshot::derive;
 use crate::{
     Broker, Command, ConfigResource, DeletedTopic, ExpirePrepared, FenceBroker, Generation, Generations,
-    Image, Partition, Point, RegisterBroker, StoreChange,
+    Image, Partition, Point, RegisterBroker, StoreChange, TopicRestore,
 };
 
 /// Log indexes are also broker epochs and the ids of WAL segments and restore points.
@@ -38,6 +40,11 @@ pub(crate) struct Recovery {
     pub(crate) restored: Option<Restored>,
     #[serde(default, skip_serializing_if = "Renames::is_empty")]
     pub(crate) renames: Renames,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) kept: Kept,
+    /// By the entry that began them.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) restores: OrdMap<LogIndex, Arc<TopicRestore>>,
 }
 
 /// The last restore of a cluster from its store.
@@ -180,7 +187,7 @@ impl Image {
         self.apply(self.applied.next(), command).expect("the command is valid in every image of a cluster");
     }
 
-    fn highest_leader_epoch(&self) -> LeaderEpoch {
+    pub(crate) fn highest_leader_epoch(&self) -> LeaderEpoch {
         let deleted = self.deleted_topics().flat_map(|deleted| &deleted.partitions);
         let epochs = self.partitions.values().chain(deleted).map(|partition| partition.leader_epoch);
         epochs.max().unwrap_or_default()

@@ -332,6 +332,13 @@ pub enum Rejection {
         /// A description of the conflict.
         reason: String,
     },
+    /// A running restore has reserved the name.
+    #[error("a topic `{name}` is being restored; see `aquifer topic restores`")]
+    TopicBeingRestored {
+        /// The name.
+        name: String,
+    },
+
     /// The cluster is not in the state that the command requires.
     #[error("{reason}")]
     Precondition {

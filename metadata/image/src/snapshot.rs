@@ -16,6 +16,7 @@ use crate::erasure::Erasures;
 use crate::features::Level;
 use crate::generations::Generations;
 use crate::image::{Changed, Configs, Image};
+use crate::kept::Held;
 use crate::links::Link;
 use crate::manifests::Manifest;
 use crate::packed::{Packing, Unpacked};
@@ -241,14 +242,16 @@ pub(crate) fn derive(image: &mut Image) {
     image.prepared.clear();
     image.marked.clear();
     image.sparse.clear();
-    for (&id, state) in &image.objects {
+    image.held = Held::default();
+    for (.., object) in image.recovery.kept.holds.keys() {
+        *image.held.counts.entry(*object).or_default() += 1;
+    }
+    for (&id, state) in &image.objects.clone() {
         match *state {
             ObjectState::Prepared { deadline_ms, .. } => {
                 image.prepared.insert((deadline_ms, id));
             }
-            ObjectState::Marked { at_ms, .. } => {
-                image.marked.insert((at_ms, id));
-            }
+            ObjectState::Marked { .. } => image.index_marked(id),
             ObjectState::Committed { .. } if state.is_sparse() => {
                 image.sparse.insert(id);
             }

@@ -85,9 +85,22 @@ impl Image {
 
     /// The objects from `from` on that the cluster or its restore point needs, by id and with their sizes. Spooled ones are included.
     pub fn needed_objects(&self, from: ObjectId) -> impl DoubleEndedIterator<Item = (ObjectId, u64)> {
-        self.objects.range(from..).filter_map(|(id, state)| match *state {
+        self.objects_and_marked(from, |object| self.is_protected(object))
+    }
+
+    /// The same, together with the objects that kept points hold.
+    pub fn objects_to_copy(&self, from: ObjectId) -> impl Iterator<Item = (ObjectId, u64)> {
+        self.objects_and_marked(from, |object| self.is_protected(object) || self.is_held(object))
+    }
+
+    fn objects_and_marked(
+        &self,
+        from: ObjectId,
+        includes_marked: impl Fn(ObjectId) -> bool,
+    ) -> impl DoubleEndedIterator<Item = (ObjectId, u64)> {
+        self.objects.range(from..).filter_map(move |(id, state)| match *state {
             ObjectState::Committed { commit, .. } => Some((*id, commit.size_bytes)),
-            ObjectState::Marked { commit: Some(commit), .. } if self.is_protected(*id) => {
+            ObjectState::Marked { commit: Some(commit), .. } if includes_marked(*id) => {
                 Some((*id, commit.size_bytes))
             }
             ObjectState::Marked { .. } | ObjectState::Prepared { .. } => None,

@@ -20,6 +20,8 @@ mod counted;
 mod escape;
 mod number;
 mod pattern;
+pub mod restores;
+mod time;
 
 pub use balance::{
     BalancePlan, BalanceState, BalanceStatus, BrokerLoad, BrokerVitals, Exclusion, LoadSample, Move,
@@ -30,3 +32,4 @@ pub use counted::Counted;
 pub use escape::{printable, single_line};
 pub use number::{BrokerEpoch, LeaderEpoch, LogIndex, NodeId, ObjectId, ProducerId, SegmentId, StreamId};
 pub use pattern::matches_pattern;
+pub use time::time_text;

@@ -14,6 +14,7 @@
 
 mod calls;
 mod config;
+mod decided;
 mod error;
 mod event;
 mod marker_sender;
@@ -26,6 +27,7 @@ mod transaction;
 mod transactions;
 
 pub use config::{TRANSACTIONS_TOPIC, TransactionConfig};
+pub use decided::DecidedCommits;
 pub use error::TransactionError;
 pub use event::ListedTransaction;
 pub use transaction::{Partitions, Phase, Producer, Protocol, Transaction};

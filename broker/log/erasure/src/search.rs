@@ -59,6 +59,8 @@ async fn stale_in(
     let all_topics = || topics.iter().map(|topic| (object, *topic)).collect();
     let (place, live_ranges) = match (image.object(object), RangeLocation::of_object(image, object)) {
         (Some(ObjectState::Committed { live_ranges, .. }), Some(place)) => (place, *live_ranges),
+        // A kept point loses the object only if it really has records of these topics.
+        (Some(ObjectState::Marked { .. }), Some(place)) if image.is_held(object) => (place, 0),
         (Some(ObjectState::Marked { .. }), _) => return Ok(all_topics()),
         // The commit of a prepared object records its stale ranges.
         _ => return Ok(Vec::new()),

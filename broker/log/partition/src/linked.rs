@@ -104,7 +104,8 @@ impl Partition {
         self.state().role.state
     }
 
-    pub(crate) fn follows(&self) -> bool {
+    /// Whether the partition is a copy that a link writes.
+    pub fn follows(&self) -> bool {
         self.state().role.follows()
     }
 

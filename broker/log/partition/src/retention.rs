@@ -30,6 +30,13 @@ impl Partition {
         self.raise_log_start(offset).await
     }
 
+    /// Whether [`delete_records`](Self::delete_records) would remove any record before this offset.
+    pub fn would_delete(&self, offset: i64) -> bool {
+        let config = self.config();
+        let is_allowed = config.delete || !config.compact;
+        is_allowed && self.log_start_offset() < offset && offset <= self.high_watermark()
+    }
+
     /// Announces a call of [`delete_records`](Self::delete_records), so that the checkpoint that it needs can share an upload with
     /// those of other partitions.
     pub fn expect_deletion(&self, offset: i64) {

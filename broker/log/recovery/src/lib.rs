@@ -28,7 +28,7 @@ pub use change::{CopyProgress, DETACHED, StoreStatus};
 pub use config::JournalConfig;
 pub use damage::AffectedRange;
 pub use error::RecoveryError;
-pub use journal::check_journal_secret;
+pub use journal::{check_journal_secret, writer_of};
 pub use restore::{RestoreOptions, RestorePlan, RestoreTarget, SkippedPoint};
 pub use service::{Recovery, RecoveryParts};
 pub use sources::{OtherPoint, newer_points};

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::admin::balance::topic_name;
 use crate::admin::extended::Extended;
+use crate::admin::restores::{self, RestoreCommand};
 use crate::admin::{BrokerArgs, note, timestamp};
 
 /// The subcommands of `aquifer topic`: those of `aquifer-cli`, and those of this module.
@@ -26,6 +27,8 @@ pub(crate) enum DeletedCommand {
     Undelete(Undelete),
     /// End the grace period of a deleted topic, so that its records are erased.
     Purge(Purge),
+    #[command(flatten)]
+    Restores(RestoreCommand),
 }
 
 #[derive(Debug, Args)]
@@ -81,6 +84,7 @@ pub(crate) async fn run(command: &DeletedCommand) -> Outcome {
         }
         DeletedCommand::Undelete(arguments) => undelete(arguments).await,
         DeletedCommand::Purge(arguments) => purge(arguments).await,
+        DeletedCommand::Restores(command) => Box::pin(restores::run(command)).await,
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod erase;
 mod extended;
 pub(crate) mod link;
 pub(crate) mod node;
+pub(crate) mod restores;
 pub(crate) mod store;
 
 use std::error::Error;
@@ -134,7 +135,25 @@ impl BrokerArgs {
 
     /// Prints the result in the requested format.
     pub(crate) fn print(&self, result: &impl Serialize, text: &str) {
-        print_result(if self.json { OutputFormat::Json } else { self.admin.connect.format }, result, text);
+        print_result(self.format(), result, text);
+    }
+
+    /// Prints a text that precedes the result, unless JSON is requested.
+    pub(crate) fn print_text(&self, text: &str) {
+        if self.format() == OutputFormat::Text {
+            show(text);
+        }
+    }
+
+    /// Prints a result whose text has been printed already, if JSON is requested.
+    pub(crate) fn print_json(&self, result: &impl Serialize) {
+        if self.format() == OutputFormat::Json {
+            self.print(result, "");
+        }
+    }
+
+    fn format(&self) -> OutputFormat {
+        if self.json { OutputFormat::Json } else { self.admin.connect.format }
     }
 }
 

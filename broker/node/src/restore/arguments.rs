@@ -1,6 +1,7 @@
 //! The arguments of `aquifer restore` and `aquifer quorum`.
 
 use aquifer_cli::{OutputFormat, quoted};
+use aquifer_kafka_client::When;
 use aquifer_settings::redacted;
 use aquifer_types::{LogIndex, NodeId};
 use clap::{Args, Subcommand, value_parser};
@@ -15,6 +16,10 @@ pub(crate) struct Restore {
     /// Use this restore point. Default: the newest point of the present history whose objects exist.
     #[arg(long, value_name = "ID")]
     pub(super) point: Option<u64>,
+    /// Use the newest point that is not later than this time: a date such as 2027-01-31T18:30:00Z, or an age such as 2h. Points
+    /// that are older than a few minutes need `store.journal.keep.ms`.
+    #[arg(long, value_name = "TIME", conflicts_with = "point")]
+    pub(super) at: Option<When>,
     /// Comma-separated ids of the brokers that share the partitions at first. Default: this node, if it is a broker.
     #[arg(long, value_name = "ID,…", value_delimiter = ',')]
     #[arg(value_parser = value_parser!(u32).range(..=i64::from(NodeId::MAX.get())))]

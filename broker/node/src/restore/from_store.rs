@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use aquifer_cli::Outcome;
 use aquifer_daemon::runtime;
+use aquifer_kafka_client::When;
 use aquifer_partition::{filler, lost_filler};
 use aquifer_quorum::create_from_image;
 use aquifer_recovery::{RestoreOptions, RestorePlan, RestoreTarget};
@@ -39,6 +40,8 @@ async fn restore(arguments: &Restore, controller: &Controller) -> Outcome {
     let options = RestoreOptions {
         secret: storage.journal.secret.clone(),
         point: arguments.point.map(LogIndex),
+        at_ms: arguments.at.map(|When(at_ms)| at_ms),
+        removal_delay_ms: storage.streams.removal_delay_ms,
         accept_missing: arguments.accept_missing,
     };
     let plan = RestorePlan::new(&open_existing(&storage).await?, options).await?;

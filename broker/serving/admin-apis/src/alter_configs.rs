@@ -22,7 +22,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::describe_configs::{self, BROKER, BROKER_LOGGER, GROUP, TOPIC};
-use crate::{broker_loggers, dynamic, group_configs};
+use crate::{broker_loggers, dynamic, group_configs, undo};
 
 /// A change of one config. The variants are Kafka's operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -227,6 +227,7 @@ async fn carry_out(
         if validate_only {
             return try_on_copy(&image, command);
         }
+        Box::pin(undo::before_configs(call, &command)).await;
         match call.services().metadata.propose(command).await {
             // This broker's image has the other change by now.
             Err(ProposeError::Rejected(Rejection::ConfigChanged { .. })) => {}

@@ -1,5 +1,6 @@
 //! DeleteRecords: advances the log start offset of partitions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aquifer_access::{Operation, Resource};
@@ -12,6 +13,8 @@ use kafka_protocol::messages::delete_records_response::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
+use crate::undo;
+
 /// The number of partitions that are trimmed concurrently. Each trim is a proposal to the quorum.
 const DELETIONS_IN_FLIGHT: usize = 128;
 
@@ -21,9 +24,19 @@ pub(crate) fn handle(call: Call) -> Answer {
         for topic in &request.topics {
             for asked in &topic.partitions {
                 let partition = find(&call, &topic.name, asked.partition_index);
-                requested.push((partition.inspect(|it| it.expect_deletion(asked.offset)), asked.offset));
+                // Records that arrive while the request waits for a restore point are not deleted.
+                let offset = match &partition {
+                    Ok(partition) if asked.offset == -1 && !partition.follows() => partition.high_watermark(),
+                    _ => asked.offset,
+                };
+                requested.push((partition.inspect(|it| it.expect_deletion(offset)), offset));
             }
         }
+        let removing = requested.iter().filter_map(|(partition, offset)| {
+            partition.as_ref().ok().filter(|partition| partition.would_delete(*offset))
+        });
+        let topics: BTreeSet<_> = removing.map(|partition| partition.id().topic_id).collect();
+        Box::pin(undo::before_deletion(&call, topics.into_iter())).await;
         let mut results = Vec::with_capacity(requested.len());
         for some in requested.chunks(DELETIONS_IN_FLIGHT) {
             let deletions = some.iter().map(|(partition, offset)| delete(&call, partition.clone(), *offset));

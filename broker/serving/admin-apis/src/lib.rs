@@ -33,6 +33,7 @@ mod list_config_resources;
 mod list_partition_reassignments;
 mod list_transactions;
 mod quotas;
+mod undo;
 mod unregister_broker;
 mod update_features;
 mod users;

@@ -36,6 +36,11 @@ pub enum JobState {
 /// The work of a job.
 pub(super) type Work = BoxFuture<'static, Result<Value, String>>;
 
+/// The result of a job as JSON.
+pub(super) fn encoded(result: &impl Serialize) -> Result<Value, String> {
+    serde_json::to_value(result).map_err(|error| error.to_string())
+}
+
 struct Job {
     /// Present for a verification.
     progress: Option<watch::Receiver<VerifyProgress>>,

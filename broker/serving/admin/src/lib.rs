@@ -37,6 +37,7 @@ mod relay;
 mod remote;
 mod remote_client;
 mod request;
+mod restores;
 mod router;
 pub mod routes;
 mod self_check;
@@ -89,6 +90,7 @@ pub use self::redact::Secrets;
 use self::relay::Relay;
 pub use self::remote::RemoteAdmin;
 pub use self::request::{Action, Answer, Backlog, NodeReport, Request, SpoolReport, State, Verdict};
+pub use self::restores::{DropPointsRequest, begin_restore};
 use self::router::{Call, Router};
 use self::self_check::CHECK_LIMIT;
 pub use self::self_check::SelfCheck;
@@ -245,7 +247,8 @@ fn handlers(
             Ok(operations.ask(Request { node: call.node()?, action }).await?)
         }
     };
-    let router = store_change::handlers(links::handlers(Router::default(), &broker), &broker, jobs, &audit);
+    let router = restores::handlers(links::handlers(Router::default(), &broker), &broker, &jobs, &audit);
+    let router = store_change::handlers(router, &broker, jobs, &audit);
     let (takeovers, access) = ((operations.clone(), takeover_watch), (metadata, audit));
     balance_relay::handlers(deleted_topics::handlers(router, &broker), &operations.balance)
         .route(routes::STATE, &health, |health, _| async move {

@@ -14,6 +14,8 @@ use crate::journal::JournalMonitor;
 pub struct ServingBroker {
     /// Verifies and changes the store.
     pub recovery: Recovery,
+    /// Restores topics from kept points.
+    pub restorer: aquifer_restore::Restorer,
     /// Reports the erasures of removed records.
     pub eraser: aquifer_erasure::Eraser,
     /// The broker's access to the metadata.

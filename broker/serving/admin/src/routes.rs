@@ -94,11 +94,17 @@ routes! {
     DELETED_TOPICS: GET "/v1/deleted-topics", Describe, Never, INFO;
     UNDELETE: POST "/v1/topics/{topic}/undelete", AlterAndTopic(Operation::Delete), WithBody("undelete"), INFO;
     PURGE: POST "/v1/topics/{topic}/purge", AlterAndTopic(Operation::Delete), WithBody("purge"), INFO;
+    RESTORES: GET "/v1/restores", Alter, Never, DEBUG;
+    PLAN_RESTORE: POST "/v1/restores/plan", Alter, Never, INFO;
+    BEGIN_RESTORE: POST "/v1/restores/begin", Alter, ByJob, INFO;
+    CANCEL_RESTORE: POST "/v1/topics/{topic}/cancel-restore", Alter, Always("cancel-restore"), INFO;
     ERASURE: GET "/v1/erasure", Describe, Never, INFO;
     ERASE_PURGED: POST "/v1/purged-topics/erase", Alter, Always("erase"), INFO;
 
     STORE: GET "/v1/store", Describe, Never, INFO;
     STORE_PROGRESS: GET "/v1/store/progress", Describe, Never, DEBUG;
+    POINTS: GET "/v1/store/points", Describe, Never, INFO;
+    DROP_POINTS: POST "/v1/store/drop-points", Alter, WithBody("drop-points"), INFO;
     CHANGE_STORE: POST "/v1/store/jobs/step", Alter, ByJob, INFO;
     VERIFY_STORE: POST "/v1/store/jobs/verify", Alter, Never, INFO;
     ACCEPT_STORE_LOSS: POST "/v1/store/jobs/accept-loss", Alter, ByJob, INFO;

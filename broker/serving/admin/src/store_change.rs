@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::jobs::{Jobs, Work};
+use super::jobs::{Jobs, Work, encoded};
 use super::open_broker::{OpenBroker, ServingBroker};
 use super::{Call, Gap, Router, routes};
 
@@ -183,8 +183,4 @@ fn report(broker: &ServingBroker, status: StoreStatus) -> StoreReport {
     });
     let journal_inactive = broker.journal.inactive_reason(image.level()).map(str::to_owned);
     StoreReport { status, restore_point, journal_inactive }
-}
-
-fn encoded(result: &impl Serialize) -> Result<Value, String> {
-    serde_json::to_value(result).map_err(|error| error.to_string())
 }

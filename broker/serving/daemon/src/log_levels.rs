@@ -36,6 +36,7 @@ const CRATES: &[&str] = &[
     "aquifer_quorum",
     "aquifer_rebalancing",
     "aquifer_recovery",
+    "aquifer_restore",
     "aquifer_runtime",
     "aquifer_server",
     "aquifer_share_state",

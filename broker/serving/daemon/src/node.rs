@@ -249,6 +249,7 @@ async fn start_broker(
         directory: directory.clone(),
         links: links.clone(),
         recovery: broker.recovery.clone(),
+        restorer: broker.restorer.clone(),
         eraser: broker.eraser.clone(),
         metadata: broker.metadata.clone(),
         groups: broker.groups.clone(),

@@ -26,6 +26,7 @@ use aquifer_mirror::{MirrorConnector, OwnCopies, PeerCopies, Takeovers};
 use aquifer_partition::Partitions;
 use aquifer_rebalancing::ForwardingActivity;
 use aquifer_recovery::{Recovery, RecoveryParts};
+use aquifer_restore::{Restorer, RestorerParts};
 use aquifer_runtime::{Clock, OnEnd, Random, TaskGroup};
 use aquifer_share_state::ShareStates;
 use aquifer_shares::Shares;
@@ -84,6 +85,8 @@ pub struct Broker {
     pub metadata: MetadataClient,
     /// Restore points, and the verification and change of the store.
     pub recovery: Recovery,
+    /// Restores topics from kept points.
+    pub restorer: Restorer,
     /// Erases removed records before their deadline.
     pub eraser: Eraser,
     /// Takeovers of dead brokers. A standalone node has none.
@@ -400,6 +403,14 @@ impl Start<'_> {
             random: random.clone(),
         };
         let recovery = Recovery::start(recovery, &tasks.serving);
+        let restorer = RestorerParts {
+            journal: config.journal.clone(),
+            partitions: config.partitions.clone(),
+            tier: streams.tier().clone(),
+            recovery: recovery.clone(),
+            random: random.clone(),
+        };
+        let restorer = Restorer::start(restorer, &tasks.serving);
         let copies = mirror.as_ref().map(|mirror| mirror.server.store().clone());
         let eraser = Eraser::start(
             streams.clone(),
@@ -413,6 +424,7 @@ impl Start<'_> {
             epoch,
             metadata,
             recovery,
+            restorer,
             eraser,
             takeovers,
             streams,

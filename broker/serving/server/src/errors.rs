@@ -82,7 +82,7 @@ impl From<Rejection> for ApiError {
             Rejection::InvalidTopicName(_) | Rejection::TopicNameCollides { .. } => {
                 Code::InvalidTopicException
             }
-            Rejection::TopicExists { .. } => Code::TopicAlreadyExists,
+            Rejection::TopicExists { .. } | Rejection::TopicBeingRestored { .. } => Code::TopicAlreadyExists,
             Rejection::UnknownTopicId { .. } => Code::UnknownTopicId,
             Rejection::UnknownTopicName { .. } | Rejection::UnknownPartition { .. } => {
                 Code::UnknownTopicOrPartition

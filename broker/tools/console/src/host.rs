@@ -1,4 +1,5 @@
 pub(crate) mod consumers;
+pub(crate) mod restores;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -75,6 +76,11 @@ pub trait Host: Send + Sync + 'static {
 
     /// The site's schema registry, if one is configured.
     fn schemas(&self) -> Option<&crate::Registry> {
+        None
+    }
+
+    /// The restores of topics, if the node offers them.
+    fn restores(&self) -> Option<&dyn restores::Restores> {
         None
     }
 

@@ -35,6 +35,7 @@ pub use console::{Console, PATH};
 pub use history::topics::{TopicCounters, TopicHistory, TopicPoint, TopicTraffic};
 pub use history::{Counters, History, Point, SAMPLE_EVERY, shown};
 pub use host::consumers::{GroupActivity, Progress, ReadConditions, ReadQuery, Rebalance, Throttled, Unread};
+pub use host::restores::Restores;
 pub use host::{Gathered, NodeAddress, NodeCache, NodeDetails, NodeDisk, TopicRate, TopicRates};
 pub use host::{Host, LegacyClient, LegacyClients, LinkView, LinkedTopic, NodeChange, NodeReport};
 pub use lags::Lags;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use aquifer_types::{NodeId, TopicId};
+use aquifer_types::{LeaderEpoch, NodeId, TopicId};
 
 use super::registry::check_config;
-use super::{erasure, topics};
+use super::{erasure, kept, topics};
 use crate::{
     Broker, DeletedTopic, Image, Outcome, Partition, PurgeTopic, Rejection, SoftDeleteTopic, Topic,
     UndeleteTopic, check_topic_name, is_internal,
@@ -29,6 +29,7 @@ pub(super) fn purge(image: &mut Image, command: &PurgeTopic) -> Result<Outcome, 
     }
     if erase_delay_ms.is_some() {
         erasure::set_delay(image, id, erase_delay_ms, now_ms);
+        kept::note_erased(image, id);
     }
     image.recovery.deleted.remove(&id);
     image.recovery.renames.remove(id);
@@ -61,25 +62,37 @@ pub(super) fn undelete(image: &mut Image, command: &UndeleteTopic) -> Result<Out
     let leaders = leaders(image, &deleted.partitions)?;
 
     image.recovery.deleted.remove(&former_id);
-    assign_streams(image, &deleted.partitions, id, false);
     let mut topic = Topic { id, name: name.as_str().into(), link: None, ..Topic::clone(&deleted.topic) };
     topic.configs.extend(configs.iter().cloned());
-    topics::list(image, topic);
     let leader_epoch = deleted.partitions.iter().map(|it| it.leader_epoch).max().unwrap_or_default().next();
     let leader_epoch = leader_epoch.max(image.restored().map(|it| it.leader_epoch).unwrap_or_default());
-    for ((index, partition), leader) in (0..).zip(&deleted.partitions).zip(leaders) {
+    serve(image, topic, &deleted.partitions, leaders, leader_epoch);
+    if id != former_id {
+        image.recovery.renames.insert(former_id, id, leader_epoch);
+        erasure::note_renamed(image, former_id, id);
+    }
+    Ok(Outcome::Done)
+}
+
+/// Lists a topic whose streams exist already, and gives its partitions their leaders.
+pub(super) fn serve(
+    image: &mut Image,
+    topic: Topic,
+    partitions: &[Partition],
+    leaders: Vec<NodeId>,
+    leader_epoch: LeaderEpoch,
+) {
+    let id = topic.id;
+    assign_streams(image, partitions, id, false);
+    topics::list(image, topic);
+    for ((index, partition), leader) in (0..).zip(partitions).zip(leaders) {
         let partition = Partition { leader: Some(leader), leader_epoch, moving: None, ..*partition };
         image.streams.follow_leader(&partition);
         image.partitions.insert((id, index), partition);
         image.led.entry(leader).or_default().insert((id, index));
     }
     image.recovery.undeleted.insert(id, leader_epoch);
-    if id != former_id {
-        image.recovery.renames.insert(former_id, id, leader_epoch);
-        erasure::note_renamed(image, former_id, id);
-    }
     image.changed.topics = image.applied;
-    Ok(Outcome::Done)
 }
 
 /// A partition returns to its former leader as long as that broker's WAL may have some of its records.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use aquifer_types::{LogIndex, ObjectId, StreamId, TopicId};
 use imbl::OrdMap;
 
-use super::{check_epoch, objects};
+use super::{check_epoch, objects, restores};
 use crate::{
     Erase, EraseStep, Erased, Erasure, ErasureStage, Image, Level, Outcome, PURGED_TOPICS, Partition,
     Rejection, Stream, TopicErasure,
@@ -73,6 +73,7 @@ pub(super) fn set_delay(image: &mut Image, id: TopicId, delay_ms: Option<i64>, n
         (None, Some(deleted)) => (Arc::clone(&deleted.topic.name), deleted.partitions.clone()),
         (None, None) => return,
     };
+    restores::note_erasure(image, id, now_ms);
     let streams: Vec<_> = partitions.iter().filter_map(|it| image.stream(it.data).copied()).collect();
     let next_object = image.next_object();
     let topic = with_delay(image, id, name, delay_ms);
@@ -98,6 +99,10 @@ fn with_delay(image: &mut Image, id: TopicId, name: Arc<str>, delay_ms: i64) -> 
 fn erase_purged(image: &mut Image, delay_ms: i64, now_ms: i64) {
     if image.topic_erasure(PURGED_TOPICS).is_some_and(TopicErasure::tracks_copies) {
         return;
+    }
+    let sources = image.unfinished_copies().map(|copy| copy.source);
+    for purged in sources.filter(|id| image.topic_with_any_id(*id).is_none()).collect::<Vec<_>>() {
+        restores::note_erasure(image, purged, now_ms);
     }
     let is_superseded = |(id, topic): &(TopicId, Arc<TopicErasure>)| {
         *id != PURGED_TOPICS && topic.misses_purge && !topic.tracks_copies()

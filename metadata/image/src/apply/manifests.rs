@@ -6,7 +6,7 @@
 use aquifer_types::{ObjectId, StreamId};
 
 use super::objects::{self, CommitStatus};
-use super::{check_count, check_epoch};
+use super::{check_count, check_epoch, kept};
 use crate::command::{ManifestSplit, NewManifest, Outcome, SealRanges, UnsealRanges};
 use crate::entities::{Commit, CommittedRange, ObjectState, Share, Shares};
 use crate::image::Image;
@@ -91,7 +91,7 @@ pub(super) fn unseal(image: &mut Image, command: &UnsealRanges) -> Result<Outcom
         for summary in split.before.into_iter().chain(split.after) {
             insert(image, Manifest { summary, ..manifest });
         }
-        drop_reference(image, manifest.block.object, command.now_ms);
+        release_block(image, &manifest, command.now_ms);
         list_or_release(image, manifest.stream, &split.ranges, &mut released);
         note_releasable(image, manifest.stream);
     }
@@ -155,6 +155,11 @@ fn insert(image: &mut Image, manifest: Manifest) {
 
 fn remove(image: &mut Image, manifest: &Manifest, now_ms: i64) {
     image.manifests.remove(&(manifest.stream, manifest.summary.first));
+    release_block(image, manifest, now_ms);
+}
+
+fn release_block(image: &mut Image, manifest: &Manifest, now_ms: i64) {
+    kept::note_released(image, &[(manifest.stream, manifest.block.object)]);
     drop_reference(image, manifest.block.object, now_ms);
 }
 

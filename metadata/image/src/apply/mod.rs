@@ -9,6 +9,7 @@ mod disks;
 mod erasure;
 mod features;
 mod generations;
+mod kept;
 mod leaving;
 mod links;
 mod manifests;
@@ -19,6 +20,7 @@ mod points;
 mod quotas;
 mod registry;
 mod replication;
+mod restores;
 mod security;
 mod segments;
 mod spool;
@@ -105,6 +107,8 @@ impl Image {
             Command::ChangeStore(command) => store_change::change(self, command),
             Command::ChangeLink(command) => links::change(self, command),
             Command::Erase(command) => erasure::step(self, command),
+            Command::KeepPoints(command) => kept::step(self, command),
+            Command::RestoreTopics(command) => restores::step(self, command),
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aquifer_types::{BrokerEpoch, NodeId, ObjectId, StoreId, StreamId};
 
 use super::manifests::note_releasable;
-use super::{check_count, check_epoch, erasure};
+use super::{check_count, check_epoch, erasure, kept};
 use crate::command::{
     AdoptStore, CommitObject, ExpirePrepared, Outcome, PrepareObjects, RemoveObjects, StreamRange,
     TrimStreams,
@@ -170,6 +170,21 @@ fn gone(image: &Image, command: &CommitObject) -> Vec<StreamId> {
 
 /// Checks that each range is valid, and continues its stream if the stream exists (invariant O).
 fn check_ranges(image: &Image, command: &CommitObject, leader: NodeId) -> Result<(), Rejection> {
+    check_shape(command)?;
+    let mut cursor = image.streams.cursor();
+    for &StreamRange { stream, first, .. } in &command.ranges {
+        let Some((found, led_by)) = cursor.get(stream) else { continue };
+        check_leads(leader, found, led_by)?;
+        if found.end != first {
+            let (object, committed_end) = (command.object, found.end);
+            return Err(Rejection::NotContinuous { object, stream, first, committed_end });
+        }
+    }
+    Ok(())
+}
+
+/// Runs the checks of a commit that do not depend on the image.
+pub(super) fn check_shape(command: &CommitObject) -> Result<(), Rejection> {
     let (object, ranges) = (command.object, &command.ranges);
     check_count("ranges in an object", ranges.len(), 0, MAX_RANGES_PER_OBJECT)?;
     if command.size_bytes > MAX_OBJECT_BYTES {
@@ -184,7 +199,6 @@ fn check_ranges(image: &Image, command: &CommitObject, leader: NodeId) -> Result
         let reason = "the object has two ranges of it".to_owned();
         return Err(Rejection::InvalidRange { object, stream: twice[0], reason });
     }
-    let mut cursor = image.streams.cursor();
     for range in ranges {
         let StreamRange { stream, first, end, records, bytes, .. } = *range;
         let invalid = |reason| Rejection::InvalidRange { object, stream, reason };
@@ -197,12 +211,6 @@ fn check_ranges(image: &Image, command: &CommitObject, leader: NodeId) -> Result
         if bytes > command.size_bytes {
             let size = command.size_bytes;
             return Err(invalid(format!("{bytes} bytes do not fit into an object of {size} bytes")));
-        }
-        let Some((found, led_by)) = cursor.get(stream) else { continue };
-        check_leads(leader, found, led_by)?;
-        if found.end != first {
-            let committed_end = found.end;
-            return Err(Rejection::NotContinuous { object, stream, first, committed_end });
         }
     }
     Ok(())
@@ -217,7 +225,7 @@ fn check_leads(node: NodeId, stream: &Stream, leader: Option<NodeId>) -> Result<
 }
 
 /// Advances the stream's end past a validated range. The range is live unless it is already fully trimmed.
-fn add_range(entry: &mut EntryMut<'_>, object: ObjectId, range: &StreamRange, live: &mut Share) {
+pub(super) fn add_range(entry: &mut EntryMut<'_>, object: ObjectId, range: &StreamRange, live: &mut Share) {
     let StreamRange { stream: id, first, end, records, bytes, max_timestamp_ms, .. } = *range;
     let stream = entry.stream();
     stream.end = end;
@@ -233,6 +241,7 @@ fn add_range(entry: &mut EntryMut<'_>, object: ObjectId, range: &StreamRange, li
 /// Subtracts ranges that were trimmed, merged or deleted from their objects.
 pub(super) fn release_all(image: &mut Image, released: Shares, now_ms: i64) {
     erasure::note_stale(image, released.ranges.iter().copied(), image.applied);
+    kept::note_released(image, &released.ranges);
     for (object, share) in released.by_object() {
         release(image, object, share, now_ms);
     }
@@ -245,6 +254,10 @@ pub(super) fn release(image: &mut Image, object: ObjectId, share: Share, now_ms:
     };
     *live_ranges -= share.ranges;
     *live_bytes -= share.bytes;
+    let is_referenced = *live_ranges > 0;
+    if is_referenced && image.level() >= Level::KEPT_POINTS && image.parked(object).is_none() {
+        image.recovery.points.note_reduced(object, image.applied);
+    }
     review(image, object, now_ms);
 }
 
@@ -334,10 +347,11 @@ fn review(image: &mut Image, id: ObjectId, now_ms: i64) {
 
 fn mark(image: &mut Image, id: ObjectId, commit: Option<Commit>, at_ms: i64) {
     image.objects.insert(id, ObjectState::Marked { at_ms, commit });
-    image.marked.insert((at_ms, id));
+    image.index_marked(id);
     // A restore point never needs an object that is only in the spool.
     if image.parked.remove(&id).is_none() && commit.is_some() {
         image.recovery.points.protect(id, image.applied);
+        image.hold_for_cluster(id, image.applied);
     }
 }
 
@@ -373,8 +387,10 @@ pub(super) fn remove(image: &mut Image, command: &RemoveObjects) -> Result<Outco
     }
     let mut count = 0;
     for &object in &command.objects {
-        if let Some(ObjectState::Marked { at_ms, .. }) = image.objects.remove(&object) {
-            image.marked.remove(&(at_ms, object));
+        if image.objects.contains_key(&object) {
+            kept::note_deleted(image, object);
+            image.unindex_marked(object);
+            image.objects.remove(&object);
             image.recovery.points.protected.remove(&object);
             erasure::note_deleted(image, object);
             count += 1;
@@ -383,7 +399,7 @@ pub(super) fn remove(image: &mut Image, command: &RemoveObjects) -> Result<Outco
     Ok(Outcome::ObjectsRemoved { count })
 }
 
-fn fingerprint_of(command: &CommitObject) -> u64 {
+pub(super) fn fingerprint_of(command: &CommitObject) -> u64 {
     let words = command.ranges.iter().flat_map(|range| {
         let StreamRange { stream, first, end, records, bytes, max_timestamp_ms, replaces_older } = *range;
         let timestamp = max_timestamp_ms.cast_unsigned();

@@ -2,7 +2,7 @@
 
 use aquifer_types::{Counted, LogIndex};
 
-use super::check_epoch;
+use super::{check_epoch, kept};
 use crate::{Image, Level, OpenPoint, Outcome, Point, PointStep, Rejection, Stage, TakePoint};
 
 pub(super) fn take(image: &mut Image, command: &TakePoint) -> Result<Outcome, Rejection> {
@@ -15,9 +15,13 @@ pub(super) fn take(image: &mut Image, command: &TakePoint) -> Result<Outcome, Re
         PointStep::Publish(id) => {
             if let Some(point) = open(id).filter(|open| open.is_complete()).map(|open| open.point) {
                 image.recovery.points.replace(None, Some(point));
+                kept::note_published(image, point);
             }
         }
-        PointStep::Disable => image.recovery.points.replace(None, None),
+        PointStep::Disable => {
+            image.recovery.points.replace(None, None);
+            image.recovery.kept.awaited.clear();
+        }
         PointStep::Broken(id) => {
             image.recovery.points.is_broken |= image.restore_point().is_some_and(|point| point.id == id);
         }

@@ -61,6 +61,9 @@ pub(super) fn check_name_is_free(image: &Image, name: &str) -> Result<(), Reject
     if let Some(existing) = image.topic_by_name(name) {
         return Err(Rejection::TopicExists { name: name.to_owned(), id: existing.id });
     }
+    if image.unfinished_copies().any(|copy| canonical(&copy.topic.name) == canonical(name)) {
+        return Err(Rejection::TopicBeingRestored { name: name.to_owned() });
+    }
     match image.canonical_names.get(&canonical(name)) {
         Some(existing) => {
             let existing = image.topics[existing].name.to_string();
@@ -145,7 +148,7 @@ impl Image {
     }
 }
 
-fn check_leaders(image: &Image, leaders: &[NodeId]) -> Result<(), Rejection> {
+pub(super) fn check_leaders(image: &Image, leaders: &[NodeId]) -> Result<(), Rejection> {
     match leaders.iter().find(|leader| image.broker(**leader).is_none()) {
         Some(&node) => Err(Rejection::UnknownBroker { node }),
         None => Ok(()),

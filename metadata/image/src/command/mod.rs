@@ -11,6 +11,7 @@ mod balancing;
 mod disks;
 mod erasure;
 mod features;
+mod kept;
 mod links;
 mod manifests;
 mod merges;
@@ -26,6 +27,7 @@ pub use self::balancing::*;
 pub use self::disks::{DiskChange, RecordDisks};
 pub use self::erasure::{Erase, EraseStep};
 pub use self::features::*;
+pub use self::kept::*;
 pub use self::links::*;
 pub use self::manifests::*;
 pub use self::merges::*;
@@ -155,6 +157,10 @@ pub enum Command {
     AdvanceSegment(AdvanceSegment),
     /// Records where the directories of a node are, or that one of its disks has failed.
     RecordDisks(RecordDisks),
+    /// Keeps restore points, or ends that.
+    KeepPoints(KeepPoints),
+    /// Performs a step of the restore of topics from a restore point.
+    RestoreTopics(RestoreTopics),
 }
 
 /// See [`Command::Bootstrap`].
@@ -564,4 +570,6 @@ into_command!(
     Erase,
     AdvanceSegment,
     RecordDisks,
+    KeepPoints,
+    RestoreTopics,
 );

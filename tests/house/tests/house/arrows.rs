@@ -74,10 +74,11 @@ const ALLOWED: &str = "
     console: kafka-client kerberos oauth options runtime schema-registry schemas types
     planner: sizing
     cli: kafka-client options planner record runtime sasl schema-registry schemas tls types
-    lifecycle: client controller coordinator disk erasure groups heartbeat image maintenance mirror objects partition peer quorum rebalancing recovery runtime share-state shares spool stream tier transactions types wal
+    lifecycle: client controller coordinator disk erasure groups heartbeat image maintenance mirror objects partition peer quorum rebalancing recovery restore runtime share-state shares spool stream tier transactions types wal
     settings: access audit disk group-configs groups image kerberos ldap lifecycle oauth objects options partition peer recovery sasl server sizing spool stream tls transactions types wal
     link: client controller coordinator group-configs groups image kafka-client partition peer record runtime stream types
-    admin: access admin-apis audit client console controller erasure groups heartbeat image kafka-client ldap lifecycle link mirror objects options partition peer quorum rebalancing recovery runtime sasl server settings stream tls types
+    restore: client controller format image objects partition recovery runtime tier transactions types
+    admin: access admin-apis audit client console controller erasure groups heartbeat image kafka-client ldap lifecycle link mirror objects options partition peer quorum rebalancing recovery restore runtime sasl server settings stream tls types
     daemon: access admin admin-apis audit client console disk group-apis groups heartbeat image kafka-client kerberos ldap lifecycle link mirror oauth objects options partition peer quorum rebalancing runtime server settings share-state shares stream tls transactions types wal
     node: admin audit cli daemon disk image kafka-client link objects options partition peer quorum record recovery runtime settings stream tier tls types
     house:
@@ -91,7 +92,7 @@ const ALLOWED: &str = "
     bench: checksum client controller disk format harness image maintenance objects peer quorum runtime services stream types wal
     model:
     fuzz: admin-apis group-apis guard link record server
-    sim: access admin-apis client controller coordinator disk format group-apis group-configs groups heartbeat image kafka-client lifecycle link mirror objects partition peer quorum rebalancing record recovery runtime server share-state shares sizing spool stream tier transactions types wal
+    sim: access admin-apis client controller coordinator disk format group-apis group-configs groups heartbeat image kafka-client lifecycle link mirror objects partition peer quorum rebalancing record recovery restore runtime server share-state shares sizing spool stream tier transactions types wal
 ";
 
 fn allowed_dependencies(name: &str) -> Option<Vec<&'static str>> {

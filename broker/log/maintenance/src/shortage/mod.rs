@@ -1,8 +1,8 @@
 //! Gives up safeguards, one at a time, while the store or the spool stays full.
 //!
 //! ```text
-//!   progress: has the shortage lasted,  ──>  survey: what would  ──>  order: which step  ──>  purge a topic, or
-//!   and has the last step had its effect?    free how much?           is the cheapest?        give up objects
+//!   progress: has the shortage lasted,  ──>  survey: what would  ──>  order: which step  ──>  give up points,
+//!   and has the last step had its effect?    free how much?           is the cheapest?        a topic or objects
 //! ```
 //!
 //! Only a broker whose writes fail knows of a shortage, so every such broker runs this task. They choose the same step from the same
@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_controller::MAX_DELETES_PER_ROUND;
+use aquifer_image::{KeepPoints, KeepStep, RestoreStep, RestoreTopics};
 use aquifer_spool::Spool;
 use aquifer_tier::{OpenStreams, Tier, fence};
 use aquifer_types::ObjectId;
@@ -190,6 +191,25 @@ impl Relief {
                     );
                 }
                 // The next observation finds the purge, even if its response was lost.
+                return;
+            }
+            Target::Restore(restore) => {
+                let reason = Some("the object store is full; add space, and repeat the restore".to_owned());
+                let step = RestoreStep::Abort { restore: *restore, reason };
+                let command = RestoreTopics { now_ms: context.clock.wall_ms(), step };
+                if context.metadata.propose(command).await.is_ok() {
+                    warn!(%restore, "aborted a restore of topics, because the object store is full");
+                }
+                return;
+            }
+            Target::Points(through) => {
+                let command = KeepPoints {
+                    now_ms: context.clock.wall_ms(),
+                    step: KeepStep::GiveUp { through: *through },
+                };
+                if context.metadata.propose(command).await.is_ok() {
+                    warn!(%through, bytes, "gave up the oldest kept restore points, because the object store is full");
+                }
                 return;
             }
             Target::Objects(objects) => objects,

@@ -2,6 +2,8 @@
 //!
 //! | Safeguard | Cost | Shortage has lasted |
 //! |---|---|---|
+//! | [`TopicRestore`](Safeguard::TopicRestore) | A running restore of topics must be repeated. | 1 period |
+//! | [`KeptPoints`](Safeguard::KeptPoints) | The oldest mistakes cannot be undone. | 1 period |
 //! | [`DeletedRecords`](Safeguard::DeletedRecords) | A restore lacks records that were deleted anyway. | 1 period |
 //! | [`GracePeriod`](Safeguard::GracePeriod) | One topic cannot be undeleted. | 1 period |
 //! | [`MostlyDeletedObjects`](Safeguard::MostlyDeletedObjects) | A restore lacks a few live records. | 1 period |
@@ -14,6 +16,10 @@ use std::time::Duration;
 /// Something that takes space in order to protect against a mistake or a disaster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Safeguard {
+    /// A running restore of topics, which may be what fills the store.
+    TopicRestore,
+    /// The oldest kept restore points.
+    KeptPoints,
     /// The restore point's objects that have no live records.
     DeletedRecords,
     /// The grace period of one deleted topic.
@@ -26,7 +32,9 @@ pub(super) enum Safeguard {
 
 /// The safeguards, cheapest first, each with the number of periods for which the shortage must have lasted. The last one frees little
 /// and costs much, so the operator gets time to add capacity.
-const ORDER: [(Safeguard, u32); 4] = [
+const ORDER: [(Safeguard, u32); 6] = [
+    (Safeguard::TopicRestore, 1),
+    (Safeguard::KeptPoints, 1),
     (Safeguard::DeletedRecords, 1),
     (Safeguard::GracePeriod, 1),
     (Safeguard::MostlyDeletedObjects, 1),
@@ -98,7 +106,9 @@ mod tests {
 
     #[test]
     fn the_cheapest_safeguard_is_given_up_first() {
-        let all = [RewrittenObjects, MostlyDeletedObjects, GracePeriod, DeletedRecords].map(|it| (it, 50));
+        let all =
+            [RewrittenObjects, MostlyDeletedObjects, GracePeriod, DeletedRecords, KeptPoints, TopicRestore]
+                .map(|it| (it, 50));
         for count in 1..=all.len() {
             assert_eq!(chosen(&all[..count], 120, 10), Some(count - 1));
         }

@@ -45,6 +45,9 @@ pub(super) struct Progress {
     pub(super) frees_deleted_records: bool,
     /// A stream of each deleted topic, with the end of the topic's grace period.
     deleted_topics: Vec<(StreamId, i64)>,
+    /// See [`Image::given_up_points`].
+    given_up_points: u64,
+    running_restores: usize,
     point: Option<Point>,
     has_backlog: bool,
 }
@@ -64,6 +67,8 @@ impl Progress {
             has_yielded: false,
             frees_deleted_records: false,
             deleted_topics: Vec::new(),
+            given_up_points: image.given_up_points(),
+            running_restores: image.running_restores().count(),
             point: image.restore_point(),
             has_backlog: false,
         }
@@ -96,6 +101,11 @@ impl Progress {
             self.frees_deleted_records = true;
             self.await_step(image, &[], now);
         }
+        let (given_up_points, running_restores) = (image.given_up_points(), image.running_restores().count());
+        if given_up_points > self.given_up_points || running_restores < self.running_restores {
+            self.await_step(image, &[], now);
+        }
+        (self.given_up_points, self.running_restores) = (given_up_points, running_restores);
         let topics = image.deleted_topics();
         self.deleted_topics =
             topics.filter_map(|it| Some((it.partitions.first()?.data, it.purge_ms))).collect();

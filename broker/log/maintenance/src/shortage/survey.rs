@@ -6,7 +6,7 @@ use aquifer_format::{ObjectIndex, StreamKind};
 use aquifer_image::{DeletedTopic, Image, ObjectState};
 use aquifer_tier::state::internal_streams;
 use aquifer_tier::{OpenStreams, RangeLocation, Tier};
-use aquifer_types::{ObjectId, StreamId};
+use aquifer_types::{LogIndex, ObjectId, StreamId};
 use futures::{StreamExt as _, stream};
 
 use super::order::{Offer, Safeguard, safeguard_of};
@@ -15,12 +15,17 @@ use crate::sweep::is_uncopied;
 const INDEX_READS_IN_FLIGHT: usize = 8;
 /// A survey ends when it has found this many objects without live records, because these are given up first.
 const ENOUGH_OBJECTS: usize = 10_000;
+/// One step frees at least this fraction of the bytes that kept points hold, because each step takes a period.
+const STEPS_FOR_KEPT_POINTS: u64 = 4;
 
 /// The subject of a step.
 #[derive(Debug)]
 pub(super) enum Target {
     Topic(DeletedTopic),
     Objects(Vec<ObjectId>),
+    Restore(LogIndex),
+    /// The kept points up to this one.
+    Points(LogIndex),
 }
 
 /// The result of a search of the store.
@@ -67,6 +72,7 @@ pub(super) async fn of_store(tier: &Tier, image: &Image, given_up: &BTreeSet<Obj
         }
     }
     let mut offers = topics(image, |deleted| image.deleted_bytes(deleted));
+    offers.extend(restores(image).chain(oldest_points(image, tier.context.config.upload_bytes)));
     for (safeguard, (bytes, objects)) in found {
         offers.push(Offer { safeguard, bytes, target: Target::Objects(objects) });
     }
@@ -95,6 +101,32 @@ fn topics(image: &Image, bytes_of: impl Fn(&DeletedTopic) -> u64) -> Vec<Offer<T
         target: Target::Topic(deleted.clone()),
     };
     topics.into_iter().map(offer).collect()
+}
+
+/// The running restores, newest first, each with the space that it would take.
+fn restores(image: &Image) -> impl Iterator<Item = Offer<Target>> {
+    image.running_restores().rev().map(|(id, restore)| Offer {
+        safeguard: Safeguard::TopicRestore,
+        bytes: restore.bytes(),
+        target: Target::Restore(id),
+    })
+}
+
+/// The oldest kept points that together free a useful amount of space.
+fn oldest_points(image: &Image, upload_bytes: u64) -> Option<Offer<Target>> {
+    let wanted_bytes = (image.held_bytes() / STEPS_FOR_KEPT_POINTS).max(upload_bytes);
+    let (mut through, mut bytes) = (None, 0);
+    for (kept, freed_bytes) in image.held_bytes_by_point() {
+        // A point that stays takes over the objects of newer ones.
+        if bytes >= wanted_bytes || image.is_restoring_from(kept.point.id) {
+            break;
+        }
+        if freed_bytes > 0 {
+            through = Some(kept.point.id);
+            bytes += freed_bytes;
+        }
+    }
+    Some(Offer { safeguard: Safeguard::KeptPoints, bytes, target: Target::Points(through?) })
 }
 
 fn referenced_bytes(image: &Image, object: ObjectId) -> u64 {

@@ -1,7 +1,7 @@
 //! The topic configs that a partition uses, parsed once per change.
 
 use aquifer_image::retention::Retention;
-use aquifer_image::{ERASE_DELAY_CONFIG, SHARE_STATE_TOPIC, is_internal};
+use aquifer_image::{Cleanup, ERASE_DELAY_CONFIG, SHARE_STATE_TOPIC, is_internal};
 use aquifer_options::entries;
 use aquifer_record::{
     Compression, CreateTimeBounds, MAX_DECOMPRESSED_BYTES, Rules, TargetCompression, TimestampType,
@@ -115,9 +115,15 @@ impl TopicConfig {
         if name == SHARE_STATE_TOPIC { Self { compact: false, delete: false, ..config } } else { config }
     }
 
+    /// The rules by which the topic loses records.
+    pub fn cleanup(&self) -> Cleanup {
+        let Retention { ms, bytes } = if self.delete { self.retention } else { Retention::default() };
+        Cleanup { retention_ms: ms, retention_bytes: bytes, is_compacted: self.compact }
+    }
+
     /// How the topic's ranges may be merged. Compaction judges a range by its newest record, so a range must not span much of any time
     /// limit that compaction has to respect.
-    pub(crate) fn merge_policy(&self, removal_delay_ms: i64) -> MergePolicy {
+    pub fn merge_policy(&self, removal_delay_ms: i64) -> MergePolicy {
         let CompactionRules { min_lag_ms, max_lag_ms, segment_ms, .. } = self.compaction;
         let min_lag_span_ms = if min_lag_ms > 0 { min_lag_ms / 2 } else { i64::MAX };
         // Kafka deletes a segment soon after its compaction.

@@ -52,7 +52,8 @@ impl Batch {
         };
         let (mut batch, mut bytes) =
             (Self { lanes, objects: Vec::new(), next: copy.end, bytes_per_second }, 0);
-        for (object, size) in image.needed_objects(from).take_while(|(id, _)| *id < copy.end).filter(is_due) {
+        for (object, size) in image.objects_to_copy(from).take_while(|(id, _)| *id < copy.end).filter(is_due)
+        {
             let is_large = bytes > bytes_per_second.saturating_mul(BATCH_SECONDS);
             let is_full = batch.objects.len() >= if is_large { COPIES_IN_FLIGHT } else { BATCH_OBJECTS };
             if is_full || image.parked(object).is_some() {

@@ -69,7 +69,8 @@ impl CopyProgress {
     fn of(image: &Image, copy: &StoreCopy) -> Self {
         let (bytes_per_second, is_complete) = (copy.bytes_per_second, copy.is_complete());
         let mut progress = Self { bytes_per_second, is_complete, ..Self::default() };
-        for (object, size) in image.needed_objects(ObjectId(0)).take_while(|(object, _)| *object < copy.end) {
+        for (object, size) in image.objects_to_copy(ObjectId(0)).take_while(|(object, _)| *object < copy.end)
+        {
             let copied = u64::from(object < copy.lanes[StoreCopy::lane_of(object)]);
             progress.objects += 1;
             progress.bytes += size;
@@ -205,6 +206,7 @@ impl Recovery {
                 if let Some(problem) = report.restore_point_problem {
                     return Err(format!("{} has no usable restore point: {problem}", report.store).into());
                 }
+                Box::pin(self.take_kept_points_along()).await?;
             }
             self.propose(StoreStep::Detach { store, accept_loss }).await?;
             let stores = self.parts.streams.stores();

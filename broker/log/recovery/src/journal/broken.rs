@@ -12,7 +12,6 @@ use aquifer_types::{LogIndex, ObjectId};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info};
 
-use super::Journal;
 use super::writer::writer_of;
 use crate::error::{RecoveryError, Result};
 use crate::{Recovery, inventory};
@@ -126,11 +125,9 @@ impl Recovery {
 
     /// The image of a point in the journal.
     pub(crate) async fn load_point(&self, point: LogIndex, store: &Store) -> Result<Image> {
-        let journal = Journal { store, secret: self.parts.journal.secret.as_ref() };
-        let entry =
-            journal.list_from(Some(point)).await?.into_iter().rfind(|entry| entry.name.point == point);
-        let entry = entry.ok_or_else(|| format!("restore point {point} is missing"))?;
-        journal.load(entry.name, &mut None).await
+        let journal = self.journal_in(store);
+        let name = journal.find(point).await?.ok_or_else(|| format!("restore point {point} is missing"))?;
+        journal.load(name, &mut None).await
     }
 
     /// Notes that a point lacks objects, unless a newer point has made their deletion legitimate.

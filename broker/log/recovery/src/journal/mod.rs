@@ -9,6 +9,7 @@
 
 mod broken;
 mod envelope;
+mod kept;
 mod writer;
 
 use std::collections::BTreeSet;
@@ -22,11 +23,12 @@ use aquifer_types::LogIndex;
 use bytes::Bytes;
 
 pub(crate) use self::broken::{PointHealth, checkable_point, released};
-pub(crate) use self::writer::Writer;
+pub use self::writer::writer_of;
+pub(crate) use self::writer::{BASE_INTERVAL, Writer};
 use crate::error::Result;
 
 /// Points are kept for this long, or for `store.delete.delay.ms` if that is longer, for replicas of the store that lag behind.
-const MIN_RETENTION_MS: i64 = 600_000;
+pub(crate) const MIN_RETENTION_MS: i64 = 600_000;
 /// Larger points are uploaded in parts of this size, without using the budget of the uploads that producers may wait for.
 const PART_BYTES: usize = 8 << 20;
 
@@ -81,6 +83,12 @@ impl Journal<'_> {
         Ok(entries.collect())
     }
 
+    /// The name of a point, if the journal has it.
+    async fn find(self, point: LogIndex) -> std::result::Result<Option<Name>, StoreError> {
+        let entries = self.list_from(Some(point)).await?;
+        Ok(entries.into_iter().map(|entry| entry.name).rfind(|name| name.point == point))
+    }
+
     /// The image of a point. `cached` keeps the last whole image, which the next call is likely to need.
     pub(crate) async fn load(self, name: Name, cached: &mut Option<(LogIndex, Image)>) -> Result<Image> {
         let full = Name::full(name.base.unwrap_or(name.point));
@@ -127,8 +135,9 @@ impl Journal<'_> {
         entries: &[Entry],
         newest: Name,
         removal_delay_ms: i64,
+        image: &Image,
     ) -> std::result::Result<(), StoreError> {
-        for name in expired(entries, newest, removal_delay_ms) {
+        for name in expired(entries, newest, removal_delay_ms, |point| image.kept_point(point).is_some()) {
             self.store.delete(&name.key()).await?;
         }
         Ok(())
@@ -152,14 +161,19 @@ pub async fn check_journal_secret(store: &Store, secret: Option<Secret>) -> Resu
     Ok(opened.await?.map(drop)?)
 }
 
-/// The entries that are older than the retention time, and that no remaining point builds on. Later points come first, so that no point
-/// outlives its base.
-fn expired(entries: &[Entry], newest: Name, removal_delay_ms: i64) -> Vec<Name> {
+/// The entries that are older than the retention time, are not kept, and that no remaining point builds on. Later points come first, so
+/// that no point outlives its base.
+fn expired(
+    entries: &[Entry],
+    newest: Name,
+    removal_delay_ms: i64,
+    is_kept: impl Fn(LogIndex) -> bool,
+) -> Vec<Name> {
     let Some(last_ms) = entries.iter().map(|entry| entry.written_ms).max() else { return Vec::new() };
     let oldest_ms = last_ms.saturating_sub(removal_delay_ms.max(MIN_RETENTION_MS));
-    let is_kept = |entry: &&Entry| entry.written_ms >= oldest_ms;
-    let kept = entries.iter().filter(is_kept).map(|entry| entry.name).chain([newest]);
-    let needed: BTreeSet<_> = kept.flat_map(|name| [Some(name.point), name.base]).flatten().collect();
+    let stays = |entry: &&Entry| entry.written_ms >= oldest_ms || is_kept(entry.name.point);
+    let remaining = entries.iter().filter(stays).map(|entry| entry.name).chain([newest]);
+    let needed: BTreeSet<_> = remaining.flat_map(|name| [Some(name.point), name.base]).flatten().collect();
     entries.iter().rev().map(|entry| entry.name).filter(|name| !needed.contains(&name.point)).collect()
 }
 
@@ -188,15 +202,19 @@ mod tests {
         let entries =
             minutes.iter().chain(&recent).map(|&(name, at)| Entry { name, written_ms: at * 60_000 });
         let (entries, newest) = (entries.collect::<Vec<_>>(), name(7, Some(6)));
-        assert_eq!(expired(&entries, newest, 0), [name(4, Some(3)), name(2, Some(1)), name(1, None)]);
-        assert_eq!(expired(&entries, newest, 17 * 60_000), [name(2, Some(1)), name(1, None)]);
-        assert_eq!(expired(&entries, newest, i64::MAX), []);
+        assert_eq!(
+            expired(&entries, newest, 0, |_| false),
+            [name(4, Some(3)), name(2, Some(1)), name(1, None)]
+        );
+        assert_eq!(expired(&entries, newest, 0, |point| point == LogIndex(2)), [name(4, Some(3))]);
+        assert_eq!(expired(&entries, newest, 17 * 60_000, |_| false), [name(2, Some(1)), name(1, None)]);
+        assert_eq!(expired(&entries, newest, i64::MAX, |_| false), []);
     }
 
     #[test]
     fn the_point_of_an_abandoned_restore_expires_although_it_has_the_highest_id() {
         let entries = [(5, 1), (6, 20), (1 << 32, 0)]
             .map(|(id, at)| Entry { name: name(id, None), written_ms: at * 60_000 });
-        assert_eq!(expired(&entries, name(7, None), 0), [name(1 << 32, None), name(5, None)]);
+        assert_eq!(expired(&entries, name(7, None), 0, |_| false), [name(1 << 32, None), name(5, None)]);
     }
 }

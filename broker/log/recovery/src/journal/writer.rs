@@ -31,7 +31,7 @@ const UPLOAD_LIMIT: Duration = Duration::from_secs(120);
 /// The log reports failures once they have lasted this long, and then at this interval. A failover always causes some.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// A whole image is written at least this often, so that deleted names and credentials leave the journal.
-const BASE_INTERVAL: Duration = Duration::from_secs(3600);
+pub(crate) const BASE_INTERVAL: Duration = Duration::from_secs(3600);
 /// In a busy cluster, most ranges change between two points. If even the first delta against an image of this size is too large, the
 /// writer saves the time for deltas, and the memory of their base, during the following points.
 const LARGE_IMAGE_BYTES: usize = 8 << 20;
@@ -45,14 +45,17 @@ struct Base {
     written: Instant,
 }
 
+/// The last switch of the store, and whether the previous store is still attached. Its detach adds old kept points to the journal.
+type StoreEra = (LogIndex, bool);
+
 pub(crate) struct Writer<'a> {
     recovery: &'a Recovery,
     parts: &'a RecoveryParts,
     base: Option<Base>,
     /// For how many more points no base is kept.
     without_base: u32,
-    /// The last switch of the store before the previous listing, and the oldest listed point, at which the next listing starts.
-    listed: Option<(LogIndex, LogIndex)>,
+    /// The state of the stores at the previous listing, and the oldest listed point, at which the next listing starts.
+    listed: Option<(StoreEra, LogIndex)>,
     /// The newest published point, and since when this broker knows it.
     seen: (Option<Point>, Instant),
 }
@@ -116,6 +119,7 @@ impl<'a> Writer<'a> {
             && self.seen.1.elapsed() >= journal.interval_with(streams_config.upload_age) + TEST_AFTER;
         let has_deleted_data = || {
             image.deleted_topics().next().is_some()
+                || image.held_bytes() > 0
                 || image.sparse_objects().next().is_some()
                 || image.marked_until(i64::MAX).any(|object| image.is_protected(object))
         };
@@ -158,6 +162,7 @@ impl<'a> Writer<'a> {
         known_for >= interval
             || image.restore_point().is_some_and(is_outdated)
             || self.recovery.broken_point(&image).is_some()
+            || image.awaited_claims().next().is_some()
             || delays_deletions()
             || delays_erasure()
     }
@@ -200,9 +205,10 @@ impl<'a> Writer<'a> {
             return Err(ABANDONED.into());
         }
 
-        let oldest = self.listed.filter(|(switch, _)| *switch == switched_at).map(|(_, oldest)| oldest);
+        let era = (switched_at, metadata.image().store_change().is_some());
+        let oldest = self.listed.filter(|(listed_in, _)| *listed_in == era).map(|(_, oldest)| oldest);
         let listing = journal.list_from(oldest).await?;
-        self.listed = listing.first().map(|entry| (switched_at, entry.name.point.min(id)));
+        self.listed = listing.first().map(|entry| (era, entry.name.point.min(id)));
         let is_usable = |base: &&Base| {
             base.written.elapsed() < BASE_INTERVAL
                 && listing.iter().any(|it| it.name == Name::full(base.point))
@@ -234,7 +240,8 @@ impl<'a> Writer<'a> {
         streams.check_store().await?;
         self.propose(PointStep::Publish(id)).await?;
         debug!(point = %id, bytes, is_full = name.base.is_none(), "wrote a restore point");
-        if let Err(error) = journal.prune(&listing, name, self.parts.streams_config.removal_delay_ms).await {
+        let removal_delay_ms = self.parts.streams_config.removal_delay_ms;
+        if let Err(error) = journal.prune(&listing, name, removal_delay_ms, &metadata.image()).await {
             warn!(%error, "could not delete an expired restore point; retrying after the next one");
         }
         Ok(())
@@ -291,7 +298,7 @@ fn viable(image: &Image, id: LogIndex) -> Result<&OpenPoint> {
 const ABANDONED: &str = "the point was abandoned, because a partition was moving or opening, or because a broker or the quorum was too slow";
 
 /// The broker that writes the journal: the first one that serves, preferably one that is healthy and stays.
-pub(super) fn writer_of(image: &Image) -> Option<&Broker> {
+pub fn writer_of(image: &Image) -> Option<&Broker> {
     let serving = image.brokers().filter(|broker| broker.serves());
     serving.min_by_key(|broker| (broker.leaving.is_some(), image.degraded(broker.node).is_some()))
 }

@@ -1,6 +1,7 @@
 //! The restore of a cluster from its store: chooses a restore point, fences the old cluster, and builds the new cluster's first image.
 
 mod gap;
+mod kept;
 
 use std::collections::BTreeSet;
 
@@ -30,6 +31,10 @@ pub struct RestoreOptions {
     pub secret: Option<Secret>,
     /// Use this point instead of the newest usable one.
     pub point: Option<LogIndex>,
+    /// Use the newest usable point that is not later than this time.
+    pub at_ms: Option<i64>,
+    /// `store.delete.delay.ms`
+    pub removal_delay_ms: i64,
     /// Use a point although some of its objects are missing. Their offsets become gaps.
     pub accept_missing: bool,
 }
@@ -160,7 +165,10 @@ impl RestorePlan {
                 .into());
             }
             let mut newest = image.clone();
-            read_sources(&stores, &options).await?.skip_used_ids(&mut newest);
+            let sources = read_sources(&stores, &options).await?;
+            sources.skip_used_ids(&mut newest);
+            let readable = stores_of(&image, &store, &stores);
+            Box::pin(kept::forget_unusable(&mut image, &sources, &readable)).await?;
             write_note(&store, &history::key(generation.number, Position::of(&image))).await?;
             let (keeps_other_store, now_ms) = (other_store(&image, &stores).is_some(), clock.wall_ms());
             image.restore(Restore {
@@ -213,6 +221,7 @@ async fn first_usable(
     options: &RestoreOptions,
 ) -> Result<(Usable, Vec<SkippedPoint>)> {
     let (mut skipped, mut known_missing) = (Vec::new(), BTreeSet::new());
+    let (mut earliest_later, mut has_older_points) = (None, false);
     let mut candidates = sources.points.clone();
     candidates.retain(|(name, _)| options.point.is_none_or(|point| point == name.point));
     for (name, store) in candidates {
@@ -226,6 +235,20 @@ async fn first_usable(
         let is_eligible =
             options.point.is_some() || sources.newest().is_some_and(|it| sources.leads_to(&image, it));
         let Some(point) = image.restore_point().filter(|_| is_eligible) else { continue };
+        if options.at_ms.is_some_and(|at_ms| point.at_ms > at_ms) {
+            earliest_later = Some(point);
+            continue;
+        }
+        if let Some(newest) = sources.newest() {
+            if kept::is_too_old(point, newest, options) {
+                has_older_points = true;
+                break;
+            }
+            if let Some(reason) = kept::foreign_store(&image, newest, &store, stores) {
+                skipped.push(SkippedPoint { point: name.point, reason, gaps: None });
+                continue;
+            }
+        }
         // Thousands of points may need the same lost object, and must not each repeat the listings.
         let mut missing: BTreeSet<_> =
             known_missing.iter().copied().filter(|it| image.is_stored(*it)).collect();
@@ -248,7 +271,10 @@ async fn first_usable(
         skipped.push(SkippedPoint { point: name.point, reason, gaps });
         known_missing.extend(missing);
     }
-    Err(no_usable_point(&skipped, !known_missing.is_empty()))
+    if let Some(oldest) = earliest_later.filter(|_| skipped.is_empty()) {
+        return Err(kept::none_as_old(oldest));
+    }
+    Err(no_usable_point(&skipped, !known_missing.is_empty(), has_older_points))
 }
 
 async fn read_sources(stores: &[(Store, Marker)], options: &RestoreOptions) -> Result<Sources> {
@@ -338,7 +364,7 @@ fn check_exists(points: &[LogIndex], wanted: Option<LogIndex>, store: &Store) ->
     }
 }
 
-fn no_usable_point(skipped: &[SkippedPoint], is_any_readable: bool) -> RecoveryError {
+fn no_usable_point(skipped: &[SkippedPoint], is_any_readable: bool, has_older_points: bool) -> RecoveryError {
     let first = skipped.first().map(|it| format!("restore point {} cannot be used: {}", it.point, it.reason));
     let others = match skipped.len() {
         0 | 1 => String::new(),
@@ -350,8 +376,9 @@ fn no_usable_point(skipped: &[SkippedPoint], is_any_readable: bool) -> RecoveryE
         }
         false => "",
     };
+    let older = if has_older_points { ". To use a much older, kept point, add --at TIME" } else { "" };
     format!(
-        "{}{others}{advice}",
+        "{}{others}{advice}{older}",
         first.unwrap_or_else(|| "the journal has no usable restore point".to_owned())
     )
     .into()

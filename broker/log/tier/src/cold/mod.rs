@@ -41,7 +41,7 @@ use self::pages::PageCache;
 pub(crate) use self::runs::LARGEST_GAP;
 pub use self::runs::{BlockLocation, BlockRun, decode as decode_block, read_run};
 pub use self::source::read_excerpt;
-pub use self::whole::read_whole;
+pub use self::whole::{read_whole, reads};
 use crate::{Context, RangeLocation, ReadError, StoreSet, object_of};
 
 /// Size of a ranged read for a new reader.

@@ -38,7 +38,7 @@ pub async fn read_whole(
 }
 
 /// Groups blocks, which are in order, into ranged reads: adjacent ones are read together.
-pub(super) fn reads(index: &ObjectIndex, blocks: &[usize]) -> Vec<Range<usize>> {
+pub fn reads(index: &ObjectIndex, blocks: &[usize]) -> Vec<Range<usize>> {
     let (mut reads, mut bytes) = (Vec::<Range<usize>>::new(), 0);
     for &block in blocks {
         let size = index.entries[block].size;

@@ -1,5 +1,6 @@
 //! `aquifer store …`: inspects, verifies and changes the cluster's store through the admin API of a running broker.
 
+mod points;
 mod text;
 mod verify;
 
@@ -35,6 +36,10 @@ const DEFAULT_COPY_RATE: u64 = 100 << 20;
 pub(crate) enum StoreAdminCommand {
     /// Show the cluster's stores, the newest restore point, and the next step of a change of the store.
     Status(BrokerArgs),
+    /// List the restore points from which topics can be restored, and the space that they hold in the store.
+    Points(points::Points),
+    /// Stop keeping restore points, so that the store frees their space. See docs/operate/undo.md.
+    DropPoints(points::DropPoints),
     /// Check that the store has every object that the cluster needs, while the cluster is serving.
     ///
     /// Exits with 1 if an object or the newest restore point is missing or damaged. The brokers upload such an object again if a
@@ -103,6 +108,12 @@ pub(crate) async fn run(command: &StoreAdminCommand) -> Result<ExitCode> {
     let (broker, report) = match command {
         StoreAdminCommand::Verify(arguments) => return verify::verify(arguments).await,
         StoreAdminCommand::Refill(arguments) => return verify::refill(arguments).await,
+        StoreAdminCommand::Points(arguments) => {
+            return points::list(arguments).await.map(|()| ExitCode::SUCCESS);
+        }
+        StoreAdminCommand::DropPoints(arguments) => {
+            return points::drop(arguments).await.map(|()| ExitCode::SUCCESS);
+        }
         StoreAdminCommand::Status(broker) => (broker, broker.client()?.ask(routes::STORE).await?),
         StoreAdminCommand::Add(broker) => (broker, step(&broker.client()?, ChangeStep::Add).await?),
         StoreAdminCommand::Switch { back, broker } => {
@@ -132,7 +143,7 @@ async fn step(client: &AdminClient, step: ChangeStep) -> Result<StoreReport> {
 }
 
 /// Starts a job in the broker, and polls it until it has a result.
-async fn job<T: DeserializeOwned>(
+pub(super) async fn job<T: DeserializeOwned>(
     client: &AdminClient,
     route: Route,
     request: &impl Serialize,

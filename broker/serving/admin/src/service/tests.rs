@@ -27,10 +27,16 @@ POST /v1/topics/orders/unpin: Alter, Describe orders; INFO; unpin topic:orders p
 GET /v1/deleted-topics: Describe; INFO
 POST /v1/topics/orders/undelete: Alter, Delete orders; INFO; undelete topic:orders body
 POST /v1/topics/orders/purge: Alter, Delete orders; INFO; purge topic:orders body
+GET /v1/restores: Alter; DEBUG
+POST /v1/restores/plan: Alter; INFO
+POST /v1/restores/begin: Alter; INFO
+POST /v1/topics/orders/cancel-restore: Alter; INFO; cancel-restore topic:orders
 GET /v1/erasure: Describe; INFO
 POST /v1/purged-topics/erase: Alter; INFO; erase purged-topics
 GET /v1/store: Describe; INFO
 GET /v1/store/progress: Describe; DEBUG
+GET /v1/store/points: Describe; INFO
+POST /v1/store/drop-points: Alter; INFO; drop-points store body
 POST /v1/store/jobs/step: Alter; INFO
 POST /v1/store/jobs/verify: Alter; INFO
 POST /v1/store/jobs/accept-loss: Alter; INFO

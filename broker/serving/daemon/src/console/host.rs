@@ -51,7 +51,7 @@ pub(crate) struct ConsoleHost {
     anonymous_changes: bool,
     clock: Clock,
     health: Arc<NodeHealth>,
-    audit: Audit,
+    pub(super) audit: Audit,
     measurements: Arc<Measurements>,
     lags: Arc<Mutex<Lags>>,
     schemas: Option<Registry>,
@@ -116,7 +116,7 @@ impl ConsoleHost {
         });
     }
 
-    fn links(&self) -> Result<&(NodeOperations, Option<Port>, TaskGroup), String> {
+    pub(super) fn links(&self) -> Result<&(NodeOperations, Option<Port>, TaskGroup), String> {
         self.links.get().ok_or_else(|| "this node is starting".to_owned())
     }
 
@@ -140,16 +140,16 @@ impl ConsoleHost {
         self.links()?.0.ask(Request { node: NodeId(node), action }).await
     }
 
-    /// Runs a change as a task of its own: a browser that disconnects ends neither the change nor its audit event.
-    async fn audited(
+    /// Runs a change and records its audit event.
+    pub(super) async fn audited(
         &self,
         actor: Actor,
         action: &'static str,
         resource: String,
         change: impl Future<Output = Result<(), String>> + Send + 'static,
     ) -> Result<(), String> {
-        let (audit, (done, result)) = (self.audit.clone(), oneshot::channel());
-        self.links()?.2.spawn("console change", OnEnd::Continue, async move {
+        let audit = self.audit.clone();
+        self.detached(async move {
             let result = change.await;
             audit.record(|| Event {
                 kind: Kind::Change,
@@ -159,8 +159,20 @@ impl ConsoleHost {
                 details: String::new(),
                 error: result.clone().err(),
             });
+            result
+        })
+        .await
+    }
+
+    /// Runs a change as a task of its own: a browser that disconnects ends neither the change nor its audit event.
+    pub(super) async fn detached(
+        &self,
+        change: impl Future<Output = Result<(), String>> + Send + 'static,
+    ) -> Result<(), String> {
+        let (done, result) = oneshot::channel();
+        self.links()?.2.spawn("console change", OnEnd::Continue, async move {
             // The request may have ended.
-            let _ = done.send(result);
+            let _ = done.send(change.await);
             Ok::<_, Infallible>(())
         });
         result
@@ -195,6 +207,10 @@ impl Host for ConsoleHost {
         let Some(image) = self.health.image() else { return Vec::new() };
         let stored = image.security().scram.range((user.to_owned(), i8::MIN)..=(user.to_owned(), i8::MAX));
         stored.filter_map(|((_, number), _)| Some(ScramMechanism::numbered(*number)?.name())).collect()
+    }
+
+    fn restores(&self) -> Option<&dyn aquifer_console::Restores> {
+        Some(self)
     }
 
     fn schemas(&self) -> Option<&Registry> {
@@ -354,7 +370,7 @@ impl Host for ConsoleHost {
     }
 }
 
-fn actor(user: &str, address: &str) -> Actor {
+pub(super) fn actor(user: &str, address: &str) -> Actor {
     Actor {
         user: format!("User:{user}"),
         address: address.to_owned(),

@@ -6,6 +6,7 @@ mod host;
 mod links;
 mod measurements;
 mod queries;
+mod restores;
 mod schemas;
 
 pub(crate) use host::ConsoleHost;

@@ -240,6 +240,13 @@ catalog! {
              since the broker started. Absent if `store.journal.enable` is `false` or `aquifer.version` is below 10.";
         RESTORE_POINT_INTERVAL: Gauge "aquifer_restore_point_interval_seconds"
             "The configured interval between two restore points. Present together with their age.";
+        KEPT_POINTS: Gauge "aquifer_kept_points" "Older restore points that are kept, so that topics can be restored from them.";
+        KEPT_POINT_BYTES: Gauge "aquifer_kept_point_bytes" "Bytes in the object store that only kept restore points need.";
+        KEPT_POINTS_INCOMPLETE: Gauge "aquifer_kept_points_incomplete"
+            "Kept restore points that may need objects which an erasure has deleted.";
+        KEPT_POINTS_GIVEN_UP: Counter "aquifer_kept_points_given_up_total"
+            "Kept restore points that the cluster has given up because the object store was full.";
+        TOPIC_RESTORES: Gauge "aquifer_topic_restores" "Restores of topics that are running.";
         DELETED_TOPICS: Gauge "aquifer_deleted_topics" "Deleted topics in their grace period, which can be undeleted.";
         DELETED_TOPIC_BYTES: Gauge "aquifer_deleted_topic_bytes" "Bytes that the records of those topics occupy in the object store.";
         ERASURES_PENDING: Gauge "aquifer_erasures_pending" "Erasures of removed records that are not complete, in the whole cluster.";

@@ -1,7 +1,10 @@
-//! The default grace period of deleted topics.
+//! The options that let an operator undo a deletion.
 
+use aquifer_recovery::JournalConfig;
 use aquifer_stream::StreamsConfig;
 
+use super::read;
+use crate::problems::Problems;
 use crate::raw::RawConfig;
 
 const GRACE: &str = "delete.topic.grace.ms";
@@ -13,6 +16,16 @@ pub(super) fn choose_default_grace(raw: &mut RawConfig) {
     if is_shortened && raw.get(GRACE).is_none() {
         raw.fit(GRACE, "0".to_owned());
     }
+}
+
+/// The options of restore points. The grace period also applies to the undo of a change of the broker's defaults.
+pub(super) fn journal(raw: &RawConfig, problems: &mut Problems) -> Option<JournalConfig> {
+    let journal: JournalConfig = read(raw, problems)?;
+    if journal.keep_ms > 0 && !journal.enable {
+        let expected = "0 while store.journal.enable is false, because only restore points can be kept";
+        return problems.keep(Err(raw.invalid("store.journal.keep.ms", expected.to_owned())));
+    }
+    Some(JournalConfig { undo_ms: problems.keep(raw.value(GRACE))?, ..journal })
 }
 
 #[cfg(test)]
@@ -28,5 +41,14 @@ mod tests {
         assert_eq!(grace_ms(&["store.delete.delay.ms=0", "delete.topic.grace.ms=5000"]), 5_000);
         assert_eq!(grace_ms(&["delete.topic.grace.ms=0"]), 0);
         assert!(error(&["delete.topic.grace.ms=-1"]).contains("delete.topic.grace.ms"));
+    }
+
+    #[test]
+    fn points_are_kept_only_with_a_journal() {
+        let journal = |options: &[&str]| settings(options).expect("valid").storage.expect("a broker").journal;
+        assert_eq!((journal(&[]).keep_ms, journal(&[]).undo_ms), (0, 86_400_000));
+        assert_eq!(journal(&["store.delete.delay.ms=0"]).undo_ms, 0);
+        let refusal = error(&["store.journal.enable=false", "store.journal.keep.ms=1"]);
+        assert!(refusal.contains("store.journal.keep.ms") && refusal.contains("store.journal.enable"));
     }
 }

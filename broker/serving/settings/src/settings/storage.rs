@@ -12,8 +12,8 @@ use aquifer_stream::{Durability, StreamsConfig};
 use aquifer_wal::WalConfig;
 
 use super::cluster::ClusterSettings;
-use super::read;
 use super::secondary::{self, SecondaryStore};
+use super::{deletion, read};
 use crate::problems::{OptionError, Problems};
 use crate::raw::RawConfig;
 
@@ -135,7 +135,7 @@ fn settings(
     let store = store_options(raw, problems);
     let first = url.as_ref().zip(store.as_ref());
     let mut secondary = secondary::check(raw, options.secondary_url.as_deref(), first, problems);
-    let journal = read::<JournalConfig>(raw, problems);
+    let journal = deletion::journal(raw, problems);
     let (wal, streams) = (read::<WalConfig>(raw, problems), read::<StreamsConfig>(raw, problems));
     let spool = read::<SpoolConfig>(raw, problems);
     let mirror = mode.and_then(|mode| problems.keep(mirror_bytes(raw, options, mode)));

@@ -22,6 +22,7 @@ mod sign_in;
 mod topic;
 mod topic_charts;
 mod topic_groups;
+mod topic_restore;
 mod topics;
 
 use std::sync::Arc;
@@ -191,6 +192,8 @@ async fn route(
         (&Method::POST, "topic/options") => return Ok(topic::set_option(context, form).await),
         _ if page.starts_with("topic/records") => return records::route(context, method, page, form).await,
         (&Method::GET, "topic/groups") => topic_groups::show(context).await?,
+        (&Method::GET, "topic/restore") => Box::pin(topic_restore::show(context)).await?,
+        (&Method::POST, "topic/restore") => return Box::pin(topic_restore::change(context, form)).await,
         _ if admin::has(page) => return Box::pin(admin::route(context, method, page, form)).await,
         (&Method::GET, "groups") => groups::list(context).await?,
         (&Method::GET, "group") => group::show(context).await?,
@@ -218,6 +221,7 @@ async fn route(
             | "topic"
             | "topic/options"
             | "topic/groups"
+            | "topic/restore"
             | "groups"
             | "group"
             | "group/offsets"

@@ -1,0 +1,118 @@
+//! Keeps restore points before a request removes records, so that `aquifer topic restore` can undo the request.
+//!
+//! The published point lacks the last writes, so the request also waits briefly for a new point. It proceeds in any case: as in Kafka,
+//! neither the store nor another broker can make it fail.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aquifer_image::{
+    Admission, AlterConfigs, Cleanup, ConfigResource, Configs, Image, KeepPoints, KeepReason, KeepStep,
+    Topic, is_internal,
+};
+use aquifer_partition::config::{ConfigSources, TopicConfig};
+use aquifer_server::handler::Call;
+use aquifer_types::TopicId;
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+/// The longest delay of a request.
+const WAIT_LIMIT: Duration = Duration::from_secs(5);
+/// A point that begins later may not be cut before the request proceeds.
+const BEGIN_LIMIT_MS: i64 = 3_000;
+/// Kafka Streams deletes the records of topics with this suffix as soon as it has processed them.
+const REPARTITION_SUFFIX: &str = "-repartition";
+
+/// Precedes a call of DeleteRecords that removes records of these topics.
+pub(crate) async fn before_deletion(call: &Call, topics: impl Iterator<Item = TopicId>) {
+    let image = call.image();
+    let topics = topics.filter_map(|id| image.topic(id)).filter(|topic| can_be_restored(&image, topic));
+    let topics = topics.filter(|topic| !topic.name.ends_with(REPARTITION_SUFFIX));
+    let topics = topics.map(|topic| Some(image.first_topic_id(topic.id))).collect();
+    drop(image);
+    keep_points(call, topics, KeepReason::DeleteRecords).await;
+}
+
+/// Precedes any change of configs. A change of the brokers' defaults concerns all topics.
+pub(crate) async fn before_configs(call: &Call, command: &AlterConfigs) {
+    if let Some((topic, reason)) = loss_by(call, &call.image(), command) {
+        keep_points(call, vec![topic], reason).await;
+    }
+}
+
+/// The topic that a change of configs may cost records, and the kind of the change.
+fn loss_by(call: &Call, before: &Image, command: &AlterConfigs) -> Option<(Option<TopicId>, KeepReason)> {
+    let topic = match &command.resource {
+        ConfigResource::Topic(name) => {
+            Some(before.topic_by_name(name).filter(|it| can_be_restored(before, it))?)
+        }
+        ConfigResource::Broker(_) => None,
+        ConfigResource::Group(_) => return None,
+    };
+    let mut after = before.clone();
+    after.apply(before.applied().next(), &command.clone().into()).ok()?;
+    let cleanup_in = |image: &Image| cleanup(call, image, topic.and(image.configs(&command.resource)));
+    let reason = cleanup_in(before).loss_by(cleanup_in(&after))?;
+    Some((topic.map(|topic| before.first_topic_id(topic.id)), reason))
+}
+
+fn cleanup(call: &Call, image: &Image, topic: Option<&Configs>) -> Cleanup {
+    let config = call.config();
+    TopicConfig::new(&ConfigSources::new(image, config.node, &config.options, topic)).cleanup()
+}
+
+/// An erasure deadline takes precedence over an undo. A link's copy loses records only together with its source.
+fn can_be_restored(image: &Image, topic: &Topic) -> bool {
+    let has_deadline = image.topic_erasure(topic.id).is_some_and(|erasure| erasure.is_active);
+    let follows = topic.link_state().is_some_and(|state| state.follows());
+    !has_deadline && !follows && !is_internal(&topic.name)
+}
+
+async fn keep_points(call: &Call, mut topics: Vec<Option<TopicId>>, reason: KeepReason) {
+    let (metadata, undo_ms) = (&call.services().metadata, call.config().delete_grace_ms);
+    let (image, now_ms) = (call.image(), call.services().clock.wall_ms());
+    let writes_points =
+        image.keep_settings(call.config().node).is_some_and(|settings| settings.writes_points);
+    if undo_ms == 0 || !writes_points {
+        return;
+    }
+    let admission = |topic: &Option<TopicId>| image.admit_change(*topic, reason, now_ms);
+    let has_new = topics.iter().any(|topic| admission(topic) == Admission::New);
+    for topic in topics.extract_if(.., |topic| admission(topic) == Admission::LimitReached) {
+        report_limit(&image, topic, reason);
+    }
+    let can_take_point = image.backlog().next().is_none() && image.partitions_without_leader() == 0;
+    drop(image);
+    let keeping = async {
+        if has_new {
+            let step =
+                KeepStep::BeforeChange { topics: topics.clone(), reason, undo_ms, wait_ms: BEGIN_LIMIT_MS };
+            if let Err(error) = metadata.propose(KeepPoints { now_ms, step }).await {
+                return warn!(%error, "could not keep a restore point before a change that removes records");
+            }
+        }
+        let is_recent = |at_ms: i64| u128::from(now_ms.abs_diff(at_ms)) < WAIT_LIMIT.as_millis();
+        let is_kept = |image: &Arc<Image>| {
+            !image.awaited_claims().any(|claim| is_recent(claim.at_ms) && topics.contains(&claim.topic))
+        };
+        if can_take_point {
+            drop(metadata.changes().wait_for(is_kept).await);
+        }
+    };
+    if timeout(WAIT_LIMIT, keeping).await.is_err() {
+        warn!(
+            "no new restore point was written before a change that removes records; an undo would lack the last writes"
+        );
+    }
+}
+
+fn report_limit(image: &Image, topic: Option<TopicId>, reason: KeepReason) {
+    const MESSAGE: &str =
+        "no restore point is kept for this change, because too many are kept for earlier ones";
+    let topic = topic.and_then(|id| image.topic_with_any_id(id)).map_or("(all)", |topic| &*topic.name);
+    match reason {
+        // An application may call it many times a second. `aquifer store points` reports the limit.
+        KeepReason::DeleteRecords => debug!(topic, "{MESSAGE}"),
+        _ => warn!(topic, "{MESSAGE}"),
+    }
+}
