@@ -147,7 +147,8 @@ impl SimulatedHost<'_> {
             journal: JournalConfig {
                 enable: !self.first_release,
                 interval: Some(machine.journal_interval),
-                secret: None,
+                keep_ms: machine.keep_ms,
+                ..JournalConfig::default()
             },
             partitions: PartitionsConfig {
                 retention_interval: Duration::from_secs(5),

@@ -39,8 +39,10 @@ impl StoreReader {
     pub(crate) fn inventory(&mut self, image: &Image, store: &SimulatedStore) -> Result<Inventory, String> {
         self.keys = numbered(&store.objects());
         let mut inventory = Inventory::new();
-        let partitions = image.topics().flat_map(|topic| image.partitions_of(topic.id));
-        for stream in partitions.flat_map(|(_, partition)| [partition.data, partition.meta]) {
+        let served = image.topics().flat_map(|topic| image.partitions_of(topic.id)).map(|(_, it)| it);
+        let copies = image.running_restores().flat_map(|(_, restore)| &restore.copies);
+        let partitions = served.chain(copies.flat_map(|copy| &copy.partitions));
+        for stream in partitions.flat_map(|partition| [partition.data, partition.meta]) {
             inventory.insert(
                 stream,
                 image.ranges(stream, 0).map(|range| Item { range, manifest: None }).collect(),
@@ -63,6 +65,31 @@ impl StoreReader {
             }
         }
         Ok(inventory)
+    }
+
+    /// The batches of a stream from its start on. Adds the objects that were read to `objects`.
+    pub(crate) fn batches(
+        &mut self,
+        image: &Image,
+        store: &SimulatedStore,
+        stream: StreamId,
+        objects: &mut BTreeSet<ObjectId>,
+    ) -> Result<Vec<Bytes>, String> {
+        self.keys = numbered(&store.objects());
+        let start = image.stream(stream).map_or(0, |stream| stream.start);
+        let mut ranges: Vec<_> = image.ranges(stream, start).collect();
+        for manifest in image.manifests(stream, start) {
+            objects.insert(manifest.block.object);
+            ranges.extend(self.sealed_ranges(store, &manifest)?);
+        }
+        let mut payloads = Vec::new();
+        for range in ranges.into_iter().filter(|range| range.end > start) {
+            objects.insert(range.object);
+            let object = content(&self.keys, store, range.object)?;
+            let batches = batches_of(&object, &index_of(&object)?, stream.get())?;
+            payloads.extend(batches.into_iter().map(|batch| Bytes::from(batch.payload)));
+        }
+        Ok(payloads)
     }
 
     /// The ranges of the stored manifest that lie within the window that the image has onto it.

@@ -17,6 +17,7 @@
 //!                           ├── balancing: in runs of their own, the traffic changes and the load must follow
 //!                           ├── restore: in runs of their own, all disks are lost and a new cluster starts from the store
 //!                           ├── lagging: such runs with a slow broker among up to 100
+//!                           ├── undo: in runs of their own, topics are restored from kept points
 //!                           ├── links: in runs of their own, a topic moves between two clusters and back
 //!                           ├── forwarding: in some runs, Kafka servers and producers that stay with former leaders
 //!                           ├── groups: in some runs, the members of a consumer, streams or share group
@@ -63,6 +64,7 @@ mod substitute;
 mod supervisor;
 mod tiers;
 mod trace;
+mod undo;
 mod upgrade;
 mod world;
 

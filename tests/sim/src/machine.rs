@@ -88,6 +88,8 @@ pub(crate) struct Machine {
     pub(crate) mirror_bytes: u64,
     pub(crate) merged_object_bytes: u64,
     pub(crate) journal_interval: Duration,
+    /// `store.journal.keep.ms`
+    pub(crate) keep_ms: i64,
     pub(crate) wal_mode: WalMode,
     pub(crate) min_copies: usize,
     pub(crate) first_epoch: i16,
@@ -174,6 +176,7 @@ impl Machine {
             mirror_bytes: scenario.mirror_bytes,
             merged_object_bytes: scenario.merged_object_bytes(node),
             journal_interval: scenario.journal_interval,
+            keep_ms: scenario.keep_ms.unwrap_or(0),
             wal_mode: scenario.wal_mode,
             min_copies: scenario.min_copies(),
             first_epoch: scenario.first_epoch,

@@ -53,6 +53,9 @@ struct Arguments {
     /// Runs the network scenarios of the seeds, which bound how long a fault of the network may stop writes.
     #[arg(long, conflicts_with_all = ["balancing", "restore", "drills", "lagging", "links"])]
     network: bool,
+    /// Runs the undo scenarios of the seeds, which restore topics from kept points. A planted bug in these restores implies it.
+    #[arg(long, conflicts_with_all = ["balancing", "restore", "drills", "lagging", "links", "network"])]
+    undo: bool,
     /// Processes at once; without it, as many as there are cores.
     #[arg(long)]
     jobs: Option<usize>,
@@ -83,6 +86,7 @@ fn main() -> ExitCode {
     let kind = match arguments.restore || arguments.planted.is_some_and(Planted::needs_restore) {
         _ if arguments.lagging || arguments.planted == Some(Planted::UnpausedBegin) => Kind::Lagging,
         _ if arguments.links || arguments.planted.is_some_and(Planted::needs_link) => Kind::Link,
+        _ if arguments.undo || arguments.planted.is_some_and(Planted::needs_undo) => Kind::Undo,
         true => Kind::Restore,
         false if arguments.balancing => Kind::Balancing,
         false if arguments.network => Kind::Network,

@@ -108,6 +108,10 @@ pub enum Planted {
     EarlyBarrier,
     /// A transaction begins on a slow broker that has not cut yet, although its coordinator has already continued.
     UnpausedBegin,
+    /// A sweeper deletes objects that only kept points need.
+    UnheldObjects,
+    /// The restore of a topic finds no transaction log in its point, and therefore writes abort markers for decided commits.
+    ForgottenCommits,
     /// The source of a link lists the ACL that fences a topic, but does not apply it.
     IgnoredFence,
     /// A batch that could not be forwarded to the source of a link is acknowledged.
@@ -122,7 +126,7 @@ pub enum Planted {
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 54] = [
+    pub const ALL: [Planted; 56] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -172,6 +176,8 @@ impl Planted {
         Planted::UnprotectedPoint,
         Planted::EarlyBarrier,
         Planted::UnpausedBegin,
+        Planted::UnheldObjects,
+        Planted::ForgottenCommits,
         Planted::IgnoredFence,
         Planted::AssumedForward,
         Planted::RepeatedMarkers,
@@ -207,6 +213,11 @@ impl Planted {
                 | Self::EarlyBarrier
                 | Self::UnpausedBegin
         )
+    }
+
+    /// Whether only an [undo scenario](crate::Scenario::undo) can find it.
+    pub fn needs_undo(self) -> bool {
+        matches!(self, Self::UnheldObjects | Self::ForgottenCommits)
     }
 
     /// Whether only a [link scenario](crate::Scenario::link) can find it.
@@ -285,6 +296,8 @@ impl Planted {
             Self::UnprotectedPoint => "unprotected-point",
             Self::EarlyBarrier => "early-barrier",
             Self::UnpausedBegin => "unpaused-begin",
+            Self::UnheldObjects => "unheld-objects",
+            Self::ForgottenCommits => "forgotten-commits",
             Self::IgnoredFence => "ignored-fence",
             Self::AssumedForward => "assumed-forward",
             Self::RepeatedMarkers => "repeated-markers",

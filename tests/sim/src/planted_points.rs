@@ -1,17 +1,22 @@
-//! Planted bugs for restore points: proposals that are rewritten on their way to the quorum's leader, and a sweeper.
+//! Planted bugs for restore points: proposals that are rewritten on their way to the quorum's leader, sweepers, and a
+//! point that is rewritten in the journal.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{Boundary, Command, PointStep, Stage, TakePoint};
+use aquifer_image::{
+    Boundary, Command, DeleteTopic, ObjectState, PointStep, Stage, TakePoint, encode_snapshot,
+};
 use aquifer_quorum::{CallError, Network, Peer, Proposal, Request, Response};
-use aquifer_tier::object_key;
+use aquifer_tier::{JOURNAL_FOLDER, object_key};
+use aquifer_transactions::TRANSACTIONS_TOPIC;
 use aquifer_types::LogIndex;
 use futures::future::BoxFuture;
 use tokio::time::sleep;
 
 use crate::host::REMOVAL_DELAY_MS;
 use crate::planted::Planted;
+use crate::process::Process;
 use crate::world::World;
 
 /// How long a broker with a late boundary delays its report: long enough for another upload.
@@ -83,4 +88,31 @@ pub(crate) async fn sweep_protected(world: Arc<World>) {
         let due = image.marked_until(world.now_ms() - REMOVAL_DELAY_MS);
         due.filter(|id| image.is_protected(*id)).for_each(|id| world.store.remove(&object_key(id)));
     }
+}
+
+/// Deletes objects that were released long ago, as a sweeper would that knows no kept points.
+pub(crate) async fn sweep_held(world: Arc<World>) {
+    loop {
+        sleep(SWEEP_INTERVAL).await;
+        let Some(image) = world.newest_image() else { continue };
+        let due_ms = world.now_ms() - 2 * REMOVAL_DELAY_MS;
+        let is_due =
+            |state: &ObjectState| matches!(state, ObjectState::Marked { at_ms, .. } if *at_ms < due_ms);
+        let due = image.objects().filter(|(id, state)| is_due(state) && !image.is_protected(*id));
+        due.for_each(|(id, _)| world.store.remove(&object_key(id)));
+    }
+}
+
+/// With [`Planted::ForgottenCommits`], replaces a point that no other point builds on by one without the transaction log.
+pub(crate) async fn before_restore(world: &World, process: &Process, point: LogIndex) -> Option<()> {
+    world.scenario.planted.filter(|planted| *planted == Planted::ForgottenCommits)?;
+    let prefix = format!("{JOURNAL_FOLDER}/{:020}.", point.get());
+    let delta = world.store.objects().into_keys().find(|key| key.starts_with(&format!("{prefix}since-")))?;
+    let mut image = process.recovery.load_kept_point(point).await.ok()?;
+    let delete = DeleteTopic { id: image.topic_by_name(TRANSACTIONS_TOPIC)?.id, now_ms: 0 };
+    image.apply(image.applied().next(), &delete.into()).ok()?;
+    let unencrypted = [&b"AQJ\0"[..], &encode_snapshot(&image)].concat();
+    process.body.store.put_new(&format!("{prefix}full"), vec![unencrypted.into()]).await.ok()?;
+    world.store.remove(&delta);
+    Some(())
 }

@@ -11,6 +11,8 @@ use aquifer_objects::{RetryLimits, Store, StoreOptions};
 use aquifer_partition::Partitions;
 use aquifer_peer::{Channel, Listener, Peers, channels};
 use aquifer_quorum::{PeerNetwork, Quorum, QuorumConfig, Role, Storage};
+use aquifer_recovery::Recovery;
+use aquifer_restore::Restorer;
 use aquifer_runtime::{CancellationToken, Random, TaskGroup};
 use aquifer_share_state::ShareStates;
 use aquifer_shares::Shares;
@@ -52,6 +54,8 @@ pub(crate) struct Process {
     pub(crate) metadata: MetadataClient,
     pub(crate) quorum: Option<Quorum>,
     pub(crate) streams: Streams,
+    pub(crate) recovery: Recovery,
+    pub(crate) restorer: Restorer,
     pub(crate) server: Option<KafkaServer>,
     pub(crate) body: Body,
     pub(crate) layers: Layers,
@@ -118,6 +122,8 @@ pub(crate) async fn start(
         metadata: broker.metadata.clone(),
         quorum: quorum.clone(),
         streams: broker.streams.clone(),
+        recovery: broker.recovery.clone(),
+        restorer: broker.restorer.clone(),
         server: machine.has_server.then(|| KafkaServer::start(&deps, &broker, &port, machine)),
         body,
         layers: Layers { tasks, quorum, broker: Some(broker) },

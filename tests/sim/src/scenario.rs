@@ -173,6 +173,8 @@ pub struct Scenario {
     pub pattern: Option<Pattern>,
     /// How the cluster is restored, in a run that destroys it.
     pub disaster: Option<Disaster>,
+    /// `store.journal.keep.ms`, in a run that restores topics.
+    pub keep_ms: Option<i64>,
     /// The slow broker, in a restore scenario that has one.
     pub lag: Option<Lag>,
     /// Whether the run is a sequence of disasters and of an operator's recoveries.
@@ -275,6 +277,7 @@ impl Scenario {
             steered: false,
             pattern: None,
             disaster: None,
+            keep_ms: None,
             lag: None,
             is_drill: false,
             is_link: false,

@@ -38,6 +38,7 @@ use crate::scenario::Scenario;
 use crate::steering;
 use crate::tiers::Tier;
 use crate::trace::Trace;
+use crate::undo;
 use crate::upgrade;
 use crate::world::World;
 
@@ -101,6 +102,9 @@ async fn phases(world: &Arc<World>) {
     }
     if world.scenario.is_link {
         return Box::pin(links::run(world)).await;
+    }
+    if world.scenario.keep_ms.is_some() {
+        return Box::pin(undo::run(world)).await;
     }
     if let Some(disaster) = world.scenario.disaster {
         return Box::pin(restore::run(world, disaster)).await;

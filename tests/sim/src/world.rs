@@ -24,7 +24,7 @@ use crate::machine::Machine;
 use crate::outage::Outage;
 use crate::planted::Planted;
 use crate::planted_manifests;
-use crate::planted_points::sweep_protected;
+use crate::planted_points::{sweep_held, sweep_protected};
 use crate::process::Process;
 use crate::release::Releases;
 use crate::restore::History;
@@ -169,6 +169,7 @@ impl World {
             Some(Planted::ErasedExcerpts) => world.spawn("eraser", erase_excerpts(world.clone())),
             Some(Planted::HastyMark) => world.spawn("hasty marker", mark_hastily(world.clone())),
             Some(Planted::UnprotectedPoint) => world.spawn("sweeper", sweep_protected(world.clone())),
+            Some(Planted::UnheldObjects) => world.spawn("sweeper", sweep_held(world.clone())),
             _ => planted_manifests::start(&world),
         }
         world
@@ -242,12 +243,12 @@ impl World {
     pub(crate) fn observe(&self, observation: &Observation<'_>) {
         self.checkers().observe(observation, &self.trace);
         self.outage().note(observation);
-        if self.scenario.disaster.is_some() {
+        if self.scenario.disaster.is_some() || self.scenario.keep_ms.is_some() {
             self.history().note(observation, || journal::position(self));
         }
     }
 
-    /// The acknowledgements that clients received, in a restore scenario.
+    /// The acknowledgements that clients received, in a restore or undo scenario.
     pub(crate) fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock()
     }

@@ -36,6 +36,11 @@ fn restores_violate_no_invariant() {
 }
 
 #[test]
+fn restores_of_topics_violate_no_invariant() {
+    assert_passes(&["--undo", "--seeds", "0..2"]);
+}
+
+#[test]
 fn drills_violate_no_invariant() {
     assert_passes(&["--drills", "--seeds", "0..2"]);
 }

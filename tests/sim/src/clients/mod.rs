@@ -108,7 +108,7 @@ pub(crate) async fn call<T, F: Future<Output = T>>(
 }
 
 /// Like [`call`], with a custom timeout for slow requests.
-async fn call_within<T, F: Future<Output = T>>(
+pub(crate) async fn call_within<T, F: Future<Output = T>>(
     world: &World,
     limit: Duration,
     node: NodeId,

@@ -23,7 +23,7 @@ pub(crate) struct History {
 
 /// The last record of each transaction by its first record, and whether it must be visible. `None` allows both.
 #[derive(Debug)]
-pub(super) struct Transactions(BTreeMap<RecordId, (u64, Option<bool>)>);
+pub(crate) struct Transactions(BTreeMap<RecordId, (u64, Option<bool>)>);
 
 impl History {
     pub(crate) fn note(&mut self, observation: &Observation<'_>, position: impl Fn() -> LogIndex) {
@@ -47,13 +47,13 @@ impl History {
     }
 
     /// The number of transactions that a producer has committed.
-    pub(super) fn commits(&self, producer: u64) -> usize {
+    pub(crate) fn commits(&self, producer: u64) -> usize {
         let committed = self.transactions.iter().filter(|(_, (_, fate, _))| *fate == Fate::Committed);
         committed.filter(|(first, _)| first.producer == producer).count()
     }
 
     /// Checks a restored partition of the main topic, which ended at `end` in the point.
-    pub(super) fn check_records(
+    pub(crate) fn check_records(
         &self,
         partition: i32,
         log: &Log,
@@ -76,7 +76,7 @@ impl History {
     }
 
     /// Checks that each key of the restored compacted topic has the value from the beginning of the point, or a later one.
-    pub(super) fn check_upserts(&self, log: &Log, point: LogIndex) -> Result<(), String> {
+    pub(crate) fn check_upserts(&self, log: &Log, point: LogIndex) -> Result<(), String> {
         let newest: BTreeMap<_, _> =
             log.records.values().map(|record| ((record.id.producer, record.key), record.id)).collect();
         for &(key, id, _) in self.upserts.iter().filter(|(.., at)| *at < point) {
@@ -89,7 +89,7 @@ impl History {
     }
 
     /// What a restore from `point` must show of this cluster's transactions.
-    pub(super) fn transactions_at(&self, point: LogIndex) -> Transactions {
+    pub(crate) fn transactions_at(&self, point: LogIndex) -> Transactions {
         let expected = self.transactions.iter().map(|(&first, &(last, fate, at))| match fate {
             Fate::Committed if at < point => (first, (last, Some(true))),
             Fate::Aborted => (first, (last, Some(false))),
@@ -101,7 +101,7 @@ impl History {
 
 impl Transactions {
     /// Adds the transactions that have ended in the restored cluster. An interrupted one that was visible must stay so.
-    pub(super) fn extend(&mut self, restored: &History) {
+    pub(crate) fn extend(&mut self, restored: &History) {
         for (first, (last, is_visible)) in restored.transactions_at(LogIndex(u64::MAX)).0 {
             if self.0.get(&first) != Some(&(last, Some(true))) {
                 self.0.insert(first, (last, is_visible));
@@ -110,7 +110,7 @@ impl Transactions {
     }
 
     /// Checks all committed records and the group's offsets, and then expects each transaction to stay as it was found.
-    pub(super) fn check(&mut self, records: &[RecordId], offsets: &BTreeMap<i32, i64>) -> Result<(), String> {
+    pub(crate) fn check(&mut self, records: &[RecordId], offsets: &BTreeMap<i32, i64>) -> Result<(), String> {
         let mut records = records.to_vec();
         records.sort_unstable();
         if let Some(pair) = records.windows(2).find(|pair| pair[0] == pair[1]) {

@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 
 pub(crate) use self::history::History;
 use self::history::Transactions;
-pub(crate) use self::reader::Log;
+pub(crate) use self::reader::{Log, Record};
 use crate::clients::{
     PRICES, TOPIC, TRANSFERS, TRANSFERS_PARTITIONS, TransactionalProducer, fetch_transactional_offsets,
     offsets_topic, transaction_topics,
@@ -60,7 +60,7 @@ const STEP_LIMIT: Duration = Duration::from_secs(60);
 const NEW_COMMITS: usize = 3;
 
 /// The name of a broken rule, and the details.
-type Violation = (&'static str, String);
+pub(crate) type Violation = (&'static str, String);
 
 /// How a destroyed cluster is restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,19 +15,28 @@ const READ_BYTES: usize = 64 << 10;
 /// A partition from its start to its high watermark.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
-    pub(super) start: i64,
+    pub(crate) start: i64,
     pub(crate) high_watermark: i64,
     /// The committed records by offset.
     pub(crate) records: BTreeMap<i64, Record>,
     /// The offsets of the transaction markers.
-    pub(super) markers: Vec<i64>,
+    pub(crate) markers: Vec<i64>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Record {
     pub(crate) id: RecordId,
     /// The last eight bytes of its key.
-    pub(super) key: Option<u64>,
+    pub(crate) key: Option<u64>,
+}
+
+impl Record {
+    pub(crate) fn of(record: &aquifer_record::Record) -> Result<Self, String> {
+        let id =
+            record.value.as_deref().and_then(RecordId::parse).ok_or("a value is not one that was sent")?;
+        let key = record.key.as_deref().and_then(|key| key.last_chunk::<8>());
+        Ok(Self { id, key: key.map(|key| u64::from_be_bytes(*key)) })
+    }
 }
 
 impl Log {
@@ -89,11 +98,7 @@ impl Log {
                 BatchKind::Committed => {
                     for record in Records::new(&batch).map_err(|error| error.to_string())? {
                         let record = record.map_err(|error| error.to_string())?;
-                        let id = record.value.as_deref().and_then(RecordId::parse);
-                        let id = id.ok_or("a value is not one that was sent")?;
-                        let key = record.key.as_deref().and_then(|key| key.last_chunk::<8>());
-                        let key = key.map(|key| u64::from_be_bytes(*key));
-                        self.records.insert(record.offset, Record { id, key });
+                        self.records.insert(record.offset, Record::of(&record)?);
                     }
                 }
             }
