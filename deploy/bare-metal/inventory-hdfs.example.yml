@@ -34,6 +34,8 @@ aquifer:
       store.hdfs.keytab: /etc/aquifer/aquifer.keytab
       wal.dir: "{{ aquifer_wal_mount }}/aquifer/wal"
       metadata.dir: "{{ aquifer_wal_mount }}/aquifer/metadata"
+      # Any topic can be restored as it was on each of the last 7 days. The store keeps expired records that much longer.
+      store.journal.keep.ms: 604800000
       # The nominal replica count of new topics. Monitoring tools compare it with min.insync.replicas.
       default.replication.factor: 3
       min.insync.replicas: 2

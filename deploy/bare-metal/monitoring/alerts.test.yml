@@ -79,6 +79,19 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="AquiferRestorePointOld", instance="n1"}', value: 1}]
 
+  - name: the loss of kept points is reported once for each cluster, and their expiry is not
+    interval: 1m
+    input_series:
+      - {series: 'aquifer_kept_points_given_up_total{job="full", instance="n1"}', values: 0x9 2x20}
+      - {series: 'aquifer_kept_points_given_up_total{job="full", instance="n2"}', values: 0x9 2x20}
+      - {series: 'aquifer_kept_points_incomplete{job="erased", instance="n3"}', values: 0x9 1x20}
+      - {series: 'aquifer_kept_points_incomplete{job="expired", instance="n4"}', values: 3x9 0x20}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="AquiferKeptPointsLost"}', eval_time: 5m, exp_samples: []}
+      - expr: 'count by (job) (ALERTS{alertname="AquiferKeptPointsLost", alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: [{labels: '{job="full"}', value: 1}, {labels: '{job="erased"}', value: 1}]
+
   - name: all nodes hang during startup
     interval: 1m
     input_series:

@@ -113,6 +113,15 @@ groups:
           summary: "The newest restore point that {{ $labels.instance }} knows is {{ $value | humanizeDuration }} old. A restore would lose all later writes."
           action: "Run `aquifer store status` and `aquifer cluster status`, and read the reason in the brokers' logs. A restore point needs the object store and a leader for every partition."
 
+      - alert: AquiferKeptPointsLost
+        expr: >-
+          max by (job) (increase(aquifer_kept_points_given_up_total[1h])) > 0
+          or max by (job) (delta(aquifer_kept_points_incomplete[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A full object store or an erasure has taken precedence over kept restore points. Some mistakes can no longer be undone."
+          action: "Run `aquifer store points`. If the store is full, add space or lower store.journal.keep.ms."
+
       - alert: AquiferObjectDamaged
         expr: increase(aquifer_objects_damaged_total[1h]) > 0 or increase(aquifer_objects_healed_total[1h]) > 0
         labels: {severity: critical}

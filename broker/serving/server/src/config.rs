@@ -33,9 +33,10 @@ options! {
         pub auto_create_topics: bool = kafka("auto.create.topics.enable", Kind::Bool).default("true"),
         /// Whether clients can delete topics. If false, DeleteTopics fails with TOPIC_DELETION_DISABLED.
         pub delete_topics: bool = kafka("delete.topic.enable", Kind::Bool).default("true"),
-        /// How long a deleted topic can be brought back with `aquifer topic undelete`. Its records remain in the object store
-        /// for this time. With 0, a deletion is final. If `store.delete.delay.ms` is set below its default, the default of
-        /// this option is 0. The broker that receives the DeleteTopics request applies its own value.
+        /// How long a deleted topic can be brought back with `aquifer topic undelete`, and how long `aquifer topic restore` can
+        /// undo a lower retention, a new cleanup policy or DeleteRecords. The records remain in the object store for this time.
+        /// With 0, these changes are final. If `store.delete.delay.ms` is set below its default, the default of this option is
+        /// 0. The broker that receives the request applies its own value.
         pub delete_grace_ms: i64 =
             ours("delete.topic.grace.ms", Kind::Int { min: 0, max: i64::MAX }).default("86400000"),
         /// Whether clients can use the API versions that Kafka 4 has removed, and Kerberos without a SASL handshake. Clients

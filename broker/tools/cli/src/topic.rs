@@ -109,7 +109,7 @@ enum TopicCommand {
     Offsets(offsets::Offsets),
     /// Show the bytes that topics, partitions or brokers hold.
     Sizes(sizes::Sizes),
-    /// Permanently delete the oldest records of partitions. Without --execute, only previews the new earliest offsets.
+    /// Delete the oldest records of partitions. Without --execute, only previews the new earliest offsets.
     DeleteRecords(offsets::DeleteRecords),
 }
 

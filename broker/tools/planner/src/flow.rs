@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::broker::{self, Broker};
 use crate::site::Site;
-use crate::units::{DAY, MIB};
+use crate::units::{DAY, HOUR, MIB};
 
 /// The copies of the WAL: the broker's own and two mirrors.
 pub(crate) const COPIES: f64 = 3.0;
@@ -41,6 +41,10 @@ const RANGES_PER_SEAL: f64 = 16.0;
 const RESTORE_POINT_SECONDS: f64 = 30.0;
 /// How long restore points are kept at least.
 const JOURNAL_SECONDS: f64 = 600.0;
+/// From each of these ages on, the kept points are as far apart as that age.
+const KEPT_PERIODS: [f64; 3] = [600.0, HOUR, DAY];
+/// The keep time has at least this many periods.
+const FEWEST_KEPT_PERIODS: f64 = 7.0;
 /// The interval at which each broker checks the store's identity and deletes objects.
 const SWEEP_SECONDS: f64 = 10.0;
 /// The requests of one such check.
@@ -75,6 +79,8 @@ pub struct Flow {
     pub objects: f64,
     /// The size of these objects.
     pub stored_bytes: f64,
+    /// The part of it that only kept restore points need.
+    pub kept_bytes: f64,
     /// The size of an object after its last merge.
     pub object_bytes: f64,
 }
@@ -236,9 +242,11 @@ impl Flow {
         let released = next.map_or(load.retention_seconds + generation.span / 2.0, |next| next.age);
         let deleted = released + deletion_seconds(site);
         let life = (deleted.min(load.age_seconds.unwrap_or(deleted)) - generation.age).max(0.0);
+        let kept = kept_seconds(site, released - generation.age, released);
         self.new_objects_per_second += created;
-        self.objects += created * life;
-        self.stored_bytes += load.write_bytes_per_second * life;
+        self.objects += created * (life + kept);
+        self.stored_bytes += load.write_bytes_per_second * (life + kept);
+        self.kept_bytes += load.write_bytes_per_second * kept;
         self.object_bytes = generation.bytes;
         // The broker checks the store's identity after every write. A merge reads an object's index and then its records.
         let reads = if next.is_some() { 3.0 } else { 1.0 };
@@ -312,6 +320,20 @@ fn restore_point_seconds(site: &Site) -> f64 {
 /// The time from an object's release to its deletion. The newest restore point may need the object until the next one is taken.
 fn deletion_seconds(site: &Site) -> f64 {
     (site.tuning.delete_delay_ms / 1000.0).max(restore_point_seconds(site) / 2.0) + SWEEP_SECONDS / 2.0
+}
+
+/// The average time for which kept points postpone the deletion of an object that is in use for `used` seconds, and is released when
+/// its records are `released` seconds old. An object stays only while a point from its time of use is kept.
+fn kept_seconds(site: &Site, used: f64, released: f64) -> f64 {
+    let keep = site.tuning.keep_ms / 1000.0;
+    let end = site.load.age_seconds.map_or(keep, |age| keep.min(age - released));
+    let (mut from, mut period, mut seconds) = (deletion_seconds(site), 0.0_f64, 0.0);
+    for until in KEPT_PERIODS.into_iter().chain([f64::INFINITY]) {
+        let gap = period.min(keep / FEWEST_KEPT_PERIODS).max(restore_point_seconds(site));
+        seconds += (until.min(end) - from).max(0.0) * (used / gap).clamp(0.0, 1.0);
+        (from, period) = (from.max(until), until);
+    }
+    seconds
 }
 
 /// The rate at which all copies of a broker's WAL are written, if its batches arrive at random times.

@@ -141,6 +141,8 @@ pub struct Tuning {
     pub merge_interval_ms: f64,
     /// `store.delete.delay.ms`
     pub delete_delay_ms: f64,
+    /// `store.journal.keep.ms`
+    pub keep_ms: f64,
     /// `cache.disk.bytes`, if it is not for the plan to choose.
     pub disk_cache_bytes: Option<f64>,
 }
@@ -150,7 +152,7 @@ impl Tuning {
     pub const DISK_CACHE: &str = "cache.disk.bytes";
 
     /// Each value that has a fixed default, with the name of its option.
-    pub fn options(&mut self) -> [(&'static str, &mut f64); 7] {
+    pub fn options(&mut self) -> [(&'static str, &mut f64); 8] {
         [
             ("store.offload.bytes", &mut self.upload_bytes),
             ("store.offload.interval.ms", &mut self.upload_interval_ms),
@@ -159,6 +161,7 @@ impl Tuning {
             ("store.merge.age.ms", &mut self.merge_age_ms),
             ("store.merge.interval.ms", &mut self.merge_interval_ms),
             ("store.delete.delay.ms", &mut self.delete_delay_ms),
+            ("store.journal.keep.ms", &mut self.keep_ms),
         ]
     }
 }
@@ -174,6 +177,7 @@ impl Default for Tuning {
             merge_age_ms: 1_800_000.0,
             merge_interval_ms: 10_000.0,
             delete_delay_ms: 300_000.0,
+            keep_ms: 0.0,
             disk_cache_bytes: None,
         }
     }

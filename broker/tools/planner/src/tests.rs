@@ -53,6 +53,21 @@ fn a_week_at_100_mb_per_second_agrees_with_a_calculation_by_hand() {
 }
 
 #[test]
+fn kept_points_cost_their_keep_time_and_few_merged_uploads() {
+    let mut site = site(1e8, 7.0, 1000);
+    let without = Plan::new(&site).flow;
+    assert_eq!(without.kept_bytes, 0.0);
+    site.tuning.keep_ms = 3.0 * DAY * 1000.0;
+    let with = Plan::new(&site).flow;
+    assert_near(with.kept_bytes, 3.0 * 8.64 * TB, 0.01);
+    assert_near(with.stored_bytes, without.stored_bytes + with.kept_bytes, 1e-9);
+    // Before the first records expire, the points hold only the uploads that they have caught before a merge.
+    site.load.age_seconds = Some(5.0 * DAY);
+    let young = Plan::new(&site).flow.kept_bytes;
+    assert!(young > 0.0 && young < 0.01 * with.kept_bytes, "{young}");
+}
+
+#[test]
 fn the_chosen_cluster_is_the_smallest_one_that_fits() {
     for rate in [1.0, 1e3, 1e6, 1e8, 1e9, 1e10] {
         for (days, partitions) in [(0.001, 100), (1.0, 100), (30.0, 5000), (365.0, 50_000)] {

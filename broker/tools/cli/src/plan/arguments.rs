@@ -265,7 +265,8 @@ fn tuning(assignments: &[String]) -> Result<Tuning, String> {
         let Some(value) = value else {
             return Err(format!("--set {assignment}: a plan depends only on the options {names}"));
         };
-        let may_be_zero = matches!(name, "store.delete.delay.ms" | Tuning::DISK_CACHE);
+        let may_be_zero =
+            matches!(name, "store.delete.delay.ms" | "store.journal.keep.ms" | Tuning::DISK_CACHE);
         *value = match BYTES.parse(text) {
             Ok(Value::Int(number)) if number > 0 || may_be_zero => number as f64,
             _ => {

@@ -162,7 +162,7 @@ fn disk_cache(Plan { disk_cache: cache, memory, flow, .. }: &Plan) -> String {
     section("Disk cache of each broker (included above)", rows)
 }
 
-fn store(Site { store, .. }: &Site, plan: &Plan) -> String {
+fn store(Site { store, tuning, .. }: &Site, plan: &Plan) -> String {
     let Plan { flow, .. } = plan;
     let (stored, raw) = (size(flow.stored_bytes), size(plan.store_raw_bytes));
     let (overhead, fill) = (number(store.overhead), number(store.fill * 100.0));
@@ -175,11 +175,18 @@ fn store(Site { store, .. }: &Site, plan: &Plan) -> String {
     };
     let merges =
         if flow.rewrites > 0.0 { "including merges" } else { "without merges: each record is written once" };
+    let kept = match tuning.keep_ms > 0.0 {
+        true => {
+            format!("{} of these objects, for {}", size(flow.kept_bytes), duration(tuning.keep_ms / 1000.0))
+        }
+        false => "none on a schedule; to see their cost, add --set store.journal.keep.ms=MS".to_owned(),
+    };
     let rows = [
         (
             "Capacity",
             format!("{stored} of objects; {raw} raw, with an overhead of {overhead} and {fill} % full"),
         ),
+        ("Kept points", kept),
         ("Traffic", format!("{written} written and {read} read, {merges}")),
         ("Requests", format!("{writes} writes, {reads} reads and {deletes} deletions per second")),
         (

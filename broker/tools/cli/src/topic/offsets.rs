@@ -36,7 +36,8 @@ pub(super) struct DeleteRecords {
     topics: Vec<Selection>,
     #[command(flatten)]
     boundary: Boundary,
-    /// Delete the records instead of previewing the new earliest offsets. The deletion cannot be undone.
+    /// Delete the records instead of previewing the new earliest offsets. Only a restore from a kept point, with `aquifer
+    /// topic restore`, can bring them back.
     #[arg(long)]
     execute: bool,
     /// With --execute, do not ask for confirmation.

@@ -278,6 +278,7 @@ argument_specs:
       aquifer_discard_metadata: { description: Whether C(restore) continues although a controller has metadata., type: bool }
       aquifer_fence_running: { description: Whether C(restore) and C(force_quorum) shut down a running cluster., type: bool }
       aquifer_restore_point: { description: The point that C(restore) restores., type: raw }
+      aquifer_restore_at: { description: The value of C(aquifer restore --at)., type: raw }
       aquifer_offset_gap: { description: The value of C(aquifer restore --offset-gap)., type: raw }
       aquifer_check_all: { description: Accepted for compatibility. C(aquifer restore) always checks all objects., type: bool }
       aquifer_accept_missing: { description: Whether to pass C(--accept-missing) to C(aquifer restore)., type: bool }
