@@ -224,6 +224,15 @@ EXTENDED = [
         minutes=3,
     ),
     Part(
+        "store-change",
+        "a cluster moves from MinIO to HDFS and back while nodes are killed",
+        tests=matching("faults", "^recovery::store_change::"),
+        installs=FAULT_TOOLS,
+        covers="broker/log/recovery/src/change broker/log/maintenance metadata/image/src/store_change.rs "
+        "tests/faults/tests/faults/recovery/store_change.rs",
+        minutes=4,
+    ),
+    Part(
         "balancing",
         "the simulation's balancing scenarios",
         function=simulation.balancing,
@@ -330,7 +339,7 @@ STANDARD = [
     *SEPARATE,
     Part(
         "sim",
-        "the simulation up to seed 499, restores, drills and links",
+        "the simulation up to seed 499, restores of clusters and of topics, drills and links",
         function=simulation.standard,
         idle=True,
     ),

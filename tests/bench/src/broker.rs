@@ -145,6 +145,9 @@ impl System {
         let is_replay = matches!(scenario.work, Work::Backlog { consumers: 1, .. });
         let counts_downloads = matches!(scenario.work, Work::Downloads);
         match self {
+            _ if matches!(scenario.work, Work::Restore { .. }) => {
+                matches!(self, Self::AquiferMirror | Self::AquiferMirrorMinio | Self::AquiferMirrorHdfs)
+            }
             Self::Model => only_produces && !scenario.tls,
             Self::AquiferMirrorMinioDelayed | Self::AquiferMirrorHdd | Self::AquiferMirrorHddNoCache => {
                 is_replay
@@ -353,6 +356,14 @@ impl Broker {
     pub(crate) fn resume(&self, node: usize) -> Result<(), BenchError> {
         let Node::Aquifer(node) = &self.nodes[node - 1] else { return Ok(()) };
         node.resume()
+    }
+
+    /// Runs a command of Aquifer with the configuration of the last node, which is a broker. Returns the standard output.
+    pub(crate) fn command(&self, line: &str) -> Result<String, BenchError> {
+        match self.nodes.last() {
+            Some(Node::Aquifer(node)) => node.command(line),
+            _ => Err(BenchError::Wrong(format!("only Aquifer has the command `{line}`"))),
+        }
     }
 
     /// The configuration file of its last node, which is a broker.

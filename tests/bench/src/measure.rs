@@ -10,6 +10,7 @@ mod life;
 mod pause;
 mod perf_test;
 mod prebuilt;
+mod restore;
 mod stutter;
 
 use std::sync::atomic::Ordering;
@@ -92,6 +93,7 @@ fn take(
             backlog::measure(station, (shape, consumers, is_cold), settings)
         }
         Work::Downloads => downloads::measure(station, scenario, settings),
+        Work::Restore { bytes } => restore::measure(station, scenario, bytes, settings),
         Work::Java { rate } => java::stream(station, scenario.name, rate, settings),
         Work::Commits { rate } => java::commits(station, scenario.name, rate, settings),
         Work::Stutter { pause, gap, is_random } => {

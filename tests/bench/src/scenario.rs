@@ -55,6 +55,11 @@ pub enum Work {
     },
     /// A new cluster writes and merges a topic, and one consumer reads it once.
     Downloads,
+    /// A new cluster writes a topic, replays it from the store, and restores it from a kept point.
+    Restore {
+        /// The size of the topic.
+        bytes: u64,
+    },
     /// A Java producer and a Java consumer with their defaults, on 300 partitions.
     Java {
         /// Keyed records per second.

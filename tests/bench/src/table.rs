@@ -463,6 +463,8 @@ pub const SCENARIOS: &[Scenario] = &[
     cluster::REPLAY_12_BY_4,
     cluster::REPLAY_12_COLD,
     cluster::DOWNLOADS,
+    cluster::RESTORE_SMALL,
+    cluster::RESTORE_LARGE,
     cluster::JAVA_500,
     cluster::JAVA_10000,
     cluster::COMMITS,

@@ -3,6 +3,7 @@
 mod broker;
 mod change;
 mod full_store;
+mod kept;
 mod restore;
 mod verify;
 mod writers;

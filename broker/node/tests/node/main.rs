@@ -19,3 +19,4 @@ mod recovery;
 mod schema_registry;
 mod stored;
 mod systemd;
+mod undo;

@@ -24,7 +24,13 @@ fn reach(cluster: &mut Cluster, id: LogIndex, stage: Stage) {
 
 /// Takes a point while nothing else happens.
 pub(crate) fn publish(cluster: &mut Cluster) -> LogIndex {
-    let id = begin(cluster);
+    publish_at(cluster, 5)
+}
+
+/// The same for a point that begins at this time.
+pub(crate) fn publish_at(cluster: &mut Cluster, now_ms: i64) -> LogIndex {
+    cluster.ok(step(cluster, NODE, PointStep::Begin { now_ms }));
+    let id = cluster.image.applied();
     reach(cluster, id, Stage::Uploaded(Boundary { trims: id, commits: id }));
     cluster.ok(step(cluster, NODE, PointStep::Publish(id)));
     id

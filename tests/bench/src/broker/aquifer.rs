@@ -132,11 +132,20 @@ impl Aquifer {
 
     /// Removes the mark of a degraded broker.
     pub(super) fn resume(&self) -> Result<(), BenchError> {
+        self.command(&format!("node resume {}", self.spec.id)).map(drop)
+    }
+
+    /// Runs a command with the node's configuration, and returns the standard output.
+    pub(super) fn command(&self, line: &str) -> Result<String, BenchError> {
         let mut command = Command::new(&self.binary);
-        command.args(["node", "resume", &self.spec.id.to_string(), "--config"]).arg(self.spec.properties());
-        let output = command.output().map_err(BenchError::io("run aquifer node resume"))?;
-        let refusal = || BenchError::Wrong(String::from_utf8_lossy(&output.stderr).into_owned());
-        output.status.success().then_some(()).ok_or_else(refusal)
+        command.args(line.split(' ')).arg("--config").arg(self.spec.properties());
+        let output = command.output().map_err(BenchError::io(format!("run aquifer {line}")))?;
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        if output.status.success() {
+            Ok(text(&output.stdout))
+        } else {
+            Err(BenchError::Wrong(text(&output.stderr)))
+        }
     }
 
     /// A metric without labels; None while the node does not answer.

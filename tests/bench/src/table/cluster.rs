@@ -7,7 +7,7 @@ use crate::broker::System::{
 };
 use crate::figures::Metric::{
     BrokerCores, BrokerCpu, Commits, DownloadThroughput, Downloaded, FetchThroughput, LatencyP50, LatencyP99,
-    Throughput, TotalCpu, Uploaded,
+    PeakMemory, Throughput, TotalCpu, Uploaded,
 };
 use crate::layout::Layout;
 use crate::scenario::Goal::{self, Against, AgainstMetric, AgainstScenario, AgainstSystemIn, AtMost, On};
@@ -166,6 +166,28 @@ pub(super) const DOWNLOADS: Scenario = Scenario {
     what: "downloads of a new cluster for 512 MB in 300 partitions that are written, merged and replayed once, with store.merge.min.uploads=4",
     work: Work::Downloads,
     goals: &[AtMost(Downloaded, 50.0)],
+    ..REPLAY_300
+};
+
+const HALF_A_REPLAY: Goal = AgainstMetric(Throughput, 0.5, FetchThroughput);
+
+pub(super) const RESTORE_SMALL: Scenario = Scenario {
+    name: "cluster-restore-small",
+    what: "a new cluster without a disk cache restores a topic of 0.4 GB in 12 partitions; the fetched MB/s are a replay from the store",
+    work: Work::Restore { bytes: 400_000_000 },
+    goals: &[HALF_A_REPLAY, On(AquiferMirrorHdfs, &HALF_A_REPLAY)],
+    ..REPLAY_300
+};
+
+pub(super) const RESTORE_LARGE: Scenario = Scenario {
+    name: "cluster-restore-large",
+    what: "the same with 4 GB",
+    work: Work::Restore { bytes: 4_000_000_000 },
+    goals: &[
+        HALF_A_REPLAY,
+        On(AquiferMirrorHdfs, &HALF_A_REPLAY),
+        AgainstScenario(PeakMemory, 1.5, "cluster-restore-small"),
+    ],
     ..REPLAY_300
 };
 

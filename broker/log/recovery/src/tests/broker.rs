@@ -124,6 +124,10 @@ impl Broker {
         self.partition.0.trim(start).await.unwrap();
     }
 
+    pub(super) fn pass(&self, duration: Duration) {
+        self.hand.advance(duration.as_millis() as i64);
+    }
+
     pub(super) fn pass_deletion_delay(&self) {
         self.hand.advance(self.recovery.parts.streams_config.removal_delay_ms + 1);
     }

@@ -16,7 +16,7 @@ async fn switched() -> (Broker, String) {
     (broker, key)
 }
 
-async fn copy(broker: &Broker, again: bool) {
+pub(super) async fn copy(broker: &Broker, again: bool) {
     broker.recovery.copy_store(1 << 20, again).await.unwrap();
     broker.wait_for(|image| image.store_copy().is_some_and(StoreCopy::is_complete)).await;
 }

@@ -13,9 +13,9 @@ use super::assert_fails;
 use super::broker::{BATCH_BYTES, Broker};
 use crate::{Recovery, RecoveryParts, RestoreOptions, VerifyOptions};
 
-const FULL: fn() -> StoreFaults = || StoreFaults { full: true, ..StoreFaults::default() };
+pub(super) const FULL: fn() -> StoreFaults = || StoreFaults { full: true, ..StoreFaults::default() };
 
-fn start_maintenance(broker: &Broker) {
+pub(super) fn start_maintenance(broker: &Broker) {
     let streams = &broker.recovery.parts.streams;
     aquifer_maintenance::start(streams.tier(), Arc::new(streams.clone()));
 }

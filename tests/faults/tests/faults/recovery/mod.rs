@@ -11,4 +11,5 @@ mod restore;
 mod store_change;
 pub(crate) mod stores;
 mod undelete;
+mod undo;
 mod verify;
