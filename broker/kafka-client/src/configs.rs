@@ -207,21 +207,8 @@ impl Client {
         changes: &[(String, Option<String>)],
         validate_only: bool,
     ) -> Result<(), ClientError> {
-        const SET: i8 = 0;
-        const DELETE: i8 = 1;
-        let text = |text: &String| StrBytes::from_string(text.clone());
-        let configs = changes.iter().map(|(name, value)| {
-            AlterableConfig::default()
-                .with_name(text(name))
-                .with_config_operation(if value.is_some() { SET } else { DELETE })
-                .with_value(value.as_ref().map(text))
-        });
-        let wanted = AlterConfigsResource::default()
-            .with_resource_type(resource.kind.code())
-            .with_resource_name(text(&resource.name))
-            .with_configs(configs.collect());
         let request = IncrementalAlterConfigsRequest::default()
-            .with_resources(vec![wanted])
+            .with_resources(vec![alteration(resource, changes)])
             .with_validate_only(validate_only);
         self.with_retries(|| async {
             let answer = self.of(resource, &request).await?;
@@ -229,6 +216,22 @@ impl Client {
             accepted(resource.about(), result.error_code, result.error_message.as_deref())
         })
         .await
+    }
+
+    /// Sets the same options of several topics in one request, without retries. Returns the names of the topics that were changed.
+    ///
+    /// # Errors
+    /// No broker responds.
+    #[boxed]
+    pub async fn alter_topic_configs(
+        &self,
+        topics: &[Resource],
+        changes: &[(String, Option<String>)],
+    ) -> Result<Vec<String>, ClientError> {
+        let resources = topics.iter().map(|topic| alteration(topic, changes)).collect();
+        let answer = self.any(&IncrementalAlterConfigsRequest::default().with_resources(resources)).await?;
+        let changed = answer.responses.iter().filter(|result| result.error_code == 0);
+        Ok(changed.map(|result| result.resource_name.to_string()).collect())
     }
 
     /// Sends a request about a broker to that broker, which alone knows its options. Other requests go to any broker.
@@ -242,4 +245,20 @@ impl Client {
             _ => self.any(request).await,
         }
     }
+}
+
+fn alteration(resource: &Resource, changes: &[(String, Option<String>)]) -> AlterConfigsResource {
+    const SET: i8 = 0;
+    const DELETE: i8 = 1;
+    let text = |text: &String| StrBytes::from_string(text.clone());
+    let configs = changes.iter().map(|(name, value)| {
+        AlterableConfig::default()
+            .with_name(text(name))
+            .with_config_operation(if value.is_some() { SET } else { DELETE })
+            .with_value(value.as_ref().map(text))
+    });
+    AlterConfigsResource::default()
+        .with_resource_type(resource.kind.code())
+        .with_resource_name(text(&resource.name))
+        .with_configs(configs.collect())
 }

@@ -80,6 +80,7 @@ impl ClaimReport {
             "delete-records" => format!("before DeleteRecords on {topic}"),
             "retention" => format!("before a lower retention of {topic}"),
             "cleanup-policy" => format!("before a new cleanup policy of {topic}"),
+            "restore" => "a running restore".to_owned(),
             other => other.to_owned(),
         }
     }

@@ -130,6 +130,29 @@ async fn a_lower_retention_and_a_deletion_are_undone_until_their_points_are_drop
 }
 
 #[tokio::test]
+async fn topics_that_one_command_changes_are_restored_together_under_their_present_names() {
+    let node = Node::start("PLAINTEXT", "").await;
+    output(&mut node.client("topic create t-a t-b t-c -p 1"));
+    node.produce("t-c", "<first>");
+    let whole = node.read("t-c");
+    output(&mut node.client("config alter topic t-* --set retention.ms=1 --yes"));
+    let point = node.point_before("retention");
+    assert_eq!(point["claims"].as_array().map(Vec::len), Some(3), "{point}");
+
+    output(&mut node.client("topic create unchanged"));
+    until("a newer point", async || node.points().pop().filter(|newest| newest["id"] != point["id"])).await;
+    let restore = format!("topic restore t-a unchanged --point {} --as a,b", point["id"]);
+    assert_refused(&mut node.local(&restore), "lacks 'unchanged'");
+
+    output(&mut node.client("topic delete t-c"));
+    node.json("topic undelete t-c --as renamed");
+    output(&mut node.client("config alter broker --all-brokers --set log.cleanup.policy=compact"));
+    let report = node.json(&format!("topic restore t-a t-b renamed --point {} --as a,b,c", point["id"]));
+    assert!(report["warnings"].to_string().contains("'c' gets cleanup.policy=delete"), "{report}");
+    assert_eq!(node.read("c"), whole);
+}
+
+#[tokio::test]
 async fn a_missing_object_and_an_erasure_deadline_refuse_a_restore() {
     let node = Node::start("PLAINTEXT", "store.journal.keep.ms=86400000\ncache.disk.bytes=0").await;
     output(&mut node.client("topic create orders -p 1"));

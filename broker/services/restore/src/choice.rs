@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use aquifer_image::{Claim, Image, KeepReason, KeptPoint, PURGED_TOPICS, Point, Topic, TopicErasure};
 use aquifer_types::restores::PointChoice;
-use aquifer_types::{TopicId, time_text};
+use aquifer_types::{LogIndex, TopicId, time_text};
 
 const SEE_POINTS: &str = "`aquifer store points` lists the points";
 
@@ -27,20 +27,25 @@ pub(crate) fn candidates(image: &Image, names: &[&str]) -> Vec<Point> {
 }
 
 /// The point among the `candidates` that the operator has selected.
-pub(crate) fn select(candidates: &[Point], choice: PointChoice, names: &[&str]) -> Result<Point, String> {
-    let names = names.iter().map(|name| format!("'{name}'")).collect::<Vec<_>>().join(" and ");
+pub(crate) fn select(
+    running: &Image,
+    candidates: &[Point],
+    choice: PointChoice,
+    names: &[&str],
+) -> Result<Point, String> {
     let Some(oldest) = candidates.last() else {
         return Err("the cluster has no restore point; `aquifer store status` shows why".to_owned());
     };
     match choice {
         PointChoice::Id(id) => {
             let found = candidates.iter().find(|point| point.id.get() == id);
-            found.copied().ok_or_else(|| format!("restore point {id} is not kept for {names}; {SEE_POINTS}"))
+            found.copied().ok_or_else(|| not_kept(running, LogIndex(id), names))
         }
         PointChoice::At(at_ms) => candidates.iter().find(|point| point.at_ms <= at_ms).copied().ok_or_else(|| {
             format!(
-                "no restore point of {names} is as old as {}; the oldest one is point {} of {}, and {SEE_POINTS}",
+                "no restore point at or before {} has {}; the oldest one is point {} of {}, and {SEE_POINTS}",
                 time_text(at_ms),
+                quoted(names.iter().copied()),
                 oldest.id,
                 time_text(oldest.at_ms)
             )
@@ -48,18 +53,40 @@ pub(crate) fn select(candidates: &[Point], choice: PointChoice, names: &[&str]) 
     }
 }
 
-/// The topic of this name in the image of a point, if the running cluster keeps its objects.
+/// Why a point is no candidate.
+fn not_kept(running: &Image, id: LogIndex, names: &[&str]) -> String {
+    let Some(kept) = running.kept_point(id) else {
+        return format!("restore point {id} is not kept; {SEE_POINTS}, and --at 0s selects the newest one");
+    };
+    let lacking =
+        names.iter().copied().filter(|name| !claimed_ids(running, name).iter().any(|it| kept.covers(*it)));
+    format!(
+        "restore point {id} is kept for a change of other topics, and lacks {}; only store.journal.keep.ms keeps points of all topics",
+        quoted(lacking)
+    )
+}
+
+fn quoted<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    names.map(|name| format!("'{name}'")).collect::<Vec<_>>().join(" and ")
+}
+
+/// The topic in the image of a point that had this name then, or else has it now, if the running cluster keeps its objects.
 pub(crate) fn find_topic(running: &Image, point: Point, image: &Image, name: &str) -> Result<Topic, String> {
     let (id, time) = (point.id, time_text(point.at_ms));
-    let topic = image.topic_by_name(name).ok_or_else(|| {
-        format!("topic '{name}' did not exist at restore point {id} of {time}; {SEE_POINTS}")
-    })?;
+    let present = running.topic_by_name(name).map(|topic| running.first_topic_id(topic.id));
+    let renamed = present.and_then(|first_id| image.topic(image.present_topic_id(first_id)));
+    let topics = [image.topic_by_name(name), renamed];
     let is_published = running.restore_point() == Some(point);
-    let is_kept = running.kept_point(id).is_some_and(|kept| kept.covers(image.first_topic_id(topic.id)));
-    if !is_published && !is_kept {
-        return Err(format!("restore point {id} of {time} is not kept for topic '{name}'; {SEE_POINTS}"));
+    let is_kept = |topic: &&Topic| {
+        is_published || running.kept_point(id).is_some_and(|kept| kept.covers(image.first_topic_id(topic.id)))
+    };
+    match topics.into_iter().flatten().find(is_kept) {
+        Some(topic) => Ok(topic.clone()),
+        None if topics == [None, None] => {
+            Err(format!("topic '{name}' did not exist at restore point {id} of {time}; {SEE_POINTS}"))
+        }
+        None => Err(format!("restore point {id} of {time} is not kept for topic '{name}'; {SEE_POINTS}")),
     }
-    Ok(topic.clone())
 }
 
 /// Whether a restore of a topic would bring back records that must be erased, or that have been erased.
@@ -80,7 +107,7 @@ pub(crate) fn precedes_new_policy(running: &Image, point: Point, topic: TopicId)
     claims.any(|claim| claim.reason == KeepReason::CleanupPolicy && claim.topic.is_none_or(|it| it == topic))
 }
 
-/// Names the points that are closer to a change of these topics than the `chosen` one: that of the next change, which has later
+/// Names the points that are closer to a change of these topics than the `chosen` one: that of the next change, which may have later
 /// records, and that of the last change, whose records the chosen point may have lost.
 pub(crate) fn better_points(running: &Image, chosen: Point, topics: &[TopicId]) -> Vec<String> {
     let is_relevant =
@@ -99,7 +126,9 @@ pub(crate) fn better_points(running: &Image, chosen: Point, topics: &[TopicId]) 
     }
     let next = changes.iter().rfind(|(_, point)| point.id > chosen.id).map(|(claim, point)| {
         let (change, id) = (describe(claim), point.id);
-        format!("point {id} has later records, and was taken immediately before {change}; to use it, choose --point {id}")
+        format!(
+            "point {id} is newer, and was taken immediately before {change}; to use it, choose --point {id}"
+        )
     });
     let last = changes.iter().find(|(_, point)| point.id < chosen.id).map(|(claim, point)| {
         format!(

@@ -37,7 +37,7 @@ pub(crate) async fn make(restorer: &Restorer, request: &RestoreRequest) -> Resul
     let running = restorer.current_image().await?;
     let names: Vec<_> = request.topics.iter().map(|(name, _)| name.as_str()).collect();
     let candidates = choice::candidates(&running, &names);
-    let point = choice::select(&candidates, request.point, &names)?;
+    let point = choice::select(&running, &candidates, request.point, &names)?;
     let (mut original, topics) = open(restorer, &running, point, &names).await?;
 
     let sources: Vec<_> = topics.iter().map(|topic| original.image.first_topic_id(topic.id)).collect();
@@ -205,17 +205,23 @@ impl Planner<'_> {
             return Ok(());
         }
         Err(format!(
-            "topic '{name}' has an erasure deadline or was erased, so its removed records must not come back; see `aquifer erase status`"
+            "topic '{name}' has an erasure deadline or was erased, so it cannot be restored; see `aquifer erase status`"
         )
         .into())
     }
 
-    /// The configs of the original, without a retention that would delete the restored records again.
+    /// The configs of the original, without a retention or a new default that would remove the restored records again.
     fn configs(&mut self, topic: &Topic, new_name: &str) -> Vec<(String, String)> {
         let mut configs = topic.configs.clone();
-        let cleanup = self.restorer.topic_config(self.running, Some(&configs)).cleanup();
-        let by_time = Retention { ms: cleanup.retention_ms, bytes: None };
-        let by_size = Retention { ms: None, bytes: cleanup.retention_bytes };
+        if self.is_newly_compacted(topic) {
+            configs.insert("cleanup.policy".to_owned(), "delete".to_owned());
+            self.warnings.push(format!(
+                "'{new_name}' gets cleanup.policy=delete, because the brokers' default has changed since the point, and would compact it"
+            ));
+        }
+        let retention = self.restorer.topic_config(self.running, Some(&configs)).cleanup().retention();
+        let (by_time, by_size) =
+            (Retention { bytes: None, ..retention }, Retention { ms: None, ..retention });
         let mut limits = vec![("retention.bytes", by_size)];
         match self.request.retention_ms {
             Some(ms) => _ = configs.insert("retention.ms".to_owned(), ms.to_string()),
@@ -230,6 +236,18 @@ impl Planner<'_> {
             }
         }
         configs.into_iter().collect()
+    }
+
+    /// Whether a topic would inherit a compaction that it did not have at the point.
+    fn is_newly_compacted(&self, topic: &Topic) -> bool {
+        let is_compacted_in = |image: &Image| self.restorer.topic_config(image, None).cleanup().is_compacted;
+        let then = &self.original.image;
+        // The point has the dynamic defaults, and what the brokers had declared of their configuration files.
+        let mut declared = then.brokers().filter_map(|broker| then.keep_settings(broker.node));
+        let is_file_changed =
+            is_compacted_in(&Image::new()) && declared.any(|it| !it.default_cleanup.is_compacted);
+        let was_compacted = is_compacted_in(then) && !is_file_changed;
+        !topic.configs.contains_key("cleanup.policy") && is_compacted_in(self.running) && !was_compacted
     }
 
     fn deletes_soon(&self, topic: &Topic, retention: Retention) -> bool {

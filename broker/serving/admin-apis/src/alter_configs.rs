@@ -34,79 +34,91 @@ pub(crate) enum Change {
 }
 
 type Changes = Vec<(String, Change)>;
+/// The type and the name of a resource.
+type Key = (i8, StrBytes);
 
 /// The maximum number of attempts to change a list that other requests change concurrently.
 const MAX_ATTEMPTS: usize = 100;
 
 pub(crate) fn handle(call: Call) -> Answer {
     call.later(|call, request: AlterConfigsRequest| async move {
-        let names = request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone()));
-        let mut occurrences: Occurrences<_> = names.collect();
-        let mut responses = Vec::with_capacity(request.resources.len());
-        for resource in request.resources {
-            let key = (resource.resource_type, resource.resource_name);
-            let occurrence = occurrences.next(&key);
-            if occurrence == Occurrence::Again {
-                continue;
-            }
+        let requested = request.resources.into_iter().map(|resource| {
             let entries = resource.configs.into_iter().map(|config| (config.name, config.value));
-            let changed = match once(occurrence).and_then(|()| all_set(entries)) {
-                Ok(changes) => alter(&call, &key, changes, true, request.validate_only).await,
-                Err(failure) => Err(failure),
-            };
+            ((resource.resource_type, resource.resource_name), all_set(entries))
+        });
+        let results = alter_all(&call, requested.collect(), true, request.validate_only).await;
+        let responses = results.into_iter().map(|(key, changed)| {
             let (code, message) = outcome(changed);
-            responses.push(
-                alter_configs_response::AlterConfigsResourceResponse::default()
-                    .with_error_code(code)
-                    .with_error_message(message)
-                    .with_resource_type(key.0)
-                    .with_resource_name(key.1),
-            );
-        }
-        AlterConfigsResponse::default().with_responses(responses)
+            alter_configs_response::AlterConfigsResourceResponse::default()
+                .with_error_code(code)
+                .with_error_message(message)
+                .with_resource_type(key.0)
+                .with_resource_name(key.1)
+        });
+        AlterConfigsResponse::default().with_responses(responses.collect())
     })
 }
 
 pub(crate) fn handle_incremental(call: Call) -> Answer {
     call.later(|call, request: IncrementalAlterConfigsRequest| async move {
-        let names = request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone()));
-        let mut occurrences: Occurrences<_> = names.collect();
-        let mut responses = Vec::with_capacity(request.resources.len());
-        for resource in request.resources {
-            let key = (resource.resource_type, resource.resource_name);
-            let occurrence = occurrences.next(&key);
-            if occurrence == Occurrence::Again {
-                continue;
-            }
+        let requested = request.resources.into_iter().map(|resource| {
             let entries = resource.configs.into_iter().map(|c| (c.name, c.config_operation, c.value));
-            let changed = match once(occurrence).and_then(|()| operations(entries)) {
-                Ok(changes) => alter(&call, &key, changes, false, request.validate_only).await,
-                Err(failure) => Err(failure),
-            };
+            ((resource.resource_type, resource.resource_name), operations(entries))
+        });
+        let results = alter_all(&call, requested.collect(), false, request.validate_only).await;
+        let responses = results.into_iter().map(|(key, changed)| {
             let (code, message) = outcome(changed);
-            responses.push(
-                incremental_alter_configs_response::AlterConfigsResourceResponse::default()
-                    .with_error_code(code)
-                    .with_error_message(message)
-                    .with_resource_type(key.0)
-                    .with_resource_name(key.1),
-            );
-        }
-        IncrementalAlterConfigsResponse::default().with_responses(responses)
+            incremental_alter_configs_response::AlterConfigsResourceResponse::default()
+                .with_error_code(code)
+                .with_error_message(message)
+                .with_resource_type(key.0)
+                .with_resource_name(key.1)
+        });
+        IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
     })
+}
+
+/// Returns one result for each distinct resource.
+async fn alter_all(
+    call: &Call,
+    mut requested: Vec<(Key, Result<Changes, ApiError>)>,
+    replace: bool,
+    validate_only: bool,
+) -> Vec<(Key, Result<(), ApiError>)> {
+    let mut occurrences: Occurrences<_> = requested.iter().map(|(key, _)| key.clone()).collect();
+    requested.retain_mut(|(key, changes)| {
+        let occurrence = occurrences.next(key);
+        if occurrence != Occurrence::Only {
+            *changes = Err(invalid("Each resource must appear at most once."));
+        }
+        occurrence != Occurrence::Again
+    });
+    if !validate_only {
+        let commands =
+            requested.iter().filter_map(|(key, changes)| preview(call, key, changes.as_ref().ok()?, replace));
+        Box::pin(undo::before_configs(call, commands.collect())).await;
+    }
+    let mut results = Vec::with_capacity(requested.len());
+    for (key, changes) in requested {
+        let changed = match changes {
+            Ok(changes) => alter(call, &key, changes, replace, validate_only).await,
+            Err(failure) => Err(failure),
+        };
+        results.push((key, changed));
+    }
+    results
+}
+
+/// The command for a change that is permitted and valid.
+fn preview(call: &Call, key: &Key, changes: &Changes, replace: bool) -> Option<AlterConfigs> {
+    let is_permitted = call.may(Operation::AlterConfigs, describe_configs::accessed(key.0, &key.1));
+    is_permitted.then(|| command(call, &call.image(), key, changes, replace).ok())?
 }
 
 fn outcome(changed: Result<(), ApiError>) -> (i16, Option<StrBytes>) {
     match changed {
         Ok(()) => (NONE, None),
         Err(failure) => (failure.code, failure.text()),
-    }
-}
-
-fn once(occurrence: Occurrence) -> Result<(), ApiError> {
-    match occurrence {
-        Occurrence::Only => Ok(()),
-        _ => Err(invalid("Each resource must appear at most once.")),
     }
 }
 
@@ -136,7 +148,7 @@ fn operations(entries: impl Iterator<Item = (StrBytes, i8, Option<StrBytes>)>) -
 
 async fn alter(
     call: &Call,
-    resource: &(i8, StrBytes),
+    resource: &Key,
     changes: Changes,
     replace: bool,
     validate_only: bool,
@@ -188,46 +200,29 @@ fn shown(call: &Call, resource_type: i8, changes: &Changes) -> String {
 
 async fn carry_out(
     call: &Call,
-    (resource_type, name): &(i8, StrBytes),
+    key @ (resource_type, name): &Key,
     changes: Changes,
     replace: bool,
     validate_only: bool,
 ) -> Result<(), ApiError> {
     call.allow(Operation::AlterConfigs, describe_configs::accessed(*resource_type, name))?;
-    let lists = lists(&changes);
+    match *resource_type {
+        BROKER_LOGGER if replace => {
+            return Err(invalid("Log levels can be changed only with IncrementalAlterConfigs."));
+        }
+        BROKER_LOGGER => return broker_loggers::alter(call, name, &changes, validate_only),
+        _ => {}
+    }
     for _ in 0..MAX_ATTEMPTS {
         let image = call.image();
-        let (resource, changes) = match *resource_type {
-            TOPIC => {
-                let changes = topic(call, &image, name, changes.clone(), replace)?;
-                (ConfigResource::Topic(name.to_string()), changes)
-            }
-            BROKER => {
-                let resource = ConfigResource::Broker(describe_configs::broker(call, name)?);
-                let changes = broker(call, &image, &resource, changes.clone(), replace)?;
-                (resource, changes)
-            }
-            GROUP => {
-                let resource = group_configs::resource(name)?;
-                let changes = group(call, &image, &resource, changes.clone(), replace)?;
-                (resource, changes)
-            }
-            BROKER_LOGGER if replace => {
-                return Err(invalid("Log levels can be changed only with IncrementalAlterConfigs."));
-            }
-            BROKER_LOGGER => return broker_loggers::alter(call, name, &changes, validate_only),
-            other => return Err(describe_configs::unsupported(other)),
-        };
-        let listeners = call.keystores().check(image.configs(&resource), &changes).await?;
-        if changes.is_empty() {
+        let command = command(call, &image, key, &changes, replace)?;
+        let listeners = call.keystores().check(image.configs(&command.resource), &command.changes).await?;
+        if command.changes.is_empty() {
             return Ok(());
         }
-        let expected = expected(&image, &resource, &lists);
-        let command = AlterConfigs { resource, changes, expected };
         if validate_only {
             return try_on_copy(&image, command);
         }
-        Box::pin(undo::before_configs(call, &command)).await;
         match call.services().metadata.propose(command).await {
             // This broker's image has the other change by now.
             Err(ProposeError::Rejected(Rejection::ConfigChanged { .. })) => {}
@@ -242,6 +237,35 @@ async fn carry_out(
         "The update conflicted {MAX_ATTEMPTS} times with concurrent changes to the same list configs. Retry the request."
     );
     Err(ApiError::new(Code::RequestTimedOut, message))
+}
+
+/// Validates the changes of a resource whose configs are in the metadata, and resolves them against `image`.
+fn command(
+    call: &Call,
+    image: &Image,
+    (resource_type, name): &Key,
+    requested: &Changes,
+    replace: bool,
+) -> Result<AlterConfigs, ApiError> {
+    let (resource, changes) = match *resource_type {
+        TOPIC => {
+            let changes = topic(call, image, name, requested.clone(), replace)?;
+            (ConfigResource::Topic(name.to_string()), changes)
+        }
+        BROKER => {
+            let resource = ConfigResource::Broker(describe_configs::broker(call, name)?);
+            let changes = broker(call, image, &resource, requested.clone(), replace)?;
+            (resource, changes)
+        }
+        GROUP => {
+            let resource = group_configs::resource(name)?;
+            let changes = group(call, image, &resource, requested.clone(), replace)?;
+            (resource, changes)
+        }
+        other => return Err(describe_configs::unsupported(other)),
+    };
+    let expected = expected(image, &resource, &lists(requested));
+    Ok(AlterConfigs { resource, changes, expected })
 }
 
 /// Fails if the quorum would reject the command.

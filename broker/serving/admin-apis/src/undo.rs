@@ -3,6 +3,7 @@
 //! The published point lacks the last writes, so the request also waits briefly for a new point. It proceeds in any case: as in Kafka,
 //! neither the store nor another broker can make it fail.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,33 +17,39 @@ use aquifer_types::TopicId;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-/// The longest delay of a request.
-const WAIT_LIMIT: Duration = Duration::from_secs(5);
-/// A point that begins later may not be cut before the request proceeds.
-const BEGIN_LIMIT_MS: i64 = 3_000;
+/// The longest wait for a point.
+const WAIT_LIMIT: Duration = Duration::from_secs(4);
+/// The additional time for the withdrawal of a claim.
+const WITHDRAWAL_LIMIT: Duration = Duration::from_secs(1);
 /// Kafka Streams deletes the records of topics with this suffix as soon as it has processed them.
 const REPARTITION_SUFFIX: &str = "-repartition";
+
+/// The first id of a topic that may lose records, and the kind of the change. `None` stands for all topics.
+type Loss = (Option<TopicId>, KeepReason);
 
 /// Precedes a call of DeleteRecords that removes records of these topics.
 pub(crate) async fn before_deletion(call: &Call, topics: impl Iterator<Item = TopicId>) {
     let image = call.image();
     let topics = topics.filter_map(|id| image.topic(id)).filter(|topic| can_be_restored(&image, topic));
     let topics = topics.filter(|topic| !topic.name.ends_with(REPARTITION_SUFFIX));
-    let topics = topics.map(|topic| Some(image.first_topic_id(topic.id))).collect();
+    let losses =
+        topics.map(|topic| (Some(image.first_topic_id(topic.id)), KeepReason::DeleteRecords)).collect();
     drop(image);
-    keep_points(call, topics, KeepReason::DeleteRecords).await;
+    keep_points(call, losses).await;
 }
 
-/// Precedes any change of configs. A change of the brokers' defaults concerns all topics.
-pub(crate) async fn before_configs(call: &Call, command: &AlterConfigs) {
-    if let Some((topic, reason)) = loss_by(call, &call.image(), command) {
-        keep_points(call, vec![topic], reason).await;
-    }
+/// Precedes all changes of configs in a request, so that its topics get common points. A change of the brokers' defaults concerns
+/// all topics.
+pub(crate) async fn before_configs(call: &Call, commands: Vec<AlterConfigs>) {
+    let image = call.image();
+    let losses = commands.into_iter().filter_map(|command| loss_by(call, &image, command)).collect();
+    drop(image);
+    keep_points(call, losses).await;
 }
 
-/// The topic that a change of configs may cost records, and the kind of the change.
-fn loss_by(call: &Call, before: &Image, command: &AlterConfigs) -> Option<(Option<TopicId>, KeepReason)> {
-    let topic = match &command.resource {
+fn loss_by(call: &Call, before: &Image, command: AlterConfigs) -> Option<Loss> {
+    let resource = command.resource.clone();
+    let topic = match &resource {
         ConfigResource::Topic(name) => {
             Some(before.topic_by_name(name).filter(|it| can_be_restored(before, it))?)
         }
@@ -50,10 +57,12 @@ fn loss_by(call: &Call, before: &Image, command: &AlterConfigs) -> Option<(Optio
         ConfigResource::Group(_) => return None,
     };
     let mut after = before.clone();
-    after.apply(before.applied().next(), &command.clone().into()).ok()?;
-    let cleanup_in = |image: &Image| cleanup(call, image, topic.and(image.configs(&command.resource)));
-    let reason = cleanup_in(before).loss_by(cleanup_in(&after))?;
-    Some((topic.map(|topic| before.first_topic_id(topic.id)), reason))
+    after.apply(before.applied().next(), &command.into()).ok()?;
+    let [old, new] = [before, &after].map(|image| cleanup(call, image, topic.and(image.configs(&resource))));
+    match topic {
+        Some(topic) => Some((Some(before.first_topic_id(topic.id)), old.loss_by(new)?)),
+        None => Some((None, old.loss_by_default(new)?)),
+    }
 }
 
 fn cleanup(call: &Call, image: &Image, topic: Option<&Configs>) -> Cleanup {
@@ -68,7 +77,7 @@ fn can_be_restored(image: &Image, topic: &Topic) -> bool {
     !has_deadline && !follows && !is_internal(&topic.name)
 }
 
-async fn keep_points(call: &Call, mut topics: Vec<Option<TopicId>>, reason: KeepReason) {
+async fn keep_points(call: &Call, mut losses: Vec<Loss>) {
     let (metadata, undo_ms) = (&call.services().metadata, call.config().delete_grace_ms);
     let (image, now_ms) = (call.image(), call.services().clock.wall_ms());
     let writes_points =
@@ -76,34 +85,37 @@ async fn keep_points(call: &Call, mut topics: Vec<Option<TopicId>>, reason: Keep
     if undo_ms == 0 || !writes_points {
         return;
     }
-    let admission = |topic: &Option<TopicId>| image.admit_change(*topic, reason, now_ms);
-    let has_new = topics.iter().any(|topic| admission(topic) == Admission::New);
-    for topic in topics.extract_if(.., |topic| admission(topic) == Admission::LimitReached) {
+    let admission = |(topic, reason): Loss| image.admit_change(topic, reason, now_ms);
+    let has_new = losses.iter().any(|loss| admission(*loss) == Admission::New);
+    for (topic, reason) in losses.extract_if(.., |loss| admission(*loss) == Admission::LimitReached) {
         report_limit(&image, topic, reason);
     }
     let can_take_point = image.backlog().next().is_none() && image.partitions_without_leader() == 0;
     drop(image);
+
+    let topics: BTreeSet<_> = losses.iter().map(|(topic, _)| *topic).collect();
+    let has_point = |image: &Arc<Image>| !image.awaited_claims().any(|claim| topics.contains(&claim.topic));
     let keeping = async {
         if has_new {
             let step =
-                KeepStep::BeforeChange { topics: topics.clone(), reason, undo_ms, wait_ms: BEGIN_LIMIT_MS };
+                KeepStep::BeforeChange { changes: losses, undo_ms, wait_ms: WAIT_LIMIT.as_millis() as i64 };
             if let Err(error) = metadata.propose(KeepPoints { now_ms, step }).await {
                 return warn!(%error, "could not keep a restore point before a change that removes records");
             }
         }
-        let is_recent = |at_ms: i64| u128::from(now_ms.abs_diff(at_ms)) < WAIT_LIMIT.as_millis();
-        let is_kept = |image: &Arc<Image>| {
-            !image.awaited_claims().any(|claim| is_recent(claim.at_ms) && topics.contains(&claim.topic))
-        };
         if can_take_point {
-            drop(metadata.changes().wait_for(is_kept).await);
+            drop(metadata.changes().wait_for(has_point).await);
         }
     };
-    if timeout(WAIT_LIMIT, keeping).await.is_err() {
-        warn!(
-            "no new restore point was written before a change that removes records; an undo would lack the last writes"
-        );
+    if timeout(WAIT_LIMIT, keeping).await.is_ok() && has_point(&call.image()) {
+        return;
     }
+    warn!(
+        "no new restore point was written before a change that removes records; an undo would lack the last writes"
+    );
+    // If the quorum is unavailable, the change fails too.
+    let withdrawal = metadata.propose(KeepPoints { now_ms, step: KeepStep::StopWaiting { topics } });
+    drop(timeout(WITHDRAWAL_LIMIT, withdrawal).await);
 }
 
 fn report_limit(image: &Image, topic: Option<TopicId>, reason: KeepReason) {

@@ -3,7 +3,9 @@
 use std::error::Error;
 use std::time::Duration;
 
-use aquifer_kafka_client::{Client, ConfigEntry, ConfigSource, REPLICATION_FACTOR, Resource, ResourceKind};
+use aquifer_kafka_client::{
+    Client, ClientError, ConfigEntry, ConfigSource, REPLICATION_FACTOR, Resource, ResourceKind,
+};
 use aquifer_runtime::boxed;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
@@ -23,6 +25,8 @@ use crate::{Outcome, dead_letters, topic_pattern, units};
 /// How long the command tries to read the state that results from a change, and how often it polls meanwhile.
 const READ_BACK_LIMIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A broker changes the topics of a request one after the other, which must not outlast the request's time limit.
+const TOPICS_PER_REQUEST: usize = 200;
 
 /// An option with its new value, or with `None` if its override is deleted.
 pub(crate) type Alteration = (String, Option<String>);
@@ -137,7 +141,7 @@ async fn alter_one(
         retention::of_change(client, resource.kind, std::slice::from_ref(&resource.name), wanted).await?;
     if safeguards.prompts() && risk::exists(&risks) {
         // A change that the broker rejects needs no confirmation.
-        send(client, resource, wanted, true).await?;
+        send(client, resource, wanted, &Before::read(client, resource, wanted).await?, true).await?;
     }
     if !safeguards.dry_run {
         risk::accept(&risks, safeguards.prompts())?;
@@ -166,16 +170,19 @@ async fn alter_topics(
     }
     safeguards.require("change the configuration of", "topic", &names)?;
     let (mut changes, mut failures) = (Vec::new(), 0);
-    for name in &names {
-        let topic = Resource { kind: ResourceKind::Topic, name: name.clone() };
-        match alter(client, &topic, wanted, safeguards.dry_run).await {
-            Ok(made) => changes.extend(
-                made.iter()
-                    .map(|it| Change::new(name, it.changed, format!("topic '{name}': {}", it.message))),
-            ),
-            Err(error) => {
-                report(&*error);
-                failures += 1;
+    for names in names.chunks(TOPICS_PER_REQUEST) {
+        for (name, result) in
+            names.iter().zip(alter_together(client, names, wanted, safeguards.dry_run).await)
+        {
+            match result {
+                Ok(made) => changes.extend(
+                    made.iter()
+                        .map(|it| Change::new(name, it.changed, format!("topic '{name}': {}", it.message))),
+                ),
+                Err(error) => {
+                    report(&*error);
+                    failures += 1;
+                }
             }
         }
     }
@@ -185,6 +192,39 @@ async fn alter_topics(
         0 => Ok(()),
         _ => Err(format!("the change failed for {failures} of {} topics", names.len()).into()),
     }
+}
+
+/// Changes topics in one request, so that the broker keeps one restore point for all of them. Returns a result for each topic.
+async fn alter_together(
+    client: &Client,
+    names: &[String],
+    wanted: &[Alteration],
+    dry_run: bool,
+) -> Vec<Result<Vec<Change>, Box<dyn Error>>> {
+    let (mut topics, mut readable) = (Vec::new(), Vec::new());
+    for name in names {
+        let topic = Resource { kind: ResourceKind::Topic, name: name.clone() };
+        let before = Before::read(client, &topic, wanted).await;
+        readable.extend(before.is_ok().then(|| topic.clone()));
+        topics.push((topic, before));
+    }
+    // A request for a single topic is retried, and explains its failure.
+    let changed = match dry_run {
+        true => Vec::new(),
+        false => client.alter_topic_configs(&readable, wanted).await.unwrap_or_default(),
+    };
+    let mut results = Vec::new();
+    for (topic, before) in topics {
+        let result = async {
+            let before = before?;
+            if !changed.contains(&topic.name) {
+                send(client, &topic, wanted, &before, dry_run).await?;
+            }
+            changes_made(client, &topic, wanted, before, dry_run).await
+        };
+        results.push(result.await);
+    }
+    results
 }
 
 /// The overrides of individual brokers that take precedence over a cluster-wide change.
@@ -218,34 +258,46 @@ fn value_in_force(entry: &ConfigEntry) -> Option<String> {
     Some(format!("; its value is {} (source: {})", entry.value.as_ref()?, entry.source?))
 }
 
-/// Sends the change. Returns the previous configs, and the names of the resource's options.
+/// A resource before its change.
+struct Before {
+    present: Vec<ConfigEntry>,
+    /// The names of its options.
+    known: Vec<String>,
+}
+
+impl Before {
+    async fn read(client: &Client, resource: &Resource, wanted: &[Alteration]) -> Result<Self, ClientError> {
+        let mut present = client.configs(resource).await?;
+        if resource.kind == ResourceKind::Topic
+            && let Some((_, Some(after))) = wanted.iter().find(|(name, _)| name == REPLICATION_FACTOR)
+            && let Some(factor) = client.replication_factor(resource).await?
+        {
+            let before = factor.value.as_deref().unwrap_or_default();
+            crate::topic::replication::warn_about_minimum(client, resource, before, after).await;
+            present.push(factor);
+        }
+        let known = option_names(client, resource, &present).await;
+        Ok(Self { present, known })
+    }
+}
+
 async fn send(
     client: &Client,
     resource: &Resource,
     wanted: &[Alteration],
+    before: &Before,
     dry_run: bool,
-) -> Result<(Vec<ConfigEntry>, Vec<String>), Box<dyn Error>> {
-    let mut present = client.configs(resource).await?;
-    if resource.kind == ResourceKind::Topic
-        && let Some((_, Some(after))) = wanted.iter().find(|(name, _)| name == REPLICATION_FACTOR)
-        && let Some(factor) = client.replication_factor(resource).await?
-    {
-        let before = factor.value.as_deref().unwrap_or_default();
-        crate::topic::replication::warn_about_minimum(client, resource, before, after).await;
-        present.push(factor);
-    }
-    let known = option_names(client, resource, &present).await;
+) -> Outcome {
     match client.alter_configs(resource, wanted, dry_run).await {
         Err(error)
             if matches!(error.code(), Some(ResponseError::InvalidConfig | ResponseError::InvalidRequest)) =>
         {
             let options =
                 wanted.iter().map(|(name, value)| (name.as_str(), value.as_deref().unwrap_or_default()));
-            return Err(format!("{error}{}", option_hints(options, &known)).into());
+            Err(format!("{error}{}", option_hints(options, &before.known)).into())
         }
-        outcome => outcome?,
+        outcome => Ok(outcome?),
     }
-    Ok((present, known))
 }
 
 async fn alter(
@@ -254,7 +306,19 @@ async fn alter(
     wanted: &[Alteration],
     dry_run: bool,
 ) -> Result<Vec<Change>, Box<dyn Error>> {
-    let (present, known) = send(client, resource, wanted, dry_run).await?;
+    let before = Before::read(client, resource, wanted).await?;
+    send(client, resource, wanted, &before, dry_run).await?;
+    changes_made(client, resource, wanted, before, dry_run).await
+}
+
+/// Describes a change that the broker has accepted.
+async fn changes_made(
+    client: &Client,
+    resource: &Resource,
+    wanted: &[Alteration],
+    Before { present, known }: Before,
+    dry_run: bool,
+) -> Result<Vec<Change>, Box<dyn Error>> {
     // Brokers accept the deletion of an unknown option, and Apache Kafka also stores unknown broker options.
     for (name, _) in wanted {
         let similar = hint(name, &known);

@@ -30,11 +30,14 @@ pub(super) fn step(image: &mut Image, command: &KeepPoints) -> Result<Outcome, R
             image.recovery.kept.settings =
                 declared.into_iter().filter(|(node, _)| image.broker(*node).is_some()).collect();
         }
-        KeepStep::BeforeChange { ref topics, reason, undo_ms, wait_ms } => {
-            check_count("topics of a change", topics.len(), 0, MAX_TRIMS_PER_COMMAND)?;
-            for &topic in topics {
+        KeepStep::BeforeChange { ref changes, undo_ms, wait_ms } => {
+            check_count("topics of a change", changes.len(), 0, MAX_TRIMS_PER_COMMAND)?;
+            for &(topic, reason) in changes {
                 before_change(image, new_claim(topic, reason, now_ms, undo_ms), wait_ms);
             }
+        }
+        KeepStep::StopWaiting { ref topics } => {
+            image.recovery.kept.awaited.retain(|awaited| !topics.contains(&awaited.claim.topic));
         }
         KeepStep::Expire => {
             // Older points go first, so that no object is handed to a point that ends too.
@@ -64,7 +67,7 @@ pub(super) fn new_claim(topic: Option<TopicId>, reason: KeepReason, now_ms: i64,
 /// The kind of the change, if a broker's new defaults remove records that its previous ones keep. A new broker is compared with the
 /// other brokers.
 fn loss_by_defaults(image: &Image, node: NodeId, new: KeepSettings) -> Option<KeepReason> {
-    let loss = |old: KeepSettings| old.default_cleanup.loss_by(new.default_cleanup);
+    let loss = |old: KeepSettings| old.default_cleanup.loss_by_default(new.default_cleanup);
     match image.keep_settings(node) {
         Some(own) => loss(own),
         None => image.recovery.kept.settings.values().copied().find_map(loss),

@@ -1,5 +1,7 @@
 //! Commands for kept points, and for the restore of topics from them.
 
+use std::collections::BTreeSet;
+
 use aquifer_types::{BrokerEpoch, LeaderEpoch, LogIndex, NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -31,14 +33,17 @@ pub enum KeepStep {
     /// Keeps the published point and the next one for a change that removes records, as far as it is
     /// [admitted](crate::Image::admit_change).
     BeforeChange {
-        /// The first ids of the topics. `None` stands for all topics.
-        topics: Vec<Option<TopicId>>,
-        /// The kind of the change.
-        reason: KeepReason,
+        /// The first id of each topic, with the kind of its change. `None` stands for all topics.
+        changes: Vec<(Option<TopicId>, KeepReason)>,
         /// For how long the change can be undone.
         undo_ms: i64,
         /// The next point is kept only if it begins within this time.
         wait_ms: i64,
+    },
+    /// Withdraws claims for the next point, because their change proceeds without it, and that point may lack the removed records.
+    StopWaiting {
+        /// The topics, as in [`BeforeChange`](Self::BeforeChange).
+        topics: BTreeSet<Option<TopicId>>,
     },
     /// Removes the claims that have [ended](crate::Image::ended_claims).
     Expire,

@@ -21,6 +21,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::holds::{Held, Hold, Scope};
+use crate::retention::Retention;
 use crate::{Image, ObjectState, Point};
 
 /// The number of calls of DeleteRecords for which one topic keeps points at a time, and separately the number of changes of configs.
@@ -75,10 +76,12 @@ pub struct KeptPoint {
 /// The rules by which a topic loses records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cleanup {
-    /// `retention.ms`, if it applies.
+    /// `retention.ms`, unless it is unlimited.
     pub retention_ms: Option<i64>,
-    /// `retention.bytes`, if it applies.
+    /// `retention.bytes`, unless it is unlimited.
     pub retention_bytes: Option<u64>,
+    /// Whether the cleanup policy applies the retention.
+    pub has_retention: bool,
     /// Whether the topic is compacted.
     pub is_compacted: bool,
 }
@@ -139,16 +142,32 @@ impl KeepReason {
 }
 
 impl Cleanup {
+    /// The retention that applies.
+    pub fn retention(self) -> Retention {
+        let retention = Retention { ms: self.retention_ms, bytes: self.retention_bytes };
+        if self.has_retention { retention } else { Retention::default() }
+    }
+
     /// The kind of the change to `next`, if `next` may remove records that these rules keep.
     pub fn loss_by(self, next: Self) -> Option<KeepReason> {
-        let is_shorter = next.retention_ms.unwrap_or(i64::MAX) < self.retention_ms.unwrap_or(i64::MAX);
-        let is_smaller = next.retention_bytes.unwrap_or(u64::MAX) < self.retention_bytes.unwrap_or(u64::MAX);
+        let (old, new) = (self.retention(), next.retention());
+        let is_shorter = new.ms.unwrap_or(i64::MAX) < old.ms.unwrap_or(i64::MAX);
+        let is_smaller = new.bytes.unwrap_or(u64::MAX) < old.bytes.unwrap_or(u64::MAX);
         let begins_compaction = next.is_compacted && !self.is_compacted;
         if !(is_shorter || is_smaller || begins_compaction) {
             return None;
         }
-        let is_same_policy = next.is_compacted == self.is_compacted;
+        let is_same_policy =
+            (next.is_compacted, next.has_retention) == (self.is_compacted, self.has_retention);
         Some(if is_same_policy { KeepReason::Retention } else { KeepReason::CleanupPolicy })
+    }
+
+    /// The same for defaults. A topic can have its own policy and inherit the retention, or the reverse.
+    pub fn loss_by_default(self, next: Self) -> Option<KeepReason> {
+        let with_own_policy = |rules| Self { has_retention: true, is_compacted: false, ..rules };
+        let with_own_retention = |rules| Self { retention_ms: Some(0), ..rules };
+        let by_policy = with_own_retention(self).loss_by(with_own_retention(next));
+        by_policy.or(with_own_policy(self).loss_by(with_own_policy(next)))
     }
 }
 

@@ -27,8 +27,8 @@ fn declare(cluster: &mut Cluster, node: NodeId, keep_ms: i64, retention_ms: i64)
 }
 
 pub(crate) fn before_change(cluster: &mut Cluster, topic: &str, reason: KeepReason, now_ms: i64) {
-    let topics = vec![Some(cluster.topic(topic))];
-    keep(cluster, now_ms, KeepStep::BeforeChange { topics, reason, undo_ms: DAY_MS, wait_ms: 3_000 });
+    let changes = vec![(Some(cluster.topic(topic)), reason)];
+    keep(cluster, now_ms, KeepStep::BeforeChange { changes, undo_ms: DAY_MS, wait_ms: 3_000 });
 }
 
 pub(crate) fn kept(cluster: &Cluster) -> Vec<LogIndex> {
@@ -101,6 +101,31 @@ fn a_change_keeps_two_points_that_hold_only_the_objects_of_its_topic() {
     assert!(cluster.image.is_held(last_writes));
     keep(&mut cluster, DAY_MS + 1_000, KeepStep::Expire);
     assert_eq!((kept(&cluster), deletable(&cluster)), (vec![], vec![foreign, last_writes]));
+}
+
+#[test]
+fn a_point_that_the_change_has_not_waited_for_is_not_kept() {
+    let mut cluster = Cluster::new();
+    let published = publish_at(&mut cluster, 0);
+    before_change(&mut cluster, "t", KeepReason::DeleteRecords, 1_000);
+    let topics = [Some(cluster.topic("t"))].into();
+    keep(&mut cluster, 1_000, KeepStep::StopWaiting { topics });
+    publish_at(&mut cluster, 1_100);
+    assert_eq!(kept(&cluster), [published]);
+}
+
+#[test]
+fn a_default_counts_for_topics_that_inherit_only_a_part_of_it() {
+    let compacted = Cleanup { is_compacted: true, ..Cleanup::default() };
+    let shorter = Cleanup { retention_ms: Some(1), ..compacted };
+    assert_eq!(
+        (compacted.loss_by(shorter), compacted.loss_by_default(shorter)),
+        (None, Some(KeepReason::Retention))
+    );
+    let deleting = Cleanup { has_retention: true, ..compacted };
+    assert_eq!(compacted.loss_by(deleting), None);
+    assert_eq!(compacted.loss_by_default(deleting), Some(KeepReason::CleanupPolicy));
+    assert_eq!((shorter.loss_by_default(compacted), deleting.loss_by_default(compacted)), (None, None));
 }
 
 #[test]

@@ -28,9 +28,12 @@ pub(super) async fn make_changes(world: &World) {
         if let Some(process) = world.process(world.any_node()) {
             let image = process.metadata.image();
             let changed = topics().into_iter().filter(|_| world.random.below(2) == 0);
-            let topics = changed.filter_map(|name| image.topic_by_name(name)).map(|it| Some(it.id)).collect();
             let reason = [KeepReason::DeleteRecords, KeepReason::Retention][world.random.below(2) as usize];
-            let step = KeepStep::BeforeChange { topics, reason, undo_ms: UNDO_MS, wait_ms: 3_000 };
+            let changes = changed
+                .filter_map(|name| image.topic_by_name(name))
+                .map(|it| (Some(it.id), reason))
+                .collect();
+            let step = KeepStep::BeforeChange { changes, undo_ms: UNDO_MS, wait_ms: 3_000 };
             let now_ms = world.machines[&process.node].clock.wall_ms();
             let proposal = process.metadata.propose(KeepPoints { now_ms, step });
             process.body.dead.run_until_cancelled(proposal).await;

@@ -117,8 +117,8 @@ impl TopicConfig {
 
     /// The rules by which the topic loses records.
     pub fn cleanup(&self) -> Cleanup {
-        let Retention { ms, bytes } = if self.delete { self.retention } else { Retention::default() };
-        Cleanup { retention_ms: ms, retention_bytes: bytes, is_compacted: self.compact }
+        let Retention { ms: retention_ms, bytes: retention_bytes } = self.retention;
+        Cleanup { retention_ms, retention_bytes, has_retention: self.delete, is_compacted: self.compact }
     }
 
     /// How the topic's ranges may be merged. Compaction judges a range by its newest record, so a range must not span much of any time

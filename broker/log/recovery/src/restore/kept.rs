@@ -42,7 +42,10 @@ pub(super) fn foreign_store(
 /// The error for a time before the `oldest` point.
 pub(super) fn none_as_old(oldest: Point) -> RecoveryError {
     let (id, time) = (oldest.id, time_text(oldest.at_ms));
-    format!("no restore point is as old as the requested time; the oldest one is point {id} of {time}").into()
+    format!(
+        "there is no restore point at or before the requested time; the oldest one is point {id} of {time}"
+    )
+    .into()
 }
 
 /// Removes the kept points that the old cluster has deleted in part after the point `image`.

@@ -39,7 +39,7 @@ async fn a_cluster_is_restored_from_an_old_point_only_on_request() {
     let at = |at_ms| broker.plan(RestoreOptions { at_ms: Some(at_ms), ..RestoreOptions::default() });
     let plan = at(old.at_ms + 3_600_000).await.unwrap();
     assert_eq!((plan.point, broker.end_in(&plan.image)), (old, 10));
-    assert_fails(at(0).await, "no restore point is as old as the requested time");
+    assert_fails(at(0).await, "no restore point at or before the requested time");
 
     let stream = broker.image().streams().map(|stream| stream.id).next().unwrap();
     let first_live = broker.image().ranges(stream, 10).next().unwrap().object;
@@ -56,7 +56,6 @@ async fn a_full_store_costs_the_kept_points_before_the_newest_point() {
     assert!(exists() && broker.image().held_bytes() > 0);
 
     broker.backends[0].set_faults(FULL());
-    broker.upload().await;
     sleep(Duration::from_mins(4)).await;
     assert!(exists(), "a short shortage costs nothing");
     sleep(Duration::from_mins(3)).await;

@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Without a terminal, the progress is printed at this interval.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the command waits for a broker that does not respond.
-const RESTART_LIMIT: Duration = Duration::from_secs(600);
+const RESTART_LIMIT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RestoreCommand {
@@ -185,7 +185,7 @@ async fn follow(client: &AdminClient, id: u64, bar: &Progress) -> Result<(), Box
                 status.reason.map(|reason| format!("the brokers retry after an error: {reason}"))
             }
             Err(error) if responded_at.elapsed() < RESTART_LIMIT => {
-                Some(format!("waiting for the broker: {error}"))
+                Some(format!("waiting for the broker; other brokers continue the restore: {error}"))
             }
             Err(error) => return Err(format!("{error}. The other brokers continue the restore").into()),
         };

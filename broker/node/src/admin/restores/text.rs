@@ -53,7 +53,7 @@ pub(super) fn list(restores: &[RestoreStatus]) -> String {
     if restores.is_empty() {
         return "no topic is being restored".to_owned();
     }
-    let mut table = Table::new(["TOPIC", "AS", "POINT", "BEGAN", "STATE", "COPIED"]);
+    let mut table = Table::new(["TOPIC", "AS", "POINT", "STARTED", "STATE", "COPIED"]);
     let mut reasons = Vec::new();
     for restore in restores {
         let (originals, copies): (Vec<_>, Vec<_>) = restore.topics.iter().cloned().unzip();

@@ -12,7 +12,7 @@ use crate::admin::{BrokerArgs, note, timestamp};
 
 #[derive(Debug, Args)]
 pub(crate) struct Points {
-    /// List only the points from which this topic can be restored.
+    /// List only the points that are kept for this topic or for all topics. A dry run of the restore checks a point.
     #[arg(long, value_parser = topic_name)]
     topic: Option<String>,
     #[command(flatten)]
@@ -59,13 +59,21 @@ pub(super) async fn drop(DropPoints { through, topic, yes, broker }: &DropPoints
         return Ok(());
     };
     let points = Counted(selected.len(), "restore point");
-    let subject =
-        topic.as_ref().map_or("no topic can".to_owned(), |topic| format!("topic '{topic}' can no longer"));
-    confirm(*yes, &format!("{subject} be restored from {points} up to {}", time_text(newest.time_ms)))?;
+    let scope = topic.as_ref().map_or_else(String::new, |topic| format!(" of topic '{topic}'"));
+    confirm(*yes, &format!("This permanently drops {points}{scope}, up to {}", time_text(newest.time_ms)))?;
     let request = DropPointsRequest { through: newest.id, topic: topic.clone() };
     let after: PointsReport = client.send(routes::DROP_POINTS, serde_json::to_vec(&request)?).await?;
     let freed = BinaryBytes(before.held_bytes.saturating_sub(after.held_bytes));
     broker.print(&after, &format!("dropped {points}, which releases {freed} in the store"));
+    let remains = |id: u64| after.points.iter().any(|point| point.id == id && !point.claims.is_empty());
+    let remaining = selected.iter().filter(|point| remains(point.id)).count();
+    if remaining > 0 {
+        note(&format!(
+            "aquifer: warning: other topics or the schedule still keep {remaining} of these points, which may hold the same \
+             records; to release them, run `aquifer store drop-points --through {}`",
+            newest.id
+        ));
+    }
     Ok(())
 }
 

@@ -57,7 +57,7 @@ async fn overview(
             p { "A restore copies this topic, as it was at a restore point, into a new topic. It does not change this topic." }
             (point_table(name, &points, may_restore))
             @if points.keep_ms == 0 {
-                p.faint { "Only the points before deletions are kept. To keep older points, set store.journal.keep.ms." }
+                p.faint { "Only the points before changes that remove records are kept. To keep older points, set store.journal.keep.ms." }
             }
         }
         @if context.user.is_none() { (instead_of_form("restore this topic", "topic restore --help")) }
@@ -137,6 +137,7 @@ async fn preview(context: &PageContext<'_>, restores: &dyn Restores) -> Result<M
             p { "The topic as it was at " (time_text(plan.point_time_ms)) ", in restore point " (plan.point) "." }
             @for topic in &plan.topics { (partition_table(topic)) }
             (gap_list(&plan))
+            @if plan.missing_objects > 0 { p.faint { "Only the command aquifer topic restore can restore with gaps." } }
         }
         form.line method="post" action=(link(PAGE, &[])) {
             (token(context.user))
