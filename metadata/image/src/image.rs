@@ -15,6 +15,7 @@ use crate::entities::{
     Broker, CommittedRange, ObjectState, Parked, Partition, Reassignment, Segment, Stream, Topic, is_default,
 };
 use crate::generations::Generations;
+use crate::kept::Held;
 use crate::manifests::Manifest;
 use crate::security::Security;
 use crate::table::{Entry, StreamTable};
@@ -89,7 +90,7 @@ pub struct Image {
     pub(crate) led: OrdMap<NodeId, OrdSet<(TopicId, i32)>>,
     pub(crate) prepared: OrdSet<(i64, ObjectId)>,
     pub(crate) marked: OrdSet<(i64, ObjectId)>,
-    pub(crate) held: crate::kept::Held,
+    pub(crate) held: Held,
     pub(crate) sparse: OrdSet<ObjectId>,
     pub(crate) releasable: OrdSet<StreamId>,
 }

@@ -25,14 +25,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{Configs, Image, KeepPoints, KeepStep, Level, RestoreStep, RestoreTopics};
+use aquifer_image::{Configs, Image, KeepPoints, KeepStep, KeptPoint, Level, RestoreStep, RestoreTopics};
 use aquifer_partition::PartitionsConfig;
 use aquifer_partition::config::{ConfigSources, TopicConfig};
 use aquifer_recovery::{JournalConfig, Recovery};
 use aquifer_runtime::{OnEnd, Random, TaskGroup, boxed};
 use aquifer_tier::{Context, Tier};
 use aquifer_types::LogIndex;
-use aquifer_types::restores::{PointsReport, RestorePlanReport, RestoreRequest, RestoreStatus};
+use aquifer_types::restores::{PointsReport, RestorePhase, RestorePlanReport, RestoreRequest, RestoreStatus};
 
 pub use self::error::RestoreError;
 use self::error::Result;
@@ -98,8 +98,7 @@ impl Restorer {
             );
         }
         let is_dropped = |point: LogIndex| {
-            let has_claim =
-                |kept: &aquifer_image::KeptPoint| kept.claims.iter().any(|it| topics.contains(&it.topic));
+            let has_claim = |kept: &KeptPoint| kept.claims.iter().any(|it| topics.contains(&it.topic));
             point <= through && (topic.is_none() || image.kept_point(point).is_some_and(has_claim))
         };
         if let Some((_, restore)) = image.running_restores().find(|(_, it)| is_dropped(it.point.id)) {
@@ -162,7 +161,7 @@ impl Restorer {
         })?;
         self.propose(RestoreStep::Abort { restore: id, reason: None }).await?;
         let status = reports::status(&image, id, restore);
-        Ok(RestoreStatus { state: aquifer_types::restores::RestorePhase::Cancelled, reason: None, ..status })
+        Ok(RestoreStatus { state: RestorePhase::Cancelled, reason: None, ..status })
     }
 
     fn context(&self) -> &Context {

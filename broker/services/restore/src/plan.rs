@@ -2,7 +2,8 @@
 
 use aquifer_image::retention::{Expiry, Retention, expiry};
 use aquifer_image::{
-    Image, MAX_RESTORED_TOPICS, NewCopy, Point, RestoreStep, RestoreTopics, Topic, is_internal,
+    Image, LinkState, MAX_RESTORED_TOPICS, NewCopy, Point, Rejection, RestoreStep, RestoreTopics, Topic,
+    is_internal,
 };
 use aquifer_types::restores::{PlannedPartition, PlannedTopic, RestorePlanReport, RestoreRequest};
 use aquifer_types::{Counted, TopicId, time_text};
@@ -108,7 +109,7 @@ fn rejection(running: &Image, step: &RestoreStep) -> Option<String> {
     let command = RestoreTopics { now_ms: 0, step: step.clone() }.into();
     let rejection = running.clone().apply(running.applied().next(), &command).err()?;
     Some(match rejection {
-        aquifer_image::Rejection::TopicExists { name, .. } => {
+        Rejection::TopicExists { name, .. } => {
             format!("topic '{name}' already exists; choose another name, or delete that topic first")
         }
         other => other.to_string(),
@@ -157,7 +158,7 @@ impl Planner<'_> {
                 "'{name}' will assign the offsets after the point again; reset the offsets of its groups, and restart consumers that keep their own"
             ));
         }
-        if topic.link_state().is_some_and(aquifer_image::LinkState::follows) {
+        if topic.link_state().is_some_and(LinkState::follows) {
             self.warnings.push(format!(
                 "'{name}' was a copy of a link, whose partitions have no common point, so transactions can be torn; restore it on the link's source if you can"
             ));

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use aquifer_image::{Admission, Claim, Image, KeepReason, MAX_KEPT_CHANGES, RestoreState, TopicRestore};
+use aquifer_image::{
+    Admission, Claim, Image, KeepReason, KeptPoint, MAX_KEPT_CHANGES, RestoreState, TopicRestore,
+};
 use aquifer_types::restores::{ClaimReport, PointReport, PointsReport, RestorePhase, RestoreStatus};
 use aquifer_types::{Counted, LogIndex};
 
 pub(crate) fn points(image: &Image, now_ms: i64) -> PointsReport {
     let newest = image.restore_point();
-    let describe = |(kept, held_bytes): (&aquifer_image::KeptPoint, u64)| PointReport {
+    let describe = |(kept, held_bytes): (&KeptPoint, u64)| PointReport {
         id: kept.point.id.get(),
         time_ms: kept.point.at_ms,
         is_whole: kept.is_whole() || newest == Some(kept.point),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use aquifer_image::{
     Admission, AlterConfigs, Cleanup, ConfigResource, Configs, Image, KeepPoints, KeepReason, KeepStep,
-    Topic, is_internal,
+    LinkState, Topic, is_internal,
 };
 use aquifer_partition::config::{ConfigSources, TopicConfig};
 use aquifer_server::handler::Call;
@@ -73,7 +73,7 @@ fn cleanup(call: &Call, image: &Image, topic: Option<&Configs>) -> Cleanup {
 /// An erasure deadline takes precedence over an undo. A link's copy loses records only together with its source.
 fn can_be_restored(image: &Image, topic: &Topic) -> bool {
     let has_deadline = image.topic_erasure(topic.id).is_some_and(|erasure| erasure.is_active);
-    let follows = topic.link_state().is_some_and(|state| state.follows());
+    let follows = topic.link_state().is_some_and(LinkState::follows);
     !has_deadline && !follows && !is_internal(&topic.name)
 }
 

@@ -29,7 +29,7 @@ pub(super) fn step(image: &mut Image, command: &RestoreTopics) -> Result<Outcome
             begin(image, *point, topics, *accepts_missing, now_ms)?;
         }
         RestoreStep::Copied { restore, commit, leader_epoch } => {
-            copied(image, *restore, commit, *leader_epoch)?
+            copied(image, *restore, commit, *leader_epoch)?;
         }
         RestoreStep::Stalled { restore, reason } => {
             running(image, *restore)?;

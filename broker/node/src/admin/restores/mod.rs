@@ -3,6 +3,7 @@
 mod text;
 
 use std::error::Error;
+use std::io::{IsTerminal as _, stderr};
 use std::time::Duration;
 
 use aquifer_admin::{AdminClient, routes};
@@ -173,12 +174,10 @@ async fn follow(client: &AdminClient, id: u64, bar: &Progress) -> Result<(), Box
                     RestorePhase::Cancelled => return Err("the restore was cancelled".into()),
                     RestorePhase::Failed => return Err(format!("the restore has failed: {reason}").into()),
                     RestorePhase::Copying | RestorePhase::Stalled => {
-                        bar.set(status.copied_bytes, status.bytes)
+                        bar.set(status.copied_bytes, status.bytes);
                     }
                 }
-                if !std::io::IsTerminal::is_terminal(&std::io::stderr())
-                    && printed_at.elapsed() >= LINE_INTERVAL
-                {
+                if !stderr().is_terminal() && printed_at.elapsed() >= LINE_INTERVAL {
                     printed_at = Instant::now();
                     note(&format!("copied {}", text::copied(&status)));
                 }
