@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aquifer_image::{
-    Boundary, Command, DeleteTopic, ObjectState, PointStep, Stage, TakePoint, encode_snapshot,
+    Boundary, Command, DeleteTopic, ObjectState, PointStep, Stage, TakePoint, encode_delta, encode_snapshot,
 };
 use aquifer_quorum::{CallError, Network, Peer, Proposal, Request, Response};
 use aquifer_tier::{JOURNAL_FOLDER, object_key};
@@ -103,16 +103,25 @@ pub(crate) async fn sweep_held(world: Arc<World>) {
     }
 }
 
-/// With [`Planted::ForgottenCommits`], replaces a point that no other point builds on by one without the transaction log.
+/// With [`Planted::ForgottenCommits`], adds a delta that removes the transaction log from a point. A reader prefers the last name of a
+/// point, and other points still build on the whole image.
 pub(crate) async fn before_restore(world: &World, process: &Process, point: LogIndex) -> Option<()> {
     world.scenario.planted.filter(|planted| *planted == Planted::ForgottenCommits)?;
-    let prefix = format!("{JOURNAL_FOLDER}/{:020}.", point.get());
-    let delta = world.store.objects().into_keys().find(|key| key.starts_with(&format!("{prefix}since-")))?;
-    let mut image = process.recovery.load_kept_point(point).await.ok()?;
-    let delete = DeleteTopic { id: image.topic_by_name(TRANSACTIONS_TOPIC)?.id, now_ms: 0 };
-    image.apply(image.applied().next(), &delete.into()).ok()?;
-    let unencrypted = [&b"AQJ\0"[..], &encode_snapshot(&image)].concat();
-    process.body.store.put_new(&format!("{prefix}full"), vec![unencrypted.into()]).await.ok()?;
-    world.store.remove(&delta);
+    let whole = process.recovery.load_kept_point(point).await.ok()?;
+    let mut spoiled = whole.clone();
+    let delete = DeleteTopic { id: whole.topic_by_name(TRANSACTIONS_TOPIC)?.id, now_ms: 0 };
+    spoiled.apply(whole.applied().next(), &delete.into()).ok()?;
+    let id = format!("{:020}", point.get());
+    let objects = [
+        ("full".to_owned(), encode_snapshot(&whole)),
+        (format!("since-{id}"), encode_delta(&spoiled, &whole)),
+    ];
+    for (kind, encoded) in objects {
+        let key = format!("{JOURNAL_FOLDER}/{id}.{kind}");
+        if world.store.content(&key).is_none() {
+            let unencrypted = [&b"AQJ\0"[..], &encoded].concat();
+            process.body.store.put_new(&key, vec![unencrypted.into()]).await.ok()?;
+        }
+    }
     Some(())
 }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{Image, ObjectState, RestoreState, TopicCopy};
+use aquifer_image::{RestoreState, TopicCopy};
 use aquifer_runtime::Random;
 use aquifer_types::LogIndex;
 use futures::future::join;
@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use self::recordings::{Content, Recordings};
+use crate::checkers::check_orphans;
 use crate::clients::{Archive, PRICES, RecordId, TOPIC, TRANSFERS};
 use crate::operator::{until, until_ok};
 use crate::planted::Planted;
@@ -30,7 +31,7 @@ use crate::scenario::{Away, Fault, Scenario};
 use crate::simulation::{
     CHECK_INTERVAL, check_periodically, create_topics, report_not_served, start_clients,
 };
-use crate::world::{World, numbered};
+use crate::world::World;
 use crate::{event, journal, nemesis, outage};
 
 const ENDS: &str = "restores of topics end";
@@ -109,8 +110,7 @@ async fn phases(world: &Arc<World>, recordings: &Mutex<Recordings>) -> Result<()
             state => return Err((ENDS, format!("restore {id} is in the state {state:?}"))),
         }
     }
-    let released = || check_released(&*world.newest_image().ok_or("no node serves")?, &world.store.objects());
-    until_ok(STEP_LIMIT, released).await.map_err(|text| (RELEASED, text))
+    until_ok(STEP_LIMIT, || check_released(world)).await.map_err(|text| (RELEASED, text))
 }
 
 /// Returns when the faults and the clients have ended.
@@ -200,16 +200,11 @@ fn compare(source: &str, log: &Log, content: &Content) -> Result<(), String> {
     }
 }
 
-/// Checks that no point holds an object, and that the store has exactly the committed objects.
-fn check_released(image: &Image, stored: &BTreeMap<String, u64>) -> Result<(), String> {
+/// Checks that no point holds an object, and that the store has no object that is unknown or overdue. Another checker finds missing ones.
+fn check_released(world: &World) -> Result<(), String> {
+    let image = world.newest_image().ok_or("no node serves")?;
     if image.held_bytes() > 0 {
         return Err(format!("{} points hold {} bytes", image.kept_points().count(), image.held_bytes()));
     }
-    let committed = image.objects().filter(|(_, state)| matches!(state, ObjectState::Committed { .. }));
-    let committed: BTreeSet<_> = committed.map(|(id, _)| id).collect();
-    let stored: BTreeSet<_> = numbered(stored).into_keys().collect();
-    match stored.symmetric_difference(&committed).next() {
-        Some(id) => Err(format!("the store and the metadata disagree about {id}: {:?}", image.object(*id))),
-        None => Ok(()),
-    }
+    check_orphans(&image, &world.store.objects(), world.now_ms())
 }

@@ -56,11 +56,13 @@ async fn a_full_store_costs_the_kept_points_before_the_newest_point() {
     assert!(exists() && broker.image().held_bytes() > 0);
 
     broker.backends[0].set_faults(FULL());
+    broker.pass_deletion_delay();
     sleep(Duration::from_mins(4)).await;
     assert!(exists(), "a short shortage costs nothing");
     sleep(Duration::from_mins(3)).await;
     let image = broker.image();
-    assert!(!exists() && image.kept_point(old.id).is_none() && image.given_up_points() > 0);
+    assert!(image.kept_point(old.id).is_none() && image.given_up_points() > 0);
+    assert!(!exists());
     assert!(broker.verify(VerifyOptions::default()).await.restore_point_bad_objects.is_empty());
 }
 
