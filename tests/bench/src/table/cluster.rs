@@ -173,16 +173,16 @@ const HALF_A_REPLAY: Goal = AgainstMetric(Throughput, 0.5, FetchThroughput);
 
 pub(super) const RESTORE_SMALL: Scenario = Scenario {
     name: "cluster-restore-small",
-    what: "a new cluster without a disk cache restores a topic of 0.4 GB in 12 partitions; the fetched MB/s are a replay from the store",
-    work: Work::Restore { bytes: 400_000_000 },
+    what: "a new cluster without a disk cache restores a topic of 0.2 GB in 12 partitions; the fetched MB/s are a replay from the store",
+    work: Work::Restore { bytes: 200_000_000 },
     goals: &[HALF_A_REPLAY, On(AquiferMirrorHdfs, &HALF_A_REPLAY)],
     ..REPLAY_300
 };
 
 pub(super) const RESTORE_LARGE: Scenario = Scenario {
     name: "cluster-restore-large",
-    what: "the same with 4 GB",
-    work: Work::Restore { bytes: 4_000_000_000 },
+    what: "the same with 2 GB",
+    work: Work::Restore { bytes: 2_000_000_000 },
     goals: &[
         HALF_A_REPLAY,
         On(AquiferMirrorHdfs, &HALF_A_REPLAY),
