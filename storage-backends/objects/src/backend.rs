@@ -43,6 +43,9 @@ pub(crate) trait Backend: Debug + Send + Sync {
     /// Creates an object of all `parts`. `attempt` counts the earlier attempts that failed in their transfer: HDFS lowers the replication.
     async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError>;
 
+    /// Writes a small object, and atomically replaces any object with its key.
+    async fn replace(&self, key: &str, content: Bytes) -> Result<(), AttemptError>;
+
     /// Starts a streaming upload.
     async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError>;
 

@@ -9,7 +9,7 @@
 //! Objects are opaque to this crate, and it is independent of Kafka.
 //!
 //! ```text
-//!   open(url, options) ──> Store ── put_new, upload, get_range, download, head, delete, list, sweep
+//!   open(url, options) ──> Store ── put_new, replace, upload, get_range, download, head, delete, list, sweep
 //!                            │
 //!                            │  time limit · retries · back-pressure · bytes in flight · metrics
 //!                            v

@@ -148,7 +148,7 @@ pub(crate) enum SimulatedOutcome {
 
 #[derive(Debug)]
 pub(crate) enum Write {
-    Put { key: String, bytes: Bytes },
+    Put { key: String, bytes: Bytes, replaces: bool },
     Delete { key: String },
 }
 
@@ -392,7 +392,7 @@ impl SimulatedStore {
 impl State {
     fn carry_out(&mut self, write: Write) -> Result<(), AttemptError> {
         match write {
-            Write::Put { key, .. } if self.objects.contains_key(&key) => {
+            Write::Put { key, replaces: false, .. } if self.objects.contains_key(&key) => {
                 Err(AttemptError::none(ErrorKind::AlreadyExists, ""))
             }
             Write::Put { .. } if self.faults.full => {
@@ -405,7 +405,7 @@ impl State {
                 Err(AttemptError::none(ErrorKind::Unavailable, "simulated rejection"))
             }
             Write::Put { .. } if self.random.below(1000) < self.faults.lost_per_mille => Ok(()),
-            Write::Put { key, mut bytes } => {
+            Write::Put { key, mut bytes, .. } => {
                 if !bytes.is_empty() && self.random.below(1000) < self.faults.damaged_per_mille {
                     let mut damaged = bytes.to_vec();
                     let at = self.random.below(damaged.len() as u64) as usize;

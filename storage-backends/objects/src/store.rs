@@ -176,6 +176,19 @@ impl Store {
         }
     }
 
+    /// Writes a small object, and atomically replaces any object with its key. The last write to arrive wins.
+    ///
+    /// # Errors
+    /// The object has its old or its new content. The call can be retried.
+    pub fn replace<'a>(&'a self, key: &'a str, content: Bytes) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let bytes = content.len() as u64;
+            let call = Call { operation: Operation::PutNew, key, bytes, repeat: RetryPolicy::Idempotent };
+            self.checked(call, key::check(key))?;
+            self.inner.attempts.run(call, |_| self.inner.backend.replace(key, content.clone())).await
+        })
+    }
+
     /// Starts a streaming upload of the object `key`, of any length and in bounded memory. The object appears
     /// when it is finished. `expected_bytes` is an estimate, for which HDFS reserves space.
     ///

@@ -237,12 +237,38 @@ impl Files {
         Ok(status.replication.unwrap_or(1))
     }
 
-    /// Gives the closed file its name, unless the file is unsafe or the name is taken.
-    async fn publish(&self, staged: &Staged, key: &str) -> Result<(), AttemptError> {
+    /// Writes a whole file.
+    async fn put(
+        &self,
+        key: &str,
+        parts: &[Bytes],
+        attempt: u32,
+        existing: Existing,
+    ) -> Result<(), AttemptError> {
+        let bytes = parts.iter().map(|part| part.len() as u64).sum();
+        let created = Box::pin(self.create(key, attempt, bytes, Priority::Foreground)).await;
+        let (mut file, staged) = created.map_err(|error| before_rename(&error))?;
+        let write = async {
+            file.write(self, parts).await.map_err(|error| in_transfer(&error))?;
+            file.close(self).await.map_err(|error| in_transfer(&error))?;
+            self.publish(&staged, key, existing).await
+        };
+        let written = write.await;
+        if let Err(error) = &written
+            && error.effect == crate::Effect::None
+        {
+            // Best-effort cleanup. A sweep removes the file otherwise.
+            let _ = self.remove(&staged.path).await;
+        }
+        written
+    }
+
+    /// Gives the closed file its name, unless the file is unsafe or the name is taken and must be kept.
+    async fn publish(&self, staged: &Staged, key: &str, existing: Existing) -> Result<(), AttemptError> {
         staged.is_waiting.store(true, Ordering::Relaxed);
         Box::pin(self.confirm(staged)).await.map_err(|error| before_rename(&error))?;
         let (hdfs, path) = (self.clients.get().await, self.path(key));
-        let rename = || hdfs.answer(hdfs.client().rename(&staged.path, &path, false));
+        let rename = || hdfs.answer(hdfs.client().rename(&staged.path, &path, existing == Existing::Replace));
         match rename().await {
             Ok(()) => {}
             // HDFS does not create the directories of a rename's target; we do when they turn out to be missing.
@@ -336,6 +362,13 @@ fn info(key: String, status: &FileStatus) -> ObjectInfo {
     }
 }
 
+/// What a write does with a file that already has its name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Existing {
+    Keep,
+    Replace,
+}
+
 /// Nothing is visible under the key before the rename, so whatever failed earlier had no effect.
 fn before_rename(error: &HdfsError) -> AttemptError {
     let mut failure = failure(error).of_read();
@@ -358,28 +391,17 @@ impl Backend for HdfsBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], attempt: u32) -> Result<(), AttemptError> {
         let files = &self.files;
         let hdfs = files.clients.get().await;
-        let bytes = parts.iter().map(|part| part.len() as u64).sum();
         // Detect an existing key before the data is sent.
         match hdfs.answer(hdfs.client().get_file_info(&files.path(key))).await {
             Ok(_) => return Err(AttemptError::none(ErrorKind::AlreadyExists, "")),
             Err(HdfsError::FileNotFound(_)) => {}
             Err(error) => return Err(before_rename(&error)),
         }
-        let created = Box::pin(files.create(key, attempt, bytes, Priority::Foreground)).await;
-        let (mut file, staged) = created.map_err(|error| before_rename(&error))?;
-        let write = async {
-            file.write(files, parts).await.map_err(|error| in_transfer(&error))?;
-            file.close(files).await.map_err(|error| in_transfer(&error))?;
-            files.publish(&staged, key).await
-        };
-        let written = write.await;
-        if let Err(error) = &written
-            && error.effect == crate::Effect::None
-        {
-            // Best-effort cleanup. A sweep removes the file otherwise.
-            let _ = files.remove(&staged.path).await;
-        }
-        written
+        Box::pin(files.put(key, parts, attempt, Existing::Keep)).await
+    }
+
+    async fn replace(&self, key: &str, content: Bytes) -> Result<(), AttemptError> {
+        Box::pin(self.files.put(key, &[content], 0, Existing::Replace)).await
     }
 
     async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {

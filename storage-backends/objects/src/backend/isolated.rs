@@ -34,6 +34,11 @@ impl<B: Backend + 'static> Backend for IsolatedBackend<B> {
         self.threads.run(async move { backend.put_new(&key, &parts, attempt).await }, || true).await
     }
 
+    async fn replace(&self, key: &str, content: Bytes) -> Result<(), AttemptError> {
+        let (backend, key) = (self.backend.clone(), key.to_owned());
+        self.threads.run(async move { backend.replace(&key, content).await }, || true).await
+    }
+
     async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         let (backend, key) = (self.backend.clone(), key.to_owned());
         let begun = async move { backend.begin(&key, plan).await };
@@ -190,6 +195,10 @@ mod tests {
         }
 
         async fn put_new(&self, _: &str, _: &[Bytes], _: u32) -> Result<(), AttemptError> {
+            unreachable!()
+        }
+
+        async fn replace(&self, _: &str, _: Bytes) -> Result<(), AttemptError> {
             unreachable!()
         }
 

@@ -24,6 +24,11 @@ impl Backend for MemoryBackend {
         put_new(&self.objects, key, parts).await
     }
 
+    async fn replace(&self, key: &str, content: Bytes) -> Result<(), AttemptError> {
+        let put = self.objects.put_opts(&object::path(key), content.into(), PutMode::Overwrite.into()).await;
+        put.map(drop).map_err(|error| object::failure(&error))
+    }
+
     async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         let (objects, key) = (Arc::clone(&self.objects), key.to_owned());
         Ok(Arc::new(MemorySession { objects, key, parts: Mutex::default() }))

@@ -407,6 +407,14 @@ impl Backend for S3Backend {
         Ok(())
     }
 
+    async fn replace(&self, key: &str, content: Bytes) -> Result<(), AttemptError> {
+        let mut options = PutOptions::default();
+        options.extensions.insert(http::Replaces);
+        let parts = [content];
+        let put = |protection| self.put_whole(key, &parts, protection, options.clone());
+        self.integrity.send(self.protection().await, put).await
+    }
+
     async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {
         Ok(Arc::new(self.session(key).await?))
     }

@@ -69,7 +69,7 @@ fn length(parts: &[Bytes]) -> usize {
 fn put(key: &str, parts: &[Bytes]) -> Write {
     let mut bytes = BytesMut::with_capacity(length(parts));
     parts.iter().for_each(|part| bytes.extend_from_slice(part));
-    Write::Put { key: key.to_owned(), bytes: bytes.freeze() }
+    Write::Put { key: key.to_owned(), bytes: bytes.freeze(), replaces: false }
 }
 
 fn not_found(key: &str) -> AttemptError {
@@ -80,6 +80,11 @@ fn not_found(key: &str) -> AttemptError {
 impl Backend for SimulatedBackend {
     async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
         self.write(Request::Put { bytes: length(parts) }, put(key, parts)).await
+    }
+
+    async fn replace(&self, key: &str, bytes: Bytes) -> Result<(), AttemptError> {
+        let request = Request::Put { bytes: bytes.len() };
+        self.write(request, Write::Put { key: key.to_owned(), bytes, replaces: true }).await
     }
 
     async fn begin(&self, key: &str, _: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {

@@ -69,11 +69,14 @@ impl FileBackend {
     fn staged(&self, key: &str) -> PathBuf {
         self.place(&format!("{key}#{:016x}", self.random.next_u64()))
     }
-}
 
-#[boxed]
-impl Backend for FileBackend {
-    async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
+    /// Writes a whole file, which `publish` gives its name.
+    async fn put(
+        &self,
+        key: &str,
+        parts: &[Bytes],
+        publish: fn(&Sealed, &Path) -> io::Result<()>,
+    ) -> Result<(), AttemptError> {
         self.check_root().await?;
         let (staged, name) = (self.staged(key), self.place(key));
         let (parts, buffers, gate) = (parts.to_vec(), self.buffers.clone(), self.gate.clone());
@@ -81,12 +84,23 @@ impl Backend for FileBackend {
             let written = || {
                 let mut file = Staged::create(staged.clone(), &buffers, gate, Urgency::Urgent)?;
                 file.write_all(&parts)?;
-                file.seal()?.publish(&name)
+                publish(&file.seal()?, &name)
             };
             // Free the space now instead of at the next sweep, because the disk may be full.
             written().inspect_err(|_| drop(fs::remove_file(&staged)))
         })
         .await
+    }
+}
+
+#[boxed]
+impl Backend for FileBackend {
+    async fn put_new(&self, key: &str, parts: &[Bytes], _attempt: u32) -> Result<(), AttemptError> {
+        self.put(key, parts, Sealed::publish).await
+    }
+
+    async fn replace(&self, key: &str, content: Bytes) -> Result<(), AttemptError> {
+        self.put(key, &[content], Sealed::replace).await
     }
 
     async fn begin(&self, key: &str, plan: UploadPlan) -> Result<Arc<dyn Session>, AttemptError> {

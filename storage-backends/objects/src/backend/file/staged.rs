@@ -93,6 +93,13 @@ impl Sealed {
         }
         linked
     }
+
+    /// Like [`publish`](Self::publish), but replaces a file that has the name.
+    pub(super) fn replace(&self, name: &Path) -> io::Result<()> {
+        create_directories(parent(name))?;
+        fs::rename(&self.path, name)?;
+        sync_directory(parent(name)).map_err(unknown)
+    }
 }
 
 /// After the link, every error has an unknown effect, even a full disk.

@@ -108,7 +108,7 @@ impl Session for HdfsSession {
                 "could not close the file; restart the upload",
             ));
         }
-        self.files.publish(&self.staged, &self.key).await
+        self.files.publish(&self.staged, &self.key, super::Existing::Keep).await
     }
 
     async fn abort(&self) -> Result<(), AttemptError> {

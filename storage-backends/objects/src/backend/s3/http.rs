@@ -97,6 +97,10 @@ impl S3Http {
     }
 }
 
+/// In the extensions of a PUT: the request may replace an existing object.
+#[derive(Clone, Copy)]
+pub(super) struct Replaces;
+
 impl HttpConnector for S3Http {
     fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.clone()))
@@ -125,6 +129,7 @@ impl HttpService for S3Http {
         }
         let [in_put, in_completion] = &*self.rejects_condition;
         match (request.method().as_str(), has_parameter(&request, "uploadId")) {
+            _ if request.extensions().get::<Replaces>().is_some() => self.send(request).await,
             ("PUT", false) => self.create(request, in_put).await,
             ("POST", true) => self.create(request, in_completion).await,
             _ => self.send(request).await,

@@ -14,6 +14,15 @@ pub(crate) async fn an_object_is_read_as_it_was_written(subject: &Subject) {
     assert!(info.modified_ms > 1_600_000_000_000, "{info:?}");
 }
 
+pub(crate) async fn an_object_can_be_replaced(subject: &Subject) {
+    let (store, key) = (&subject.store, "create/replaced/hint");
+    for content in [pattern(1, 100), pattern(2, 7)] {
+        store.replace(key, content.clone()).await.expect("it is written");
+        assert_eq!(store.head(key).await.expect("it is there").size, content.len() as u64);
+    }
+    assert_eq!(store.get(key).await.expect("it is there"), pattern(2, 7));
+}
+
 pub(crate) async fn an_object_is_created_once(subject: &Subject) {
     let store = &subject.store;
     store.put_new("create/once", vec![pattern(1, 100)]).await.expect("it is new");

@@ -76,6 +76,7 @@ pub(crate) async fn run(subject: &Subject) {
     let cases: &[Case] = &cases![
         create::an_object_is_read_as_it_was_written,
         create::an_object_is_created_once,
+        create::an_object_can_be_replaced,
         create::of_racing_writers_one_wins,
         create::an_empty_object_exists,
         create::a_missing_object_is_not_found,
