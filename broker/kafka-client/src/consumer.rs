@@ -2,7 +2,7 @@ mod fetched;
 
 use std::collections::BTreeMap;
 
-use aquifer_record::{BatchError, FetchedBatches, Header, Records};
+use aquifer_record::{Aborted, BatchError, FetchedBatches, Header, Records};
 use aquifer_runtime::boxed;
 use bytes::Bytes;
 use futures::future::join_all;
@@ -12,7 +12,6 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest};
 
 pub use self::fetched::Fetched;
-use crate::aborted::Aborted;
 use crate::client::{Client, topic_name};
 use crate::error::{ClientError, accepted};
 use crate::metadata::TopicPartition;
@@ -120,7 +119,7 @@ impl<'a> Consumer<'a> {
                         for data in topic.partitions {
                             let place = TopicPartition::new(topic.topic.as_str(), data.partition_index);
                             check(&place, positions, &data)?;
-                            let aborted = Aborted::new(data.aborted_transactions);
+                            let aborted = listed_as_aborted(&data);
                             fetched.push((place, data.records.unwrap_or_default(), aborted));
                         }
                     }
@@ -210,4 +209,8 @@ fn request(
         .with_max_bytes(ANSWER_BYTES)
         .with_session_epoch(-1)
         .with_topics(topics.collect())
+}
+
+fn listed_as_aborted(data: &PartitionData) -> Aborted {
+    Aborted::new(data.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id.0)))
 }

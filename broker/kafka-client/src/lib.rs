@@ -10,7 +10,6 @@
 //! Each call is routed to the partition leader, the group coordinator or any broker, as its API requires. Retriable errors
 //! are retried until `default.api.timeout.ms` expires. The crate prints nothing, and also works with Apache Kafka.
 
-mod aborted;
 mod acl_warnings;
 mod acls;
 mod apis;

@@ -1,9 +1,14 @@
-//! Creating and deleting topics, and adding partitions.
+//! Creating and deleting topics, adding partitions, and the permission to read topics.
+
+use std::collections::BTreeSet;
 
 use aquifer_runtime::boxed;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::client::{Client, topic_name};
@@ -26,6 +31,23 @@ pub struct NewTopic {
 }
 
 impl Client {
+    /// Those of the names that the user has Read permission on, whether or not they exist. For `None`, all such topics.
+    ///
+    /// # Errors
+    /// No broker responds.
+    #[boxed]
+    pub async fn readable_topics(&self, names: Option<&[&str]>) -> Result<BTreeSet<String>, ClientError> {
+        const READ: i32 = 1 << 3;
+        let named = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+        let request = MetadataRequest::default()
+            .with_topics(names.map(|names| names.iter().map(named).collect()))
+            .with_allow_auto_topic_creation(false)
+            .with_include_topic_authorized_operations(true);
+        let topics = self.with_retries(|| self.any(&request)).await?.topics;
+        let readable = topics.into_iter().filter(|topic| topic.topic_authorized_operations & READ != 0);
+        Ok(readable.filter_map(|topic| Some(topic.name?.to_string())).collect())
+    }
+
     /// Creates a topic. With `validate_only`, only checks whether the creation would succeed.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use clap_complete::Shell;
 
 use crate::admin::acl_explain::{self, AclCommand};
 use crate::admin::deleted_topics::{self, TopicCommand};
-use crate::admin::{access, balance, bundle, erase, link, node, store};
+use crate::admin::{access, balance, bundle, erase, link, node, store, table};
 use crate::arguments::{
     AccessCommand, BalanceCommand, Bundle, Certs, CertsCommand, Check, DemoCommand, Doctor, NodeCommand,
     Quickstart, Recover, Serve, StoreCommand,
@@ -88,6 +88,12 @@ pub(crate) enum Command {
     /// --bootstrap-server, --command-config or --profile selects.
     #[command(subcommand)]
     Link(link::LinkCommand),
+    /// Show, resume and drop the Iceberg tables of topics. See docs/operate/tables.md.
+    ///
+    /// A topic gets a table with `aquifer config alter topic TOPIC --set table.enable=true`. These commands use the admin socket of a
+    /// running broker on this host, or the cluster that --bootstrap-server, --command-config or --profile selects.
+    #[command(subcommand)]
+    Table(table::TableCommand),
     /// Follow the erasure of removed records, and erase purged topics. See docs/operate/compliance.md.
     ///
     /// Uses the admin socket of a running broker on this host, or the cluster that --bootstrap-server, --command-config or --profile
@@ -183,6 +189,7 @@ pub(crate) fn run(command: Command) -> Result<ExitCode, Box<dyn Error>> {
         Command::Node(command) => return ask(node::run(&command)),
         Command::Balance(command) => return ask(balance::run(&command)),
         Command::Link(command) => return ask(link::run(&command)),
+        Command::Table(command) => return ask(table::run(&command)),
         Command::Erase(command) => return ask(erase::run(&command)),
         Command::Audit(command) => return crate::audit::run(&command),
         Command::Recover(recover) => return ask(node::recover(&recover)),

@@ -25,7 +25,7 @@ struct UnusableStore {
 pub(crate) fn run(url: &str, config: Option<&Path>, overrides: &ConfigOverrides) -> Outcome {
     // The report shows the retries, so their warnings are not logged.
     logging::start("error");
-    let mut options = store_options(&given(config, overrides)?)?;
+    let mut options = store_options(&given(config, overrides)?, url)?;
     options.retry.within = options.retry.within.min(PROBE_RETRIES);
     block_on(&runtime()?, async {
         let store = aquifer_objects::open(url, &options, Clock::system(), Random::from_os()).await?;

@@ -99,6 +99,8 @@ impl Level {
     pub const FETCH_RELAY: Self = Self::STORE_SAFETY;
     /// Kept restore points, and the restore of topics from them.
     pub const KEPT_POINTS: Self = Self::STORE_SAFETY;
+    /// The tables of topics, and their configs.
+    pub const TABLES: Self = Self::STORE_SAFETY;
     /// The highest level, at which new clusters start.
     pub const NEWEST: Self = Self::STORE_SAFETY;
 }
@@ -114,6 +116,14 @@ impl Command {
             Self::MergeRanges(merge) if merge.index_bytes > 0 => Level::SCALE,
             Self::MergeRanges(merge) if merge.ranges.iter().any(MergedRange::is_of_compaction) => {
                 Level::TRANSACTIONS
+            }
+            Self::CreateTopic(create) if create.configs.iter().any(|(name, _)| is_table_config(name)) => {
+                Level::TABLES
+            }
+            Self::AlterConfigs(AlterConfigs { resource: ConfigResource::Topic(_), changes, .. })
+                if changes.iter().any(|(name, _)| is_table_config(name)) =>
+            {
+                Level::TABLES
             }
             Self::CreateTopic(create)
                 if create.configs.iter().any(|(name, _)| name == ERASE_DELAY_CONFIG) =>
@@ -191,6 +201,7 @@ impl Command {
             Self::AdvanceSegment(_) => Level::INTEGRITY,
             Self::RecordDisks(_) => Level::STORE_SAFETY,
             Self::KeepPoints(_) | Self::RestoreTopics(_) => Level::KEPT_POINTS,
+            Self::ChangeTable(_) | Self::SetCatalogKey(_) => Level::TABLES,
         }
     }
 
@@ -207,6 +218,10 @@ impl Command {
         };
         level.map(Level)
     }
+}
+
+fn is_table_config(name: &str) -> bool {
+    name.starts_with(crate::TABLE_CONFIG_PREFIX)
 }
 
 /// The reason given for an unresponsive controller that is not a broker.

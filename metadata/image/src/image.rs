@@ -76,6 +76,7 @@ pub struct Image {
     pub(crate) configs: OrdMap<ConfigResource, Configs>,
     pub(crate) links: OrdMap<Arc<str>, Arc<crate::Link>>,
     pub(crate) erasures: crate::erasure::Erasures,
+    pub(crate) tables: crate::tables::Tables,
     pub(crate) streams: StreamTable,
     /// By stream and first offset.
     pub(crate) manifests: OrdMap<(StreamId, u64), Manifest>,

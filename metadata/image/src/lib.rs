@@ -56,6 +56,7 @@ mod store_change;
 mod stream_rows;
 mod supported;
 mod table;
+mod tables;
 
 pub use balancing::{DEFAULT_WEIGHT, MAX_WEIGHT};
 pub use check::Violation;
@@ -97,3 +98,6 @@ pub use salvage::Salvage;
 pub use security::{Acl, AclFilter, DelegationToken, Named, QuotaEntity, ScramKeys, Security};
 pub use store_change::{COPY_LANES, StoreChange, StoreCopy};
 pub use supported::Supported;
+pub use tables::{
+    CatalogKey, MAX_TABLES, TABLE_CONFIG_PREFIX, TABLE_ENABLE_CONFIG, Table, TablePhase, TableVersion,
+};

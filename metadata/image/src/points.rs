@@ -94,6 +94,7 @@ impl OpenPoint {
             Command::MergeRanges(_)
             | Command::MarkCompacted(_)
             | Command::Erase(_)
+            | Command::ChangeTable(_)
             | Command::SealRanges(_)
             | Command::UnsealRanges(_)
             | Command::HandOver(_)

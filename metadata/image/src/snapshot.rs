@@ -24,6 +24,7 @@ use crate::recovery::Recovery;
 use crate::security::Security;
 use crate::stream_rows::{NewRows, RangeRow, Runs, StreamRows};
 use crate::table::Pair;
+use crate::tables::Tables;
 
 /// The serialized form, which borrows from the image. Its fields match [`SnapshotRead`].
 #[derive(Serialize)]
@@ -63,6 +64,8 @@ pub(crate) struct SnapshotWritten<'a> {
     links: &'a OrdMap<Arc<str>, Arc<Link>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     erasures: Option<&'a Erasures>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tables: Option<&'a Tables>,
     streams: NewRows<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ranges: Option<NewRows<'a>>,
@@ -115,6 +118,8 @@ pub(crate) struct SnapshotRead {
     links: OrdMap<Arc<str>, Arc<Link>>,
     #[serde(default)]
     erasures: Erasures,
+    #[serde(default)]
+    tables: Tables,
     streams: BTreeMap<StreamId, Stream>,
     #[serde(default)]
     ranges: BTreeMap<(StreamId, u64), RangeRow>,
@@ -156,6 +161,7 @@ impl<'a> SnapshotWritten<'a> {
             configs: &image.configs,
             links: &image.links,
             erasures: (!is_default(&image.erasures)).then_some(&image.erasures),
+            tables: (!is_default(&image.tables)).then_some(&image.tables),
             streams: NewRows::Streams(streams),
             ranges: (!is_packed).then_some(NewRows::Ranges(streams)),
             objects: (!is_packed).then_some(&image.objects),
@@ -205,6 +211,7 @@ impl SnapshotRead {
             configs: self.configs,
             links: self.links,
             erasures: self.erasures,
+            tables: self.tables,
             manifests,
             objects,
             parked: self.parked,

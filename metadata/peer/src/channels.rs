@@ -131,6 +131,10 @@ channels! {
     75 LINK_SWITCH "link-switch": Bulk, PackedMap => PackedMap, 64 * KIB, MIB, 16;
     /// Reads records from their leader, for a consumer that fetches them from another replica.
     76 FETCH_RELAY "fetch-relay": Bulk, Raw => Raw, 128 * MIB, 32 * MIB, 1_024;
+    /// Reads committed records from their leader, for the owner of a table.
+    77 TABLE_READ "table-read": Bulk, PackedMap => Raw, 128 * MIB, 32 * MIB, 256;
+    /// The state of the tables that a broker owns.
+    78 TABLE_STATUS "table-status": Bulk, PackedMap => PackedMap, 64 * MIB, 64 * MIB, 16;
 }
 
 const _: () = {
@@ -194,6 +198,8 @@ mod tests {
         "74 link-failover Bulk PackedMap PackedMap 67108864 134217728 16",
         "75 link-switch Bulk PackedMap PackedMap 65536 1048576 16",
         "76 fetch-relay Bulk Raw Raw 134217728 33554432 1024",
+        "77 table-read Bulk PackedMap Raw 134217728 33554432 256",
+        "78 table-status Bulk PackedMap PackedMap 67108864 67108864 16",
     ];
 
     #[test]

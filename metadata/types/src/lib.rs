@@ -21,6 +21,7 @@ mod escape;
 mod number;
 mod pattern;
 pub mod restores;
+pub mod tables;
 mod time;
 
 pub use balance::{

@@ -129,6 +129,10 @@ conditions! {
         "An erasure has taken more than three quarters of the time until its deadline.";
     COMPACTION_LATE "compaction-late": warning, 300, "docs/operate/compliance.md#compacted-topics",
         "Compaction has not removed deleted keys or replaced values by their erasure deadline.";
+    TABLE_PAUSED "table-paused": warning, 60, "docs/operate/tables.md#problems",
+        "An error stops a topic's table, or some of its partitions.";
+    TABLE_DEGRADED "table-degraded": warning, 60, "docs/operate/tables.md#problems",
+        "A topic's table is far behind, has recently missed deleted records, or cannot be maintained.";
 }
 
 #[cfg(test)]

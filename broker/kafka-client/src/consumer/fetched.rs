@@ -8,7 +8,8 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use aquifer_record::{
-    BatchError, BatchHeader, Batches, Compression, HEADER_BYTES, Header, TimestampType, decompress, varint,
+    Aborted, BatchError, BatchHeader, Batches, Compression, HEADER_BYTES, Header, TimestampType, decompress,
+    varint,
 };
 use aquifer_runtime::boxed;
 use bytes::{Buf as _, Bytes};
@@ -17,7 +18,6 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::{ANSWER_BYTES, ConsumedRecord, WAIT_MS, request};
-use crate::aborted::Aborted;
 use crate::client::Client;
 use crate::error::{ClientError, accepted};
 use crate::metadata::{Topic, TopicPartition};
@@ -102,8 +102,8 @@ impl Fetched {
         Self {
             partition: place.partition,
             error: accepted(place, data.error_code, None).err(),
+            aborted: super::listed_as_aborted(&data),
             batches: data.records.unwrap_or_default(),
-            aborted: Aborted::new(data.aborted_transactions),
         }
     }
 

@@ -11,6 +11,7 @@ pub(crate) mod link;
 pub(crate) mod node;
 pub(crate) mod restores;
 pub(crate) mod store;
+pub(crate) mod table;
 
 use std::error::Error;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Tests the access to the configured stores, and that one of them is the cluster's store.
+//! Tests the access to the configured stores, including the warehouse, and that one of them is the cluster's store.
 
 use std::fs::File;
 use std::path::Path;
@@ -24,9 +24,14 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(15);
 /// How long the running node may take to report its stores.
 const STATUS_LIMIT: Duration = Duration::from_secs(5);
 
-/// The store of `store.url` or of `store.secondary.url`.
+/// The prefixes of the options of each store.
+const FIRST: &str = "store";
+const SECONDARY: &str = "store.secondary";
+const WAREHOUSE: &str = "table.store";
+
+/// A store and its options.
 struct Configured<'a> {
-    is_secondary: bool,
+    prefix: &'static str,
     url: &'a str,
     options: &'a StoreOptions,
 }
@@ -50,12 +55,9 @@ enum Content {
 }
 
 fn configured(storage: &StorageSettings) -> Vec<Configured<'_>> {
-    let first = Configured { is_secondary: false, url: &storage.url, options: &storage.store };
-    let secondary = storage.secondary.iter().map(|it| Configured {
-        is_secondary: true,
-        url: &it.url,
-        options: &it.store,
-    });
+    let first = Configured { prefix: FIRST, url: &storage.url, options: &storage.store };
+    let secondary =
+        storage.secondary.iter().map(|it| Configured { prefix: SECONDARY, url: &it.url, options: &it.store });
     [first].into_iter().chain(secondary).collect()
 }
 
@@ -75,11 +77,11 @@ pub(super) async fn diagnose(settings: &Settings, storage: &StorageSettings, fin
         tokio::join!(status, join_all(stores.iter().map(|store| store.test(storage, joined))));
     let contents: Vec<_> = tested.iter().map(|(content, _)| *content).collect();
     for (store, (content, access)) in stores.iter().zip(tested) {
-        let other = contents.get(usize::from(!store.is_secondary)).copied();
+        let other = contents.get(usize::from(!store.is_secondary())).copied();
         let is_other_ours = matches!(other, Some(Content::Marked | Content::Used));
         // Either option may name the current store, and the other store is empty until it is added.
         let may_be_new =
-            (is_other_ours || store.is_secondary) && !status.as_ref().is_some_and(|it| it.is_attached);
+            (is_other_ours || store.is_secondary()) && !status.as_ref().is_some_and(|it| it.is_attached);
         let mut found = store.identity(content, joined.is_some() && !may_be_new);
         if storage.streams.accept_store_state.is_some() {
             found.tolerate();
@@ -87,45 +89,62 @@ pub(super) async fn diagnose(settings: &Settings, storage: &StorageSettings, fin
         found.0.extend(access.0);
         let is_dispensable = match &status {
             Some(status) => is_other_ours && store.is_unused(status),
-            None => !store.is_secondary && other == Some(Content::Used),
+            None => !store.is_secondary() && other == Some(Content::Used),
         };
         if other.is_some() && content != Content::Unopened && found.count(State::Problem) > 0 {
             let advice = "if the cluster has detached this store, remove its options; see docs/operate/stores.md#changing-the-store";
-            found.notice(STORE, format!("{}.url: {advice}", store.prefix()));
+            found.notice(STORE, format!("{}.url: {advice}", store.prefix));
             if is_dispensable {
                 found.tolerate();
             }
         }
         findings.0.extend(found.0);
     }
+    if let Some(url) = storage.tables.options.url() {
+        let warehouse = Configured { prefix: WAREHOUSE, url, options: &storage.tables.store };
+        findings.0.extend(Box::pin(test_warehouse(&warehouse)).await.0);
+    }
+}
+
+/// A node serves its clients without the warehouse, so no finding is more than a warning.
+async fn test_warehouse(warehouse: &Configured<'_>) -> Findings {
+    let mut findings = Findings::default();
+    for missing in warehouse.missing() {
+        findings.refusal(STORE, missing);
+    }
+    if let Ok(store) = warehouse.open(true, &mut findings).await {
+        warehouse.try_out(&store, &mut findings).await;
+    }
+    findings.tolerate();
+    findings
 }
 
 impl Configured<'_> {
-    /// The prefix of this store's options.
-    fn prefix(&self) -> &'static str {
-        if self.is_secondary { "store.secondary" } else { "store" }
+    fn is_secondary(&self) -> bool {
+        self.prefix == SECONDARY
     }
 
     /// The store's client names its options as those of the first store.
     fn describe(&self, error: impl ToString) -> String {
-        let text = error.to_string();
-        if !self.is_secondary {
+        let (text, prefix) = (error.to_string(), self.prefix);
+        if prefix == FIRST {
             return text;
         }
-        let text =
-            text.replace("store.s3.", "store.secondary.s3.").replace("store.hdfs.", "store.secondary.hdfs.");
-        format!("store.secondary.url: {text}")
+        let text = text
+            .replace("store.s3.", &format!("{prefix}.s3."))
+            .replace("store.hdfs.", &format!("{prefix}.hdfs."));
+        format!("{prefix}.url: {text}")
     }
 
     /// Whether the running node has this store in its configuration, and the cluster does not use it.
     fn is_unused(&self, status: &StoreStatus) -> bool {
         !status.is_attached
-            && status.is_secondary_current != self.is_secondary
+            && status.is_secondary_current != self.is_secondary()
             && status.other.as_deref() == Some(self.url.trim_end_matches('/'))
     }
 
     fn missing(&self) -> Vec<String> {
-        let (StoreOptions { s3, hdfs, .. }, prefix) = (self.options, self.prefix());
+        let (StoreOptions { s3, hdfs, .. }, prefix) = (self.options, self.prefix);
         let files = [
             ("s3", "ca.file", &s3.ca_file),
             ("hdfs", "config.dir", &hdfs.config_dir),
@@ -160,7 +179,7 @@ impl Configured<'_> {
         };
         let remedy = format!(
             "correct {}.url, or mount or restore the store. Do not replace it with an empty one",
-            self.prefix()
+            self.prefix
         );
         findings.problem(STORE, format!("{} {found}", aquifer_options::redact_url(self.url)), remedy);
         findings
@@ -205,8 +224,8 @@ impl Configured<'_> {
         if let Some(directory) = self.url.strip_prefix("file://")
             && tokio::fs::try_exists(directory).await.is_ok_and(|exists| !exists)
         {
-            if self.is_secondary {
-                let found = format!("not checked: {directory} (store.secondary.url) does not exist");
+            if self.prefix != FIRST {
+                let found = format!("not checked: {directory} ({}.url) does not exist", self.prefix);
                 findings.warn(STORE, found, "mount the shared directory at this path");
             } else if !has_run {
                 let found = format!(

@@ -51,6 +51,16 @@ pub(crate) fn commands(target: &ClientTarget<'_>) -> String {
     )
 }
 
+/// Example commands that turn the topic of [`commands`] into a table.
+fn table_commands(kafka: &str) -> String {
+    let program = program();
+    format!(
+        "  Make the topic an Iceberg table, and show how to query it:\n\n    \
+         {program} config alter topic greetings --set table.enable=true --bootstrap-server {kafka}\n    \
+         {program} table status greetings --bootstrap-server {kafka}\n"
+    )
+}
+
 pub(crate) fn greeting(took: Duration, kafka: &str, http: Option<&str>, store: &str, dir: &Path) -> String {
     let at = |path: &str| http.map_or_else(|| "off".to_owned(), |address| format!("http://{address}{path}"));
     let (console, metrics) = (at("/"), at("/metrics"));
@@ -69,12 +79,13 @@ pub(crate) fn greeting(took: Duration, kafka: &str, http: Option<&str>, store: &
 /// Suggested commands for an unsecured node.
 pub(crate) fn advice(kafka: &str) -> String {
     format!(
-        "\n  Try these commands in another terminal:\n\n{}\n  \
+        "\n  Try these commands in another terminal:\n\n{}\n{}\n  \
          Any Kafka client works too, for example kcat:\n\n    \
          echo hello | kcat -P -b {kafka} -t greetings\n    \
          kcat -C -b {kafka} -t greetings -e\n\n  \
          Ctrl-C stops the node; the records are kept.\n",
-        commands(&ClientTarget::Address(kafka))
+        commands(&ClientTarget::Address(kafka)),
+        table_commands(kafka)
     )
 }
 
@@ -101,7 +112,7 @@ pub(crate) fn cluster_advice(entries: &[NodeEntry], dir: &Path) -> String {
     format!(
         "\n  \
          Try these commands in another terminal:\n\n\
-         {}\n  \
+         {}\n{}\n  \
          Test a node failure, using kcat as the client:\n\n    \
          echo hello | kcat -P -b {} -t greetings\n    \
          kill -9 {}        # kill node {}\n    \
@@ -109,6 +120,7 @@ pub(crate) fn cluster_advice(entries: &[NodeEntry], dir: &Path) -> String {
          {}        # restart it in that terminal\n\n  \
          Ctrl-C stops all nodes; the records are kept.\n",
         commands(&ClientTarget::Address(first.kafka())),
+        table_commands(first.kafka()),
         bootstrap(entries),
         last.pid(),
         last.id(),

@@ -28,7 +28,8 @@ use aquifer_daemon::logging;
 use aquifer_daemon::memory::MemoryPolicy;
 use aquifer_daemon::process::{StopSignals, started, stop, until_stopped};
 use aquifer_daemon::{fit_defaults, node_runtime, process_use, runtime};
-use aquifer_settings::{Settings, check_values, is_secret};
+use aquifer_options::Texts as _;
+use aquifer_settings::{RawConfig, Settings, check_values, is_secret};
 
 /// A stop that takes longer is explained.
 const REPORT_AFTER: Duration = Duration::from_secs(1);
@@ -114,6 +115,15 @@ fn cache_option(store: &str) -> (&'static str, String) {
     ("cache.disk.bytes", if store.starts_with("file:") { "0" } else { "1GiB" }.to_owned())
 }
 
+/// Gives the nodes a warehouse below `dir`, unless the object store would contain it.
+fn offer_warehouse(given: &mut RawConfig, dir: &Path, store: &str) {
+    let warehouse = format!("file://{}", dir.join("warehouse").display());
+    let store = Path::new(given.text("store.url").unwrap_or(store));
+    if !Path::new(&warehouse).starts_with(store) && !store.starts_with(&warehouse) {
+        given.default_to("table.store.url", warehouse);
+    }
+}
+
 fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     let log_levels = log_to(&dir.join(options_file::LOG))?;
     let memory = MemoryPolicy::begin();
@@ -140,6 +150,7 @@ fn one(arguments: &Quickstart, dir: &Path) -> Outcome {
     ] {
         given.default_to(name, value);
     }
+    offer_warehouse(&mut given, dir, &store);
     // The options file of a running node is not overwritten.
     if !aquifer_quorum::is_in_use(&dir.join("metadata")) {
         options_file::write(&dir.join(options_file::NAME), &options_file::options(&given))?;
@@ -195,9 +206,10 @@ async fn stopped(node: Node, how: Stop, signals: StopSignals) -> Outcome {
 async fn several(arguments: &Quickstart, dir: PathBuf) -> Outcome {
     // Each node has a log of its own.
     logging::start("warn");
-    let given = given(None, &arguments.overrides)?;
+    let mut given = given(None, &arguments.overrides)?;
     check_values(&given)?;
     let store = arguments.store.clone().unwrap_or_else(|| format!("file://{}", dir.join("store").display()));
+    offer_warehouse(&mut given, &dir, &store);
     let (listen, nodes) = (arguments.listen.clone(), arguments.nodes);
     let memory_bytes = process_use::memory_limit();
     let security = secured(arguments, &dir)?;

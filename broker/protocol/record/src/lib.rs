@@ -16,6 +16,7 @@
 //!
 //! Out of scope: topics, offset assignment, I/O, clocks (times are arguments) and Kafka's error codes.
 
+mod aborted;
 mod batches;
 mod builder;
 mod codec;
@@ -35,6 +36,7 @@ mod validate;
 pub mod varint;
 mod walk;
 
+pub use aborted::Aborted;
 pub use batches::{Batches, time_lookup};
 pub use builder::{BatchBuilder, NewRecord, empty_batch};
 pub use compression::{Compression, CompressionError, compress};

@@ -41,6 +41,7 @@ pub struct Records {
     section: Bytes,
     at: usize,
     index: i32,
+    max_headers: usize,
 }
 
 impl Records {
@@ -62,7 +63,13 @@ impl Records {
             Ok(compression) => Bytes::from(decompress(compression, &section, limit)?),
             Err(code) => return Err(BatchError::UnsupportedCompression { code }),
         };
-        Ok(Self { header, section, at: 0, index: 0 })
+        Ok(Self { header, section, at: 0, index: 0, max_headers: usize::MAX })
+    }
+
+    /// Omits the headers of a record after the first `count`. An empty header takes 2 bytes in a batch, and 64 in a [`Record`].
+    #[must_use]
+    pub fn with_max_headers(self, count: usize) -> Self {
+        Self { max_headers: count, ..self }
     }
 
     /// The header of the batch.
@@ -77,7 +84,9 @@ impl Records {
         let part = |range| self.section.slice(range);
         if layout.headers.0 > 0 {
             walk::walk_headers(&self.section, &layout, |key, value| {
-                headers.push(Header { key: part(key), value: value.map(part) });
+                if headers.len() < self.max_headers {
+                    headers.push(Header { key: part(key), value: value.map(part) });
+                }
             })
             .map_err(malformed)?;
         }

@@ -14,21 +14,34 @@ use crate::{Result, SchemaError, avro_names, logical};
 
 /// The longest name or namespace.
 const MAX_NAME_BYTES: usize = 256;
+/// The attributes of a field in which [`stripped`] passes information through the parser.
+const ALIASES: &str = "aquifer.aliases";
+const CONNECT_NAME: &str = "aquifer.connect.name";
+/// The aliases of one field that are kept.
+const MAX_ALIASES: usize = 16;
 
 /// A schema as a flat list of types, so that named types are neither copied nor looked up for each value.
 pub(crate) struct Avro {
     name: Option<String>,
-    types: Vec<Type>,
-    root: usize,
+    pub(crate) types: Vec<Type>,
+    pub(crate) root: usize,
 }
 
-enum Type {
+pub(crate) enum Type {
     /// A type that contains no other type.
     Leaf(Box<Schema>),
-    Record(Vec<(String, usize)>),
+    Record(Name, Vec<RecordField>),
     Array(usize),
     Map(usize),
     Union(Vec<usize>),
+}
+
+pub(crate) struct RecordField {
+    pub(crate) name: String,
+    pub(crate) kind: usize,
+    pub(crate) aliases: Vec<String>,
+    /// Kafka Connect's name for the field's type, such as `io.debezium.time.Date`.
+    pub(crate) connect_name: Option<String>,
 }
 
 impl Avro {
@@ -64,15 +77,21 @@ impl Avro {
         }
     }
 
-    fn value(&self, index: usize, input: &mut &[u8], output: &mut Output, depth: usize) -> Result<()> {
+    pub(crate) fn value(
+        &self,
+        index: usize,
+        input: &mut &[u8],
+        output: &mut Output,
+        depth: usize,
+    ) -> Result<()> {
         let depth = deeper(depth)?;
         match &self.types[index] {
             Type::Leaf(schema) => leaf(schema, input, output),
-            Type::Record(fields) => {
+            Type::Record(_, fields) => {
                 output.raw("{")?;
-                for (name, field) in fields {
-                    output.key(name)?;
-                    self.value(*field, input, output, depth)?;
+                for field in fields {
+                    output.key(&field.name)?;
+                    self.value(field.kind, input, output, depth)?;
                 }
                 output.raw("}")
             }
@@ -101,12 +120,18 @@ impl Avro {
 }
 
 /// Removes what decoding does not need. The parser would evaluate default values, including recursive and invalid ones, and it copies
-/// the namespace into every name and alias.
+/// the namespace into every name and alias. It also drops the attributes of primitive types.
 fn stripped(text: &str) -> Result<String> {
     fn strip(value: &mut Value) -> Result<()> {
         match value {
             Value::Object(object) => {
-                object.retain(|key, _| key != "default" && key != "aliases");
+                object.remove("default");
+                let aliases = object.remove("aliases").map(|aliases| (ALIASES.to_owned(), aliases));
+                let connect_name = object
+                    .get("type")
+                    .and_then(connect_name)
+                    .map(|name| (CONNECT_NAME.to_owned(), name.into()));
+                object.extend(aliases.into_iter().chain(connect_name));
                 let names = ["name", "namespace"].map(|key| object.get(key).and_then(Value::as_str));
                 if names.into_iter().flatten().any(|name| name.len() > MAX_NAME_BYTES) {
                     return Err(SchemaError::new(format!("a name is longer than {MAX_NAME_BYTES} bytes")));
@@ -120,6 +145,12 @@ fn stripped(text: &str) -> Result<String> {
     let mut value = serde_json::from_str(text).map_err(SchemaError::new)?;
     strip(&mut value)?;
     Ok(value.to_string())
+}
+
+/// Kafka Connect's name for a type, or for a member of a union.
+fn connect_name(kind: &Value) -> Option<&str> {
+    let members = kind.as_array().map_or(std::slice::from_ref(kind), Vec::as_slice);
+    members.iter().find_map(|member| member["connect.name"].as_str())
 }
 
 #[derive(Default)]
@@ -146,9 +177,10 @@ impl Builder {
         }
         let defined = match schema {
             Schema::Ref { .. } => return index,
-            Schema::Record(record) => {
-                Type::Record(record.fields.iter().map(|it| (it.name.clone(), self.add(&it.schema))).collect())
-            }
+            Schema::Record(record) => Type::Record(
+                record.name.clone(),
+                record.fields.iter().map(|field| self.field(field)).collect(),
+            ),
             Schema::Array(array) => Type::Array(self.add(&array.items)),
             Schema::Map(map) => Type::Map(self.add(&map.types)),
             Schema::Union(union) => Type::Union(union.variants().iter().map(|it| self.add(it)).collect()),
@@ -157,10 +189,28 @@ impl Builder {
         self.types[index] = Some(defined);
         index
     }
+
+    fn field(&mut self, field: &apache_avro::schema::RecordField) -> RecordField {
+        let aliases = field.custom_attributes.get(ALIASES).and_then(Value::as_array).into_iter().flatten();
+        let aliases = aliases.filter_map(Value::as_str).filter(|alias| alias.len() <= MAX_NAME_BYTES);
+        RecordField {
+            name: field.name.clone(),
+            kind: self.add(&field.schema),
+            aliases: aliases.take(MAX_ALIASES).map(str::to_owned).collect(),
+            connect_name: field
+                .custom_attributes
+                .get(CONNECT_NAME)
+                .and_then(Value::as_str)
+                .map(str::to_owned),
+        }
+    }
 }
 
 /// Calls `item` for each element of an array or map.
-fn blocks<'a>(input: &mut &'a [u8], mut item: impl FnMut(&mut &'a [u8]) -> Result<()>) -> Result<()> {
+pub(crate) fn blocks<'a>(
+    input: &mut &'a [u8],
+    mut item: impl FnMut(&mut &'a [u8]) -> Result<()>,
+) -> Result<()> {
     loop {
         let count = zigzag(input)?;
         if count == 0 {
@@ -174,20 +224,20 @@ fn blocks<'a>(input: &mut &'a [u8], mut item: impl FnMut(&mut &'a [u8]) -> Resul
     }
 }
 
-fn chosen<'a, T>(choices: &'a [T], input: &mut &[u8]) -> Result<&'a T> {
+pub(crate) fn chosen<'a, T>(choices: &'a [T], input: &mut &[u8]) -> Result<&'a T> {
     choices.get(natural(input)?).ok_or_else(|| SchemaError::new("a union or enum index is out of range"))
 }
 
-fn bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8]> {
+pub(crate) fn bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8]> {
     let length = natural(input)?;
     take(input, length)
 }
 
-fn string<'a>(input: &mut &'a [u8]) -> Result<&'a str> {
+pub(crate) fn string<'a>(input: &mut &'a [u8]) -> Result<&'a str> {
     str::from_utf8(bytes(input)?).map_err(|_| SchemaError::new("a string is not valid UTF-8"))
 }
 
-fn array<const N: usize>(mut input: &[u8]) -> Result<[u8; N]> {
+pub(crate) fn array<const N: usize>(mut input: &[u8]) -> Result<[u8; N]> {
     take(&mut input, N)?.try_into().map_err(SchemaError::new)
 }
 

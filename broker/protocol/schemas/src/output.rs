@@ -55,6 +55,11 @@ impl Output {
     pub(crate) fn finish(self) -> String {
         self.0
     }
+
+    /// Like [`finish`](Self::finish), but a single string loses its quotes.
+    pub(crate) fn finish_unquoted(self) -> String {
+        if self.0.starts_with('"') { serde_json::from_str(&self.0).unwrap_or(self.0) } else { self.0 }
+    }
 }
 
 /// The depth of the values within a value at `depth`.

@@ -80,7 +80,7 @@ impl Protobuf {
     }
 
     /// Follows the message indexes: a count, then the position of the type at each level. A count of 0 selects the first type.
-    fn message_type(&self, input: &mut &[u8]) -> Result<MessageDescriptor> {
+    pub(crate) fn message_type(&self, input: &mut &[u8]) -> Result<MessageDescriptor> {
         let unknown = || SchemaError::new("the message indexes refer to no message type of the schema");
         let count = natural(input)?;
         let first = if count == 0 { 0 } else { natural(input)? };
@@ -114,7 +114,7 @@ fn find_generated(parsed: &DescriptorProto, name: &str, found: &mut HashSet<Stri
     }
 }
 
-fn message(message: &DynamicMessage, output: &mut Output, depth: usize) -> Result<()> {
+pub(crate) fn message(message: &DynamicMessage, output: &mut Output, depth: usize) -> Result<()> {
     let (descriptor, depth) = (message.descriptor(), deeper(depth)?);
     // Only the library's own files can have this prefix and a well-known name.
     let file = descriptor.parent_file();

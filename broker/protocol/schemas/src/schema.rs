@@ -1,5 +1,7 @@
 //! A compiled schema of any format.
 
+use std::sync::Arc;
+
 use serde::de::IgnoredAny;
 
 use crate::avro::Avro;
@@ -8,7 +10,7 @@ use crate::protobuf::Protobuf;
 use crate::{Result, SchemaError};
 
 /// The largest Avro or Protobuf payload. A decoded Protobuf message needs many times its size in memory.
-const MAX_PAYLOAD_BYTES: usize = 1 << 20;
+pub(crate) const MAX_PAYLOAD_BYTES: usize = 1 << 20;
 /// The parsers recurse once for each opening bracket at most, whichever brackets they regard as comments or strings.
 const MAX_BRACKETS: usize = 10_000;
 /// Enough for [`MAX_BRACKETS`] levels. Only the pages that a parser touches use memory.
@@ -37,10 +39,10 @@ impl Source {
 }
 
 /// A schema that decodes records.
-pub struct Schema(Format);
+pub struct Schema(pub(crate) Format);
 
-enum Format {
-    Avro(Avro),
+pub(crate) enum Format {
+    Avro(Arc<Avro>),
     Protobuf(Protobuf),
     /// The payload is JSON already, and is not validated against the schema.
     Json,
@@ -64,7 +66,7 @@ impl Schema {
     /// The schema is invalid, has an unsupported type, or exceeds a limit.
     pub fn compile(source: &Source) -> Result<Self> {
         let compile: fn(&Source) -> Result<Format> = match source.format.as_deref().unwrap_or("AVRO") {
-            "AVRO" => |source| Avro::compile(source).map(Format::Avro),
+            "AVRO" => |source| Avro::compile(source).map(|avro| Format::Avro(Arc::new(avro))),
             "PROTOBUF" => |source| Protobuf::compile(source).map(Format::Protobuf),
             "JSON" => return Ok(Self(Format::Json)),
             other => {

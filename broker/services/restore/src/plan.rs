@@ -214,6 +214,8 @@ impl Planner<'_> {
     /// The configs of the original, without a retention or a new default that would remove the restored records again.
     fn configs(&mut self, topic: &Topic, new_name: &str) -> Vec<(String, String)> {
         let mut configs = topic.configs.clone();
+        // A second table would store all rows again.
+        configs.remove(aquifer_image::TABLE_ENABLE_CONFIG);
         if self.is_newly_compacted(topic) {
             configs.insert("cleanup.policy".to_owned(), "delete".to_owned());
             self.warnings.push(format!(

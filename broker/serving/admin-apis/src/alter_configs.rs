@@ -14,6 +14,7 @@ use aquifer_partition::config::{ConfigSources, InvalidConfig, check_topic_config
 use aquifer_server::handler::{
     Answer, ApiError, Call, NONE, Occurrence, Occurrences, invalid, unknown_partition,
 };
+use aquifer_server::table_configs;
 use kafka_protocol::ResponseError as Code;
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
@@ -331,7 +332,8 @@ fn topic(
         return Err(aquifer_partition::config::InvalidConfig::Value { name, value, expected }.into());
     }
     let defaults = ConfigSources::new(image, config.node, &config.options, None);
-    check_topic_configs(after, |definition| defaults.value(definition))?;
+    check_topic_configs(after.clone(), |definition| defaults.value(definition))?;
+    table_configs::check(call, image, &topic.name, &after.into_iter().collect())?;
     // The quorum validates the replication factor, and rejects every other operation than setting it.
     plain.extend(factor.into_iter().map(|(name, change)| match change {
         Change::Set(value) => (name, Some(value)),

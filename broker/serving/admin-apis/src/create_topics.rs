@@ -111,6 +111,14 @@ fn decide(
         call.allow_creation(&asked.name)?;
     }
     let topic = resolve(call, &asked)?;
+    if call.image().topic_by_name(&topic.name).is_none() {
+        aquifer_server::table_configs::check(
+            call,
+            &call.image(),
+            &topic.name,
+            &topic.configs.iter().cloned().collect(),
+        )?;
+    }
     let planned = plan.add(topic.clone())?;
     if !validate_only {
         call.allow_change(usize::try_from(topic.partitions).unwrap_or(0), QUOTA_FROM)?;

@@ -45,6 +45,7 @@ mod service;
 mod socket;
 mod storage;
 mod store_change;
+mod tables;
 
 use std::sync::Arc;
 
@@ -98,6 +99,7 @@ use self::service::AdminService;
 pub use self::socket::{MAX_BODY_BYTES, SOCKET, SocketError};
 pub use self::storage::{MARKER, OpenStore};
 pub use self::store_change::{ChangeStep, RestorePointReport, StoreReport};
+pub use self::tables::DropTableRequest;
 
 /// The layers that requests need apart from the quorum. Requests may arrive before a starting broker has opened its layers.
 #[derive(Clone, Default)]
@@ -248,7 +250,7 @@ fn handlers(
         }
     };
     let router = restores::handlers(links::handlers(Router::default(), &broker), &broker, &jobs, &audit);
-    let router = store_change::handlers(router, &broker, jobs, &audit);
+    let router = store_change::handlers(tables::handlers(router, &broker), &broker, jobs, &audit);
     let (takeovers, access) = ((operations.clone(), takeover_watch), (metadata, audit));
     balance_relay::handlers(deleted_topics::handlers(router, &broker), &operations.balance)
         .route(routes::STATE, &health, |health, _| async move {

@@ -28,6 +28,10 @@ pub struct ServingBroker {
     pub groups: Groups,
     /// The links to other clusters.
     pub links: Links,
+    /// The tables of topics.
+    pub tables: aquifer_tables::Tables,
+    /// How query engines reach these tables through this broker.
+    pub table_access: aquifer_types::tables::TableAccess,
     /// The age of the newest restore point.
     pub journal: JournalMonitor,
     /// The node's clock.

@@ -56,7 +56,7 @@ pub(super) fn exclusion(
         ),
         RemoteAccess::Authorized if !has_authorizer => Some(
             "the broker has no authorizer, so it accepts only queries on its listeners; run the command on the \
-             host of a node, configure authorizer.class.name, or set admin.remote.access=all to allow the command \
+             host of a node with --config FILE instead of --bootstrap-server, configure authorizer.class.name, or set admin.remote.access=all to allow the command \
              for every client",
         ),
         RemoteAccess::Authorized if is_anonymous => Some(

@@ -101,6 +101,11 @@ routes! {
     ERASURE: GET "/v1/erasure", Describe, Never, INFO;
     ERASE_PURGED: POST "/v1/purged-topics/erase", Alter, Always("erase"), INFO;
 
+    TABLES: GET "/v1/tables", Describe, Never, INFO;
+    TABLE: GET "/v1/tables/{table}", Describe, Never, DEBUG;
+    RESUME_TABLE: POST "/v1/tables/{table}/resume", Alter, Always("resume"), INFO;
+    DROP_TABLE: POST "/v1/tables/{table}/drop", AlterAndTopic(Operation::Delete), WithBody("drop"), INFO;
+
     STORE: GET "/v1/store", Describe, Never, INFO;
     STORE_PROGRESS: GET "/v1/store/progress", Describe, Never, DEBUG;
     POINTS: GET "/v1/store/points", Describe, Never, INFO;

@@ -92,7 +92,11 @@ fn recorded(
         kind: Kind::Change,
         actor: actor.clone(),
         action: action.to_owned(),
-        resource: resource.replace("nodes/", "node:").replace("topics/", "topic:").replace("links/", "link:"),
+        resource: resource
+            .replace("nodes/", "node:")
+            .replace("topics/", "topic:")
+            .replace("links/", "link:")
+            .replace("tables/", "table:"),
         details: details.unwrap_or_default(),
         error: reply.body["error"].as_str().filter(|_| !reply.status.is_success()).map(str::to_owned),
     };

@@ -1,4 +1,4 @@
-//! The operator's HTTP port: `/livez`, `/readyz`, `/metrics`, `/metrics/kafka_exporter` and the web console.
+//! The operator's HTTP port: `/livez`, `/readyz`, `/metrics`, `/metrics/kafka_exporter`, the web console and the Iceberg catalog.
 //!
 //! Load balancer probes carry no password, so any client can see whether the node is live and ready. Only a client that may read
 //! the metrics sees why it is not ready.
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use aquifer_admin::{Health, serve_connection};
 use aquifer_audit::{Actor, Audit, Event};
-use aquifer_console::{Console, HttpPeer};
+use aquifer_console::{Catalog, Console, HttpPeer};
 use aquifer_options::Secret;
 use aquifer_runtime::{CancellationToken, OnEnd, PendingConnections, PendingSlot, TaskGroup};
 use aquifer_tls::Tls;
@@ -25,7 +25,14 @@ use subtle::ConstantTimeEq as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Duration, sleep, timeout};
 
-use crate::console_port::ConsolePort;
+use crate::application_port::{Application, ApplicationPort};
+
+/// What the port serves apart from probes and metrics.
+#[derive(Default)]
+pub(crate) struct Applications {
+    pub(crate) console: Option<Console>,
+    pub(crate) catalog: Option<Catalog>,
+}
 
 /// The encryption and authentication of the HTTP port.
 #[derive(Clone, Debug, Default)]
@@ -64,13 +71,15 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) fn serve(
     listener: TcpListener,
     health: Arc<dyn Health>,
-    console: Option<Console>,
+    Applications { console, catalog }: Applications,
     protection: Protection,
     audit: Audit,
     tasks: &TaskGroup,
 ) -> std::io::Result<SocketAddr> {
     let address = listener.local_addr()?;
-    let console = console.map(ConsolePort::new);
+    let applications =
+        [console.map(Box::new).map(Application::Console), catalog.map(Box::new).map(Application::Catalog)];
+    let applications = applications.into_iter().flatten().map(ApplicationPort::new).collect();
     if let Some(tls) = protection.tls.clone() {
         let stopping = tasks.stopping().child_token();
         tasks.spawn("http certificates", OnEnd::Continue, async move {
@@ -81,7 +90,7 @@ pub(crate) fn serve(
             Ok::<_, Infallible>(())
         });
     }
-    let port = Arc::new(HttpPort { health, console, protection, audit });
+    let port = Arc::new(HttpPort { health, applications, protection, audit });
     let (group, connections) = (tasks.clone(), PendingConnections::default());
     tasks.spawn("http listener", OnEnd::StopGroup, async move {
         loop {
@@ -110,7 +119,7 @@ pub(crate) fn serve(
 /// The state that all connections of the port share.
 struct HttpPort {
     health: Arc<dyn Health>,
-    console: Option<ConsolePort>,
+    applications: Vec<ApplicationPort>,
     protection: Protection,
     audit: Audit,
 }
@@ -147,7 +156,8 @@ impl HttpPort {
         slot.touch();
         let Protection { tls, password } = &self.protection;
         let auth = authenticate(&request, password.as_ref());
-        if auth == HttpAuth::Wrong {
+        let port = self.applications.iter().find(|port| port.application.has(request.uri().path()));
+        if auth == HttpAuth::Wrong && !port.is_some_and(|port| port.application.reads_authorization()) {
             self.audit.record(|| {
                 let (address, listener) = (from.to_canonical().to_string(), "http".to_owned());
                 let actor = Actor { address, listener, ..Actor::default() };
@@ -155,11 +165,11 @@ impl HttpPort {
             });
             sleep(REFUSED_PAUSE).await;
         }
-        match self.console.as_ref().filter(|_| Console::has(request.uri().path())) {
-            Some(console) => {
+        match port {
+            Some(port) => {
                 let password = password.is_some().then_some(auth == HttpAuth::Trusted);
                 let peer = HttpPeer { address: from, encrypted: tls.is_some(), password };
-                console.answer(request, peer, slot).await
+                port.answer(request, peer, slot).await
             }
             None => respond(request.method(), request.uri().path(), &*self.health, auth).await,
         }
@@ -223,6 +233,11 @@ async fn respond(method: &Method, path: &str, health: &dyn Health, auth: HttpAut
         (_, "/livez" | "/readyz" | "/metrics" | "/metrics/kafka_exporter") => {
             (StatusCode::METHOD_NOT_ALLOWED, TEXT, "method not allowed: use GET or HEAD\n".to_owned())
         }
+        _ if Catalog::has(path) => (
+            StatusCode::NOT_FOUND,
+            TEXT,
+            "not found: only a broker with table.store.url serves the catalog\n".to_owned(),
+        ),
         _ => (
             StatusCode::NOT_FOUND,
             TEXT,
@@ -275,8 +290,15 @@ mod tests {
     #[tokio::test]
     async fn idle_connections_are_closed_in_favor_of_a_probe() {
         let (listener, tasks) = (TcpListener::bind("127.0.0.1:0").await.expect("a port"), TaskGroup::new());
-        let address = serve(listener, Arc::new(Ready), None, Protection::default(), Audit::default(), &tasks)
-            .expect("bound");
+        let address = serve(
+            listener,
+            Arc::new(Ready),
+            Applications::default(),
+            Protection::default(),
+            Audit::default(),
+            &tasks,
+        )
+        .expect("bound");
         let mut idle = Vec::new();
         for _ in 0..MOST_CONNECTIONS {
             idle.push(TcpStream::connect(address).await.expect("it listens"));
@@ -298,7 +320,8 @@ mod tests {
         };
         let audit = Audit::start(&options, 1, aquifer_runtime::Clock::system(), &tasks).expect("writable");
         let protection = Protection { tls: None, password: Some(Secret::new("right")) };
-        let address = serve(listener, Arc::new(Ready), None, protection, audit, &tasks).expect("bound");
+        let address = serve(listener, Arc::new(Ready), Applications::default(), protection, audit, &tasks)
+            .expect("bound");
         assert!(
             get(address, "/metrics", "Authorization: Bearer right\r\n").await.starts_with("HTTP/1.1 200")
         );

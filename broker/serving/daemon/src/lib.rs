@@ -7,9 +7,9 @@
 //!   settings ──> quorum, metadata client, store, WAL, streams, partitions, coordinators, server ──> HTTP, console
 //! ```
 
+mod application_port;
 mod conditions;
 mod console;
-mod console_port;
 mod disk_id;
 mod disks;
 pub mod file_modes;
@@ -35,6 +35,7 @@ mod readiness;
 mod resources;
 mod sampling;
 mod set_aside;
+mod tables;
 
 pub use aquifer_heartbeat::DuplicateNode;
 pub use aquifer_lifecycle::Stop;

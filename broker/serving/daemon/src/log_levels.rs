@@ -43,6 +43,7 @@ const CRATES: &[&str] = &[
     "aquifer_shares",
     "aquifer_spool",
     "aquifer_stream",
+    "aquifer_tables",
     "aquifer_tier",
     "aquifer_tls",
     "aquifer_transactions",

@@ -10,6 +10,7 @@ use aquifer_admin::{
 use aquifer_admin_apis::ADMIN_APIS;
 use aquifer_audit::{Audit, Event};
 use aquifer_client::{MetadataClient, Source};
+use aquifer_console::{Catalog, Registry};
 use aquifer_disk::Drives;
 use aquifer_group_apis::{GROUP_APIS, SHARE_APIS, ShareSessions};
 use aquifer_heartbeat::Port;
@@ -20,11 +21,13 @@ use aquifer_link::{ConfigDirectory, LinkConfig, LinkParts, Links};
 use aquifer_runtime::{Clock, OnEnd, Pool, Random, Resolver, TaskGroup, boxed};
 use aquifer_server::{ApiTable, Server, Services};
 use aquifer_settings::{ClusterSettings, Settings};
+use aquifer_tables::Tables;
+use aquifer_types::tables::TableAccess;
 use tokio::sync::watch;
 use tracing::info;
 
 use crate::conditions::Monitor;
-use crate::console::ConsoleHost;
+use crate::console::{ConsoleHost, access_mode};
 use crate::disks::DiskWatch;
 use crate::health::{BrokerHealth, NodeHealth, StartedLayers, watch_conditions, watch_readiness};
 use crate::host::Machine;
@@ -52,6 +55,8 @@ struct ServerDeps {
     operations: NodeOperations,
     remote_admin: RemoteAdmin,
     check: SelfCheck,
+    registry: Option<Registry>,
+    table_access: TableAccess,
 }
 
 impl Node {
@@ -101,16 +106,29 @@ impl Node {
         watch_conditions(health.clone(), serving);
         watch_name_servers(serving);
         let disks = disks.get_or_init(|| DiskWatch::start(settings, health.monitor.clone(), tasks));
-        let schemas = crate::console::schema_registry(&settings.http)?;
+        let registry = crate::console::schema_registry(settings)?;
         let endpoints = clients.endpoints();
-        let host =
-            ConsoleHost::new(settings, &endpoints, clock.clone(), health.clone(), audit.clone(), schemas);
-        let console = settings.http.console.then(|| host.console(&settings.listeners, &endpoints));
+        let host = ConsoleHost::new(
+            settings,
+            &endpoints,
+            clock.clone(),
+            health.clone(),
+            audit.clone(),
+            registry.clone(),
+        );
+        let access = access_mode(&settings.listeners, &endpoints, settings.http.anonymous_changes);
+        let applications = http::Applications {
+            console: settings.http.console.then(|| host.console(access.clone())),
+            catalog: settings
+                .has_warehouse()
+                .then(|| Catalog::new(access.clone(), host.clone(), clock.clone())),
+        };
         let http = http_socket
             .map(|(socket, protection)| {
-                http::serve(socket, health.clone(), console, protection, audit.clone(), serving)
+                http::serve(socket, health.clone(), applications, protection, audit.clone(), serving)
             })
             .transpose()?;
+        let table_access = crate::tables::access(settings, &access, http, &endpoints);
         let (port, internal_tls) = port::open(settings, incarnation, deciding).await?;
         port.iter().for_each(|port| aquifer_admin::serve_conditions(port, health.clone()));
         let clock = clock.guarded();
@@ -162,8 +180,17 @@ impl Node {
             let (clock, random, port, tasks) = (clock.clone(), random.clone(), port.clone(), tasks.clone());
             let deps = BrokerDeps { config, clock, random, incarnation, port, source, tasks };
             let [readers, replayers] = consumer_threads.clone();
-            let server =
-                ServerDeps { audit, readers, replayers, log_levels, operations, remote_admin, check };
+            let server = ServerDeps {
+                audit,
+                readers,
+                replayers,
+                log_levels,
+                operations,
+                remote_admin,
+                check,
+                registry,
+                table_access,
+            };
             let (started, layers) = Box::pin(start_broker(&deps, &machine, clients, server)).await?;
             disks.check_mounts(&started.metadata.image());
             measured = Some(layers);
@@ -243,11 +270,14 @@ async fn start_broker(
     let listeners = clients.listen(serving)?;
     let broker = open.announce().await?;
     let links = start_links(settings, deps, &broker);
+    let tables = crate::tables::start(machine, deps, &broker, server.registry);
     let authorizer = authorizer(settings, &broker.metadata);
     machine.open.broker.set(ServingBroker {
         authorizer: authorizer.clone(),
         directory: directory.clone(),
         links: links.clone(),
+        tables: tables.clone(),
+        table_access: server.table_access,
         recovery: broker.recovery.clone(),
         restorer: broker.restorer.clone(),
         eraser: broker.eraser.clone(),
@@ -289,7 +319,7 @@ async fn start_broker(
     if let Some(port) = &deps.port {
         forwarding::serve(port, server.clone());
     }
-    let measured = measured_layers(&broker, server, share_sessions, journal, links, directory);
+    let measured = measured_layers(&broker, server, share_sessions, journal, links, tables, directory);
     Ok((broker, measured))
 }
 
@@ -374,6 +404,7 @@ fn measured_layers(
     share_sessions: ShareSessions,
     journal: JournalMonitor,
     links: Links,
+    tables: Tables,
     directory: Option<Arc<Directory>>,
 ) -> BrokerLayers {
     BrokerLayers {
@@ -381,6 +412,7 @@ fn measured_layers(
         groups: broker.groups.clone(),
         directory,
         links,
+        tables,
         metadata: broker.metadata.clone(),
         server,
         share_sessions,

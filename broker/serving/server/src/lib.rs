@@ -61,6 +61,7 @@ mod slabs;
 mod spec;
 mod stall_watch;
 mod steering;
+pub mod table_configs;
 mod throttle;
 mod tokens;
 pub mod view;

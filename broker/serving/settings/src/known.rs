@@ -17,6 +17,7 @@ use aquifer_recovery::JournalConfig;
 use aquifer_server::{ConnectionLimits, Limits, LoginLimits, QuotaWindows, ServerConfig, TokenOptions};
 use aquifer_spool::SpoolConfig;
 use aquifer_stream::StreamsConfig;
+use aquifer_tables::TableOptions;
 use aquifer_tls::TlsOptions;
 use aquifer_transactions::TransactionConfig;
 use aquifer_wal::WalConfig;
@@ -46,7 +47,7 @@ const PROVIDER_LIST: Spec = kafka(PROVIDERS, Kind::List).default("").doc(
 const OF_PROVIDER: Spec =
     kafka("config.providers.NAME", Kind::Text).doc("An option of a provider in `config.providers`.");
 
-/// Each of these options has a counterpart for the second store.
+/// Each of these options has a counterpart for the second store, and one for the warehouse of tables.
 const STORE_CLIENT: Section = Section {
     title: "Object store client",
     parts: &[StoreOptions::OPTIONS, S3Options::OPTIONS, HdfsOptions::OPTIONS],
@@ -104,6 +105,7 @@ pub(super) const SECTIONS: &[Section] = &[
         parts: &[StorageOptions::OPTIONS, StreamsConfig::OPTIONS, WalConfig::OPTIONS, SpoolConfig::OPTIONS],
     },
     Section { title: "Restore points", parts: &[JournalConfig::OPTIONS] },
+    Section { title: "Tables", parts: &[TableOptions::OPTIONS] },
     STORE_CLIENT,
 ];
 
@@ -118,10 +120,14 @@ pub(super) fn all() -> impl Iterator<Item = Spec> + Clone {
     SECTIONS.iter().flat_map(Section::options).chain(broker_defaults()).chain(idle::options())
 }
 
-/// The option that `name` means, with or without the prefix of a listener or of the second store.
+/// The option that `name` means, with or without the prefix of a listener or of another store.
 pub(super) fn find(name: &str) -> Option<Spec> {
     aquifer_options::find(all(), name)
-        .or_else(|| STORE_CLIENT.options().find(|spec| secondary_name(spec.name) == name))
+        .or_else(|| {
+            STORE_CLIENT
+                .options()
+                .find(|spec| secondary_name(spec.name) == name || warehouse_name(spec.name) == name)
+        })
         .or_else(|| ProviderOption::of(name).map(|_| OF_PROVIDER))
 }
 
@@ -130,9 +136,14 @@ pub(super) fn secondary_name(name: &str) -> String {
     format!("store.secondary.{}", name.strip_prefix("store.").unwrap_or(name))
 }
 
-/// The names of all client options of the second store.
-pub(super) fn secondary_names() -> impl Iterator<Item = String> {
-    STORE_CLIENT.options().map(|spec| secondary_name(spec.name))
+/// The name that the option `store.X` has for the warehouse.
+pub(super) fn warehouse_name(name: &str) -> String {
+    format!("table.{name}")
+}
+
+/// The names of all client options of the second store and of the warehouse.
+pub(super) fn other_store_names() -> impl Iterator<Item = String> {
+    STORE_CLIENT.options().flat_map(|spec| [secondary_name(spec.name), warehouse_name(spec.name)])
 }
 
 /// The option that `name` means if it has a prefix that the option does not take.

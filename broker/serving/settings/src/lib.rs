@@ -27,6 +27,6 @@ pub use raw::{Origin, RawConfig, is_secret, option_of, redacted};
 pub use reference::Format;
 pub use settings::{
     ClusterSettings, GSSAPI, HttpSettings, InternalPort, Listener, MetricsOptions, OAUTHBEARER, Roles,
-    SaslSettings, SchemaRegistryOptions, SecondaryStore, Settings, StorageSettings, bound_host, check_values,
-    is_wildcard, metadata_dir, store_options,
+    SaslSettings, SchemaRegistryOptions, SecondaryStore, Settings, StorageSettings, TableSettings,
+    bound_host, check_values, is_wildcard, metadata_dir, store_options,
 };

@@ -18,7 +18,7 @@ options! {
         /// Memory available to this node. Defaults to the limit of its memory cgroup or to the machine's memory, whichever is lower.
         /// Below 1 GiB, the node reduces the defaults of `wal.unoffloaded.max.bytes`, `store.offload.bytes`,
         /// `store.*.bytes.in.flight`, `memory.fetch.bytes`, `cache.log.bytes`, `cache.block.bytes`,
-        /// `log.cleaner.dedupe.buffer.size` and `store.merge.min.uploads`, and logs the reduced values at startup. Above 2 GiB,
+        /// `log.cleaner.dedupe.buffer.size`, `table.memory.bytes` and `store.merge.min.uploads`, and logs the reduced values at startup. Above 2 GiB,
         /// a broker with at least 4 cores raises the defaults of its caches, buffers and logs, and can then use more than half of
         /// this memory. Set this option on a host that also runs other services. It is not a hard limit.
         limit: Option<i64> = ours(LIMIT, Kind::Bytes { min: 256 << 20, max: i64::MAX }),
@@ -32,7 +32,7 @@ const FIXED_BYTES: i64 = 192 << 20;
 const MIB: i64 = 1 << 20;
 
 /// The budgets that shrink with the limit. Request memory does not, because a request of the maximum size must fit.
-const BUDGETS: [&str; 9] = [
+const BUDGETS: [&str; 10] = [
     "wal.unoffloaded.max.bytes",
     "store.offload.bytes",
     "store.upload.bytes.in.flight",
@@ -42,6 +42,7 @@ const BUDGETS: [&str; 9] = [
     "cache.log.bytes",
     "cache.block.bytes",
     "log.cleaner.dedupe.buffer.size",
+    "table.memory.bytes",
 ];
 
 /// A merge reads up to twice this many objects at a time, and buffers about 1 MiB for each outside the budgets above.

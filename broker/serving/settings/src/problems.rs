@@ -55,10 +55,10 @@ fn nearest(name: &str) -> String {
     let segments: &[usize] = if name.starts_with("listener.name.") { &[2, 3] } else { &[] };
     let ends = segments.iter().filter_map(|&segment| Some(name.match_indices('.').nth(segment)?.0 + 1));
     let splits = ends.chain([0]).map(|end| name.split_at(end));
-    let secondary: Vec<_> = known::secondary_names().collect();
+    let other_stores: Vec<_> = known::other_store_names().collect();
     let mut known: Vec<&str> = known::all().map(|spec| spec.name).collect();
     known.extend(foreign::IGNORED.iter().map(|(name, _)| *name));
-    known.extend(secondary.iter().map(String::as_str));
+    known.extend(other_stores.iter().map(String::as_str));
     let known = known.iter().copied();
     splits
         .flat_map(|(prefix, rest)| {

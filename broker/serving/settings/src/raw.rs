@@ -13,7 +13,8 @@ use super::{foreign, idle, known};
 const ENVIRONMENT_PREFIX: &str = "AQUIFER_CONFIG_";
 
 /// Options that name the directories with the node's data.
-const DATA_PATHS: [&str; 4] = ["metadata.dir", "wal.dir", "store.url", "store.secondary.url"];
+const DATA_PATHS: [&str; 5] =
+    ["metadata.dir", "wal.dir", "store.url", "store.secondary.url", "table.store.url"];
 
 /// Where an option was given.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -219,6 +219,7 @@ async fn delete(
     let risks = risk::of_deletion(client, &names).await?;
     if !safeguards.dry_run {
         risk::warn(&risks);
+        risk::warn_of_tables(client, &names).await;
     }
     match patterns.iter().any(|pattern| is_pattern(pattern)) {
         true => safeguards.require("delete", "topic", &names)?,

@@ -1,4 +1,3 @@
-mod credentials;
 mod provider;
 mod sign_in;
 mod visitors;
@@ -20,6 +19,7 @@ use self::visitors::Visitors;
 use crate::admission::{AccessDenied, AccessMode, HttpPeer};
 use crate::assets::{CSS, ICON, SCRIPT};
 use crate::clients::Clients;
+use crate::credentials;
 use crate::fields::{Fields, link};
 use crate::host::Host;
 use crate::layout::{Notice, Page, User, document};

@@ -1,5 +1,6 @@
 pub(crate) mod consumers;
 pub(crate) mod restores;
+pub(crate) mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,6 +82,11 @@ pub trait Host: Send + Sync + 'static {
 
     /// The restores of topics, if the node offers them.
     fn restores(&self) -> Option<&dyn restores::Restores> {
+        None
+    }
+
+    /// The tables of topics, if the node offers them.
+    fn tables(&self) -> Option<&dyn tables::Tables> {
         None
     }
 

@@ -1,4 +1,4 @@
-//! The web console: HTML pages that show and manage a cluster.
+//! The web console, whose HTML pages show and manage a cluster, and the Iceberg [`Catalog`], which has the same users.
 //!
 //! ```text
 //!   browser ── GET, POST ──> Console ──┬── Sessions: signed-in users and their expiry
@@ -11,9 +11,11 @@
 
 mod admission;
 mod assets;
+mod catalog;
 mod chart;
 mod clients;
 mod console;
+mod credentials;
 mod fields;
 mod format;
 mod history;
@@ -31,11 +33,13 @@ pub use admission::{
     AccessMode, HttpPeer, KerberosSignIn, OAuthSignIn, OpenAccess, PasswordSignIn, SignInMethods,
 };
 pub use aquifer_schema_registry::{Registry, RegistryConfig};
+pub use catalog::Catalog;
 pub use console::{Console, PATH};
 pub use history::topics::{TopicCounters, TopicHistory, TopicPoint, TopicTraffic};
 pub use history::{Counters, History, Point, SAMPLE_EVERY, shown};
 pub use host::consumers::{GroupActivity, Progress, ReadConditions, ReadQuery, Rebalance, Throttled, Unread};
 pub use host::restores::Restores;
+pub use host::tables::Tables;
 pub use host::{Gathered, NodeAddress, NodeCache, NodeDetails, NodeDisk, TopicRate, TopicRates};
 pub use host::{Host, LegacyClient, LegacyClients, LinkView, LinkedTopic, NodeChange, NodeReport};
 pub use lags::Lags;

@@ -25,6 +25,7 @@ mod security;
 mod segments;
 mod spool;
 mod store_change;
+mod tables;
 mod takeover;
 mod topics;
 
@@ -109,6 +110,8 @@ impl Image {
             Command::Erase(command) => erasure::step(self, command),
             Command::KeepPoints(command) => kept::step(self, command),
             Command::RestoreTopics(command) => restores::step(self, command),
+            Command::ChangeTable(command) => tables::change(self, command),
+            Command::SetCatalogKey(command) => Ok(tables::set_catalog_key(self, command)),
         }
     }
 

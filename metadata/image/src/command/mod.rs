@@ -20,6 +20,7 @@ mod objects;
 mod recovery;
 mod security;
 mod spool;
+mod tables;
 mod takeover;
 mod urgency;
 
@@ -36,6 +37,7 @@ pub use self::objects::*;
 pub use self::recovery::*;
 pub use self::security::*;
 pub use self::spool::*;
+pub use self::tables::*;
 pub use self::takeover::*;
 use crate::balancing::DEFAULT_WEIGHT;
 use crate::entities::{Endpoint, SegmentMember};
@@ -161,6 +163,10 @@ pub enum Command {
     KeepPoints(KeepPoints),
     /// Performs a step of the restore of topics from a restore point.
     RestoreTopics(RestoreTopics),
+    /// Creates, commits, resumes or drops the table of a topic.
+    ChangeTable(ChangeTable),
+    /// Sets the key of the catalog's tokens, unless the cluster has one.
+    SetCatalogKey(SetCatalogKey),
 }
 
 /// See [`Command::Bootstrap`].
@@ -572,4 +578,6 @@ into_command!(
     RecordDisks,
     KeepPoints,
     RestoreTopics,
+    ChangeTable,
+    SetCatalogKey,
 );

@@ -32,6 +32,7 @@ mod segments;
 mod spool;
 mod store_change;
 mod switch;
+mod tables;
 mod takeover;
 mod topic_restores;
 mod topics;

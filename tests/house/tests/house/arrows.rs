@@ -64,22 +64,24 @@ const ALLOWED: &str = "
     groups: coordinator group-configs image messages options peer record runtime share-state types
     share-state: client controller coordinator group-configs image messages partition peer record runtime types
     transactions: client coordinator image options partition peer record runtime types
-    server: access audit client controller coordinator group-configs guard image ldap options partition record runtime sasl share-state tls transactions types
+    server: access audit client controller coordinator group-configs guard image ldap options partition record runtime sasl schemas share-state tls transactions types
     admin-apis: access client controller coordinator group-configs guard image options partition runtime sasl server share-state transactions types
     group-apis: access coordinator groups guard image partition record server share-state shares transactions types
     shares: controller coordinator group-configs image partition peer record runtime share-state types
     kafka-client: guard kerberos oauth options record runtime sasl tls types
     schemas:
+    iceberg: schemas
     schema-registry: options runtime schemas tls
     console: kafka-client kerberos oauth options runtime schema-registry schemas types
     planner: sizing
     cli: kafka-client options planner record runtime sasl schema-registry schemas tls types
     lifecycle: client controller coordinator disk erasure groups heartbeat image maintenance mirror objects partition peer quorum rebalancing recovery restore runtime share-state shares spool stream tier transactions types wal
-    settings: access audit disk group-configs groups image kerberos ldap lifecycle oauth objects options partition peer recovery sasl server sizing spool stream tls transactions types wal
+    settings: access audit disk group-configs groups image kerberos ldap lifecycle oauth objects options partition peer recovery sasl server sizing spool stream tables tls transactions types wal
     link: client controller coordinator group-configs groups image kafka-client partition peer record runtime stream types
     restore: client controller format image objects partition recovery runtime tier transactions types
-    admin: access admin-apis audit client console controller erasure groups heartbeat image kafka-client ldap lifecycle link mirror objects options partition peer quorum rebalancing recovery restore runtime sasl server settings stream tls types
-    daemon: access admin admin-apis audit client console disk group-apis groups heartbeat image kafka-client kerberos ldap lifecycle link mirror oauth objects options partition peer quorum rebalancing runtime server settings share-state shares stream tls transactions types wal
+    tables: client iceberg image objects options partition peer record runtime schema-registry schemas types
+    admin: access admin-apis audit client console controller erasure groups heartbeat image kafka-client ldap lifecycle link mirror objects options partition peer quorum rebalancing recovery restore runtime sasl server settings stream tables tls types
+    daemon: access admin admin-apis audit client console disk group-apis groups heartbeat image kafka-client kerberos ldap lifecycle link mirror oauth objects options partition peer quorum rebalancing runtime server settings share-state shares stream tables tls transactions types wal
     node: admin audit cli daemon disk image kafka-client link objects options partition peer quorum record recovery runtime settings stream tier tls types
     house:
     dependencies:
@@ -92,7 +94,7 @@ const ALLOWED: &str = "
     bench: checksum client controller disk format harness image maintenance objects peer quorum runtime services stream types wal
     model:
     fuzz: admin-apis group-apis guard link record server
-    sim: access admin-apis client controller coordinator disk format group-apis group-configs groups heartbeat image kafka-client lifecycle link mirror objects partition peer quorum rebalancing record recovery restore runtime server share-state shares sizing spool stream tier transactions types wal
+    sim: access admin-apis client controller coordinator disk format group-apis group-configs groups heartbeat iceberg image kafka-client lifecycle link mirror objects partition peer quorum rebalancing record recovery restore runtime server share-state shares sizing spool stream tables tier transactions types wal
 ";
 
 fn allowed_dependencies(name: &str) -> Option<Vec<&'static str>> {

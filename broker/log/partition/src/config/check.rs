@@ -31,6 +31,9 @@ pub enum InvalidConfig {
         /// `max.compaction.lag.ms`
         most: i64,
     },
+    /// The configs of the topic's table are unusable, for the given reason.
+    #[error("{0}")]
+    Table(String),
 }
 
 impl Definition {

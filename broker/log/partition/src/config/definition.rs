@@ -173,6 +173,24 @@ pub const TOPIC_CONFIGS: &[Definition] = &[
     topic(kafka("segment.ms", MILLIS).default("604800000")
         .doc("The age at which the most recent records of a partition become eligible for compaction even if they amount to less than `segment.bytes`."),
         &[own("log.roll.ms", 1, MILLIS, None), own("log.roll.hours", HOUR, POSITIVE, Some("168"))]),
+    topic(ours("table.columns", Kind::Text)
+        .doc("The columns that JSON values fill in the topic's table, such as `id long, total decimal(10,2), tags list<string>`. Required with `table.value.format=json`. With `registry`, it applies to records that have a JSON Schema."),
+        &[]),
+    topic(ours("table.commit.interval.ms", Kind::Int { min: 1_000, max: 24 * HOUR }).default("60000")
+        .doc("How often new records are committed to the topic's table. A shorter interval writes more files."),
+        &[]),
+    topic(ours("table.enable", Kind::Bool).default("false")
+        .doc("Whether the brokers append the topic's committed records, including the existing ones, to an Iceberg table in `table.store.url`. Enabling it also requires Read permission on the topic, and `aquifer.version` 13. Disabling it keeps the table."),
+        &[]),
+    topic(ours("table.history.ms", Kind::Int { min: 10_000, max: 30 * 24 * HOUR }).default("21600000")
+        .doc("How long the snapshots and the replaced files of the topic's table are kept. It must exceed the duration of the longest query. A table keeps at most 200 snapshots."),
+        &[]),
+    topic(ours("table.retention.ms", long(-1)).default("-1")
+        .doc("How long the topic's table keeps rows, by the timestamps of their records; -1 means no limit. Rows are dropped in whole days. It is independent of `retention.ms`."),
+        &[]),
+    topic(ours("table.value.format", Kind::Choice(&["string", "bytes", "json", "registry"])).default("string")
+        .doc("How record values become columns of the topic's table. `string` and `bytes`: one column `value`. `json`: the columns in `table.columns`. `registry`: the fields of each record's Avro or Protobuf schema, from the schema registry."),
+        &[]),
     topic(kafka("unclean.leader.election.enable", Kind::Bool).default("false")
         .doc("Whether an out-of-sync replica may be elected leader.").idle("a new leader always has every acknowledged record"),
         &[same("unclean.leader.election.enable")]),

@@ -115,6 +115,11 @@ impl TopicConfig {
         if name == SHARE_STATE_TOPIC { Self { compact: false, delete: false, ..config } } else { config }
     }
 
+    /// Whether removed records must leave all storage within a given time.
+    pub fn has_erasure_deadline(&self) -> bool {
+        self.erase_delay_ms.is_some() || self.compaction.deadline.is_some()
+    }
+
     /// The rules by which the topic loses records.
     pub fn cleanup(&self) -> Cleanup {
         let Retention { ms: retention_ms, bytes: retention_bytes } = self.retention;

@@ -33,6 +33,10 @@ POST /v1/restores/begin: Alter; INFO
 POST /v1/topics/orders/cancel-restore: Alter; INFO; cancel-restore topic:orders
 GET /v1/erasure: Describe; INFO
 POST /v1/purged-topics/erase: Alter; INFO; erase purged-topics
+GET /v1/tables: Describe; INFO
+GET /v1/tables/orders: Describe; DEBUG
+POST /v1/tables/orders/resume: Alter; INFO; resume table:orders
+POST /v1/tables/orders/drop: Alter, Delete orders; INFO; drop table:orders body
 GET /v1/store: Describe; INFO
 GET /v1/store/progress: Describe; DEBUG
 GET /v1/store/points: Describe; INFO

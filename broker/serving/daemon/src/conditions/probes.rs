@@ -49,6 +49,7 @@ pub(super) fn run(monitor: &Monitor, layers: Option<&StartedLayers>) -> Vec<Find
         found.extend(broken_restore_point(broker, &image));
         found.extend(overdue_restore_point(broker, &image));
         found.extend(links(node, broker));
+        found.extend(tables(node, broker));
         found.extend(directory_problem(node, broker));
         found.extend(connections(node, &broker.server.connection_usage()));
     }
@@ -247,6 +248,21 @@ fn links(node: i32, broker: &BrokerLayers) -> impl Iterator<Item = Finding> {
                 format!("link '{name}' {what}; run `aquifer link status {name}` for the remedy"),
             )
         })
+    })
+}
+
+/// The message names no table, because a user who may see it need not have a permission on the topic.
+fn tables(node: i32, broker: &BrokerLayers) -> impl Iterator<Item = Finding> {
+    let owned = broker.tables.owned();
+    let paused = owned.iter().filter(|table| table.error.is_some()).count();
+    let degraded = owned.iter().filter(|table| !table.warnings.is_empty()).count();
+    let conditions =
+        [(paused, Condition::TABLE_PAUSED, "an error"), (degraded, Condition::TABLE_DEGRADED, "a warning")];
+    conditions.into_iter().filter(|(count, ..)| *count > 0).map(move |(count, condition, what)| {
+        condition.found_on(
+            node,
+            format!("{} with {what}; run `aquifer table status` for the remedy", Counted(count, "table")),
+        )
     })
 }
 

@@ -20,7 +20,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(10);
 const PASSWORDS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 
 /// Offers a way to sign in for each kind of SASL mechanism or, if no listener authenticates clients, uses the first listener.
-pub(super) fn access_mode(
+pub(crate) fn access_mode(
     listeners: &[Listener],
     endpoints: &[Endpoint],
     anonymous_changes: bool,

@@ -16,7 +16,7 @@ use aquifer_kafka_client::{Condition, ScramMechanism};
 use aquifer_peer::codec::{Empty, Json, Raw};
 use aquifer_peer::{Rpc, channels};
 use aquifer_runtime::{Clock, OnEnd, TaskGroup, boxed};
-use aquifer_settings::{Listener, Settings};
+use aquifer_settings::Settings;
 use aquifer_types::{BalanceStatus, NodeId};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -27,7 +27,6 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::LISTENER;
-use super::access::access_mode;
 use super::details::{self, LocalDetails};
 use super::measurements::{CurrentTraffic, Measurements, Query, STARTING};
 use super::queries::{self, EARLIER_RELEASE, Queries};
@@ -48,7 +47,6 @@ const MAX_CHART_LOADS: usize = 15_000;
 pub(crate) struct ConsoleHost {
     node: NodeId,
     cluster_name: Option<String>,
-    anonymous_changes: bool,
     clock: Clock,
     health: Arc<NodeHealth>,
     pub(super) audit: Audit,
@@ -71,7 +69,6 @@ impl ConsoleHost {
         Arc::new(Self {
             node: settings.node,
             cluster_name: settings.http.cluster_name.clone(),
-            anonymous_changes: settings.http.anonymous_changes,
             clock,
             health,
             audit,
@@ -83,9 +80,9 @@ impl ConsoleHost {
     }
 
     /// A console that reaches the cluster through one of this node's listeners.
-    pub(crate) fn console(self: &Arc<Self>, listeners: &[Listener], endpoints: &[Endpoint]) -> Console {
+    pub(crate) fn console(self: &Arc<Self>, access: AccessMode) -> Console {
         let open = |access_mode| Console::new(access_mode, self.clone(), self.clock.clone());
-        open(access_mode(listeners, endpoints, self.anonymous_changes)).unwrap_or_else(|error| {
+        open(access).unwrap_or_else(|error| {
             warn!(%error, "the web console cannot connect to the brokers");
             open(AccessMode::Closed(error.to_string())).expect("nothing is opened")
         })
@@ -210,6 +207,10 @@ impl Host for ConsoleHost {
     }
 
     fn restores(&self) -> Option<&dyn aquifer_console::Restores> {
+        Some(self)
+    }
+
+    fn tables(&self) -> Option<&dyn aquifer_console::Tables> {
         Some(self)
     }
 

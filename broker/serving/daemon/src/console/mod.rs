@@ -8,7 +8,9 @@ mod measurements;
 mod queries;
 mod restores;
 mod schemas;
+mod tables;
 
+pub(crate) use access::access_mode;
 pub(crate) use host::ConsoleHost;
 pub(crate) use schemas::schema_registry;
 

@@ -1,12 +1,13 @@
-//! The schema registry with which the console decodes records.
+//! The schema registry with which the console and tables decode records.
 
 use aquifer_console::{Registry, RegistryConfig};
-use aquifer_settings::HttpSettings;
+use aquifer_settings::Settings;
 
-/// Creates the client, without connecting. Returns `None` if no registry is configured, or if the console is disabled.
-pub(crate) fn schema_registry(http: &HttpSettings) -> Result<Option<Registry>, String> {
-    let options = &http.schema_registry;
-    let Some(url) = options.url.clone().filter(|_| http.console) else { return Ok(None) };
+/// Creates the client, without connecting. Returns `None` if no registry is configured, or if nothing would use it.
+pub(crate) fn schema_registry(settings: &Settings) -> Result<Option<Registry>, String> {
+    let options = &settings.http.schema_registry;
+    let is_used = settings.http.console || settings.has_warehouse();
+    let Some(url) = options.url.clone().filter(|_| is_used) else { return Ok(None) };
     let config = RegistryConfig {
         url,
         user_info: options.user_info.clone(),

@@ -234,6 +234,18 @@ catalog! {
         LINK_RETURNED: Counter "aquifer_link_returned_bytes_total" [link] "Bytes appended to the source to keep it current.";
     }
 
+    "Tables", "The broker that owns a [table](../operate/tables.md) exports its metrics. The counters belong to the table, and \
+               continue when its owner changes." {
+        TABLE_PAUSED: Gauge "aquifer_table_paused" [table] "1 while an error stops the table or some of its partitions, otherwise 0.";
+        TABLE_LAG: Gauge "aquifer_table_lag_seconds" [table]
+            "Time since the table last had all committed records. It normally stays near or below `table.commit.interval.ms`.";
+        TABLE_ROWS: Gauge "aquifer_table_rows" [table] "Rows in the current snapshot.";
+        TABLE_FILES: Gauge "aquifer_table_data_files" [table] "Data files in the current snapshot.";
+        TABLE_BYTES: Gauge "aquifer_table_data_bytes" [table] "Size of these files.";
+        TABLE_UNDECODABLE: Counter "aquifer_table_undecodable_rows_total" [table] "Records that have become rows with `_kafka.error`.";
+        TABLE_SKIPPED: Counter "aquifer_table_skipped_offsets_total" [table] "Offsets that the topic had deleted before the table had them.";
+    }
+
     "Restore points and deleted topics", "Brokers export these metrics. They describe the whole cluster, so do not add them up." {
         RESTORE_POINT_AGE: Gauge "aquifer_restore_point_age_seconds"
             "Age of the newest restore point: a restore would lose the writes of this period. Before the first restore point, the time \

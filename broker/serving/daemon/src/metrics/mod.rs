@@ -15,6 +15,7 @@ mod reference;
 mod shares;
 mod spool;
 mod store;
+mod tables;
 mod timestamped;
 mod topics;
 
@@ -124,6 +125,7 @@ pub(crate) struct BrokerLayers {
     pub(crate) journal: JournalMonitor,
     pub(crate) recovery: aquifer_admin::StoreRecovery,
     pub(crate) links: aquifer_link::Links,
+    pub(crate) tables: aquifer_tables::Tables,
     pub(crate) directory: Option<Arc<aquifer_ldap::Directory>>,
     /// Present in a cluster.
     pub(crate) takeovers: Option<Takeovers<PeerCopies>>,
@@ -166,6 +168,7 @@ impl Page {
             recovery::write(out, &broker.journal, &broker.metadata.image())?;
             erasure::write(out, &broker.metadata.image(), broker.streams.tier().context.clock.wall_ms())?;
             links::write(out, &broker.links)?;
+            tables::write(out, &broker.tables)?;
             balance::write_recorded(out, &broker.metadata.image())?;
         }
         if let Some(guard) = self.clock.guard() {

@@ -182,6 +182,7 @@ impl Ports<'_> {
             }
             // A controller has no clients, and may share its configuration with the brokers.
             _ if !roles.broker => Verdict::Effective,
+            name if name.starts_with("console.schema.") && self.settings.has_warehouse() => Verdict::Effective,
             name if (name.starts_with("console.schema.") || name == "console.cluster.name") && !http.console => {
                 unused("'console.enable' is false")
             }

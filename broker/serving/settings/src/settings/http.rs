@@ -56,11 +56,12 @@ options! {
 }
 
 options! {
-    /// The schema registry with which the console decodes records.
+    /// The schema registry with which the console and tables decode records.
     #[derive(Clone, Debug)]
     pub struct SchemaRegistryOptions {
-        /// URL of a Confluent-compatible schema registry, such as `https://registry.example.com:8081`. The web console uses the
-        /// registry to decode Avro, Protobuf and JSON Schema records. If unset, the console shows such records in hexadecimal.
+        /// URL of a Confluent-compatible schema registry, such as `https://registry.example.com:8081`. The web console, and tables
+        /// with `table.value.format=registry`, use the registry to decode Avro, Protobuf and JSON Schema records. If unset, the console
+        /// shows such records in hexadecimal.
         pub url: Option<String> = ours("console.schema.registry.url", Kind::Text),
         /// Credentials for HTTP basic authentication with the schema registry, as `user:password`.
         pub user_info: Option<Secret> = ours("console.schema.registry.basic.auth.user.info", Kind::Secret),
@@ -117,7 +118,7 @@ pub struct HttpSettings {
     pub anonymous_changes: bool,
     /// `console.cluster.name`
     pub cluster_name: Option<String>,
-    /// The registry with which the console decodes records.
+    /// The registry with which the console and tables decode records.
     pub schema_registry: SchemaRegistryOptions,
     /// What `/metrics` includes.
     pub metrics: MetricsOptions,

@@ -12,6 +12,7 @@ mod sasl;
 mod secondary;
 mod security;
 mod storage;
+mod tables;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ pub use self::secondary::SecondaryStore;
 pub(crate) use self::security::{AccessOptions, FoundingOptions};
 pub(crate) use self::storage::StorageOptions;
 pub use self::storage::StorageSettings;
+pub use self::tables::TableSettings;
 use super::known;
 use super::problems::Problems;
 use super::raw::RawConfig;
@@ -98,6 +100,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Whether the node is a broker with `table.store.url`.
+    pub fn has_warehouse(&self) -> bool {
+        self.storage.as_ref().is_some_and(|storage| storage.tables.options.url().is_some())
+    }
+
     /// Validates the raw options.
     ///
     /// # Errors
@@ -125,14 +132,16 @@ pub fn check_values(raw: &RawConfig) -> Result<(), Problems> {
     if problems.is_empty() { Ok(()) } else { Err(problems) }
 }
 
-/// The options of the store, which are all that `aquifer store probe` needs. They are validated as at startup.
+/// The options for the store or the warehouse at `url`, which are all that `aquifer store probe` needs. They are validated as at startup.
 ///
 /// # Errors
 /// All problems that were found.
-pub fn store_options(raw: &RawConfig) -> Result<StoreOptions, Problems> {
+pub fn store_options(raw: &RawConfig, url: &str) -> Result<StoreOptions, Problems> {
     let mut problems = raw.problems().clone();
     let validated = raw.validated(&mut problems);
-    match storage::store_options(&validated, &mut problems) {
+    let read =
+        if tables::has_own_options(&validated, url) { tables::store_options } else { storage::store_options };
+    match read(&validated, &mut problems) {
         Some(options) if problems.is_empty() => Ok(options),
         _ => Err(problems),
     }

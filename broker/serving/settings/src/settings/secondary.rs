@@ -24,12 +24,32 @@ pub struct SecondaryStore {
     pub store: StoreOptions,
 }
 
-/// The options of the second store, under the names of the first store's options.
-struct SecondaryTexts<'a>(&'a RawConfig);
+/// The options of another store, under the names of the first store's options.
+struct RenamedTexts<'a> {
+    raw: &'a RawConfig,
+    named: fn(&str) -> String,
+}
 
-impl Texts for SecondaryTexts<'_> {
+impl Texts for RenamedTexts<'_> {
     fn text(&self, name: &str) -> Option<&str> {
-        self.0.text(&secondary_name(name)).or_else(|| self.0.fitted(name))
+        self.raw.text(&(self.named)(name)).or_else(|| self.raw.fitted(name))
+    }
+}
+
+/// The client options of another store. `named` maps the name of an option of the first store to its counterpart.
+pub(super) fn own_options(
+    raw: &RawConfig,
+    named: fn(&str) -> String,
+    problems: &mut Problems,
+) -> Option<StoreOptions> {
+    client_options(raw, &RenamedTexts { raw, named }, named, problems)
+}
+
+/// Reports each option that begins with `prefix`, because the option `url` is not set.
+pub(super) fn refuse_without_url(raw: &RawConfig, prefix: &str, url: &str, problems: &mut Problems) {
+    for (name, _, origin) in raw.all().filter(|(name, ..)| name.starts_with(prefix) && *name != url) {
+        let reason = format!("'{url}' is not set; set it, or remove this option");
+        problems.add(OptionError::NoEffect { name: name.to_owned(), origin: origin.clone(), reason });
     }
 }
 
@@ -41,14 +61,10 @@ pub(super) fn check(
     problems: &mut Problems,
 ) -> Option<SecondaryStore> {
     let Some(url) = url.filter(|url| !url.is_empty()) else {
-        let prefix = secondary_name("");
-        for (name, _, origin) in raw.all().filter(|(name, ..)| name.starts_with(&prefix) && *name != URL) {
-            let reason = format!("'{URL}' is not set; set it, or remove this option");
-            problems.add(OptionError::NoEffect { name: name.to_owned(), origin: origin.clone(), reason });
-        }
+        refuse_without_url(raw, &secondary_name(""), URL, problems);
         return None;
     };
-    let store = client_options(raw, &SecondaryTexts(raw), secondary_name, problems);
+    let store = own_options(raw, secondary_name, problems);
     let checked = aquifer_objects::check_url(url);
     problems.keep(checked.map_err(|error| raw.invalid(URL, format!("an object store URL: {error}"))))?;
     let secondary = SecondaryStore { url: url.to_owned(), store: store? };
@@ -57,7 +73,7 @@ pub(super) fn check(
         "a durable store: memory:// loses all objects when the process exits"
     } else if has_scheme(first_url, "memory") {
         "no second store while 'store.url' is memory://, which loses all objects when the process exits"
-    } else if secondary.is_at(first_url, first) {
+    } else if is_same_service(url, &secondary.store, first) && Path::new(url) == Path::new(first_url) {
         "another location than 'store.url': another bucket, prefix, directory or service"
     } else {
         return Some(secondary);
@@ -66,27 +82,22 @@ pub(super) fn check(
     None
 }
 
-impl SecondaryStore {
-    /// Equal URLs name different stores if the options select different services.
-    fn is_at(&self, url: &str, other: &StoreOptions) -> bool {
-        let StoreOptions { s3, hdfs, .. } = &self.store;
-        // A comparison of paths ignores repeated and trailing slashes.
-        let is_same_service = if has_scheme(url, "s3") {
-            match (&s3.endpoint, &other.s3.endpoint) {
-                (Some(own), Some(other)) => aquifer_options::entries(own)
-                    .any(|own| aquifer_options::entries(other).any(|url| Path::new(url) == Path::new(own))),
-                (own, other) => own == other,
-            }
-        } else if has_scheme(url, "hdfs") {
-            hdfs.namenodes == other.hdfs.namenodes && hdfs.config_dir == other.hdfs.config_dir
-        } else {
-            true
-        };
-        is_same_service && Path::new(&self.url) == Path::new(url)
+/// Equal URLs name different stores if the options select different services. A comparison of paths ignores repeated and trailing slashes.
+pub(super) fn is_same_service(url: &str, one: &StoreOptions, other: &StoreOptions) -> bool {
+    if has_scheme(url, "s3") {
+        match (&one.s3.endpoint, &other.s3.endpoint) {
+            (Some(own), Some(other)) => aquifer_options::entries(own)
+                .any(|own| aquifer_options::entries(other).any(|url| Path::new(url) == Path::new(own))),
+            (own, other) => own == other,
+        }
+    } else if has_scheme(url, "hdfs") {
+        one.hdfs.namenodes == other.hdfs.namenodes && one.hdfs.config_dir == other.hdfs.config_dir
+    } else {
+        true
     }
 }
 
-fn has_scheme(url: &str, scheme: &str) -> bool {
+pub(super) fn has_scheme(url: &str, scheme: &str) -> bool {
     url.split_once(':').is_some_and(|(actual, _)| actual.eq_ignore_ascii_case(scheme))
 }
 

@@ -13,6 +13,7 @@ use aquifer_wal::WalConfig;
 
 use super::cluster::ClusterSettings;
 use super::secondary::{self, SecondaryStore};
+use super::tables::{self, TableSettings};
 use super::{deletion, read};
 use crate::problems::{OptionError, Problems};
 use crate::raw::RawConfig;
@@ -70,6 +71,8 @@ pub struct StorageSettings {
     pub secondary: Option<SecondaryStore>,
     /// Restore points.
     pub journal: JournalConfig,
+    /// The warehouse of tables.
+    pub tables: TableSettings,
     /// `wal.dir`
     pub wal_dir: PathBuf,
     /// `wal.mode`
@@ -135,6 +138,7 @@ fn settings(
     let store = store_options(raw, problems);
     let first = url.as_ref().zip(store.as_ref());
     let mut secondary = secondary::check(raw, options.secondary_url.as_deref(), first, problems);
+    let tables = tables::check(raw, first, secondary.as_ref(), problems);
     let journal = deletion::journal(raw, problems);
     let (wal, streams) = (read::<WalConfig>(raw, problems), read::<StreamsConfig>(raw, problems));
     let spool = read::<SpoolConfig>(raw, problems);
@@ -164,6 +168,7 @@ fn settings(
         store,
         secondary,
         journal: journal?,
+        tables: tables?,
         wal_dir: wal_dir?,
         mode,
         min_copies: options.min_copies,

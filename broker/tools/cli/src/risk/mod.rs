@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use aquifer_kafka_client::{At, Client, ClientError, Topic, TopicPartition};
+use aquifer_kafka_client::{At, Client, ClientError, ResourceKind, Topic, TopicPartition};
 use aquifer_runtime::Clock;
 use aquifer_types::Counted;
 use serde::Serialize;
@@ -130,6 +130,18 @@ pub(crate) async fn of_deletion(client: &Client, names: &[String]) -> Result<Vec
     let threat = Threat { is_total: true, ..Threat::default() };
     let measures = Measures::query(client, &topics, threat).await;
     Ok(topics.iter().map(|topic| measures.risk(topic, threat)).collect())
+}
+
+/// Warns of the tables of topics that are about to be deleted.
+pub(crate) async fn warn_of_tables(client: &Client, names: &[String]) {
+    const ENABLE: &str = "table.enable";
+    for (name, configs) in retention::describe(client, ResourceKind::Topic, names, &[ENABLE]).await {
+        if configs.iter().any(|it| it.entry.name == ENABLE && it.entry.value.as_deref() == Some("true")) {
+            crate::output::warn(&format!(
+                "the table of '{name}' stays, but does not get the records after its last commit; see `aquifer table status {name}`"
+            ));
+        }
+    }
 }
 
 impl Measures {

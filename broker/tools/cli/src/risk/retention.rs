@@ -227,7 +227,7 @@ async fn broker_values(client: &Client, id: &String) -> Vec<ConfigEntry> {
 }
 
 /// Omits the resources that cannot be described.
-async fn describe(
+pub(super) async fn describe(
     client: &Client,
     kind: ResourceKind,
     names: &[String],

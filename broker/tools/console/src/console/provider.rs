@@ -16,10 +16,10 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Request, StatusCode};
 use maud::html;
 
-use super::credentials::{self, SignInError};
 use super::sign_in::{INVALID_TOKEN, destination, query, set_cookie};
 use super::{Console, cookie, same, text_of};
 use crate::admission::{HttpPeer, SignInMethods};
+use crate::credentials::{self, SignInError};
 use crate::fields::{Fields, link};
 use crate::layout::{Page, Section};
 use crate::pages;

@@ -8,9 +8,9 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Request, StatusCode};
 use tokio::time::Instant;
 
-use super::credentials::{self, SignInError, SignedIn};
 use super::{Console, PATH, Session, is_own_form, is_read};
 use crate::admission::{HttpPeer, SignInMethods};
+use crate::credentials::{self, SignInError, SignedIn};
 use crate::fields::{Fields, link};
 use crate::layout::User;
 use crate::pages;
@@ -78,10 +78,13 @@ impl Console {
         let _permit = self.signing_in.acquire().await;
         Some(match account {
             "kafka" => {
-                let (mut method, stored) = (methods.password.clone()?, self.host.scram_mechanisms(name));
-                // Each failed attempt is a refused login in the audit log, so the likely mechanism goes first.
-                method.mechanisms.sort_by_key(|it| (!stored.contains(&it.as_str()), it != "PLAIN"));
-                credentials::with_password(&method, name, password, peer.address).await
+                credentials::with_password(
+                    methods.password.as_ref()?,
+                    &*self.host,
+                    (name, password),
+                    peer.address,
+                )
+                .await
             }
             "kerberos" => {
                 credentials::with_kerberos(

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use aquifer_runtime::boxed;
 use aquifer_types::BalanceStatus;
 
-use super::credentials::SignedIn;
+use crate::credentials::SignedIn;
 use aquifer_kafka_client::ClientConfig;
 
 use super::*;

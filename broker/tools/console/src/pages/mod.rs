@@ -23,6 +23,7 @@ mod topic;
 mod topic_charts;
 mod topic_groups;
 mod topic_restore;
+mod topic_table;
 mod topics;
 
 use std::sync::Arc;
@@ -192,6 +193,7 @@ async fn route(
         (&Method::POST, "topic/options") => return Ok(topic::set_option(context, form).await),
         _ if page.starts_with("topic/records") => return records::route(context, method, page, form).await,
         (&Method::GET, "topic/groups") => topic_groups::show(context).await?,
+        (&Method::GET, "topic/table") => Box::pin(topic_table::show(context)).await?,
         (&Method::GET, "topic/restore") => Box::pin(topic_restore::show(context)).await?,
         (&Method::POST, "topic/restore") => return Box::pin(topic_restore::change(context, form)).await,
         _ if admin::has(page) => return Box::pin(admin::route(context, method, page, form)).await,
@@ -222,6 +224,7 @@ async fn route(
             | "topic/options"
             | "topic/groups"
             | "topic/restore"
+            | "topic/table"
             | "groups"
             | "group"
             | "group/offsets"

@@ -41,6 +41,7 @@ pub(super) fn head(name: &str, page: &str) -> Markup {
         ("topic/groups", "Groups"),
         ("topic/charts", "Charts"),
         ("topic/options", "Configuration"),
+        ("topic/table", "Table"),
         ("topic/restore", "Restore"),
     ];
     html! {

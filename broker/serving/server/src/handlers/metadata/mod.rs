@@ -178,7 +178,10 @@ fn one(call: &Arc<Call>, asked: MetadataRequestTopic, with_operations: bool) -> 
     if check_topic_name(&name).is_err() {
         return refused(Some(name), asked.topic_id, Code::InvalidTopicException.code());
     }
+    // As in Kafka, ACLs apply to a name whether or not a topic has it.
+    let operations = call.operations(with_operations, Resource::Topic(&name));
     refused(Some(name), asked.topic_id, Code::UnknownTopicOrPartition.code())
+        .with_topic_authorized_operations(operations)
 }
 
 /// Creates the unknown topics of a response, and replaces their entries.

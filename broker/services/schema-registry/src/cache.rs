@@ -15,7 +15,11 @@ const SCHEMA_LIFETIME: Duration = Duration::from_secs(3600);
 /// How long a failure is remembered, and the period of [`MAX_FAILURES`].
 const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
 /// Binary data can resemble the wire format, with another id in each record. Such a topic must not flood the registry.
+/// The limit applies to each caller, so that it does not stop the lookups of other topics.
 const MAX_FAILURES: usize = 100;
+
+/// Identifies a user of the cache.
+pub(super) type Caller = u128;
 
 struct Entry {
     schema: Arc<Schema>,
@@ -27,28 +31,30 @@ struct Entry {
 pub(super) struct Cache {
     schemas: HashMap<SchemaId, Entry>,
     /// The oldest failure comes first. One without an id is an outage, and applies to all ids.
-    failures: VecDeque<(Instant, Option<SchemaId>, SchemaError)>,
+    failures: VecDeque<(Instant, Option<SchemaId>, SchemaError, Caller)>,
 }
 
 impl Cache {
     /// The result for `id`, or `None` if the registry should be queried.
-    pub(super) fn get(&mut self, id: SchemaId, now: Instant) -> Option<Result<Arc<Schema>>> {
+    pub(super) fn get(&mut self, id: SchemaId, caller: Caller, now: Instant) -> Option<Result<Arc<Schema>>> {
         if let Some(entry) = self.schemas.get(&id).filter(|entry| now < entry.loaded + SCHEMA_LIFETIME) {
             return Some(Ok(entry.schema.clone()));
         }
         while self.failures.pop_front_if(|(failed, ..)| now >= *failed + FAILURE_LIFETIME).is_some() {}
-        match self.failures.iter().find(|(_, failed, _)| failed.is_none_or(|failed| failed == id)) {
-            Some((.., error)) => Some(Err(error.clone())),
-            None => (self.failures.len() >= MAX_FAILURES).then(|| {
-                Err(SchemaError::new(
-                    "too many schema lookups have failed recently; try again in a few seconds",
-                ))
-            }),
+        match self.failures.iter().find(|(_, failed, ..)| failed.is_none_or(|failed| failed == id)) {
+            Some((_, _, error, _)) => Some(Err(error.clone())),
+            None => {
+                (self.failures.iter().filter(|(.., by)| *by == caller).count() >= MAX_FAILURES).then(|| {
+                    Err(SchemaError::transient(
+                        "too many schema lookups have failed recently; try again in a few seconds",
+                    ))
+                })
+            }
         }
     }
 
     pub(super) fn has_outage(&self, now: Instant) -> bool {
-        self.failures.iter().any(|(failed, id, _)| id.is_none() && now < *failed + FAILURE_LIFETIME)
+        self.failures.iter().any(|(failed, id, ..)| id.is_none() && now < *failed + FAILURE_LIFETIME)
     }
 
     pub(super) fn insert(&mut self, id: SchemaId, schema: Arc<Schema>, bytes: usize, now: Instant) {
@@ -61,8 +67,8 @@ impl Cache {
         }
     }
 
-    pub(super) fn fail(&mut self, id: Option<SchemaId>, error: SchemaError, now: Instant) {
-        self.failures.push_back((now, id, error));
+    pub(super) fn fail(&mut self, id: Option<SchemaId>, error: SchemaError, caller: Caller, now: Instant) {
+        self.failures.push_back((now, id, error, caller));
     }
 }
 
@@ -82,14 +88,15 @@ mod tests {
         assert_eq!(Arc::strong_count(&schema), MAX_SCHEMAS + 1);
         let (mut cache, other) = (Cache::default(), SchemaId::Guid(0));
         for id in ids(MAX_FAILURES) {
-            assert!(cache.get(id, now).is_none());
-            cache.fail(Some(id), SchemaError::new("missing"), now);
+            assert!(cache.get(id, 0, now).is_none());
+            cache.fail(Some(id), SchemaError::new("missing"), 0, now);
         }
-        assert!(matches!(cache.get(other, now), Some(Err(_))));
-        assert!(cache.get(other, now + FAILURE_LIFETIME).is_none());
+        assert!(matches!(cache.get(other, 0, now), Some(Err(_))));
+        assert!(cache.get(other, 1, now).is_none());
+        assert!(cache.get(other, 0, now + FAILURE_LIFETIME).is_none());
         assert!(!cache.has_outage(now));
-        cache.fail(None, SchemaError::new("outage"), now);
+        cache.fail(None, SchemaError::new("outage"), 1, now);
         assert!(cache.has_outage(now) && !cache.has_outage(now + FAILURE_LIFETIME));
-        assert!(matches!(cache.get(other, now), Some(Err(error)) if error.to_string() == "outage"));
+        assert!(matches!(cache.get(other, 0, now), Some(Err(error)) if error.to_string() == "outage"));
     }
 }

@@ -14,22 +14,23 @@ use tokio::time::timeout;
 
 use crate::admission::{KerberosSignIn, OAuthSignIn, PasswordSignIn, SignInMethods};
 use crate::clients::Clients;
+use crate::host::Host;
 
 /// Maximum time to wait for the KDC's verdict on a password.
 const KDC_LIMIT: Duration = Duration::from_secs(15);
 /// Threads that may wait for the KDC. A call cannot be cancelled, so it keeps its permit after the browser has disconnected.
-pub(super) const MAX_KDC_THREADS: usize = 4;
+pub(crate) const MAX_KDC_THREADS: usize = 4;
 
 /// A user whom a broker has accepted.
-pub(super) struct SignedIn {
-    pub(super) clients: Clients,
-    pub(super) name: String,
+pub(crate) struct SignedIn {
+    pub(crate) clients: Clients,
+    pub(crate) name: String,
     /// When the ticket or the token expires, in milliseconds since 1970.
-    pub(super) expires_ms: Option<i64>,
+    pub(crate) expires_ms: Option<i64>,
 }
 
 /// Why a user is not signed in.
-pub(super) enum SignInError {
+pub(crate) enum SignInError {
     /// The credentials are wrong. Only the audit log gets the reason.
     Rejected { user: String, reason: String },
     /// The credentials could not be verified. The user sees the reason.
@@ -46,7 +47,7 @@ impl SignInError {
 }
 
 /// Reports certificate errors at startup instead of at the first sign-in.
-pub(super) fn check(methods: &SignInMethods) -> Result<(), ClientError> {
+pub(crate) fn check(methods: &SignInMethods) -> Result<(), ClientError> {
     let configs = [
         methods.password.as_ref().map(|method| &method.config),
         methods.kerberos.as_ref().map(|method| &method.config),
@@ -73,14 +74,17 @@ async fn connect(config: ClientConfig, user: &str, browser: IpAddr) -> Result<Cl
 }
 
 /// Logs in with the first mechanism that accepts the user: each mechanism has its own passwords.
-pub(super) async fn with_password(
+pub(crate) async fn with_password(
     method: &PasswordSignIn,
-    user: &str,
-    password: &str,
+    host: &dyn Host,
+    (user, password): (&str, &str),
     browser: IpAddr,
 ) -> Result<SignedIn, SignInError> {
     let mut rejected = SignInError::Unverified("the listener offers no password mechanism".to_owned());
-    for mechanism in &method.mechanisms {
+    let (mut mechanisms, stored) = (method.mechanisms.clone(), host.scram_mechanisms(user));
+    // Each failed attempt is a refused login in the audit log, so the likely mechanism goes first.
+    mechanisms.sort_by_key(|it| (!stored.contains(&it.as_str()), it != "PLAIN"));
+    for mechanism in &mechanisms {
         match connect(for_user(&method.config, mechanism, user, password), user, browser).await {
             Ok(clients) => return Ok(SignedIn { clients, name: user.to_owned(), expires_ms: None }),
             Err(error @ SignInError::Rejected { .. }) => rejected = error,
@@ -91,7 +95,7 @@ pub(super) async fn with_password(
 }
 
 /// Obtains a ticket and presents it to a broker. A forged KDC cannot issue a ticket that the broker's key decrypts.
-pub(super) async fn with_kerberos(
+pub(crate) async fn with_kerberos(
     method: &KerberosSignIn,
     threads: &Arc<Semaphore>,
     (principal, password): (&str, &str),
@@ -125,7 +129,7 @@ pub(super) async fn with_kerberos(
 }
 
 /// Presents the token to a broker, which verifies its signature and therefore the claims that are read here.
-pub(super) async fn with_token(
+pub(crate) async fn with_token(
     method: &OAuthSignIn,
     token: Option<AccessToken>,
     browser: IpAddr,

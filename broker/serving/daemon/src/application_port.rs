@@ -1,8 +1,8 @@
-//! Serves the console on the HTTP port. Separate limits keep the console from blocking health probes and metrics scrapers.
+//! Serves the console or the catalog on the HTTP port. Separate limits keep them from blocking health probes and metrics scrapers.
 
 use std::time::Duration;
 
-use aquifer_console::{Console, Delay, HttpPeer};
+use aquifer_console::{Catalog, Console, Delay, HttpPeer};
 use aquifer_runtime::PendingSlot;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -21,14 +21,34 @@ const MOST_FORM_BYTES: usize = 64 << 10;
 /// The time limit of a request, including the time to receive its form.
 const ANSWER_LIMIT: Duration = Duration::from_secs(40);
 
-pub(crate) struct ConsolePort {
-    console: Console,
+pub(crate) enum Application {
+    Console(Box<Console>),
+    Catalog(Box<Catalog>),
+}
+
+pub(crate) struct ApplicationPort {
+    pub(crate) application: Application,
     places: Semaphore,
 }
 
-impl ConsolePort {
-    pub(crate) fn new(console: Console) -> Self {
-        Self { console, places: Semaphore::new(MOST_REQUESTS) }
+impl Application {
+    /// Whether a path is one of its own.
+    pub(crate) fn has(&self, path: &str) -> bool {
+        match self {
+            Self::Console(_) => Console::has(path),
+            Self::Catalog(_) => Catalog::has(path),
+        }
+    }
+
+    /// Whether its requests carry a user's credentials in the place of `http.password`.
+    pub(crate) fn reads_authorization(&self) -> bool {
+        matches!(self, Self::Catalog(catalog) if catalog.has_users())
+    }
+}
+
+impl ApplicationPort {
+    pub(crate) fn new(application: Application) -> Self {
+        Self { application, places: Semaphore::new(MOST_REQUESTS) }
     }
 
     /// Answers a request on the connection that holds `slot`.
@@ -61,14 +81,15 @@ impl ConsolePort {
             return short(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large or incomplete\n");
         };
         let Ok(_place) = timeout(PLACE_LIMIT, self.places.acquire()).await else {
-            return short(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "too many concurrent console requests; try again\n",
-            );
+            return short(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests; try again\n");
         };
         let _busy = slot.busy();
         let request = Request::from_parts(head, body.to_bytes());
-        self.console.answer(&request, peer).await.map(Full::new)
+        let response = match &self.application {
+            Application::Console(console) => console.answer(&request, peer).await,
+            Application::Catalog(catalog) => catalog.answer(&request, peer).await,
+        };
+        response.map(Full::new)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The HTTP client of a Confluent-compatible schema registry, for the console and the command line.
+//! The HTTP client of a Confluent-compatible schema registry, for tables, the console and the command line.
 
 mod cache;
 
@@ -18,13 +18,15 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use url::Url;
 
-use self::cache::Cache;
+use self::cache::{Cache, Caller};
 
 /// The time for one schema with all its references.
 const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
 /// The size of a response, and of a schema with all its references.
 const MAX_SCHEMA_BYTES: usize = 1 << 20;
 const MAX_REFERENCES: usize = 100;
+/// The registry's error codes for an unknown subject, version or schema.
+const NOT_REGISTERED: [u32; 3] = [40401, 40402, 40403];
 
 /// Where the registry is, and how to authenticate with it.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +43,10 @@ pub struct RegistryConfig {
 
 /// A client of a schema registry. Clones share one cache.
 #[derive(Clone)]
-pub struct Registry(Arc<Shared>);
+pub struct Registry {
+    shared: Arc<Shared>,
+    caller: Caller,
+}
 
 struct Shared {
     url: Url,
@@ -68,10 +73,15 @@ struct Reference {
     version: i32,
 }
 
+#[derive(Deserialize)]
+struct Refusal {
+    error_code: u32,
+}
+
 enum LookupError {
     /// Other schemas would fail in the same way.
     Registry(String),
-    Schema(String),
+    Schema(SchemaError),
 }
 
 impl Registry {
@@ -95,24 +105,31 @@ impl Registry {
         };
         Resolver::system().prefetch(url.host_str().unwrap_or_default());
         let http = http_client(tls.as_ref()).build().map_err(SchemaError::new)?;
-        Ok(Self(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             url,
             user_info: config.user_info.clone(),
             option_prefix: config.option_prefix,
             http,
             cache: Mutex::default(),
             loading: Arc::new(Semaphore::new(1)),
-        })))
+        });
+        Ok(Self { shared, caller: 0 })
+    }
+
+    /// A clone whose failed lookups have a limit of their own.
+    #[must_use]
+    pub fn for_caller(&self, caller: u128) -> Self {
+        Self { caller, ..self.clone() }
     }
 
     /// The result of [`Self::schema`], if it is available without a request.
     pub fn cached(&self, id: SchemaId) -> Option<Result<Arc<Schema>>> {
-        self.0.cache.lock().get(id, Instant::now())
+        self.shared.cache.lock().get(id, self.caller, Instant::now())
     }
 
     /// Whether a recent lookup has failed for a reason that applies to all schemas, such as a timeout or wrong credentials.
     pub fn has_outage(&self) -> bool {
-        self.0.cache.lock().has_outage(Instant::now())
+        self.shared.cache.lock().has_outage(Instant::now())
     }
 
     /// Returns a schema from the cache or from the registry, within a few seconds.
@@ -124,28 +141,31 @@ impl Registry {
             return known;
         }
         let late = || LookupError::Registry(format!("did not provide a schema within {LOOKUP_LIMIT:?}"));
-        let (scope, reason) = match timeout(LOOKUP_LIMIT, self.load(id)).await.unwrap_or_else(|_| Err(late()))
+        let (scope, error) = match timeout(LOOKUP_LIMIT, self.load(id)).await.unwrap_or_else(|_| Err(late()))
         {
             Ok(result) => return result,
-            Err(LookupError::Schema(reason)) => (Some(id), reason),
+            Err(LookupError::Schema(error)) => (Some(id), error),
             Err(LookupError::Registry(reason)) => (
                 None,
-                format!("the schema registry at {} {reason}", self.0.url.origin().ascii_serialization()),
+                SchemaError::transient(format!(
+                    "the schema registry at {} {reason}",
+                    self.shared.url.origin().ascii_serialization()
+                )),
             ),
         };
-        let error = SchemaError::new(reason);
-        self.0.cache.lock().fail(scope, error.clone(), Instant::now());
+        self.shared.cache.lock().fail(scope, error.clone(), self.caller, Instant::now());
         Err(error)
     }
 
     /// The inner result is in the cache already.
     async fn load(&self, id: SchemaId) -> Result<Result<Arc<Schema>>, LookupError> {
-        let permit = self.0.loading.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let permit =
+            self.shared.loading.clone().acquire_owned().await.expect("the semaphore is never closed");
         if let Some(known) = self.cached(id) {
             return Ok(known);
         }
         let source = self.source(id).await?;
-        let shared = self.0.clone();
+        let Self { shared, caller } = self.clone();
         // The task keeps the permit and stores its result even if the caller has timed out.
         let compiled = tokio::task::spawn_blocking(move || {
             let _permit = permit;
@@ -155,11 +175,11 @@ impl Registry {
                 Ok(schema) => {
                     shared.cache.lock().insert(id, schema.clone(), source.bytes(), Instant::now());
                 }
-                Err(error) => shared.cache.lock().fail(Some(id), error.clone(), Instant::now()),
+                Err(error) => shared.cache.lock().fail(Some(id), error.clone(), caller, Instant::now()),
             }
             schema
         });
-        compiled.await.map_err(|error| LookupError::Schema(error.to_string()))
+        compiled.await.map_err(|error| LookupError::Schema(SchemaError::transient(error)))
     }
 
     async fn source(&self, id: SchemaId) -> Result<Source, LookupError> {
@@ -188,15 +208,17 @@ impl Registry {
     }
 
     async fn get(&self, path: &[&str], what: &str) -> Result<Registered, LookupError> {
-        let mut url = self.0.url.clone();
+        let mut url = self.shared.url.clone();
         url.path_segments_mut().expect("an HTTP URL has a path").pop_if_empty().extend(path);
         if path.first() == Some(&"subjects") {
             // Old records still need a version that was soft-deleted.
             url.set_query(Some("deleted=true"));
         }
         let mut request =
-            self.0.http.get(url).header("accept", "application/vnd.schemaregistry.v1+json, */*");
-        if let Some((user, password)) = self.0.user_info.as_ref().and_then(|it| it.reveal().split_once(':')) {
+            self.shared.http.get(url).header("accept", "application/vnd.schemaregistry.v1+json, */*");
+        if let Some((user, password)) =
+            self.shared.user_info.as_ref().and_then(|it| it.reveal().split_once(':'))
+        {
             request = request.basic_auth(user, Some(password));
         }
         let unavailable = |error| self.unavailable(&error);
@@ -204,17 +226,28 @@ impl Registry {
         match response.status() {
             StatusCode::OK => {}
             StatusCode::NOT_FOUND => {
-                return Err(LookupError::Schema(format!("the registry does not have {what}")));
+                let body = response.chunk().await.map_err(unavailable)?.unwrap_or_default();
+                let reason = format!("the registry does not have {what}");
+                let error = match serde_json::from_slice::<Refusal>(&body) {
+                    Ok(Refusal { error_code }) if NOT_REGISTERED.contains(&error_code) => {
+                        SchemaError::new(reason)
+                    }
+                    // A proxy, or a URL with a wrong path, responds like this for all schemas.
+                    _ => SchemaError::transient(format!("{reason}, or its URL is wrong")),
+                };
+                return Err(LookupError::Schema(error));
             }
             StatusCode::UNAUTHORIZED => {
-                let option = format!("{}schema.registry.basic.auth.user.info", self.0.option_prefix);
-                return Err(LookupError::Registry(match self.0.user_info {
+                let option = format!("{}schema.registry.basic.auth.user.info", self.shared.option_prefix);
+                return Err(LookupError::Registry(match self.shared.user_info {
                     Some(_) => format!("rejected the credentials; check {option}"),
                     None => format!("requires credentials; set {option} to USER:PASSWORD"),
                 }));
             }
             status if status.is_client_error() => {
-                return Err(LookupError::Schema(format!("the registry returned {status} for {what}")));
+                return Err(LookupError::Schema(SchemaError::transient(format!(
+                    "the registry returned {status} for {what}"
+                ))));
             }
             status => return Err(LookupError::Registry(format!("returned {status}"))),
         }
@@ -225,19 +258,24 @@ impl Registry {
             }
             body.extend_from_slice(&chunk);
         }
-        serde_json::from_slice(&body)
-            .map_err(|error| LookupError::Schema(format!("the registry's response is malformed: {error}")))
+        serde_json::from_slice(&body).map_err(|error| {
+            LookupError::Schema(SchemaError::transient(format!(
+                "the registry's response is malformed: {error}"
+            )))
+        })
     }
 
     fn unavailable(&self, error: &reqwest::Error) -> LookupError {
         // The remedy for an untrusted certificate names the option for brokers.
         let option = "ssl.truststore.location";
-        let own_option = format!("{}schema.registry.{option}", self.0.option_prefix);
+        let own_option = format!("{}schema.registry.{option}", self.shared.option_prefix);
         LookupError::Registry(format!("is unavailable: {}", http_failure(error).replace(option, &own_option)))
     }
 }
 
 fn too_large() -> LookupError {
     let limit = MAX_SCHEMA_BYTES >> 20;
-    LookupError::Schema(format!("the schema exceeds {limit} MiB or {MAX_REFERENCES} references"))
+    LookupError::Schema(SchemaError::new(format!(
+        "the schema exceeds {limit} MiB or {MAX_REFERENCES} references"
+    )))
 }

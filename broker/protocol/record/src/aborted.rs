@@ -1,12 +1,14 @@
+//! Recognises the batches of aborted transactions, as a `read_committed` consumer does.
+
 use std::collections::{BTreeSet, VecDeque};
 
-use aquifer_record::{BatchError, BatchHeader, EndMarker};
 use bytes::Bytes;
-use kafka_protocol::messages::fetch_response::AbortedTransaction;
+
+use crate::{BatchError, BatchHeader, EndMarker};
 
 /// The aborted transactions that a broker lists in a `read_committed` fetch response.
 #[derive(Debug, Default)]
-pub(crate) struct Aborted {
+pub struct Aborted {
     /// The first offset and the producer id of each transaction that the batches have not reached yet, sorted by offset.
     ahead: VecDeque<(i64, i64)>,
     /// Producers whose present transaction was aborted.
@@ -14,15 +16,18 @@ pub(crate) struct Aborted {
 }
 
 impl Aborted {
-    pub(crate) fn new(listed: Option<Vec<AbortedTransaction>>) -> Self {
-        let listed = listed.unwrap_or_default();
-        let mut ahead: Vec<_> = listed.iter().map(|it| (it.first_offset, it.producer_id.0)).collect();
+    /// `listed` has the first offset and the producer id of each transaction.
+    pub fn new(listed: impl IntoIterator<Item = (i64, i64)>) -> Self {
+        let mut ahead = Vec::from_iter(listed);
         ahead.sort_unstable();
         Self { ahead: ahead.into(), open: BTreeSet::new() }
     }
 
     /// Whether the next batch belongs to an aborted transaction. Call it for all batches in order, including markers.
-    pub(crate) fn covers(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<bool, BatchError> {
+    ///
+    /// # Errors
+    /// The batch is a malformed marker.
+    pub fn covers(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<bool, BatchError> {
         while let Some((_, producer)) = self.ahead.pop_front_if(|(first, _)| *first <= header.last_offset()) {
             self.open.insert(producer);
         }
@@ -35,11 +40,10 @@ impl Aborted {
 
 #[cfg(test)]
 mod tests {
-    use aquifer_record::{BatchBuilder, Compression, NewRecord, patch_offset_and_epoch};
     use bytes::BytesMut;
-    use kafka_protocol::messages::ProducerId;
 
     use super::*;
+    use crate::{BatchBuilder, Compression, NewRecord, patch_offset_and_epoch};
 
     #[test]
     fn only_records_of_aborted_transactions_are_left_out() {
@@ -66,8 +70,7 @@ mod tests {
             (end(ABORTED, false), false),
             (batch(Some(ABORTED)), false),
         ];
-        let listed = AbortedTransaction::default().with_producer_id(ProducerId(ABORTED)).with_first_offset(2);
-        let mut aborted = Aborted::new(Some(vec![listed]));
+        let mut aborted = Aborted::new([(2, ABORTED)]);
         for (offset, (mut batch, expected)) in (0..).zip(log) {
             patch_offset_and_epoch(&mut batch, offset, 0);
             let header = BatchHeader::parse(&batch).expect("it was just built");
