@@ -19,6 +19,7 @@ def standard(step: Step) -> None:
     simulate(step, range(50, 500))
     simulate(step, range(2, 40), "--restore")
     simulate(step, range(2, 30), "--undo")
+    simulate(step, range(2, 10), "--tables")
     simulate(step, range(3), "--lagging")
     simulate(step, range(2, 30), "--drills")
     simulate(step, range(2, 20), "--links")
@@ -36,13 +37,14 @@ def more_seeds(third: int, step: Step) -> None:
     simulate(step, share(range(500, 3500 if step.run.full else 2000)))
     simulate(step, share(range(3, 150 if step.run.full else 76)), "--lagging")
     simulate(step, share(range(30, 600 if step.run.full else 300)), "--undo")
+    simulate(step, share(range(10, 150 if step.run.full else 40)), "--tables")
     simulate(step, share(range(20, 200 if step.run.full else 100)), "--links")
 
 
 def fresh_seeds(step: Step) -> None:
     first = fresh_seed()
     simulate(step, range(first, first + 200))
-    for option in ["--restore", "--undo", "--drills", "--links"]:
+    for option in ["--restore", "--undo", "--tables", "--drills", "--links"]:
         simulate(step, range(first, first + 10), option)
 
 

@@ -18,6 +18,7 @@
 //!                           ├── restore: in runs of their own, all disks are lost and a new cluster starts from the store
 //!                           ├── lagging: such runs with a slow broker among up to 100
 //!                           ├── undo: in runs of their own, topics are restored from kept points
+//!                           ├── tables: in runs of their own, a table's owner is killed and frozen
 //!                           ├── links: in runs of their own, a topic moves between two clusters and back
 //!                           ├── forwarding: in some runs, Kafka servers and producers that stay with former leaders
 //!                           ├── groups: in some runs, the members of a consumer, streams or share group
@@ -62,6 +63,7 @@ mod spools;
 mod steering;
 mod substitute;
 mod supervisor;
+mod tables;
 mod tiers;
 mod trace;
 mod undo;

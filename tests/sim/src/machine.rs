@@ -1,8 +1,8 @@
 //! A simulated machine: the state that survives its processes, and the orders that act on it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aquifer_disk::{SimulatedDisk, SimulatedFaults};
@@ -25,6 +25,7 @@ use crate::process::Process;
 use crate::release::Releases;
 use crate::scenario::Scenario;
 use crate::spools::SpoolDisk;
+use crate::tables::Warehouse;
 
 /// The capacity of a supervisor's mailbox. Further orders are dropped, because enough faults are already
 /// queued.
@@ -74,6 +75,8 @@ pub(crate) struct Machine {
     pub(crate) has_server: bool,
     /// In a link scenario, the way to the source.
     pub(crate) link_source: Option<Arc<LinkSource>>,
+    /// In a table run, the store of the table.
+    pub(crate) warehouse: OnceLock<Arc<Warehouse>>,
     /// The disk of the machine's own WAL.
     wal_disk: Mutex<Identified>,
     /// The disk with the copies of other brokers' segments.
@@ -165,6 +168,7 @@ impl Machine {
             lag: scenario.lag,
             has_server: scenario.has_forwarding() || scenario.is_link,
             link_source: scenario.is_link.then(Arc::default),
+            warehouse: OnceLock::new(),
             wal_disk: Mutex::new(empty_disk(random, &faults)),
             mirror_disk: Mutex::new(empty_disk(random, &faults)),
             set_aside: Mutex::default(),

@@ -56,6 +56,9 @@ struct Arguments {
     /// Runs the undo scenarios of the seeds, which restore topics from kept points. A planted bug in these restores implies it.
     #[arg(long, conflicts_with_all = ["balancing", "restore", "drills", "lagging", "links", "network"])]
     undo: bool,
+    /// Runs the table scenarios of the seeds, which kill and freeze the owner of a table. A planted bug in tables implies it.
+    #[arg(long, conflicts_with_all = ["balancing", "restore", "drills", "lagging", "links", "network", "undo"])]
+    tables: bool,
     /// Processes at once; without it, as many as there are cores.
     #[arg(long)]
     jobs: Option<usize>,
@@ -87,6 +90,7 @@ fn main() -> ExitCode {
         _ if arguments.lagging || arguments.planted == Some(Planted::UnpausedBegin) => Kind::Lagging,
         _ if arguments.links || arguments.planted.is_some_and(Planted::needs_link) => Kind::Link,
         _ if arguments.undo || arguments.planted.is_some_and(Planted::needs_undo) => Kind::Undo,
+        _ if arguments.tables || arguments.planted.is_some_and(Planted::needs_table) => Kind::Table,
         true => Kind::Restore,
         false if arguments.balancing => Kind::Balancing,
         false if arguments.network => Kind::Network,

@@ -112,6 +112,10 @@ pub enum Planted {
     UnheldObjects,
     /// The restore of a topic finds no transaction log in its point, and therefore writes abort markers for decided commits.
     ForgottenCommits,
+    /// The quorum accepts the commit of a table's former owner.
+    UnfencedTableCommit,
+    /// A sweeper deletes the data files of a table's undecided commits.
+    HastyTableSweep,
     /// The source of a link lists the ACL that fences a topic, but does not apply it.
     IgnoredFence,
     /// A batch that could not be forwarded to the source of a link is acknowledged.
@@ -126,7 +130,7 @@ pub enum Planted {
 
 impl Planted {
     /// All planted bugs.
-    pub const ALL: [Planted; 56] = [
+    pub const ALL: [Planted; 58] = [
         Planted::LyingDisk,
         Planted::ForgetfulLog,
         Planted::LosingStore,
@@ -178,6 +182,8 @@ impl Planted {
         Planted::UnpausedBegin,
         Planted::UnheldObjects,
         Planted::ForgottenCommits,
+        Planted::UnfencedTableCommit,
+        Planted::HastyTableSweep,
         Planted::IgnoredFence,
         Planted::AssumedForward,
         Planted::RepeatedMarkers,
@@ -218,6 +224,11 @@ impl Planted {
     /// Whether only an [undo scenario](crate::Scenario::undo) can find it.
     pub fn needs_undo(self) -> bool {
         matches!(self, Self::UnheldObjects | Self::ForgottenCommits)
+    }
+
+    /// Whether only a [table scenario](crate::Scenario::table) can find it.
+    pub fn needs_table(self) -> bool {
+        matches!(self, Self::UnfencedTableCommit | Self::HastyTableSweep)
     }
 
     /// Whether only a [link scenario](crate::Scenario::link) can find it.
@@ -298,6 +309,8 @@ impl Planted {
             Self::UnpausedBegin => "unpaused-begin",
             Self::UnheldObjects => "unheld-objects",
             Self::ForgottenCommits => "forgotten-commits",
+            Self::UnfencedTableCommit => "unfenced-table-commit",
+            Self::HastyTableSweep => "hasty-table-sweep",
             Self::IgnoredFence => "ignored-fence",
             Self::AssumedForward => "assumed-forward",
             Self::RepeatedMarkers => "repeated-markers",

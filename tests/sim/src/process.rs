@@ -24,7 +24,7 @@ use crate::forwarding::KafkaServer;
 use crate::host::SimulatedHost;
 use crate::machine::Machine;
 use crate::planted::Planted;
-use crate::planted_points;
+use crate::{planted_points, tables};
 
 /// `broker.session.timeout.ms`
 const SESSION: Duration = Duration::from_millis(2_000);
@@ -110,6 +110,9 @@ pub(crate) async fn start(
         machine.releases.decline_newer_channels(node, &port.listener);
     }
     let broker = opened.announce().await?;
+    if let Some(warehouse) = machine.warehouse.get() {
+        tables::start_owner(warehouse, &deps, &broker, &port, &body);
+    }
     Ok(Process {
         node,
         epoch: broker.epoch,

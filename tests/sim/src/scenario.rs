@@ -175,6 +175,8 @@ pub struct Scenario {
     pub disaster: Option<Disaster>,
     /// `store.journal.keep.ms`, in a run that restores topics.
     pub keep_ms: Option<i64>,
+    /// The topic that has a table, in a table run.
+    pub table: Option<&'static str>,
     /// The slow broker, in a restore scenario that has one.
     pub lag: Option<Lag>,
     /// Whether the run is a sequence of disasters and of an operator's recoveries.
@@ -278,6 +280,7 @@ impl Scenario {
             pattern: None,
             disaster: None,
             keep_ms: None,
+            table: None,
             lag: None,
             is_drill: false,
             is_link: false,

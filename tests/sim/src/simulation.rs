@@ -36,6 +36,7 @@ use crate::outage;
 use crate::restore;
 use crate::scenario::Scenario;
 use crate::steering;
+use crate::tables;
 use crate::tiers::Tier;
 use crate::trace::Trace;
 use crate::undo;
@@ -102,6 +103,9 @@ async fn phases(world: &Arc<World>) {
     }
     if world.scenario.is_link {
         return Box::pin(links::run(world)).await;
+    }
+    if let Some(topic) = world.scenario.table {
+        return Box::pin(tables::run(world, topic)).await;
     }
     if world.scenario.keep_ms.is_some() {
         return Box::pin(undo::run(world)).await;

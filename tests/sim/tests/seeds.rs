@@ -41,6 +41,11 @@ fn restores_of_topics_violate_no_invariant() {
 }
 
 #[test]
+fn tables_violate_no_invariant() {
+    assert_passes(&["--tables", "--seeds", "0..2"]);
+}
+
+#[test]
 fn drills_violate_no_invariant() {
     assert_passes(&["--drills", "--seeds", "0..2"]);
 }
