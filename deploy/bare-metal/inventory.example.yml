@@ -36,6 +36,9 @@ aquifer:
       metadata.dir: "{{ aquifer_wal_mount }}/aquifer/metadata"
       # Any topic can be restored as it was on each of the last 7 days. The store keeps expired records that much longer.
       store.journal.keep.ms: 604800000
+      # For Iceberg tables of topics: their warehouse, and the registry of Avro and Protobuf schemas.
+      # table.store.url: s3://warehouse/topics
+      # console.schema.registry.url: https://registry.example.com:8081
       # The nominal replica count of new topics. Monitoring tools compare it with min.insync.replicas.
       default.replication.factor: 3
       min.insync.replicas: 2

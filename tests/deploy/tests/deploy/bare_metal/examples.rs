@@ -231,6 +231,7 @@ async fn the_inventory_alone_rebuilds_a_host_on_hdfs_with_kerberos() {
     let kdc = Kdc::start_at(Hosts::SERVICES).await.expect("the KDC starts");
     let hdfs = Hdfs::start_with_kerberos(1, &kdc, Protection::Privacy).await.expect("HDFS starts");
     let example = Example::copy("inventory-hdfs.example.yml", Artifact::Ansible, &dir, &hosts)
+        .replacing("# table.store.url", "table.store.url")
         .replacing("nameservice", &hdfs.address())
         .replacing("aquifer@EXAMPLE.COM", Kdc::USER);
     let read = |path: &Path| fs::read(path).expect("the service has written it");
@@ -258,4 +259,8 @@ async fn the_inventory_alone_rebuilds_a_host_on_hdfs_with_kerberos() {
     verify_clients(clients).await;
     each_host_writes_and_the_next_reads(&hosts, "first").await;
     let _ = hosts.host(1).shell("aquifer store verify --checksums");
+    let _ = hosts.host(1).shell(
+        "aquifer config alter topic load --set table.enable=true && for attempt in $(seq 60); do \
+         aquifer table status load | grep -E '^rows +[1-9]' && exit; sleep 1; done; aquifer table status load >&2; false",
+    );
 }

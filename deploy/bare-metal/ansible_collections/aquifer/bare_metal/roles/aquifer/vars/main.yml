@@ -113,7 +113,8 @@ aquifer_public_ports: >-
   {{ (aquifer_effective_options['listeners'].split(',') + [aquifer_effective_options['http.listen']])
      | map('trim') | reject('search', '(^|//)(127[.]|localhost:|.::1.:)') | map('regex_search', '[0-9]+$') | unique | list }}
 aquifer_local_stores: >-
-  {{ [aquifer_effective_options['store.url'] | default('', true), aquifer_effective_options['store.secondary.url'] | default('', true)]
+  {{ ['store.url', 'store.secondary.url', 'table.store.url'] | select('in', aquifer_effective_options)
+     | map('extract', aquifer_effective_options) | map('default', '', true)
      | select('match', 'file://.') | map('regex_replace', '^file://', '') | list }}
 aquifer_directories: "{{ [aquifer_effective_options['metadata.dir']] + ([aquifer_effective_options['wal.dir']] if aquifer_is_broker else []) }}"
 aquifer_submount_points: >-
