@@ -15,8 +15,9 @@ from .step import QUOTED_LINES, Step, Test, cause
 WORKSPACE = ["--locked", "--workspace", "--features", "aquifer-bench/librdkafka"]
 # The crates that are not among the workspace's default members.
 SUITES = "package(/^aquifer-(bench|compat|deploy|faults|harness)$/)"
-# The ignored tests of a default member that belong to the extended tier.
+# The ignored tests of default members that belong to the extended tier.
 VENDORS = "package(aquifer-objects) and test(/^vendors::/)"
+LONG_TABLE = "package(aquifer-tables) and test(10_000_commits)"
 PROGRAMS = "programs.json"
 SLOWEST_CRATES = 10
 
@@ -45,7 +46,7 @@ def note_slowest_crates(step: Step) -> None:
 
 
 def ignored(step: Step) -> None:
-    run_tests(f"not {SUITES} and not ({VENDORS})", step, run_ignored="only")
+    run_tests(f"not {SUITES} and not ({VENDORS}) and not ({LONG_TABLE})", step, run_ignored="only")
 
 
 def fresh_seeds(step: Step) -> None:

@@ -131,7 +131,7 @@ EXTENDED = [
         tests=matching("compat", "the_console_explains_why|an_open_cluster_shows_all_pages"),
         installs=f"{NEXTEST} system browser",
         covers=f"{COMPAT}/console* tests/compat/scripts broker/tools/console broker/kafka-client "
-        "broker/tools/schema-registry",
+        "broker/services/schema-registry",
         minutes=3,
     ),
     Part(
@@ -188,6 +188,15 @@ EXTENDED = [
         needs="root namespaces",
         covers=f"{COMPAT}/compliance.rs tests/compat/compliance tests/services/install* broker/security/ldap",
         minutes=2,
+    ),
+    Part(
+        "tables",
+        "Spark reads a table on HDFS, and a table stays small for 10 000 commits",
+        tests=f"({matching('compat', '^tables::spark_')}) or ({nextest.LONG_TABLE})",
+        installs=f"{NEXTEST} hdfs pyiceberg spark",
+        covers=f"{COMPAT}/tables.rs tests/compat/tables broker/services/tables broker/protocol/iceberg "
+        "broker/tools/console/src/catalog",
+        minutes=4,
     ),
     Part(
         "stores",
@@ -331,7 +340,7 @@ STANDARD = [
             "real Kafka clients and tools against the binary",
             tests=f"{nextest.SUITES} and not package(aquifer-faults)",
             installs=f"{NEXTEST} system openssl minio hdfs kafka kafka2 streams applications clients "
-            "matrix kcat kerberos logins browser slapd",
+            "matrix kcat kerberos logins browser slapd pyiceberg",
             needs="root loop",
         )
     ),
@@ -339,7 +348,7 @@ STANDARD = [
     *SEPARATE,
     Part(
         "sim",
-        "the simulation up to seed 499, restores of clusters and of topics, drills and links",
+        "the simulation up to seed 499, restores of clusters and of topics, tables, drills and links",
         function=simulation.standard,
         idle=True,
     ),

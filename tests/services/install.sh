@@ -8,13 +8,13 @@ for file in environment conda distribution libraries deployment; do . "$here/ins
 
 released=(26b5416 e404473 cb0ca156 9a409390 64b62f0c)
 defaults=(nextest deny glibc openssl system minio mc hdfs kms kafka streams applications python clients matrix linters
-  librdkafka kcat kerberos slapd samba logins prometheus faketime uml ansible hosts rpmhosts containers nfpm browser)
+  pyiceberg librdkafka kcat kerberos slapd samba logins prometheus faketime uml ansible hosts rpmhosts containers nfpm browser)
 
 # The components that are installed before a component.
 declare -A dependencies=(
   [python]=cpython [clients]=cpython [ansible]=cpython [librdkafka]="python pkg-config"
   [matrix]="cpython go java node" [linters]="cpython go java node" [logins]="clients gssapi go node"
-  [kms]=hdfs [browser]=node [nfpm]=go [uml]=system [samba]=system
+  [pyiceberg]=cpython [spark]="cpython java" [kms]=hdfs [browser]=node [nfpm]=go [uml]=system [samba]=system
   [hosts]=system [rpmhosts]=hosts [containers]="system openssl"
   [released]="${released[*]/#/released-}"
 )
@@ -25,8 +25,8 @@ usage() {
 usage: install.sh [--check | --prerequisites] [COMPONENT ...]
 
 Installs the services and clients that Aquifer's tests use, with the components that they depend on. Without a
-COMPONENT, all except 'kafka2', 'kafka3', 'flink', 'released', 'ceph', 'garage', 'seaweedfs' and 'proxies' are
-installed. Components that are already installed are not changed. The exit status is 1 if a component failed.
+COMPONENT, all except 'kafka2', 'kafka3', 'flink', 'spark', 'iceberg-sink', 'released', 'ceph', 'garage', 'seaweedfs' and
+'proxies' are installed. Components that are already installed are not changed. The exit status is 1 if a component failed.
 
   --check          install nothing; report the missing components, and fail if there are any
   --prerequisites  install nothing; print a line for each thing that the installation needs and this host lacks
@@ -55,6 +55,9 @@ To use their programs, put its directory tools/bin first on the PATH.
   python        a virtual environment with confluent-kafka $confluent_kafka_version
   librdkafka    the librdkafka inside confluent-kafka, which aquifer-bench links
   clients       a virtual environment with kafka-python $kafka_python_version and aiokafka $aiokafka_version
+  pyiceberg     a virtual environment with PyIceberg $pyiceberg_version
+  spark         Spark $spark_version with Iceberg $iceberg_version
+  iceberg-sink  Iceberg's sink $iceberg_version for Kafka Connect, for the benchmark of tables
   matrix        the client releases in tests/compat/matrix/clients.txt
   logins        clients that log in: franz-go, kafkajs $kafkajs_version, and kafka-python with the component 'gssapi'
   linters       ruff, mypy, shellcheck, prettier, TypeScript and google-java-format, for tests/lint-scripts

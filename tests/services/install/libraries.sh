@@ -4,6 +4,9 @@
 confluent_kafka_version=2.16.1
 kafka_python_version=3.0.12
 aiokafka_version=0.14.0
+pyiceberg_version=0.12.0
+spark_version=4.1.4
+iceberg_version=1.12.0
 kafkajs_version=2.2.4
 playwright_version=1.65.2
 axe_version=4.14.1
@@ -14,6 +17,7 @@ java_format_version=1.28.0
 # Each of these components is the class path that COMPONENT/pom.xml names.
 declare -A jars=(
   [hdfs]=3.4.3 [kms]=3.4.3 [kafka]=4.4.0 [kafka2]=2.8.2 [kafka3]=3.9.1 [flink]=2.2.0 [streams]=4.4.0 [applications]=4.3.1
+  [iceberg-sink]=$iceberg_version
 )
 
 jars_exist() { [ -f "$cache/$1/${jars[$1]}/complete" ]; }
@@ -61,6 +65,21 @@ install_clients() {
   # The last three packages are the clients' codecs.
   create_venv clients "$kafka_python_version-$aiokafka_version" "kafka-python==$kafka_python_version" \
     "aiokafka==$aiokafka_version" lz4==4.4.5 python-snappy==0.7.3 zstandard==0.25.0
+}
+
+has_pyiceberg() { venv_exists pyiceberg "$pyiceberg_version-$confluent_kafka_version"; }
+install_pyiceberg() {
+  # The last three packages encode Avro and Protobuf values.
+  create_venv pyiceberg "$pyiceberg_version-$confluent_kafka_version" "pyiceberg[pyarrow]==$pyiceberg_version" \
+    "confluent-kafka==$confluent_kafka_version" pyarrow==27.0.0 fastavro==1.17.0 grpcio-tools==1.86.1 googleapis-common-protos==1.76.1
+}
+
+has_spark() { venv_exists spark "$spark_version-$iceberg_version" && [ -f "$cache/spark/iceberg.jar" ]; }
+install_spark() {
+  create_venv spark "$spark_version-$iceberg_version" --no-compile "pyspark==$spark_version"
+  (cd "$scratch" && maven dependency:copy -DoutputDirectory="$scratch" \
+    "-Dartifact=org.apache.iceberg:iceberg-spark-runtime-${spark_version%.*}_2.13:$iceberg_version")
+  mv "$scratch"/iceberg-spark-runtime-*.jar "$cache/spark/iceberg.jar"
 }
 
 # The compiled drivers are part of the installation, so a change to their source installs them again.

@@ -65,6 +65,10 @@ pub enum Artifact {
     Applications,
     /// A Python with confluent-kafka.
     Python,
+    /// A Python with PyIceberg, confluent-kafka, and encoders for Avro and Protobuf.
+    Pyiceberg,
+    /// Spark with Iceberg's runtime.
+    Spark,
     /// The `kcat` program.
     Kcat,
     /// libfaketime, which shifts the clock of a process.
@@ -119,6 +123,8 @@ impl fmt::Display for Artifact {
             Artifact::Haproxy => "HAProxy",
             Artifact::Hdfs => "HDFS",
             Artifact::Kms => "Hadoop's KMS",
+            Artifact::Pyiceberg => "PyIceberg",
+            Artifact::Spark => "Spark",
             Artifact::Kafka => "Apache Kafka",
             Artifact::Kafka2 => "Apache Kafka 2.8",
             Artifact::Kafka3 => "Apache Kafka 3.9",
@@ -169,6 +175,8 @@ impl Artifact {
             Artifact::Streams => "streams",
             Artifact::Applications => "applications",
             Artifact::Python => "python",
+            Artifact::Pyiceberg => "pyiceberg",
+            Artifact::Spark => "spark",
             Artifact::Kcat => "kcat",
             Artifact::Faketime => "faketime",
             Artifact::UserModeLinux => "uml",
@@ -213,6 +221,8 @@ impl Artifact {
             Artifact::Streams => jars(&cache.join(STREAMS)),
             Artifact::Applications => jars(&cache.join(APPLICATIONS)),
             Artifact::Python => file(cache.join("python/bin/python")),
+            Artifact::Pyiceberg => file(cache.join("pyiceberg/bin/python")),
+            Artifact::Spark => file(cache.join("spark/iceberg.jar")),
             Artifact::Kcat => on_path("kcat"),
             Artifact::Faketime => FAKETIME.iter().find_map(|path| file(path.into())),
             Artifact::UserModeLinux => on_path("linux.uml"),

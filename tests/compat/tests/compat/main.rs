@@ -42,6 +42,7 @@ mod start;
 mod store_probe;
 mod store_rejections;
 mod surface;
+mod tables;
 mod takeover;
 mod transactions;
 mod upgrade;
