@@ -204,13 +204,15 @@ def p99(lake: Lake, is_over: Callable[[], bool]) -> float:
     def note(_: object, message: Message) -> None:
         latencies.append(1000 * (message.latency() or 0))
 
-    producer.list_topics("probe", 60)
+    # The first record waits for the connection and the producer id.
+    producer.produce("probe", b"")
+    producer.flush(60)
     while not is_over():
         producer.produce("probe", bytes(1000), on_delivery=note)
         time.sleep(0.001)
         producer.poll(0)
     producer.flush(60)
-    return statistics.quantiles(latencies[200:], n=100)[98]
+    return statistics.quantiles(latencies, n=100)[98]
 
 
 def producers() -> None:
@@ -218,7 +220,7 @@ def producers() -> None:
     lake = started("producers", Directory())
     lake.run("topic", "create", "probe", "--partitions", 1)
     fill(lake, "backlog", "json", 2 * RECORDS)
-    for _ in range(5):
+    for _ in range(3):
         (pause := threading.Timer(10, lambda: None)).start()
         quiet = p99(lake, pause.finished.is_set)
         (work := threading.Thread(target=convert, args=(lake, "backlog", "json", 2 * RECORDS))).start()

@@ -72,15 +72,16 @@ impl DataFileWriter {
             .set_statistics_enabled(EnabledStatistics::Chunk)
             .set_offset_index_disabled(true)
             .set_statistics_truncate_length(Some(BOUND_BYTES));
-        // With the bounds of these types, engines skip rows that have NaN, and Trino rejects a column that was widened since.
-        let described = SchemaDescriptor::new(Arc::clone(&schema));
-        for column in described
-            .columns()
-            .iter()
-            .filter(|it| matches!(it.physical_type(), Physical::FLOAT | Physical::DOUBLE))
-        {
-            properties =
-                properties.set_column_statistics_enabled(column.path().clone(), EnabledStatistics::None);
+        for column in SchemaDescriptor::new(Arc::clone(&schema)).columns() {
+            let (path, physical) = (column.path(), column.physical_type());
+            // With bounds, engines skip the rows that have NaN.
+            if matches!(physical, Physical::FLOAT | Physical::DOUBLE) {
+                properties = properties.set_column_statistics_enabled(path.clone(), EnabledStatistics::None);
+            }
+            // Trino cannot filter by the bounds or the dictionary of a column that has since become a double.
+            if physical == Physical::FLOAT {
+                properties = properties.set_column_dictionary_enabled(path.clone(), false);
+            }
         }
         Ok(Self(SerializedFileWriter::new(Vec::new(), schema, Arc::new(properties.build()))?))
     }
