@@ -196,7 +196,7 @@ EXTENDED = [
         installs=f"{NEXTEST} hdfs pyiceberg spark",
         covers=f"{COMPAT}/tables.rs tests/compat/tables broker/services/tables broker/protocol/iceberg "
         "broker/tools/console/src/catalog",
-        minutes=4,
+        minutes=5,
     ),
     Part(
         "stores",
