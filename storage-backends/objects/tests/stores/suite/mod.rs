@@ -76,7 +76,6 @@ pub(crate) async fn run(subject: &Subject) {
     let cases: &[Case] = &cases![
         create::an_object_is_read_as_it_was_written,
         create::an_object_is_created_once,
-        create::an_object_can_be_replaced,
         create::of_racing_writers_one_wins,
         create::an_empty_object_exists,
         create::a_missing_object_is_not_found,
@@ -100,6 +99,7 @@ pub(crate) async fn run(subject: &Subject) {
         uploads::an_aborted_stream_leaves_nothing,
         uploads::a_crashed_stream_is_discarded_by_key,
         uploads::a_crashed_stream_is_swept_when_it_is_old,
+        create::an_object_can_be_replaced,
     ];
     for (name, case) in cases {
         let start = tokio::time::Instant::now();
