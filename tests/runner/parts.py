@@ -157,6 +157,14 @@ EXTENDED = [
         minutes=3,
     ),
     Part(
+        "links-move",
+        "applications that move through a link and back while brokers are killed",
+        tests=matching("compat", "applications_move_there_and_back"),
+        installs=f"{NEXTEST} kafka streams flink",
+        covers=f"{COMPAT}/links.rs tests/compat/links broker/services/link broker/log/partition",
+        minutes=6,
+    ),
+    Part(
         "links-routine",
         "the routine events of a long migration",
         tests=matching("compat", "^links::routine::"),
@@ -296,15 +304,7 @@ EXTENDED = [
     ),
 ]
 
-SEPARATE = [
-    upgrade("0.5", "64b62f0c"),
-    Part(
-        "links-move",
-        "applications that move through a link and back while brokers are killed",
-        tests=matching("compat", "applications_move_there_and_back"),
-        installs=f"{NEXTEST} kafka streams flink",
-    ),
-]
+SEPARATE = [upgrade("0.5", "64b62f0c")]
 
 
 def remaining(part: Part) -> Part:
