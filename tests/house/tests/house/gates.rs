@@ -94,7 +94,7 @@ const STUBBED_PROGRAMS: &str = "cargo git id losetup unshare";
 const STUBBED_SCRIPTS: [&str; 3] =
     ["deploy/bare-metal/packages/build", "tests/services/install.sh", "tests/lint-scripts"];
 /// The step in which the tests with real clients run together.
-const CLIENTS: &str = "compat+faults+upgrade-0.5+links-move";
+const CLIENTS: &str = "compat+faults+upgrade-0.5";
 
 /// A directory with the real scripts, and stubs for the programs that they call.
 struct Sandbox(PathBuf);
