@@ -26,11 +26,14 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(15);
 pub(crate) async fn run(restorer: &Restorer) {
     let (mut changes, turn) = (restorer.context().metadata.changes(), Arc::new(Mutex::new(())));
     let (mut started, mut running) = (BTreeSet::new(), FuturesUnordered::new());
+    // The threads start with the first restore and outlive it, because they also run the reads that it shares with consumers.
+    let mut threads = None;
     loop {
         let image = Arc::clone(&changes.borrow_and_update());
         for (id, _) in image.running_restores().filter(|(id, _)| is_ours(restorer, &image, *id)) {
             if started.insert(id) {
-                running.push(Box::pin(work_while_ours(restorer, id, Arc::clone(&turn))));
+                let threads = threads.get_or_insert_with(start_threads).clone();
+                running.push(Box::pin(work_while_ours(restorer, id, Arc::clone(&turn), threads)));
             }
         }
         drop(image);
@@ -44,16 +47,19 @@ pub(crate) async fn run(restorer: &Restorer) {
     }
 }
 
+/// Without threads of its own, the copy still works, and only competes with the clients.
+fn start_threads() -> Pool {
+    Pool::background_unless_simulated("aquifer-restore").unwrap_or_else(|_| Pool::none())
+}
+
 fn is_ours(restorer: &Restorer, image: &Image, id: LogIndex) -> bool {
     image.running_restore(id).is_some() && is_responsible(image, restorer.context().node, id.get())
 }
 
 /// Returns `id` when the restore has ended, or has passed to another broker.
-async fn work_while_ours(restorer: &Restorer, id: LogIndex, turn: Arc<Mutex<()>>) -> LogIndex {
+async fn work_while_ours(restorer: &Restorer, id: LogIndex, turn: Arc<Mutex<()>>, threads: Pool) -> LogIndex {
     let mut changes = restorer.context().metadata.changes();
     let ended = async { drop(changes.wait_for(|image| !is_ours(restorer, image, id)).await) };
-    // Without threads of its own, the copy still works, and only competes with the clients.
-    let threads = Pool::background_unless_simulated("aquifer-restore").unwrap_or_else(|_| Pool::none());
     tokio::select! {
         biased;
         () = ended => {}

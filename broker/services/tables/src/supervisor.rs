@@ -27,7 +27,7 @@ struct Supervisor {
     enabled: BTreeSet<TopicId>,
     started: BTreeMap<TopicId, Started>,
     workers: FuturesUnordered<BoxFuture<'static, TopicId>>,
-    /// Exists while there are workers.
+    /// Starts with the first worker and outlives the last one, because it also runs the reads that workers share with consumers.
     threads: Option<Pool>,
 }
 
@@ -87,9 +87,6 @@ impl Supervisor {
                 None if orders.is_some() => self.start(topic, orders),
                 _ => {}
             }
-        }
-        if self.started.is_empty() {
-            self.threads = None;
         }
         relevant_changes(&image)
     }

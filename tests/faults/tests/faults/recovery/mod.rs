@@ -1,5 +1,6 @@
 //! Disaster recovery with real processes and real clients, through the commands that an operator runs.
 
+mod abandoned_reads;
 mod bank;
 pub(crate) mod clients;
 pub(crate) mod cluster;
