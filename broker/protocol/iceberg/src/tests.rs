@@ -1,4 +1,4 @@
-//! The library reads the data files here. PyIceberg, ClickHouse and Spark read whole tables in `tests/compat`.
+//! The library reads the data files here. PyIceberg and Spark read whole tables in `tests/compat`.
 
 use aquifer_schemas::rows::{Field, Primitive, RowDecoder, Type, Value, parse_columns};
 use bytes::Bytes;

@@ -61,7 +61,8 @@ options! {
         /// Directory with the client configuration of each link's source, as `NAME.properties`. A broker reads a file again
         /// within seconds after it has changed.
         pub(super) link_dir: PathBuf = ours("link.config.dir", Kind::Text).default("/etc/aquifer/links"),
-        /// Address of the HTTP port, which serves `/livez`, `/readyz`, `/metrics` and the web console. An empty value disables it.
+        /// Address of the HTTP port, which serves `/livez`, `/readyz`, `/metrics`, the web console and the Iceberg catalog. An empty
+        /// value disables it.
         pub(super) http_listen: Option<String> = ours("http.listen", Kind::Text).default("127.0.0.1:9644"),
     }
 }
