@@ -20,7 +20,8 @@ from ansible.plugins.action import ActionBase
 OPTIONS = ("aquifer_options", "aquifer_host_options")
 # The options for which yes, no, on and off can only mean true and false.
 SWITCHES = re.compile(
-    r"[.](enabled?|required|no.acl.found|logins|unverified.\w+|compressed|blank|bucket.key|path.style|payload)$"
+    r"[.](enabled?|required|no.acl.found|logins|unverified.\w+|compressed|blank|bucket.key|path.style|payload"
+    r"|anonymous.changes)$"
 )
 # The argument specification does not describe the entries of these variables.
 ENTRIES = ("aquifer_users", "aquifer_acls", "aquifer_files")
