@@ -39,7 +39,9 @@ pub(crate) async fn run(restorer: &Restorer) {
         drop(image);
         tokio::select! {
             biased;
-            Some(id) = running.next() => {
+            Some(finished) = running.next() => {
+                // The last image still assigns the restore to this broker, so the loop would restart it without a pause.
+                let Some(id) = finished else { return };
                 started.remove(&id);
             }
             changed = changes.changed() => if changed.is_err() { return },
@@ -56,16 +58,20 @@ fn is_ours(restorer: &Restorer, image: &Image, id: LogIndex) -> bool {
     image.running_restore(id).is_some() && is_responsible(image, restorer.context().node, id.get())
 }
 
-/// Returns `id` when the restore has ended, or has passed to another broker.
-async fn work_while_ours(restorer: &Restorer, id: LogIndex, turn: Arc<Mutex<()>>, threads: Pool) -> LogIndex {
+/// Returns `id` when the restore has ended, or has passed to another broker. Returns `None` when the metadata ends.
+async fn work_while_ours(
+    restorer: &Restorer,
+    id: LogIndex,
+    turn: Arc<Mutex<()>>,
+    threads: Pool,
+) -> Option<LogIndex> {
     let mut changes = restorer.context().metadata.changes();
-    let ended = async { drop(changes.wait_for(|image| !is_ours(restorer, image, id)).await) };
+    let ended = async { changes.wait_for(|image| !is_ours(restorer, image, id)).await.ok().map(|_| id) };
     tokio::select! {
         biased;
-        () = ended => {}
-        () = threads.run(Box::pin(work(restorer.clone(), id, turn, threads.clone())), || true) => {}
+        ended = ended => ended,
+        () = threads.run(Box::pin(work(restorer.clone(), id, turn, threads.clone())), || true) => Some(id),
     }
-    id
 }
 
 /// Returns when the restore has ended.
