@@ -13,7 +13,7 @@ use aquifer_peer::{Channel, Listener, Peers, channels};
 use aquifer_quorum::{PeerNetwork, Quorum, QuorumConfig, Role, Storage};
 use aquifer_recovery::Recovery;
 use aquifer_restore::Restorer;
-use aquifer_runtime::{CancellationToken, Random, TaskGroup};
+use aquifer_runtime::{CancellationToken, Clock, Random, TaskGroup};
 use aquifer_share_state::ShareStates;
 use aquifer_shares::Shares;
 use aquifer_stream::Streams;
@@ -46,6 +46,8 @@ pub(crate) struct Process {
     pub(crate) node: NodeId,
     pub(crate) epoch: BrokerEpoch,
     pub(crate) first_release: bool,
+    /// The broker's clock. Unlike the machine's, it follows the other nodes after a jump.
+    pub(crate) clock: Clock,
     pub(crate) partitions: Partitions,
     pub(crate) groups: Groups,
     pub(crate) shares: Shares,
@@ -117,6 +119,7 @@ pub(crate) async fn start(
         node,
         epoch: broker.epoch,
         first_release,
+        clock: deps.clock.clone(),
         partitions: broker.partitions.clone(),
         groups: broker.groups.clone(),
         shares: broker.shares.clone(),

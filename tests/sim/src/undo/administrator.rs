@@ -34,7 +34,7 @@ pub(super) async fn make_changes(world: &World) {
                 .map(|it| (Some(it.id), reason))
                 .collect();
             let step = KeepStep::BeforeChange { changes, undo_ms: UNDO_MS, wait_ms: 3_000 };
-            let now_ms = world.machines[&process.node].clock.wall_ms();
+            let now_ms = process.clock.wall_ms();
             let proposal = process.metadata.propose(KeepPoints { now_ms, step });
             process.body.dead.run_until_cancelled(proposal).await;
         }

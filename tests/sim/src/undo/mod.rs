@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aquifer_image::{Image, RestoreState, TopicCopy};
+use aquifer_image::{RestoreState, TopicCopy};
 use aquifer_runtime::Random;
 use aquifer_types::LogIndex;
 use futures::future::join;
@@ -110,18 +110,7 @@ async fn phases(world: &Arc<World>, recordings: &Mutex<Recordings>) -> Result<()
             state => return Err((ENDS, format!("restore {id} is in the state {state:?}"))),
         }
     }
-    let limit = STEP_LIMIT + lead_of_claims(world, &image);
-    until_ok(limit, || check_released(world)).await.map_err(|text| (RELEASED, text))
-}
-
-/// How far the time of the latest claim is in the future. A claim that was made during a jump of the clock ends that much later.
-fn lead_of_claims(world: &World, image: &Image) -> Duration {
-    if !world.scenario.faults.contains(&Fault::ClockJump) {
-        return Duration::ZERO;
-    }
-    let claims = image.kept_points().flat_map(|kept| &kept.claims);
-    let lead_ms = claims.filter_map(|claim| u64::try_from(claim.at_ms - world.now_ms()).ok()).max();
-    Duration::from_millis(lead_ms.unwrap_or(0))
+    until_ok(STEP_LIMIT, || check_released(world)).await.map_err(|text| (RELEASED, text))
 }
 
 /// Returns when the faults and the clients have ended.
